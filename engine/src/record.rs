@@ -9,25 +9,74 @@ pub const VALUE_BYTES_MAX: usize = 512 * 1024 * 1024;
 /// The largest sequence number: 56 bits, so that it shares a word with the kind.
 pub const SEQ_MAX: u64 = (1 << 56) - 1;
 
+/// What kind of value a key has, as the host of the store numbers it. The store keeps the number with the value, and
+/// gives it no meaning.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct ValueType(u8);
+
+impl ValueType {
+    /// Plain bytes: what a store without types writes.
+    pub const BYTES: Self = Self(0);
+
+    /// The type with this number, which is at most 15.
+    pub const fn new(number: u8) -> Option<Self> {
+        match number {
+            0..=15 => Some(Self(number)),
+            _ => None,
+        }
+    }
+
+    /// Its number.
+    pub const fn number(self) -> u8 {
+        self.0
+    }
+}
+
 /// The kind of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-#[repr(u8)]
 pub enum Kind {
     /// The key is gone: a tombstone.
-    Delete = 0,
+    Delete,
     /// The value follows.
-    Put = 1,
+    Put(ValueType),
     /// The value is separated: it lies in a file of its own, and a reference to it follows.
-    PutSeparated = 2,
+    PutSeparated(ValueType),
 }
 
 impl Kind {
+    /// A value that is plain bytes.
+    pub const PUT: Self = Self::Put(ValueType::BYTES);
+
+    /// The value's type; `None` for a tombstone.
+    pub fn value_type(self) -> Option<ValueType> {
+        match self {
+            Self::Delete => None,
+            Self::Put(of) | Self::PutSeparated(of) => Some(of),
+        }
+    }
+
+    /// Whether the value is separated.
+    pub fn is_separated(self) -> bool {
+        matches!(self, Self::PutSeparated(_))
+    }
+
+    /// The kind in six bits: the lower two say what follows, the others have the value's type.
+    pub fn to_u8(self) -> u8 {
+        match self {
+            Self::Delete => 0,
+            Self::Put(of) => 1 | of.0 << 2,
+            Self::PutSeparated(of) => 2 | of.0 << 2,
+        }
+    }
+
     /// The kind with this number, if there is one.
+    #[inline]
     pub fn from_u8(byte: u8) -> Option<Self> {
-        match byte {
-            0 => Some(Self::Delete),
-            1 => Some(Self::Put),
-            2 => Some(Self::PutSeparated),
+        let of = ValueType::new(byte >> 2)?;
+        match byte & 0b11 {
+            0 if of == ValueType::BYTES => Some(Self::Delete),
+            1 => Some(Self::Put(of)),
+            2 => Some(Self::PutSeparated(of)),
             _ => None,
         }
     }

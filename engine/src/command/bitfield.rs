@@ -5,9 +5,9 @@ use bytes::Bytes;
 use super::args::Args;
 use super::bits::parse_offset;
 use super::number::parse_integer;
-use super::state::AnyState;
+use super::state::{Stop, string};
 use super::substring::grown;
-use super::{Reply, State};
+use super::{Reply, State, Value};
 use crate::Result;
 
 /// One operation on a number.
@@ -113,11 +113,11 @@ pub(super) fn read_bitfield_ro(args: &mut Args<'_>) -> Result<(Bytes, Vec<Field>
     Ok((key, fields))
 }
 
-pub(super) async fn bitfield(
+pub(super) fn bitfield(
     (key, fields): (Bytes, Vec<Field>),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let old = state.get(&key).await?;
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
     // The value grows up to the last bit that may be written, even if that write fails.
     let written = fields.iter().filter(|field| field.writes());
@@ -125,7 +125,7 @@ pub(super) async fn bitfield(
     let mut value = grown(&old, len);
     let replies = fields.iter().map(|field| field.run(&mut value)).collect();
     if value[..] != old[..] {
-        state.put(&key, &value.into(), deadline_ms).await?;
+        state.put(&key, Value::string(value, deadline_ms))?;
     }
     Ok(Reply::Array(replies))
 }

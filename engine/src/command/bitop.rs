@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::AnyState;
+use super::state::{Stop, string};
 use super::strings::length;
-use super::{Reply, State};
+use super::{Reply, State, Value};
 use crate::Result;
 
 /// How values are combined.
@@ -58,25 +58,21 @@ pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes
     Ok((operation, keys))
 }
 
-pub(super) async fn bitop(
+pub(super) fn bitop(
     (operation, keys): (BitOperation, Vec<Bytes>),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
     let Some((to, from)) = keys.split_first() else {
         return Ok(Reply::SYNTAX);
     };
     let mut values = Vec::with_capacity(from.len());
     for key in from {
-        values.push(
-            state
-                .get(key)
-                .await?
-                .map_or_else(Bytes::new, |value| value.bytes),
-        );
+        let value = string(key, state)?;
+        values.push(value.map_or_else(Bytes::new, |value| value.bytes));
     }
     let len = values.iter().map(Bytes::len).max().unwrap_or(0);
     if len == 0 {
-        state.delete(to).await?;
+        state.delete(to)?;
         return Ok(length(0));
     }
     let mut values = values.into_iter();
@@ -92,7 +88,7 @@ pub(super) async fn bitop(
     if operation == BitOperation::Not {
         combined.iter_mut().for_each(|byte| *byte = !*byte);
     }
-    state.put(to, &combined.into(), 0).await?;
+    state.put(to, Value::string(combined, 0))?;
     Ok(length(len))
 }
 

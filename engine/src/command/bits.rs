@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::number::parse_integer;
-use super::state::AnyState;
+use super::state::{Stop, string};
 use super::substring::{grown, is_reversed, stretch};
-use super::{Reply, State};
+use super::{Reply, State, Value};
 use crate::Result;
 use crate::record::VALUE_BYTES_MAX;
 
@@ -110,26 +110,26 @@ pub(super) fn read_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<St
     Ok((key, is_on, within))
 }
 
-pub(super) async fn getbit((key, offset): (Bytes, u64), state: &mut AnyState<'_>) -> Result<Reply> {
-    let value = state.get(&key).await?;
+pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut dyn State) -> Result<Reply, Stop> {
+    let value = string(&key, state)?;
     let is_on = value.is_some_and(|value| is_set(&value.bytes, offset));
     Ok(Reply::Int(is_on.into()))
 }
 
-pub(super) async fn bitcount(
+pub(super) fn bitcount(
     (key, within): (Bytes, Option<Stretch>),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let value = state.get(&key).await?;
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let value = string(&key, state)?;
     Ok(place(value.map_or(0, |value| count(&value.bytes, within))))
 }
 
-pub(super) async fn bitpos(
+pub(super) fn bitpos(
     (key, is_on, within): (Bytes, bool, Option<Stretch>),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
     const NOWHERE: Reply = Reply::Int(-1);
-    Ok(match state.get(&key).await? {
+    Ok(match string(&key, state)? {
         Some(value) => find(&value.bytes, is_on, within).map_or(NOWHERE, place),
         // A missing key counts as an endless row of zeros.
         None if is_on => NOWHERE,
@@ -152,11 +152,11 @@ fn mask(offset: u64) -> u8 {
     0x80 >> (offset % 8)
 }
 
-pub(super) async fn setbit(
+pub(super) fn setbit(
     (key, offset, is_on): (Bytes, u64, bool),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let old = state.get(&key).await?;
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
     let was_on = is_set(&old, offset);
     let at = usize::try_from(offset / 8).unwrap_or(VALUE_BYTES_MAX);
@@ -165,7 +165,7 @@ pub(super) async fn setbit(
         if was_on != is_on {
             value[at] ^= mask(offset);
         }
-        state.put(&key, &value.into(), deadline_ms).await?;
+        state.put(&key, Value::string(value, deadline_ms))?;
     }
     Ok(Reply::Int(was_on.into()))
 }

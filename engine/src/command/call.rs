@@ -2,7 +2,7 @@
 //! the arguments, the other runs the command.
 //!
 //! A [`Call`] keeps its arguments as they came, in a log entry too. They are read before it is logged, to refuse wrong
-//! ones, and again when it is applied. The function that runs it is compiled once, for any state: [`AnyState`].
+//! ones, and again when it is applied.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::spec::{Handler, Spec};
-use super::state::{AnyState, Boxed};
+use super::state::Stop;
 use super::{Reply, State};
 use crate::Result;
 
@@ -29,16 +29,15 @@ pub struct Functions {
     pub(super) run: Run,
 }
 
-type Run =
-    for<'a, 'b> fn(&mut Args<'_>, &'a mut AnyState<'b>) -> Result<Boxed<'a, Result<Reply>>, Reply>;
+type Run = fn(&mut Args<'_>, &mut dyn State) -> Result<Reply, Stop>;
 
-/// The handler of a command: `call!(read, run)`, where `read` parses [`Args`], and `run` takes the result and an
-/// [`AnyState`].
+/// The handler of a command: `call!(read, run)`, where `read` parses [`Args`], and `run` takes the result and a
+/// [`State`].
 macro_rules! call {
     ($read:path, $run:path) => {
         $crate::command::spec::Handler::Call($crate::command::call::Functions {
             check: |arguments| $read(arguments).map(drop),
-            run: |arguments, state| Ok(Box::pin($run($read(arguments)?, state))),
+            run: |arguments, state| $run($read(arguments)?, state),
         })
     };
 }
@@ -86,16 +85,12 @@ impl Call {
         )
     }
 
-    pub(super) async fn run<S: State>(&self, state: &mut S) -> Result<Reply> {
+    pub(super) fn run(&self, state: &mut dyn State) -> Result<Reply, Stop> {
         let Handler::Call(functions) = self.spec.handler else {
             return Ok(Reply::SYNTAX);
         };
         let mut arguments = self.arguments.clone();
-        let mut state = AnyState::new(state);
-        match (functions.run)(&mut Args::new(self.spec.name, &mut arguments), &mut state) {
-            Ok(running) => running.await,
-            Err(reply) => Ok(reply),
-        }
+        (functions.run)(&mut Args::new(self.spec.name, &mut arguments), state)
     }
 }
 
@@ -117,8 +112,6 @@ impl fmt::Debug for Call {
 
 #[cfg(test)]
 mod tests {
-    use futures_lite::future::block_on;
-
     use super::super::spec::{Flag, Group, ROW, TWO_KEYS};
     use super::super::testing::{Store, show, words};
     use super::super::{Command, Parsed, apply, events};
@@ -145,12 +138,12 @@ mod tests {
         }
     }
 
-    async fn exchange([one, other]: [Bytes; 2], state: &mut AnyState<'_>) -> Result<Reply> {
-        let (Some(first), Some(second)) = (state.get(&one).await?, state.get(&other).await?) else {
+    fn exchange([one, other]: [Bytes; 2], state: &mut dyn State) -> Result<Reply, Stop> {
+        let (Some(first), Some(second)) = (state.get(&one)?, state.get(&other)?) else {
             return Ok(Reply::Int(0));
         };
-        state.put(&one, &second.bytes, second.deadline_ms).await?;
-        state.put(&other, &first.bytes, first.deadline_ms).await?;
+        state.put(&one, second)?;
+        state.put(&other, first)?;
         Ok(Reply::Int(1))
     }
 
@@ -161,7 +154,7 @@ mod tests {
         };
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
-        assert_eq!(show(&block_on(apply(&command, &mut store)).unwrap()), ":1");
+        assert_eq!(show(&apply(&command, &mut store).unwrap()), ":1");
         assert_eq!(store.run("MGET a b"), "[$2 $1]");
         assert!(command.is_write());
         assert_eq!(command.keys().collect::<Vec<_>>(), ["a", "b"]);

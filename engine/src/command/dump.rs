@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::number::parse_integer;
-use super::state::AnyState;
+use super::state::Stop;
 use super::words::{fixed, number};
-use super::{Command, Deadline, Expiry, Reply, State};
+use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::Result;
 use crate::archive::rdb::{NotRestored, dump_value, read_dump};
 
@@ -15,8 +15,10 @@ use crate::archive::rdb::{NotRestored, dump_value, read_dump};
 pub struct Restore {
     /// The key.
     pub key: Bytes,
-    /// Its value.
+    /// Its value, as the store has it.
     pub value: Bytes,
+    /// What kind of value it is.
+    pub of: Type,
     /// Its deadline.
     pub expiry: Expiry,
     /// Whether it may replace an existing value.
@@ -78,6 +80,7 @@ pub(super) fn parse_restore(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Restore(Box::new(Restore {
         key,
         value,
+        of: Type::String,
         expiry,
         replace,
     })))
@@ -115,15 +118,15 @@ pub fn restored_key(words: &[Bytes]) -> Option<Bytes> {
         .then_some(key)
 }
 
-pub(super) async fn dump(key: Bytes, state: &mut AnyState<'_>) -> Result<Reply> {
-    let value = state.get(&key).await?;
+pub(super) fn dump(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let value = state.get(&key)?;
     Ok(value.map_or(Reply::Null, |value| {
         Reply::Bulk(dump_value(&value.bytes).into())
     }))
 }
 
-pub(super) async fn restore<S: State>(restore: &Restore, state: &mut S) -> Result<Reply> {
-    if !restore.replace && state.exists(&restore.key).await?.is_some() {
+pub(super) fn restore(restore: &Restore, state: &mut dyn State) -> Result<Reply, Stop> {
+    if !restore.replace && state.meta(&restore.key)?.is_some() {
         return Ok(KEY_EXISTS);
     }
     let deadline_ms = match restore.expiry {
@@ -131,16 +134,21 @@ pub(super) async fn restore<S: State>(restore: &Restore, state: &mut S) -> Resul
         Expiry::Clear | Expiry::Keep => Some(0),
     };
     match deadline_ms {
-        Some(deadline_ms) => state.put(&restore.key, &restore.value, deadline_ms).await?,
-        None => state.delete(&restore.key).await?,
+        Some(deadline_ms) => {
+            let value = Value {
+                bytes: restore.value.clone(),
+                of: restore.of,
+                deadline_ms,
+            };
+            state.put(&restore.key, value)?;
+        }
+        None => state.delete(&restore.key)?,
     }
     Ok(Reply::OK)
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_lite::future::block_on;
-
     use super::super::testing::{Store, words};
     use super::super::{Parsed, apply, table};
     use super::*;
@@ -152,7 +160,7 @@ mod tests {
             .map(|word| Bytes::copy_from_slice(word))
             .collect();
         match table::parse(&mut words) {
-            Ok(Parsed::Store(command)) => block_on(apply(&command, store)).unwrap(),
+            Ok(Parsed::Store(command)) => apply(&command, store).unwrap(),
             Ok(other) => panic!("{other:?}"),
             Err(reply) => reply,
         }

@@ -3,8 +3,10 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, TtlForm};
+use super::state::{Meta, Stop};
+use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, TtlForm, Value};
 use crate::Result;
+use crate::db::Halt;
 
 /// Room for the entry's time on top of the longest relative time, some 35,000 years: the sum is certain to fit when the
 /// command is parsed, so it cannot fail when it is applied.
@@ -198,15 +200,15 @@ pub(super) fn parse_persist(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Persist(args.take()))
 }
 
-pub(super) async fn expire<S: State>(expire: &Expire, state: &mut S) -> Result<Reply> {
-    let Some(old_ms) = state.exists(&expire.key).await? else {
+pub(super) fn expire(expire: &Expire, state: &mut dyn State) -> Result<Reply, Stop> {
+    let Some(old) = state.meta(&expire.key)? else {
         return Ok(Reply::Int(0));
     };
     let new_ms = expire.deadline.resolve(state.now_ms());
-    if !allows(expire.condition, old_ms, new_ms) {
+    if !allows(expire.condition, old.deadline_ms, new_ms) {
         return Ok(Reply::Int(0));
     }
-    set_deadline(&expire.key, Expiry::Set(expire.deadline), state).await?;
+    set_deadline(&expire.key, Expiry::Set(expire.deadline), state)?;
     Ok(Reply::Int(1))
 }
 
@@ -221,40 +223,41 @@ fn allows(condition: ExpireCondition, old_ms: u64, new_ms: Option<u64>) -> bool 
 }
 
 /// Gives an existing key another deadline; one that has passed removes the key.
-pub(super) async fn set_deadline<S: State>(
-    key: &Bytes,
-    expiry: Expiry,
-    state: &mut S,
-) -> Result<()> {
+pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut dyn State) -> Result<(), Halt> {
     let deadline_ms = match expiry {
         Expiry::Keep => return Ok(()),
         Expiry::Clear => 0,
         Expiry::Set(deadline) => match deadline.resolve(state.now_ms()) {
             Some(deadline_ms) => deadline_ms,
-            None => return state.delete(key).await,
+            None => return state.delete(key),
         },
     };
-    match state.get(key).await? {
-        Some(value) => state.put(key, &value.bytes, deadline_ms).await,
+    match state.get(key)? {
+        Some(value) => state.put(
+            key,
+            Value {
+                deadline_ms,
+                ..value
+            },
+        ),
         None => Ok(()),
     }
 }
 
-pub(super) async fn persist<S: State>(key: &Bytes, state: &mut S) -> Result<Reply> {
-    match state.exists(key).await? {
-        None | Some(0) => Ok(Reply::Int(0)),
-        Some(_) => {
-            set_deadline(key, Expiry::Clear, state).await?;
-            Ok(Reply::Int(1))
-        }
+pub(super) fn persist(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let meta = state.meta(key)?;
+    let has_deadline = meta.is_some_and(|meta| meta.deadline_ms != 0);
+    if has_deadline {
+        set_deadline(key, Expiry::Clear, state)?;
     }
+    Ok(Reply::Int(has_deadline.into()))
 }
 
-pub(super) async fn ttl<S: State>(key: &Bytes, form: TtlForm, state: &mut S) -> Result<Reply> {
-    Ok(Reply::Int(match state.exists(key).await? {
+pub(super) fn ttl(key: &Bytes, form: TtlForm, state: &mut dyn State) -> Result<Reply, Stop> {
+    Ok(Reply::Int(match state.meta(key)? {
         None => -2,
-        Some(0) => -1,
-        Some(deadline_ms) => time_left(deadline_ms, state.now_ms(), form),
+        Some(Meta { deadline_ms: 0, .. }) => -1,
+        Some(meta) => time_left(meta.deadline_ms, state.now_ms(), form),
     }))
 }
 

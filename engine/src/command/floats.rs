@@ -4,8 +4,8 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::extended::Extended;
-use super::state::AnyState;
-use super::{Reply, State};
+use super::state::{Stop, string};
+use super::{Reply, State, Value};
 use crate::Result;
 
 const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
@@ -16,11 +16,11 @@ pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Extended),
     Ok((key, Extended::parse(&by).ok_or(NOT_A_FLOAT)?))
 }
 
-pub(super) async fn incrbyfloat(
+pub(super) fn incrbyfloat(
     (key, by): (Bytes, Extended),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let old = state.get(&key).await?;
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let old = string(&key, state)?;
     let deadline_ms = old.as_ref().map_or(0, |old| old.deadline_ms);
     let number = old.map_or(Some(Extended::ZERO), |old| Extended::parse(&old.bytes));
     let Some(number) = number else {
@@ -30,7 +30,7 @@ pub(super) async fn incrbyfloat(
         return Ok(Reply::error("ERR increment would produce NaN or Infinity"));
     };
     let text = Bytes::from(sum.format());
-    state.put(&key, &text, deadline_ms).await?;
+    state.put(&key, Value::string(text.clone(), deadline_ms))?;
     Ok(Reply::Bulk(text))
 }
 

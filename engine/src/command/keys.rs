@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::AnyState;
+use super::state::Stop;
 use super::{Command, Reply, ScanArgs, State, table};
 use crate::Result;
 
@@ -112,35 +112,32 @@ pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
     }
 }
 
-pub(super) async fn del<S: State>(keys: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn del(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     let mut count = 0;
     for key in keys {
-        if state.exists(key).await?.is_some() {
-            state.delete(key).await?;
+        if state.meta(key)?.is_some() {
+            state.delete(key)?;
             count += 1;
         }
     }
     Ok(Reply::Int(count))
 }
 
-pub(super) async fn exists<S: State>(keys: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn exists(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     let mut count = 0;
     for key in keys {
-        count += i64::from(state.exists(key).await?.is_some());
+        count += i64::from(state.meta(key)?.is_some());
     }
     Ok(Reply::Int(count))
 }
 
-pub(super) async fn type_of(key: Bytes, state: &mut AnyState<'_>) -> Result<Reply> {
-    let name = match state.exists(&key).await? {
-        Some(_) => "string",
-        None => "none",
-    };
+pub(super) fn type_of(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let name = state.meta(&key)?.map_or("none", |meta| meta.of.name());
     Ok(Reply::Simple(name.into()))
 }
 
-pub(super) async fn clear<S: State>(state: &mut S) -> Result<Reply> {
-    state.clear().await?;
+pub(super) fn clear(state: &mut dyn State) -> Result<Reply, Stop> {
+    state.clear()?;
     Ok(Reply::OK)
 }
 

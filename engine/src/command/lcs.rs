@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::AnyState;
+use super::state::{Stop, string};
 use super::{Reply, State};
 use crate::Result;
 use crate::record::VALUE_BYTES_MAX;
@@ -56,16 +56,13 @@ struct Shared {
     len: usize,
 }
 
-pub(super) async fn lcs(
+pub(super) fn lcs(
     (keys, wants): ([Bytes; 2], LcsAnswer),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
     let [mut one, mut other] = [Bytes::new(), Bytes::new()];
     for (value, key) in [&mut one, &mut other].into_iter().zip(&keys) {
-        *value = state
-            .get(key)
-            .await?
-            .map_or_else(Bytes::new, |value| value.bytes);
+        *value = string(key, state)?.map_or_else(Bytes::new, |value| value.bytes);
     }
     let Some(table) = Table::of(&one, &other) else {
         return Ok(Reply::error(

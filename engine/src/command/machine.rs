@@ -15,9 +15,9 @@ use super::events::{self, Watcher};
 use super::keyspace::{
     InternalKeyKind, PREFIX_BYTES, deadline_key, internal_key, internal_key_kind, span_of,
 };
-use super::{Command, Reply, State, Value, apply};
+use super::{Command, Meta, Reply, State, Value, apply};
 use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::db::{Change, Changes, Counts, Entry, Machine, RangeSpan};
+use crate::db::{self as stored, Change, Changes, Counts, Entry, Halt, Machine, RangeSpan};
 use crate::slot::RANGE_COUNT;
 use crate::sorted::SortedMap;
 use crate::{Error, Result, Runtime, Storage};
@@ -147,11 +147,11 @@ impl Machine for Commands {
     type Reply = Reply;
     type Summary = Tally;
 
-    async fn apply<S: Storage, R: Runtime>(
+    fn apply<S: Storage, R: Runtime>(
         &self,
         entry: &Entry,
         changes: &mut Changes<'_, S, R, Self>,
-    ) -> Result<Reply> {
+    ) -> Result<Reply, Halt> {
         let mut state = Keyspace {
             seed: entry.seed,
             changes,
@@ -159,13 +159,13 @@ impl Machine for Commands {
         match entry.payload().split_first() {
             Some((&COMMAND, command)) => {
                 let command = Command::decode_shared(&entry.payload().slice_ref(command))?;
-                apply(&command, &mut state).await
+                apply(&command, &mut state)
             }
-            Some((&EXPIRE, list)) => state.expire(list).await,
-            _ => Err(Error::corrupt(
+            Some((&EXPIRE, list)) => state.expire(list),
+            _ => Err(Halt::Failed(Error::corrupt(
                 "applying an entry",
                 format!("entry {} is neither a command nor a batch", entry.index),
-            )),
+            ))),
         }
     }
 
@@ -287,18 +287,6 @@ impl<S: Storage, R: Runtime> Keyspace<'_, '_, S, R> {
         }
     }
 
-    async fn remove(&mut self, key: &[u8]) -> Result<bool> {
-        let place = internal_key(key);
-        let Some(deadline_ms) = self.changes.deadline_to_count(&place).await? else {
-            if self.changes.is_unseen(&place) {
-                self.changes.delete(place);
-            }
-            return Ok(false);
-        };
-        self.remove_known(key, place, deadline_ms);
-        Ok(true)
-    }
-
     fn remove_known(&mut self, key: &[u8], place: Vec<u8>, deadline_ms: u64) {
         self.forget_deadline(key, deadline_ms);
         self.changes.delete(place);
@@ -307,7 +295,7 @@ impl<S: Storage, R: Runtime> Keyspace<'_, '_, S, R> {
 
     /// Removes the listed keys that still have the listed deadline. For the others, only the listed deadline's entry in
     /// the index is removed.
-    async fn expire(&mut self, list: &[u8]) -> Result<Reply> {
+    fn expire(&mut self, list: &[u8]) -> Result<Reply, Halt> {
         let damaged = || Error::corrupt("applying an entry", "a list of expired keys is damaged");
         let mut list = Decoder::new(list);
         let mut removed = 0;
@@ -315,8 +303,8 @@ impl<S: Storage, R: Runtime> Keyspace<'_, '_, S, R> {
             let deadline_ms = list.varint().ok_or_else(damaged)?;
             let key = list.bytes().ok_or_else(damaged)?;
             let place = internal_key(key);
-            let present = self.changes.deadline(&place).await?;
-            if present != Some(deadline_ms) {
+            let present = self.changes.meta(&place)?;
+            if present.map(|meta| meta.deadline_ms) != Some(deadline_ms) {
                 self.changes.delete(deadline_key(key, deadline_ms));
             } else if !self.is_alive(deadline_ms) {
                 self.remove_known(key, place, deadline_ms);
@@ -337,51 +325,61 @@ impl<S: Storage, R: Runtime> State for Keyspace<'_, '_, S, R> {
         self.seed
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
-        let found = self.changes.get(&internal_key(key)).await?;
-        let alive = found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms));
-        Ok(alive.map(|(bytes, deadline_ms)| Value { bytes, deadline_ms }))
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
+        let found = self.changes.get(&internal_key(key))?;
+        let alive = found.filter(|(_, meta)| self.is_alive(meta.deadline_ms));
+        alive
+            .map(|(bytes, meta)| Value::stored(bytes, meta))
+            .transpose()
     }
 
-    async fn exists(&mut self, key: &[u8]) -> Result<Option<u64>> {
-        let deadline_ms = self.changes.deadline(&internal_key(key)).await?;
-        Ok(deadline_ms.filter(|&deadline_ms| self.is_alive(deadline_ms)))
+    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        let found = self.changes.meta(&internal_key(key))?;
+        let alive = found.filter(|meta| self.is_alive(meta.deadline_ms));
+        alive.map(Meta::stored).transpose()
     }
 
-    async fn put(&mut self, key: &[u8], value: &Bytes, deadline_ms: u64) -> Result<()> {
+    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
         let place = internal_key(key);
-        match self.changes.deadline_to_count(&place).await? {
+        let stored = value.meta().to_store();
+        let deadline_ms = stored.deadline_ms;
+        match self.changes.meta_to_count(&place)? {
             None => self.changes.summary().keys += 1,
-            Some(before_ms) if before_ms == deadline_ms => {
-                self.changes.put(place, value.clone(), deadline_ms);
+            Some(before) if before.deadline_ms == deadline_ms => {
+                self.changes.put(place, value.bytes, stored);
                 return Ok(());
             }
-            Some(before_ms) => self.forget_deadline(key, before_ms),
+            Some(before) => self.forget_deadline(key, before.deadline_ms),
         }
         if deadline_ms != 0 {
             let place = deadline_key(key, deadline_ms);
-            self.changes.put(place, Bytes::new(), 0);
+            let nothing = stored::Meta::default();
+            self.changes.put(place, Bytes::new(), nothing);
             let tally = self.changes.summary();
             tally.with_deadline += 1;
             let earliest_ms = tally.earliest_deadline_ms.unwrap_or(u64::MAX);
             tally.earliest_deadline_ms = Some(earliest_ms.min(deadline_ms));
         }
-        self.changes.put(place, value.clone(), deadline_ms);
+        self.changes.put(place, value.bytes, stored);
         Ok(())
     }
 
-    async fn delete(&mut self, key: &[u8]) -> Result<()> {
-        self.remove(key).await.map(drop)
+    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
+        let place = internal_key(key);
+        match self.changes.meta_to_count(&place)? {
+            Some(before) => self.remove_known(key, place, before.deadline_ms),
+            None if self.changes.is_unseen(&place) => self.changes.delete(place),
+            None => {}
+        }
+        Ok(())
     }
 
-    async fn clear(&mut self) -> Result<()> {
+    fn clear(&mut self) -> Result<(), Halt> {
         // The counts must be exact here: a later correction would count the removed keys again.
-        self.changes.count_all().await?;
+        self.changes.check_counted()?;
         let Some(scope) = self.changes.scope().cloned() else {
-            return Err(Error::corrupt(
-                "applying an entry",
-                "it belongs to no range",
-            ));
+            let detail = "it belongs to no range";
+            return Err(Error::corrupt("applying an entry", detail).into());
         };
         let there = scope.counts;
         let tally = self.changes.summary();

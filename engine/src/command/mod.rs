@@ -75,7 +75,7 @@ pub(crate) use ordered::{key_of_rank, keys_in_order};
 pub use reply::{Encoder, Protocol, Reply};
 pub use routing::KeyUse;
 pub(crate) use state::only_reads;
-pub use state::{AnyState, State, Value};
+pub use state::{Meta, State, Stop, Type, Value};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
 pub(crate) use transaction::is_unchanged;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::number::parse_integer;
+use super::state::Stop;
 use super::{Command, Reply, State};
 use crate::Result;
 
@@ -58,18 +59,18 @@ pub fn check_database(word: &[u8]) -> Result<(), Reply> {
     }
 }
 
-pub(super) async fn rename<S: State>(
+pub(super) fn rename(
     [from, to]: &[Bytes; 2],
     if_absent: bool,
-    state: &mut S,
-) -> Result<Reply> {
-    let Some(value) = state.get(from).await? else {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let Some(value) = state.get(from)? else {
         return Ok(Reply::error("ERR no such key"));
     };
-    let is_free = from != to && (!if_absent || state.exists(to).await?.is_none());
+    let is_free = from != to && (!if_absent || state.meta(to)?.is_none());
     if is_free {
-        state.delete(from).await?;
-        state.put(to, &value.bytes, value.deadline_ms).await?;
+        state.delete(from)?;
+        state.put(to, value)?;
     }
     Ok(if if_absent {
         Reply::Int(is_free.into())
@@ -78,18 +79,18 @@ pub(super) async fn rename<S: State>(
     })
 }
 
-pub(super) async fn copy<S: State>(
+pub(super) fn copy(
     [from, to]: &[Bytes; 2],
     replace: bool,
-    state: &mut S,
-) -> Result<Reply> {
-    let Some(value) = state.get(from).await? else {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let Some(value) = state.get(from)? else {
         return Ok(Reply::Int(0));
     };
-    if !replace && state.exists(to).await?.is_some() {
+    if !replace && state.meta(to)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    state.put(to, &value.bytes, value.deadline_ms).await?;
+    state.put(to, value)?;
     Ok(Reply::Int(1))
 }
 

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::number::parse_integer;
-use super::state::AnyState;
+use super::state::Stop;
 use super::{Reply, State, subcommand};
 use crate::Result;
 
@@ -49,11 +49,11 @@ pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), 
     }
 }
 
-pub(super) async fn object(
+pub(super) fn object(
     (key, aspect): (Bytes, ObjectAspect),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let Some(value) = state.get(&key).await? else {
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let Some(value) = state.get(&key)? else {
         return Ok(Reply::Null);
     };
     let number = parse_integer(&value.bytes);

@@ -45,6 +45,10 @@ impl Reply {
     /// The arguments do not fit the command.
     pub const SYNTAX: Self = Self::error("ERR syntax error");
 
+    /// The key has a value of another type than the command is for.
+    pub const WRONG_TYPE: Self =
+        Self::error("WRONGTYPE Operation against a key holding the wrong kind of value");
+
     /// An argument that must be a number is not one.
     pub const NOT_AN_INTEGER: Self = Self::error("ERR value is not an integer or out of range");
 

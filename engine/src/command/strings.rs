@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::args::Args;
 use super::expiry::{self, ExpiryOption, Unit, set_deadline};
 use super::number::{format_integer, parse_integer};
-use super::state::AnyState;
-use super::{Command, Condition, Expiry, Reply, Set, State};
+use super::state::{Stop, string};
+use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value};
 use crate::Result;
 use crate::record::VALUE_BYTES_MAX;
 
@@ -146,32 +146,35 @@ pub(super) fn parse_decrby(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::IncrBy { key, by })
 }
 
-pub(super) async fn get<S: State>(key: &Bytes, state: &mut S) -> Result<Reply> {
-    Ok(match state.get(key).await? {
+pub(super) fn get(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    Ok(match string(key, state)? {
         Some(value) => Reply::Bulk(value.bytes),
         None => Reply::Null,
     })
 }
 
-pub(super) async fn mget<S: State>(keys: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn mget(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
-        values.push(get(key, state).await?);
+        // A value of another type is none here.
+        let value = state.get(key)?;
+        let value = value.filter(|value| value.of == Type::String);
+        values.push(value.map_or(Reply::Null, |value| Reply::Bulk(value.bytes)));
     }
     Ok(Reply::Array(values))
 }
 
-pub(super) async fn set<S: State>(set: &Set, state: &mut S) -> Result<Reply> {
+pub(super) fn set(set: &Set, state: &mut dyn State) -> Result<Reply, Stop> {
     // The old value is only read if the command depends on it: a plain SET stays blind.
     let mut old_value = Reply::Null;
     let mut old_deadline_ms = None;
     if set.get {
-        if let Some(value) = state.get(&set.key).await? {
+        if let Some(value) = string(&set.key, state)? {
             old_deadline_ms = Some(value.deadline_ms);
             old_value = Reply::Bulk(value.bytes);
         }
     } else if set.condition != Condition::Always || set.expiry == Expiry::Keep {
-        old_deadline_ms = state.exists(&set.key).await?;
+        old_deadline_ms = state.meta(&set.key)?.map(|meta| meta.deadline_ms);
     }
     let wanted = match set.condition {
         Condition::Always => true,
@@ -187,66 +190,69 @@ pub(super) async fn set<S: State>(set: &Set, state: &mut S) -> Result<Reply> {
         Expiry::Set(deadline) => deadline.resolve(state.now_ms()),
     };
     match deadline_ms {
-        Some(deadline_ms) => state.put(&set.key, &set.value, deadline_ms).await?,
+        Some(deadline_ms) => {
+            let value = Value::string(set.value.clone(), deadline_ms);
+            state.put(&set.key, value)?;
+        }
         // Set, and expired at once.
-        None => state.delete(&set.key).await?,
+        None => state.delete(&set.key)?,
     }
     Ok(if set.get { old_value } else { Reply::OK })
 }
 
-pub(super) async fn setnx<S: State>(key: &Bytes, value: &Bytes, state: &mut S) -> Result<Reply> {
-    if state.exists(key).await?.is_some() {
+pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    if state.meta(key)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    state.put(key, value, 0).await?;
+    state.put(key, Value::string(value.clone(), 0))?;
     Ok(Reply::Int(1))
 }
 
-pub(super) async fn getset<S: State>(key: &Bytes, value: &Bytes, state: &mut S) -> Result<Reply> {
-    let old = get(key, state).await?;
-    state.put(key, value, 0).await?;
+pub(super) fn getset(key: &Bytes, value: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let old = get(key, state)?;
+    state.put(key, Value::string(value.clone(), 0))?;
     Ok(old)
 }
 
-pub(super) async fn getdel(key: Bytes, state: &mut AnyState<'_>) -> Result<Reply> {
-    let old = get(&key, state).await?;
+pub(super) fn getdel(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let old = get(&key, state)?;
     if old != Reply::Null {
-        state.delete(&key).await?;
+        state.delete(&key)?;
     }
     Ok(old)
 }
 
-pub(super) async fn getex<S: State>(key: &Bytes, expiry: Expiry, state: &mut S) -> Result<Reply> {
-    let Some(value) = state.get(key).await? else {
+pub(super) fn getex(key: &Bytes, expiry: Expiry, state: &mut dyn State) -> Result<Reply, Stop> {
+    let Some(value) = string(key, state)? else {
         return Ok(Reply::Null);
     };
     // PERSIST of a key without a deadline writes nothing.
     if !(expiry == Expiry::Clear && value.deadline_ms == 0) {
-        set_deadline(key, expiry, state).await?;
+        set_deadline(key, expiry, state)?;
     }
     Ok(Reply::Bulk(value.bytes))
 }
 
-pub(super) async fn mset<S: State>(pairs: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn mset(pairs: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     for pair in pairs.chunks_exact(2) {
-        state.put(&pair[0], &pair[1], 0).await?;
+        state.put(&pair[0], Value::string(pair[1].clone(), 0))?;
     }
     Ok(Reply::OK)
 }
 
-pub(super) async fn msetnx<S: State>(pairs: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn msetnx(pairs: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     for key in pairs.iter().step_by(2) {
-        if state.exists(key).await?.is_some() {
+        if state.meta(key)?.is_some() {
             return Ok(Reply::Int(0));
         }
     }
-    mset(pairs, state).await?;
+    mset(pairs, state)?;
     Ok(Reply::Int(1))
 }
 
-pub(super) async fn append<S: State>(key: &Bytes, tail: &Bytes, state: &mut S) -> Result<Reply> {
-    let Some(old) = state.get(key).await? else {
-        state.put(key, tail, 0).await?;
+pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let Some(old) = string(key, state)? else {
+        state.put(key, Value::string(tail.clone(), 0))?;
         return Ok(length(tail.len()));
     };
     let len = old.bytes.len() + tail.len();
@@ -257,13 +263,13 @@ pub(super) async fn append<S: State>(key: &Bytes, tail: &Bytes, state: &mut S) -
         let mut value = Vec::with_capacity(len);
         value.extend_from_slice(&old.bytes);
         value.extend_from_slice(tail);
-        state.put(key, &value.into(), old.deadline_ms).await?;
+        state.put(key, Value::string(value, old.deadline_ms))?;
     }
     Ok(length(len))
 }
 
-pub(super) async fn strlen<S: State>(key: &Bytes, state: &mut S) -> Result<Reply> {
-    let value = state.get(key).await?;
+pub(super) fn strlen(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+    let value = string(key, state)?;
     Ok(length(value.map_or(0, |value| value.bytes.len())))
 }
 
@@ -272,8 +278,8 @@ pub(super) fn length(len: usize) -> Reply {
     Reply::Int(i64::try_from(len).unwrap_or(i64::MAX))
 }
 
-pub(super) async fn incr_by<S: State>(key: &Bytes, by: i64, state: &mut S) -> Result<Reply> {
-    let (old, deadline_ms) = match state.get(key).await? {
+pub(super) fn incr_by(key: &Bytes, by: i64, state: &mut dyn State) -> Result<Reply, Stop> {
+    let (old, deadline_ms) = match string(key, state)? {
         None => (0, 0),
         Some(value) => match parse_integer(&value.bytes) {
             Some(number) => (number, value.deadline_ms),
@@ -285,7 +291,7 @@ pub(super) async fn incr_by<S: State>(key: &Bytes, by: i64, state: &mut S) -> Re
     };
     let mut text = Vec::with_capacity(20);
     format_integer(&mut text, sum);
-    state.put(key, &text.into(), deadline_ms).await?;
+    state.put(key, Value::string(text, deadline_ms))?;
     Ok(Reply::Int(sum))
 }
 

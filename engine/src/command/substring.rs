@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::AnyState;
+use super::state::{Stop, string};
 use super::strings::{TOO_LONG, length};
-use super::{Reply, State};
+use super::{Reply, State, Value};
 use crate::Result;
 use crate::record::VALUE_BYTES_MAX;
 
@@ -38,11 +38,11 @@ pub(super) fn is_reversed(start: i64, end: i64) -> bool {
     start < 0 && end < 0 && start > end
 }
 
-pub(super) async fn getrange(
+pub(super) fn getrange(
     (key, start, end): (Bytes, i64, i64),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let value = state.get(&key).await?.filter(|_| !is_reversed(start, end));
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let value = string(&key, state)?.filter(|_| !is_reversed(start, end));
     let part = value.and_then(|value| {
         let (start, end) = stretch(start, end, value.bytes.len() as u64)?;
         Some(value.bytes.slice(start as usize..=end as usize))
@@ -50,11 +50,11 @@ pub(super) async fn getrange(
     Ok(Reply::Bulk(part.unwrap_or_default()))
 }
 
-pub(super) async fn setrange(
+pub(super) fn setrange(
     (key, offset, part): (Bytes, u64, Bytes),
-    state: &mut AnyState<'_>,
-) -> Result<Reply> {
-    let old = state.get(&key).await?;
+    state: &mut dyn State,
+) -> Result<Reply, Stop> {
+    let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
     if part.is_empty() {
         return Ok(length(old.len()));
@@ -66,9 +66,9 @@ pub(super) async fn setrange(
     }
     let mut value = grown(&old, end);
     value[offset..end].copy_from_slice(&part);
-    let value = Bytes::from(value);
-    state.put(&key, &value, deadline_ms).await?;
-    Ok(length(value.len()))
+    let len = value.len();
+    state.put(&key, Value::string(value, deadline_ms))?;
+    Ok(length(len))
 }
 
 /// A copy of a value, padded with zeros up to `len`.

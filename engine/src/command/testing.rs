@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use futures_lite::future::block_on;
 
-use super::{Command, Parsed, Reply, State, Value, apply, table};
+use super::{Command, Meta, Parsed, Reply, State, Value, apply, table};
 use crate::Result;
+use crate::db::Halt;
 
 /// Every command, with every option.
 pub(super) const LINES: &[&str] = &[
@@ -115,7 +115,7 @@ impl Store {
             Err(reply) => return show(&reply),
         };
         assert_encodes(&command);
-        show(&block_on(apply(&command, self)).unwrap())
+        show(&apply(&command, self).unwrap())
     }
 }
 
@@ -156,27 +156,26 @@ impl State for Store {
         7
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
         let value = self.keys.get(key).cloned();
         Ok(value.filter(|value| value.deadline_ms == 0 || value.deadline_ms > self.now_ms))
     }
 
-    async fn exists(&mut self, key: &[u8]) -> Result<Option<u64>> {
-        Ok(self.get(key).await?.map(|value| value.deadline_ms))
+    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        Ok(self.get(key)?.map(|value| value.meta()))
     }
 
-    async fn put(&mut self, key: &[u8], value: &Bytes, deadline_ms: u64) -> Result<()> {
-        let bytes = Bytes::copy_from_slice(value);
-        self.keys.insert(key.to_vec(), Value { bytes, deadline_ms });
+    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+        self.keys.insert(key.to_vec(), value);
         Ok(())
     }
 
-    async fn delete(&mut self, key: &[u8]) -> Result<()> {
+    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
         self.keys.remove(key);
         Ok(())
     }
 
-    async fn clear(&mut self) -> Result<()> {
+    fn clear(&mut self) -> Result<(), Halt> {
         self.keys.clear();
         Ok(())
     }

@@ -4,8 +4,10 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::apply::apply_one;
-use super::{Command, Reply, State, Value};
+use super::state::Stop;
+use super::{Command, Reply, State, Type, Value};
 use crate::Result;
+use crate::db::Halt;
 
 /// Commands that take effect atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,46 +69,44 @@ fn mark(value: &Value) -> Bytes {
     let mut hasher = Xxh3Default::new();
     hasher.update(&value.deadline_ms.to_le_bytes());
     hasher.update(&value.bytes);
+    if value.of != Type::String {
+        hasher.update(value.of.name().as_bytes());
+    }
     Bytes::copy_from_slice(&hasher.digest128().to_le_bytes())
 }
 
-pub(super) async fn watch<S: State>(keys: &[Bytes], state: &mut S) -> Result<Reply> {
+pub(super) fn watch(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
     let mut marks = Vec::with_capacity(keys.len());
     for key in keys {
-        let value = state.get(key).await?;
+        let value = state.get(key)?;
         marks.push(value.map_or(Reply::Null, |value| Reply::Bulk(mark(&value))));
     }
     Ok(Reply::Array(marks))
 }
 
 /// Whether the watched keys have not changed.
-pub(crate) async fn is_unchanged<S: State>(
-    transaction: &Transaction,
-    state: &mut S,
-) -> Result<bool> {
+pub(crate) fn is_unchanged(transaction: &Transaction, state: &mut dyn State) -> Result<bool, Halt> {
     for Watched { key, seen } in &transaction.watched {
-        if state.get(key).await?.as_ref().map(mark) != *seen {
+        if state.get(key)?.as_ref().map(mark) != *seen {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-pub(super) async fn exec<S: State>(transaction: &Transaction, state: &mut S) -> Result<Reply> {
-    if !is_unchanged(transaction, state).await? {
+pub(super) fn exec(transaction: &Transaction, state: &mut dyn State) -> Result<Reply, Stop> {
+    if !is_unchanged(transaction, state)? {
         return Ok(Reply::NullArray);
     }
     let mut replies = Vec::with_capacity(transaction.commands.len());
     for command in &transaction.commands {
-        replies.push(apply_one(command, state).await?);
+        replies.push(apply_one(command, state)?);
     }
     Ok(Reply::Array(replies))
 }
 
 #[cfg(test)]
 mod tests {
-    use futures_lite::future::block_on;
-
     use super::super::testing::{Store, parse, words};
     use super::super::{apply, testing};
     use super::*;
@@ -115,13 +115,12 @@ mod tests {
         let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
         let command = Command::Exec(Box::new(Transaction::new(watched, commands)));
         testing::assert_encodes(&command);
-        block_on(apply(&command, store)).unwrap()
+        apply(&command, store).unwrap()
     }
 
     fn watch(store: &mut Store, keys: &str) -> Vec<Watched> {
         let keys = words(keys);
-        let Reply::Array(marks) = block_on(apply(&Command::Watch(keys.clone()), store)).unwrap()
-        else {
+        let Reply::Array(marks) = apply(&Command::Watch(keys.clone()), store).unwrap() else {
             panic!("not a list");
         };
         let seen = marks.into_iter().map(|mark| match mark {

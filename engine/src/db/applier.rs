@@ -14,12 +14,13 @@ use super::boxed::boxed;
 use super::changes::Write;
 use super::core::Core;
 use super::flush::Frozen;
+use super::lookups::Meta;
 use super::machine::Machine;
 use super::watch::Untold;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::values::ValueRef;
 use crate::memory::ChunkSet;
-use crate::record::{Kind, RangeDelete, Record, hash_key};
+use crate::record::{Kind, RangeDelete, Record, ValueType, hash_key};
 use crate::signal::Signal;
 use crate::{Error, ErrorKind, MaybeSend, Result, Runtime, Storage, Work};
 
@@ -78,7 +79,13 @@ impl<S: Storage> Applier<S> {
                     key,
                     value,
                     deadline_ms,
-                } => self.put(core, key, value, deadline_ms, || payload.slice_ref(value))?,
+                } => {
+                    let meta = Meta {
+                        of: ValueType::BYTES,
+                        deadline_ms,
+                    };
+                    self.put(core, key, value, meta, || payload.slice_ref(value))?;
+                }
                 Op::Delete { key } => self.delete(core, key)?,
                 Op::DeleteRange { start, end } => self.delete_range(core, start, end),
             }
@@ -97,8 +104,15 @@ impl<S: Storage> Applier<S> {
                 Write::Put {
                     key,
                     value,
+                    of,
                     deadline_ms,
-                } => self.put(core, key, value, *deadline_ms, || value.clone())?,
+                } => {
+                    let meta = Meta {
+                        of: *of,
+                        deadline_ms: *deadline_ms,
+                    };
+                    self.put(core, key, value, meta, || value.clone())?;
+                }
                 Write::Delete { key } => self.delete(core, key)?,
                 Write::DeleteRange { start, end } => self.delete_range(core, start, end.as_deref()),
             }
@@ -112,14 +126,14 @@ impl<S: Storage> Applier<S> {
         core: &Core<S, R, M>,
         key: &[u8],
         value: &[u8],
-        deadline_ms: u64,
+        meta: Meta,
         shared: impl FnOnce() -> Bytes,
     ) -> Result<()> {
         self.seq += 1;
         if value.len() >= core.options.large_value_bytes {
-            return self.put_large(core, key, shared(), deadline_ms);
+            return self.put_large(core, key, shared(), meta);
         }
-        self.write_record(core, key, Kind::Put, deadline_ms, value)
+        self.write_record(core, key, Kind::Put(meta.of), meta.deadline_ms, value)
     }
 
     fn delete<R: Runtime, M: Machine>(&mut self, core: &Core<S, R, M>, key: &[u8]) -> Result<()> {
@@ -132,7 +146,7 @@ impl<S: Storage> Applier<S> {
         core: &Core<S, R, M>,
         key: &[u8],
         value: Bytes,
-        deadline_ms: u64,
+        meta: Meta,
     ) -> Result<()> {
         let len = value.len() as u64;
         // A slice would keep the whole entry alive; most large values are entries of their own.
@@ -145,7 +159,8 @@ impl<S: Storage> Applier<S> {
         };
         let mut encoded = Vec::with_capacity(24);
         reference.encode(&mut encoded);
-        self.write_record(core, key, Kind::PutSeparated, deadline_ms, &encoded)
+        let kind = Kind::PutSeparated(meta.of);
+        self.write_record(core, key, kind, meta.deadline_ms, &encoded)
     }
 
     #[inline]

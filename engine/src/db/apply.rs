@@ -16,8 +16,10 @@ use super::changes::{Changes, Scope, Write};
 use super::commit::Pending;
 use super::core::Core;
 use super::entry::{Content, Entry};
+use super::lookups::{Halt, Lookups};
 use super::machine::{Counts, Machine};
 use super::ranges::Before;
+use crate::record::ValueType;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// Memtables that may wait to be flushed before more is applied.
@@ -74,12 +76,20 @@ impl<S: Storage> Applier<S> {
         entry: &Entry,
         counts: Counts,
     ) -> Result<(M::Reply, Effects)> {
-        let mut changes = Changes::new(core, entry.time_ms, self.seq);
-        if M::HAS_RANGES {
-            let span = M::span(range);
-            changes = changes.within(Scope { span, counts });
-        }
-        let reply = core.machine.apply(entry, &mut changes).await?;
+        let mut below = Lookups::new(core, self.seq);
+        let (reply, changes) = loop {
+            let mut changes = Changes::new(&below, entry.time_ms);
+            if M::HAS_RANGES {
+                let span = M::span(range);
+                changes = changes.within(Scope { span, counts });
+            }
+            match core.machine.apply(entry, &mut changes) {
+                Ok(reply) => break (reply, changes),
+                Err(Halt::Cold(cold)) => boxed(below.load(cold)).await?,
+                Err(Halt::Uncounted) => boxed(core.count_while_applying()).await?,
+                Err(Halt::Failed(error)) => return Err(error),
+            }
+        };
         let mut effects = Effects {
             clears: M::HAS_RANGES && core.is_archived(range) && changes.clears(),
             ..Effects::default()
@@ -335,6 +345,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
             writes: vec![Write::Put {
                 key: Bytes::copy_from_slice(key),
                 value: Bytes::copy_from_slice(value),
+                of: ValueType::BYTES,
                 deadline_ms: 0,
             }],
             ..Effects::default()

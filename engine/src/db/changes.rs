@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering::Relaxed;
 use bytes::Bytes;
 use hashbrown::HashMap;
 
-use super::core::Core;
+use super::lookups::{Halt, Lookups, Meta};
 use super::machine::{Counts, Machine};
 use super::ranges::Span;
 use super::read::Known;
-use crate::record::hash_key;
-use crate::{Result, Runtime, Storage};
+use crate::record::{ValueType, hash_key};
+use crate::{Runtime, Storage};
 
 /// From so many writes on they are looked up in a map.
 const MANY: usize = 32;
@@ -21,6 +21,7 @@ pub(crate) enum Write {
     Put {
         key: Bytes,
         value: Bytes,
+        of: ValueType,
         deadline_ms: u64,
     },
     Delete {
@@ -34,13 +35,20 @@ pub(crate) enum Write {
 
 impl Write {
     /// What this write leaves of `key`, if it concerns the key.
-    fn leaves(&self, key: &[u8]) -> Option<Option<(&Bytes, u64)>> {
+    fn leaves(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
         match self {
             Self::Put {
                 key: other,
                 value,
+                of,
                 deadline_ms,
-            } => (other == key).then_some(Some((value, *deadline_ms))),
+            } => (other == key).then_some(Some((
+                value,
+                Meta {
+                    of: *of,
+                    deadline_ms: *deadline_ms,
+                },
+            ))),
             Self::Delete { key: other } => (other == key).then_some(None),
             Self::DeleteRange { start, end } => {
                 let covers = key >= &start[..] && end.as_ref().is_none_or(|end| key < &end[..]);
@@ -59,9 +67,8 @@ pub(crate) struct Scope {
 
 /// The state as of the entry before, with the entry's own writes over it.
 pub struct Changes<'a, S: Storage, R: Runtime, M: Machine> {
-    core: &'a Core<S, R, M>,
+    below: &'a Lookups<'a, S, R, M>,
     now_ms: u64,
-    seq: u64,
     /// In order. Mostly few, and then a list is faster than a map.
     writes: Vec<Write>,
     /// Where the last write to each key is among them, once they are many.
@@ -77,11 +84,10 @@ pub struct Changes<'a, S: Storage, R: Runtime, M: Machine> {
 }
 
 impl<'a, S: Storage, R: Runtime, M: Machine> Changes<'a, S, R, M> {
-    pub(crate) fn new(core: &'a Core<S, R, M>, now_ms: u64, seq: u64) -> Self {
+    pub(crate) fn new(below: &'a Lookups<'a, S, R, M>, now_ms: u64) -> Self {
         Self {
-            core,
+            below,
             now_ms,
-            seq,
             writes: Vec::new(),
             places: HashMap::default(),
             ranges: Vec::new(),
@@ -108,39 +114,54 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Changes<'a, S, R, M> {
         self.now_ms
     }
 
-    /// The value and the deadline (0 for never) of `key`, expired or not; `None` if it is not there.
-    pub async fn get(&mut self, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
+    /// The value of `key`, expired or not; `None` if it is not there.
+    ///
+    /// # Errors
+    /// Those of [`Halt`].
+    pub fn get(&mut self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
         if let Some(written) = self.written(key) {
-            return Ok(written);
+            return Ok(written.map(|(value, meta)| (value.clone(), meta)));
         }
-        self.core.counters.apply_reads.fetch_add(1, Relaxed);
-        self.core.get(key, self.seq, &mut ()).await
+        self.count_read();
+        self.below.get(key)
     }
 
-    /// The deadline (0 for never) of `key`, expired or not, without fetching a large value; `None` if it
-    /// is not there.
-    pub async fn deadline(&mut self, key: &[u8]) -> Result<Option<u64>> {
+    /// What is stored of `key` besides its value, expired or not; `None` if it is not there.
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
         if let Some(written) = self.written(key) {
-            return Ok(written.map(|(_, deadline_ms)| deadline_ms));
+            return Ok(written.map(|(_, meta)| meta));
         }
-        self.core.counters.apply_reads.fetch_add(1, Relaxed);
-        let found = self.core.find(key, self.seq, &mut ()).await?;
-        Ok(found.map(|found| found.deadline_ms))
+        self.count_read();
+        self.below.meta(key)
     }
 
-    /// As [`Self::deadline`], for a machine that is about to write or delete `key` and needs the answer for its counts
+    fn count_read(&self) {
+        let counters = &self.below.core().counters;
+        counters.apply_reads.fetch_add(1, Relaxed);
+    }
+
+    /// As [`Self::meta`], for a machine that is about to write or delete `key` and needs the answer for its counts
     /// only. While a node's log is replayed a key that memory does not know is assumed to be absent, and counted later.
-    pub async fn deadline_to_count(&mut self, key: &[u8]) -> Result<Option<u64>> {
-        let core = self.core;
-        if self.written(key).is_none()
-            && core.log.replaying.load(Relaxed)
+    ///
+    /// # Errors
+    /// As [`Self::get`].
+    pub fn meta_to_count(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        let core = self.below.core();
+        if core.log.replaying.load(Relaxed)
+            && self.written(key).is_none()
             && core.log.blind_writes.are_open()
             && !core.tree.unflushed_ranges.any()
         {
-            let known = core.known(hash_key(key), key, self.seq, &mut Vec::new())?;
+            let known = core.known(hash_key(key), key, self.below.seq(), &mut Vec::new())?;
             match known {
-                Known::Here { deadline_ms } | Known::Separated { deadline_ms, .. } => {
-                    return Ok(Some(deadline_ms));
+                Known::Here { of, deadline_ms }
+                | Known::Separated {
+                    of, deadline_ms, ..
+                } => {
+                    return Ok(Some(Meta { of, deadline_ms }));
                 }
                 Known::Absent => return Ok(None),
                 Known::Cold => {
@@ -150,43 +171,48 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Changes<'a, S, R, M> {
                 Known::Older => {}
             }
         }
-        self.deadline(key).await
+        self.meta(key)
     }
 
-    /// Whether [`Self::deadline_to_count`] has just assumed that `key` is absent.
+    /// Whether [`Self::meta_to_count`] has just assumed that `key` is absent.
     pub fn is_unseen(&self, key: &[u8]) -> bool {
         self.unseen.as_ref().is_some_and(|unseen| unseen == key)
     }
 
-    /// Counts all keys that were written without a look-up before this entry.
-    pub async fn count_all(&mut self) -> Result<()> {
-        self.core.count_while_applying().await
+    /// Fails unless the counts of all ranges are exact.
+    ///
+    /// # Errors
+    /// `Uncounted`.
+    pub fn check_counted(&self) -> Result<(), Halt> {
+        match self.below.core().log.blind_writes.are_open() {
+            true => Err(Halt::Uncounted),
+            false => Ok(()),
+        }
     }
 
     /// What this entry has already done to `key`, if anything.
-    fn written(&self, key: &[u8]) -> Option<Option<(Bytes, u64)>> {
-        let left = if self.places.is_empty() {
+    fn written(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
+        if self.places.is_empty() {
             let mut writes = self.writes.iter().rev();
-            writes.find_map(|write| write.leaves(key))
-        } else {
-            let last = self.places.get(key).copied();
-            let ranges = self.ranges.iter().copied();
-            let mut newest: Vec<usize> = last.into_iter().chain(ranges).collect();
-            newest.sort_unstable();
-            let mut newest = newest.into_iter().rev();
-            newest.find_map(|place| self.writes[place].leaves(key))
-        };
-        left.map(|left| left.map(|(value, deadline_ms)| (value.clone(), deadline_ms)))
+            return writes.find_map(|write| write.leaves(key));
+        }
+        let last = self.places.get(key).copied();
+        let ranges = self.ranges.iter().copied();
+        let mut newest: Vec<usize> = last.into_iter().chain(ranges).collect();
+        newest.sort_unstable();
+        let mut newest = newest.into_iter().rev();
+        newest.find_map(|place| self.writes[place].leaves(key))
     }
 
     /// Sets `key`.
-    pub fn put(&mut self, key: impl Into<Bytes>, value: Bytes, deadline_ms: u64) {
+    pub fn put(&mut self, key: impl Into<Bytes>, value: Bytes, meta: Meta) {
         let key = key.into();
         self.note(&key);
         self.writes.push(Write::Put {
             key,
             value,
-            deadline_ms,
+            of: meta.of,
+            deadline_ms: meta.deadline_ms,
         });
     }
 

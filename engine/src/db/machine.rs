@@ -7,10 +7,12 @@
 use super::changes::Changes;
 use super::conditional::Conditional;
 use super::entry::Entry;
+use super::lookups::{Halt, Meta};
 use super::ranges::Span;
 use super::watch::Change;
+use crate::record::ValueType;
 use crate::storage::{MaybeSend, MaybeSync};
-use crate::{Error, Result, Runtime, Storage};
+use crate::{Error, Runtime, Storage};
 
 /// How many keys there are, or by how many a change moves that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -49,13 +51,16 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
     /// What an entry changes in the machine itself.
     type Summary: Clone + Default + MaybeSend + MaybeSync;
 
-    /// Carries an entry out: reads through `changes`, writes into it. Called again from the start if it is
-    /// interrupted, so it must touch nothing but `changes`. An error is one of storage and stops the store.
+    /// Carries an entry out: reads through `changes`, writes into it. Called again from the start if it is halted, so
+    /// it must touch nothing but `changes`.
+    ///
+    /// # Errors
+    /// Those that `changes` gives, and `Failed` for an entry that makes no sense: that stops the store.
     fn apply<S: Storage, R: Runtime>(
         &self,
         entry: &Entry,
         changes: &mut Changes<'_, S, R, Self>,
-    ) -> impl Future<Output = Result<Self::Reply>> + MaybeSend
+    ) -> Result<Self::Reply, Halt>
     where
         Self: Sized;
 
@@ -149,23 +154,24 @@ impl Machine for BatchesOnly {
 
     const HAS_RANGES: bool = false;
 
-    async fn apply<S: Storage, R: Runtime>(
+    fn apply<S: Storage, R: Runtime>(
         &self,
         entry: &Entry,
         changes: &mut Changes<'_, S, R, Self>,
-    ) -> Result<bool> {
+    ) -> Result<bool, Halt> {
         let Some(conditional) = Conditional::decode(entry.payload()) else {
-            return Err(Error::corrupt(
+            let error = Error::corrupt(
                 "applying an entry",
                 format!(
                     "entry {} is not a batch: this store was written by a node",
                     entry.index
                 ),
-            ));
+            );
+            return Err(error.into());
         };
         let now_ms = changes.now_ms();
-        let found = changes.get(conditional.key).await?;
-        let found = found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > now_ms);
+        let found = changes.get(conditional.key)?;
+        let found = found.filter(|(_, meta)| meta.deadline_ms == 0 || meta.deadline_ms > now_ms);
         if found.as_ref().map(|(value, _)| &value[..]) != conditional.expected {
             return Ok(false);
         }
@@ -173,7 +179,11 @@ impl Machine for BatchesOnly {
         match conditional.value {
             Some(value) => {
                 let value = entry.payload().slice_ref(value);
-                changes.put(key, value, conditional.deadline_ms);
+                let meta = Meta {
+                    of: ValueType::BYTES,
+                    deadline_ms: conditional.deadline_ms,
+                };
+                changes.put(key, value, meta);
             }
             None => changes.delete(key),
         }

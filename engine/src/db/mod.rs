@@ -22,6 +22,7 @@ mod entry;
 mod explain;
 mod flush;
 mod health;
+mod lookups;
 mod machine;
 mod options;
 mod outputs;
@@ -60,6 +61,7 @@ pub use entry::{Content, Entry};
 use explain::Timed;
 pub use explain::{Explanation, Step};
 pub use health::Access;
+pub use lookups::{Cold, Halt, Meta};
 pub use machine::{BatchesOnly, Counts, Machine};
 pub use options::{Options, Sync};
 pub use ranges::Span as RangeSpan;
@@ -75,6 +77,7 @@ use self::boxed::boxed;
 pub(crate) use self::commit::{Pending, Replies, ReplySlot, Ticket};
 use self::core::Core;
 pub(crate) use self::health::Effect;
+pub(crate) use self::lookups::Lookups;
 pub(crate) use self::ranges::{
     AMNESIAC, Applied, AsyncRecords, Found as FoundRange, Ingested, LogOperation, Replacement,
     Standing, StoredHardState, read_manifest,
@@ -267,7 +270,7 @@ impl<S: Storage, R: Runtime, M: Machine> Db<S, R, M> {
     #[inline]
     pub fn get_now(&self, key: &[u8], out: &mut Vec<u8>) -> Result<Option<bool>> {
         let core = self.core();
-        core.get_now(key, out, |deadline_ms| Some(core.is_alive(deadline_ms)))
+        core.get_now(key, out, |meta| Some(core.is_alive(meta.deadline_ms)))
     }
 
     /// The values of several keys, each as [`Db::get`] would answer. Faster than one after the other, as
@@ -543,18 +546,19 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         deadline_ms == 0 || deadline_ms > self.runtime.wall_ms()
     }
 
-    /// See [`Db::get_now`]. `is_alive` judges a deadline, or leaves it to a caller that can wait.
+    /// See [`Db::get_now`]. `is_alive` judges what is stored beside the value, or leaves that to a
+    /// caller that can wait.
     #[inline]
     pub(crate) fn get_now(
         &self,
         key: &[u8],
         out: &mut Vec<u8>,
-        is_alive: impl Fn(u64) -> Option<bool>,
+        is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
         let before = out.len();
         let hash = hash_key(key);
         let found = match self.known(hash, key, self.tree.visible.load(Acquire), out)? {
-            Known::Here { deadline_ms, .. } => is_alive(deadline_ms),
+            Known::Here { of, deadline_ms } => is_alive(Meta { of, deadline_ms }),
             Known::Absent => Some(false),
             Known::Separated { .. } | Known::Older => None,
             Known::Cold => return self.get_cold_now(hash, key, out, is_alive),
@@ -572,7 +576,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         hash: u64,
         key: &[u8],
         out: &mut Vec<u8>,
-        is_alive: impl Fn(u64) -> Option<bool>,
+        is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
         let Some(found) = self.find_cold_now(hash, key) else {
             return Ok(None);
@@ -580,7 +584,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let Some(found) = found? else {
             return Ok(Some(false));
         };
-        Ok(match is_alive(found.deadline_ms) {
+        Ok(match is_alive(found.meta()) {
             Some(true) => found.inline().map(|value| {
                 out.extend_from_slice(value);
                 true

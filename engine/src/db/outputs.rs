@@ -130,8 +130,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Outputs<'a, S, R, M> {
         };
         let mut encoded = Vec::with_capacity(24);
         reference.encode(&mut encoded);
+        let of = record.kind.value_type().unwrap_or_default();
         let record = Record {
-            kind: Kind::PutSeparated,
+            kind: Kind::PutSeparated(of),
             value: &encoded,
             ..record
         };
@@ -152,7 +153,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Outputs<'a, S, R, M> {
             self.table = Some(self.begin_table().await?);
         }
         let rewritten = match record.kind {
-            Kind::PutSeparated => self.place_large(record.value).await?,
+            Kind::PutSeparated(_) => self.place_large(record.value).await?,
             _ => None,
         };
         let Some(table) = &mut self.table else {

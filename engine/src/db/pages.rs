@@ -99,7 +99,7 @@ mod tests {
                 let record = Record {
                     key: b"key",
                     seq: n,
-                    kind: Kind::Put,
+                    kind: Kind::PUT,
                     deadline_ms: 0,
                     value: &value,
                 };

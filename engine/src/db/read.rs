@@ -9,19 +9,22 @@ use bytes::Bytes;
 use super::applier::IN_MEMTABLE;
 use super::core::Core;
 use super::explain::DbTrace;
+use super::lookups::Meta;
 use super::machine::Machine;
 use super::snapshot::Brief;
 use super::view::View;
 use crate::lsm::levels::TableMeta;
 use crate::lsm::sstable::{self, Table};
 use crate::lsm::values::ValueRef;
-use crate::memory::Probe;
-use crate::record::{Kind, Record, SEQ_MAX, hash_key};
+use crate::memory::{Probe, ValueOut};
+use crate::record::{Kind, Record, SEQ_MAX, ValueType, hash_key};
 use crate::{Reader, Result, Runtime, Storage};
 
 /// The version of a key that a reader sees. It may have expired.
 #[derive(Clone, Debug)]
 pub(crate) struct Found {
+    /// What kind of value it is.
+    pub of: ValueType,
     /// When it expires, in milliseconds since the Unix epoch; 0 for never.
     pub deadline_ms: u64,
     at: ValueAt,
@@ -36,12 +39,27 @@ enum ValueAt {
 impl Found {
     /// `None` for a tombstone.
     fn new(kind: Kind, deadline_ms: u64, value: Bytes, table: u64) -> Result<Option<Self>> {
-        let at = match kind {
+        let (of, at) = match kind {
             Kind::Delete => return Ok(None),
-            Kind::Put => ValueAt::Inline(value),
-            Kind::PutSeparated => ValueAt::Separated(ValueRef::decode_in(&value, table)?),
+            Kind::Put(of) => (of, ValueAt::Inline(value)),
+            Kind::PutSeparated(of) => {
+                let reference = ValueRef::decode_in(&value, table)?;
+                (of, ValueAt::Separated(reference))
+            }
         };
-        Ok(Some(Self { deadline_ms, at }))
+        Ok(Some(Self {
+            of,
+            deadline_ms,
+            at,
+        }))
+    }
+
+    /// What is stored besides the value.
+    pub(crate) fn meta(&self) -> Meta {
+        Meta {
+            of: self.of,
+            deadline_ms: self.deadline_ms,
+        }
     }
 
     /// The value, if it lies with its key.
@@ -61,9 +79,10 @@ impl Found {
 /// What memory alone knows of a key.
 pub(crate) enum Known {
     /// It is there; the value was appended to the caller's buffer.
-    Here { deadline_ms: u64 },
+    Here { of: ValueType, deadline_ms: u64 },
     /// It is there, and its value is separated.
     Separated {
+        of: ValueType,
         deadline_ms: u64,
         reference: ValueRef,
     },
@@ -78,20 +97,36 @@ pub(crate) enum Known {
 impl Known {
     fn into_found(self, value: Vec<u8>) -> Option<Found> {
         match self {
-            Self::Here { deadline_ms } => Some(Found {
+            Self::Here { of, deadline_ms } => Some(Found {
+                of,
                 deadline_ms,
                 at: ValueAt::Inline(value.into()),
             }),
             Self::Separated {
+                of,
                 deadline_ms,
                 reference,
             } => Some(Found {
+                of,
                 deadline_ms,
                 at: ValueAt::Separated(reference),
             }),
             Self::Absent | Self::Older | Self::Cold => None,
         }
     }
+}
+
+/// What the hash table has for a reader.
+enum Visible {
+    Hit {
+        kind: Kind,
+        deadline_ms: u64,
+    },
+    /// A version that a range delete hides.
+    Hidden,
+    /// A version that is newer than the reader's snapshot.
+    Newer,
+    Missing,
 }
 
 /// The state of one read below the hash table: what holds for a memtable holds for every older source.
@@ -197,7 +232,7 @@ impl<'a> Search<'a> {
             return Ok(None);
         }
         let is_alive = found.deadline_ms == 0 || found.deadline_ms > self.fill_alive_ms;
-        if found.kind == Kind::Put
+        if matches!(found.kind, Kind::Put(_))
             && self.hidden_below == 0
             && self.seq_max >= self.read_seq
             && is_alive
@@ -214,16 +249,13 @@ impl<'a> Search<'a> {
         Found::new(found.kind, found.deadline_ms, found.value, table)
     }
 
-    /// Asks the tables for a key that no memtable has, without waiting: `None` if a block is not cached.
+    /// Asks the tables, without waiting: `None` if a block is not cached.
     #[inline]
     fn tables_now<S: Storage, R: Runtime, M: Machine>(
         &mut self,
         core: &Core<S, R, M>,
         view: &View<S>,
     ) -> Option<Result<Option<Found>>> {
-        if let Err(error) = self.ask_memtables(view, false, &mut ()) {
-            return Some(Err(error));
-        }
         for (level, meta) in view.levels.holding(self.key) {
             let table = match view.table(meta.id) {
                 Ok(table) => table,
@@ -242,6 +274,17 @@ impl<'a> Search<'a> {
     }
 }
 
+/// A large value that no table refers to yet; `None` if it has been flushed since.
+fn large_in_memtable<S: Storage>(view: &View<S>, reference: &ValueRef) -> Option<Bytes> {
+    let (memtable, place) = (
+        reference.offset >> 32,
+        reference.offset & u64::from(u32::MAX),
+    );
+    let mut memtables = view.memtables();
+    let holder = memtables.find(|candidate| candidate.id == memtable)?;
+    holder.large(place)
+}
+
 /// How often a reader checks again a key of an entry that is just being applied before it falls back to the version
 /// before. Most entries take less time than one check.
 const LOOKS_AT_UNFINISHED_ENTRY: usize = 100;
@@ -257,6 +300,40 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         out: &mut Vec<u8>,
     ) -> Result<Known> {
         let start = out.len();
+        let (kind, deadline_ms) = match self.probe_visible(hash, key, seq_max, out) {
+            Visible::Hit { kind, deadline_ms } => (kind, deadline_ms),
+            Visible::Hidden => (Kind::Delete, 0),
+            Visible::Newer => return Ok(Known::Older),
+            Visible::Missing => return Ok(Known::Cold),
+        };
+        match kind {
+            Kind::Put(of) => Ok(Known::Here { of, deadline_ms }),
+            Kind::PutSeparated(of) => {
+                let reference = ValueRef::decode_in(&out[start..], IN_MEMTABLE);
+                out.truncate(start);
+                Ok(Known::Separated {
+                    of,
+                    deadline_ms,
+                    reference: reference?,
+                })
+            }
+            Kind::Delete => {
+                out.truncate(start);
+                Ok(Known::Absent)
+            }
+        }
+    }
+
+    /// Asks the hash table, and whether a range delete hides what it knows.
+    #[inline]
+    fn probe_visible(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+        out: &mut impl ValueOut,
+    ) -> Visible {
+        let start = out.len();
         loop {
             let before = self.tree.unflushed_ranges.before();
             let (seq, kind, deadline_ms) = match self.tree.memory.probe(hash, key, seq_max, out) {
@@ -266,23 +343,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                     deadline_ms,
                     ..
                 } => (seq, kind, deadline_ms),
-                Probe::Newer => return Ok(Known::Older),
-                Probe::Missing => return Ok(Known::Cold),
+                Probe::Newer => return Visible::Newer,
+                Probe::Missing => return Visible::Missing,
             };
             match self.tree.unflushed_ranges.hide(before, key, seq, seq_max) {
-                Some(false) if kind == Kind::Put => return Ok(Known::Here { deadline_ms }),
-                Some(false) if kind == Kind::PutSeparated => {
-                    let reference = ValueRef::decode_in(&out[start..], IN_MEMTABLE)?;
-                    out.truncate(start);
-                    return Ok(Known::Separated {
-                        deadline_ms,
-                        reference,
-                    });
-                }
-                Some(_) => {
-                    out.truncate(start);
-                    return Ok(Known::Absent);
-                }
+                Some(false) => return Visible::Hit { kind, deadline_ms },
+                Some(true) => return Visible::Hidden,
                 None => out.truncate(start),
             }
         }
@@ -315,10 +381,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                     .unflushed_ranges
                     .hide(before, keys[i].1, seq, seq_max)
                 {
-                    Some(false) if kind == Kind::Put => {
+                    Some(false) if matches!(kind, Kind::Put(_)) => {
                         each(i, Some((std::mem::take(value).into(), deadline_ms)));
                     }
-                    Some(false) if kind == Kind::PutSeparated => {}
+                    Some(false) if kind.is_separated() => {}
                     Some(_) => each(i, None),
                     None => {}
                 }
@@ -450,13 +516,86 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     /// block: then `None`, and [`Core::find_latest`] is to be awaited.
     #[inline]
     pub(crate) fn find_cold_now(&self, hash: u64, key: &[u8]) -> Option<Result<Option<Found>>> {
-        let mut search = Search::begin(self, hash, key, SEQ_MAX);
+        self.find_below_now(hash, key, SEQ_MAX, false)
+    }
+
+    /// As [`Core::find_below`], without waiting: `None` if a block is not cached.
+    #[inline]
+    fn find_below_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+        memtables: bool,
+    ) -> Option<Result<Option<Found>>> {
+        let mut search = Search::begin(self, hash, key, seq_max);
         let view = self.tree.view.borrow();
-        let found = search.tables_now(self, &view);
+        let found = match search.ask_memtables(&view, memtables, &mut ()).transpose() {
+            Some(decided) => Some(decided),
+            None => search.tables_now(self, &view),
+        };
         if found.is_some() {
             self.counters.cold_reads.count();
         }
         found
+    }
+
+    /// As [`Core::find`], without waiting: `None` if a block is not cached.
+    pub(crate) fn find_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+    ) -> Result<Option<Option<Found>>> {
+        let mut value = Vec::new();
+        match self.known(hash, key, seq_max, &mut value)? {
+            Known::Older => self.find_below_now(hash, key, seq_max, true).transpose(),
+            Known::Cold => self.find_below_now(hash, key, seq_max, false).transpose(),
+            known => Ok(Some(known.into_found(value))),
+        }
+    }
+
+    /// As [`Core::find_now`], for callers that need no value.
+    #[inline]
+    pub(crate) fn meta_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+    ) -> Result<Option<Option<Meta>>> {
+        let memtables = match self.probe_visible(hash, key, seq_max, &mut ()) {
+            Visible::Hit { kind, deadline_ms } => {
+                return Ok(Some(kind.value_type().map(|of| Meta { of, deadline_ms })));
+            }
+            Visible::Hidden => return Ok(Some(None)),
+            Visible::Newer => true,
+            Visible::Missing => false,
+        };
+        let found = self.find_below_now(hash, key, seq_max, memtables);
+        let found = found.transpose()?;
+        Ok(found.map(|found| found.as_ref().map(Found::meta)))
+    }
+
+    /// The value of a version that was found, unless it has to be fetched.
+    pub(crate) fn value_now(&self, found: &Found) -> Option<Bytes> {
+        match &found.at {
+            ValueAt::Inline(value) => Some(value.clone()),
+            ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
+                large_in_memtable(&self.tree.view.borrow(), reference)
+            }
+            ValueAt::Separated(_) => None,
+        }
+    }
+
+    /// The same version with its value, which is fetched if it is separated; `None` if it has moved since.
+    pub(crate) async fn whole(&self, found: Found) -> Result<Option<Found>> {
+        let Meta { of, deadline_ms } = found.meta();
+        let value = self.value(found).await?;
+        Ok(value.map(|(value, _)| Found {
+            of,
+            deadline_ms,
+            at: ValueAt::Inline(value),
+        }))
     }
 
     /// The value and the deadline of `key` as a reader that holds `seq_max` sees it. It may have expired.
@@ -512,12 +651,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         reference: &ValueRef,
     ) -> Result<Option<Bytes>> {
         if reference.file == IN_MEMTABLE {
-            let (memtable, place) = (
-                reference.offset >> 32,
-                reference.offset & u64::from(u32::MAX),
-            );
-            let holder = view.memtables().find(|candidate| candidate.id == memtable);
-            return Ok(holder.and_then(|memtable| memtable.large(place)));
+            return Ok(large_in_memtable(view, reference));
         }
         match view.values.get(&reference.file) {
             Some(values) => values.get(reference).await.map(Some),

@@ -14,7 +14,7 @@ use crate::lsm::cursor::{Direction, Position};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::values::ValueRef;
 use crate::lsm::visible::{self, Visible};
-use crate::record::{Kind, Record};
+use crate::record::{Record, ValueType};
 use crate::{Result, Runtime, Storage};
 
 /// After so many records a scan checks whether its view of the store is out of date: holding on to one would keep
@@ -144,7 +144,7 @@ impl<S: Storage, R: Runtime, M: Machine> Scan<S, R, M> {
             self.last_key.clear();
             self.last_key.extend_from_slice(self.visible.record().key);
         }
-        if self.visible.record().kind == Kind::PutSeparated {
+        if self.visible.record().kind.is_separated() {
             self.fetched = self.fetch().await?;
             let Record {
                 key, deadline_ms, ..
@@ -163,6 +163,12 @@ impl<S: Storage, R: Runtime, M: Machine> Scan<S, R, M> {
     /// When the record that was returned last expires, in milliseconds since the Unix epoch; 0 for never.
     pub(crate) fn deadline_ms(&self) -> u64 {
         self.visible.record().deadline_ms
+    }
+
+    /// The type of the value that was returned last.
+    pub(crate) fn value_type(&self) -> ValueType {
+        let kind = self.visible.record().kind;
+        kind.value_type().unwrap_or_default()
     }
 
     async fn fetch(&self) -> Result<Bytes> {

@@ -165,7 +165,7 @@ impl Memtable {
         for run in self.sorted() {
             for entry in run.iter() {
                 let record = self.chunks.record(entry.addr);
-                if record.kind == crate::record::Kind::PutSeparated {
+                if record.kind.is_separated() {
                     visit(entry.addr, record);
                 }
             }

@@ -226,7 +226,7 @@ mod tests {
     use crate::record::Kind;
 
     fn put(key: &str, seq: u64) -> Owned {
-        Owned::new(key.as_bytes(), seq, Kind::Put)
+        Owned::new(key.as_bytes(), seq, Kind::PUT)
     }
 
     fn merge(
@@ -298,7 +298,7 @@ mod tests {
         ) {
             let direction = if backward { Direction::Backward } else { Direction::Forward };
             let owned = |part: &Vec<(u8, u64)>| {
-                let mut part: Vec<_> = part.iter().map(|(k, seq)| Owned::new(&[*k], *seq, Kind::Put)).collect();
+                let mut part: Vec<_> = part.iter().map(|(k, seq)| Owned::new(&[*k], *seq, Kind::PUT)).collect();
                 part.sort_by_key(|r| (r.key.clone(), std::cmp::Reverse(r.seq)));
                 part.dedup();
                 part

@@ -102,7 +102,7 @@ mod tests {
 
     fn records() -> Vec<Owned> {
         (0..=200u8)
-            .map(|key| Owned::new(&[key], u64::from(key % 10) + 1, Kind::Put))
+            .map(|key| Owned::new(&[key], u64::from(key % 10) + 1, Kind::PUT))
             .collect()
     }
 

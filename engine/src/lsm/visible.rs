@@ -359,9 +359,9 @@ mod tests {
     #[test]
     fn a_key_with_many_versions_is_passed_by_seeking() {
         let mut records: Vec<_> = (1..=1000)
-            .map(|seq| Owned::new(b"hot", seq, Kind::Put))
+            .map(|seq| Owned::new(b"hot", seq, Kind::PUT))
             .collect();
-        records.push(Owned::new(b"next", 5, Kind::Put));
+        records.push(Owned::new(b"next", 5, Kind::PUT));
         let cursor = VecCursor::new(records, Direction::Forward, 0);
         let mut visible = Visible::new(cursor, Direction::Forward, view(2000));
         assert_eq!(collect(&mut visible).len(), 2);
@@ -384,8 +384,8 @@ mod tests {
     #[test]
     fn an_error_ends_the_walk() {
         let records = vec![
-            Owned::new(b"a", 1, Kind::Put),
-            Owned::new(b"b", 2, Kind::Put),
+            Owned::new(b"a", 1, Kind::PUT),
+            Owned::new(b"b", 2, Kind::PUT),
         ];
         let cursor = VecCursor::new(records, Direction::Forward, 0).failing_at(2);
         let mut visible = Visible::new(cursor, Direction::Forward, view(9));
@@ -398,7 +398,7 @@ mod tests {
     fn seeking_narrows_the_view() {
         for direction in [Direction::Forward, Direction::Backward] {
             let records = (0..10u8)
-                .map(|key| Owned::new(&[key], 1, Kind::Put))
+                .map(|key| Owned::new(&[key], 1, Kind::PUT))
                 .collect();
             let mut visible =
                 Visible::new(VecCursor::new(records, direction, 2), direction, view(9));
@@ -423,7 +423,7 @@ mod tests {
             refill_every in 0usize..4,
         ) {
             let records: Vec<Owned> = versions.iter().zip(1..).map(|((key, kind, deadline), seq)| {
-                let kind = if *kind == 0 { Kind::Delete } else { Kind::Put };
+                let kind = if *kind == 0 { Kind::Delete } else { Kind::PUT };
                 let mut record = Owned::new(&[*key], seq, kind);
                 record.deadline_ms = if kind == Kind::Delete { 0 } else { deadline * 900 };
                 record

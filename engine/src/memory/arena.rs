@@ -7,6 +7,7 @@
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
 
 use super::layout::{Addr, Header, load_bytes, padded, store_bytes};
+use super::probe::ValueOut;
 use super::region::Region;
 use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
 use crate::{Error, ErrorKind, Result};
@@ -272,9 +273,14 @@ impl Arena {
 
     /// Appends the record's value to `out`; `None` if the record cannot be one.
     #[inline]
-    pub(super) fn copy_value(&self, addr: Addr, header: Header, out: &mut Vec<u8>) -> Option<()> {
+    pub(super) fn copy_value(
+        &self,
+        addr: Addr,
+        header: Header,
+        out: &mut impl ValueOut,
+    ) -> Option<()> {
         let words = self.record_words(addr, header)?;
-        load_bytes(&words[header.value_at()..], header.value_len(), out);
+        out.load(&words[header.value_at()..], header.value_len());
         Some(())
     }
 

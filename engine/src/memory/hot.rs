@@ -47,7 +47,7 @@ impl Memory {
                 };
                 fence(Ordering::Acquire);
                 let header = self.arena.header(addr);
-                if header.kind() != Some(Kind::Put) {
+                if !matches!(header.kind(), Some(Kind::Put(_))) {
                     continue;
                 }
                 self.arena.copy_key(addr, header, &mut filler.key);

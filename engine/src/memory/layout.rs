@@ -47,7 +47,7 @@ impl Header {
             HAS_DEADLINE
         };
         Self {
-            seq_and_kind: record.seq << 8 | record.kind as u64,
+            seq_and_kind: record.seq << 8 | u64::from(record.kind.to_u8()),
             lengths: record.value.len() as u64 | (record.key.len() as u64) << 32 | flags,
         }
     }

@@ -61,7 +61,7 @@ pub use budget::Budget;
 pub use chunk_set::{ChunkSet, Chunks};
 pub use hot::Hot;
 pub use layout::Addr;
-pub use probe::Probe;
+pub use probe::{Probe, ValueOut};
 
 use arena::Arena;
 use chunk_set::Lists;

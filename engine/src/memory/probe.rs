@@ -3,10 +3,10 @@
 //! The order of loads and fences here is the one that the parent module explains. A hit touches two cache lines it
 //! cannot foresee, the bucket and the record's first.
 
-use std::sync::atomic::{Ordering, fence};
+use std::sync::atomic::{AtomicU64, Ordering, fence};
 
 use super::bucket::{Bucket, Patience};
-use super::layout::Header;
+use super::layout::{Header, load_bytes};
 use super::table::tag;
 use super::{Addr, Memory};
 use crate::record::Kind;
@@ -33,13 +33,50 @@ pub enum Probe {
     Missing,
 }
 
+/// Where a probe puts the value that it finds: a buffer, or `()` if only the rest is of interest.
+pub trait ValueOut {
+    /// The bytes that it holds.
+    fn len(&self) -> usize;
+    /// Drops all but the first bytes.
+    fn truncate(&mut self, len: usize);
+    /// Appends `len` bytes, which lie in these words.
+    fn load(&mut self, words: &[AtomicU64], len: usize);
+}
+
+impl ValueOut for Vec<u8> {
+    #[inline]
+    fn len(&self) -> usize {
+        self.len()
+    }
+
+    #[inline]
+    fn truncate(&mut self, len: usize) {
+        self.truncate(len);
+    }
+
+    #[inline]
+    fn load(&mut self, words: &[AtomicU64], len: usize) {
+        load_bytes(words, len, self);
+    }
+}
+
+impl ValueOut for () {
+    fn len(&self) -> usize {
+        0
+    }
+
+    fn truncate(&mut self, _len: usize) {}
+
+    fn load(&mut self, _words: &[AtomicU64], _len: usize) {}
+}
+
 /// How many probes of a batch are under way at once.
 const WINDOW: usize = 16;
 
 impl Memory {
     /// Looks a key up for a reader whose snapshot is `seq_max`, and appends the value to `value`.
     #[inline]
-    pub fn probe(&self, hash: u64, key: &[u8], seq_max: u64, value: &mut Vec<u8>) -> Probe {
+    pub fn probe(&self, hash: u64, key: &[u8], seq_max: u64, value: &mut impl ValueOut) -> Probe {
         let start = value.len();
         match self.attempt(hash, key, seq_max, value) {
             Some(probe) => probe,
@@ -53,7 +90,7 @@ impl Memory {
         hash: u64,
         key: &[u8],
         seq_max: u64,
-        value: &mut Vec<u8>,
+        value: &mut impl ValueOut,
         start: usize,
     ) -> Probe {
         let mut patience = Patience::default();
@@ -68,7 +105,13 @@ impl Memory {
 
     /// `None` if a writer interfered.
     #[inline]
-    fn attempt(&self, hash: u64, key: &[u8], seq_max: u64, value: &mut Vec<u8>) -> Option<Probe> {
+    fn attempt(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+        value: &mut impl ValueOut,
+    ) -> Option<Probe> {
         let index = self.table.home(hash);
         let home = self.table.bucket(index);
         let version = home.version(Ordering::Acquire);
@@ -82,7 +125,6 @@ impl Memory {
         };
         let found = match self.look_in(home, &sought, value) {
             Look::Absent if !home.spill().is_none() => self.look_beyond(index, &sought, value),
-
             look => look,
         };
         let probe = match found {
@@ -98,7 +140,7 @@ impl Memory {
 
     /// Most keys lie in their home bucket.
     #[inline(never)]
-    fn look_beyond(&self, index: usize, sought: &Sought<'_>, value: &mut Vec<u8>) -> Look {
+    fn look_beyond(&self, index: usize, sought: &Sought<'_>, value: &mut impl ValueOut) -> Look {
         let all = self.table.bucket_count() - 1;
         let spill = self.table.bucket(index).spill();
         let reach = spill.reach().unwrap_or(all).min(all);
@@ -114,7 +156,7 @@ impl Memory {
 
     /// After anything but `Absent` an acquire fence has been passed.
     #[inline(always)]
-    fn look_in(&self, bucket: &Bucket, sought: &Sought<'_>, value: &mut Vec<u8>) -> Look {
+    fn look_in(&self, bucket: &Bucket, sought: &Sought<'_>, value: &mut impl ValueOut) -> Look {
         let mut bits = bucket.matches(sought.tag);
         while bits != 0 {
             let i = bits.trailing_zeros() as usize;
@@ -139,7 +181,13 @@ impl Memory {
     }
 
     #[inline]
-    fn hit(&self, addr: Addr, header: Header, seq_max: u64, value: &mut Vec<u8>) -> Option<Probe> {
+    fn hit(
+        &self,
+        addr: Addr,
+        header: Header,
+        seq_max: u64,
+        value: &mut impl ValueOut,
+    ) -> Option<Probe> {
         if header.seq() > seq_max {
             return Some(Probe::Newer);
         }

@@ -96,7 +96,6 @@ impl Table {
 
 impl Home<'_> {
     /// The slot of this tag for which `is_it` holds.
-    /// The slot of this tag for which `is_it` holds.
     ///
     /// A slot of the same tag that belongs to another home may change meanwhile, and the bytes it leads to may come to
     /// look like this key's; a slot that has not changed after the check is no such.

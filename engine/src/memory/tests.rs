@@ -21,7 +21,7 @@ fn put<'a>(key: &'a [u8], seq: u64, value: &'a [u8]) -> Record<'a> {
     Record {
         key,
         seq,
-        kind: Kind::Put,
+        kind: Kind::PUT,
         deadline_ms: 0,
         value,
     }
@@ -67,7 +67,7 @@ fn what_is_published_is_found_at_every_length() {
             let record = Record {
                 key: &bytes[..key_len],
                 seq: (i as u64) << 40 | value_len as u64,
-                kind: Kind::Put,
+                kind: Kind::PUT,
                 deadline_ms: value_len as u64 % 3,
                 value: &bytes[..value_len],
             };
@@ -76,7 +76,7 @@ fn what_is_published_is_found_at_every_length() {
             let probe = memory.probe(hash_key(record.key), record.key, SEQ_MAX, &mut value);
             let Probe::Hit {
                 seq,
-                kind: Kind::Put,
+                kind: Kind::PUT,
                 deadline_ms,
                 addr,
             } = probe
@@ -104,7 +104,7 @@ fn a_publication_answers_what_was_known_before() {
     };
     let before = Before::Known {
         seq: 1,
-        kind: Kind::Put,
+        kind: Kind::PUT,
         deadline_ms: 0,
     };
     assert_eq!(apply(&memory, &mut set, &expiring), before);
@@ -114,7 +114,7 @@ fn a_publication_answers_what_was_known_before() {
     };
     let before = Before::Known {
         seq: 2,
-        kind: Kind::Put,
+        kind: Kind::PUT,
         deadline_ms: 77,
     };
     assert_eq!(apply(&memory, &mut set, &gone), before);
@@ -240,7 +240,7 @@ fn dirty_records_are_never_evicted_and_writes_end_where_memory_does() {
         for i in 0..written {
             assert_eq!(
                 get(&memory, &i.to_be_bytes()),
-                Some((i, Kind::Put, value.clone()))
+                Some((i, Kind::PUT, value.clone()))
             );
         }
         assert_eq!(memory.dirty_slots() as u64, written);
@@ -295,7 +295,7 @@ fn an_old_version_is_not_filled_over_or_after_a_newer_one() {
         !memory.fill(hash, &put(b"k", 10, b"new"), 10),
         "it is there already"
     );
-    assert_eq!(get(&memory, b"k"), Some((10, Kind::Put, b"new".to_vec())));
+    assert_eq!(get(&memory, b"k"), Some((10, Kind::PUT, b"new".to_vec())));
     let gone = Record {
         kind: Kind::Delete,
         ..put(b"j", 11, b"")
@@ -523,7 +523,7 @@ fn it_agrees_with_a_model_through_eviction_and_overflow() {
             match dice.below(100) {
                 0..40 => {
                     let value = vec![step as u8; dice.below(value_max) as usize];
-                    model.write(key, Kind::Put, value);
+                    model.write(key, Kind::PUT, value);
                 }
                 40..45 => model.write(key, Kind::Delete, Vec::new()),
                 99 if step % 50 == 0 => model.delete_range(&key, &[key.as_slice(), b"9"].concat()),

@@ -6,7 +6,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use trilith::command::{Command, Encoder, Reply, ScanArgs, State, Value, apply, pattern};
+use trilith::command::{Command, Encoder, Meta, Reply, ScanArgs, State, Value, apply, pattern};
+use trilith::db::Halt;
 use trilith::ring::driver::Consistency;
 
 use super::backend::{Backend, Stats};
@@ -101,29 +102,26 @@ impl State for At<'_> {
         0
     }
 
-    async fn get(&mut self, key: &[u8]) -> trilith::Result<Option<Value>> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
         let value = self.keys.lock().get(key).cloned();
         Ok(value.filter(|value| value.deadline_ms == 0 || value.deadline_ms > self.now_ms))
     }
 
-    async fn exists(&mut self, key: &[u8]) -> trilith::Result<Option<u64>> {
-        Ok(self.get(key).await?.map(|value| value.deadline_ms))
+    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        Ok(self.get(key)?.map(|value| value.meta()))
     }
 
-    async fn put(&mut self, key: &[u8], value: &Bytes, deadline_ms: u64) -> trilith::Result<()> {
-        let bytes = value.clone();
-        self.keys
-            .lock()
-            .insert(Bytes::copy_from_slice(key), Value { bytes, deadline_ms });
+    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+        self.keys.lock().insert(Bytes::copy_from_slice(key), value);
         Ok(())
     }
 
-    async fn delete(&mut self, key: &[u8]) -> trilith::Result<()> {
+    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
         self.keys.lock().remove(key);
         Ok(())
     }
 
-    async fn clear(&mut self) -> trilith::Result<()> {
+    fn clear(&mut self) -> Result<(), Halt> {
         self.keys.lock().clear();
         Ok(())
     }
@@ -142,9 +140,11 @@ impl Backend for Volatile {
         for command in &batch {
             let reply = match self.own(command, now_ms) {
                 Some(reply) => reply,
-                None => match apply(command, &mut At { keys: self, now_ms }).await {
+                None => match apply(command, &mut At { keys: self, now_ms }) {
                     Ok(reply) => reply,
-                    Err(error) => Reply::from(&error),
+                    Err(Halt::Failed(error)) => Reply::from(&error),
+                    // Everything is in memory.
+                    Err(halt) => Reply::Error(format!("ERR {halt:?}").into()),
                 },
             };
             replies.push(reply);

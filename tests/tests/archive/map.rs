@@ -6,7 +6,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use trilith::archive::aof::names;
-use trilith::command::{Command, Reply, State, Value, apply};
+use trilith::command::{Command, Meta, Reply, State, Value, apply};
+use trilith::db::Halt;
 use trilith::restore::{Depth, Log, Options, Report, Sink};
 use trilith::sim::TestRuntime;
 use trilith::{MemoryStorage, Object, Result, Storage, Writer};
@@ -29,7 +30,7 @@ impl Sink for Map {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
         let mut replies = Vec::new();
         for command in batch {
-            replies.push(apply(&command, self).await?);
+            replies.push(apply(&command, self).expect("a map has every key in memory"));
         }
         Ok(replies)
     }
@@ -44,26 +45,25 @@ impl State for Map {
         0
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
         Ok(self.0.get(key).cloned())
     }
 
-    async fn exists(&mut self, key: &[u8]) -> Result<Option<u64>> {
-        Ok(self.0.get(key).map(|value| value.deadline_ms))
+    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        Ok(self.0.get(key).map(Value::meta))
     }
 
-    async fn put(&mut self, key: &[u8], value: &Bytes, deadline_ms: u64) -> Result<()> {
-        let bytes = value.clone();
-        self.0.insert(key.to_vec(), Value { bytes, deadline_ms });
+    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+        self.0.insert(key.to_vec(), value);
         Ok(())
     }
 
-    async fn delete(&mut self, key: &[u8]) -> Result<()> {
+    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
         self.0.remove(key);
         Ok(())
     }
 
-    async fn clear(&mut self) -> Result<()> {
+    fn clear(&mut self) -> Result<(), Halt> {
         self.0.clear();
         Ok(())
     }

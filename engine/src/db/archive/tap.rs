@@ -75,6 +75,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 key,
                 value,
                 deadline_ms,
+                ..
             } => self.machine.key_of(key).map(|key| Effect::Set {
                 key,
                 value,

@@ -11,6 +11,7 @@ use super::super::core::Core;
 use super::super::entry::{Content, Entry};
 use super::super::machine::{Counts, Machine};
 use super::{Applied, no_such_range};
+use crate::record::ValueType;
 use crate::{Result, Runtime, Storage};
 
 /// A range before its next entry is applied.
@@ -88,6 +89,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
         let put = Write::Put {
             key: Bytes::copy_from_slice(key),
             value: Bytes::copy_from_slice(value),
+            of: ValueType::BYTES,
             deadline_ms: 0,
         };
         self.applier()?.write(core, &[put])

@@ -19,7 +19,7 @@ use super::{Applied, Ranges, Span, StoredHardState};
 use crate::lsm::compaction::filter::{Retain, Rules};
 use crate::lsm::levels::Edit;
 use crate::lsm::range_deletes::RangeDeletes;
-use crate::record::{Kind, Record};
+use crate::record::{Kind, Record, ValueType};
 use crate::sorted::SortedSet;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
@@ -45,6 +45,7 @@ pub(crate) struct Replacement {
 pub(crate) struct Ingested {
     pub key: Vec<u8>,
     pub value: Bytes,
+    pub of: ValueType,
     pub deadline_ms: u64,
 }
 
@@ -307,6 +308,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         while let Some(Ingested {
             key,
             value,
+            of,
             deadline_ms,
         }) = records.next().await?
         {
@@ -319,7 +321,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             let record = Record {
                 key: &key,
                 seq,
-                kind: Kind::Put,
+                kind: Kind::Put(of),
                 deadline_ms,
                 value: &value,
             };

@@ -92,7 +92,7 @@ impl Retain {
             // Newer stripes cannot drop theirs: an older version may follow that a snapshot still needs.
             Kind::Delete if stripe == 0 && !below(record.key) => Verdict::Drop,
             Kind::Delete => Verdict::Keep,
-            Kind::Put | Kind::PutSeparated if expired => {
+            Kind::Put(_) | Kind::PutSeparated(_) if expired => {
                 if stripe == 0 && !below(record.key) {
                     Verdict::Drop
                 } else {
@@ -100,7 +100,7 @@ impl Retain {
                 }
             }
             // An older range delete that covers the key would hide it if it became older still.
-            Kind::Put | Kind::PutSeparated => {
+            Kind::Put(_) | Kind::PutSeparated(_) => {
                 let zeroes = self.zero && stripe == 0 && cover == 0 && record.seq != 0;
                 if zeroes && !below(record.key) {
                     Verdict::KeepZeroed
@@ -200,7 +200,7 @@ mod tests {
     }
 
     fn put(key: &[u8], seq: u64) -> Owned {
-        Owned::new(key, seq, Kind::Put)
+        Owned::new(key, seq, Kind::PUT)
     }
 
     fn rules(snapshots: &[u64]) -> Rules {
@@ -299,7 +299,7 @@ mod tests {
             let mut record = Owned::new(
                 &[key],
                 seq,
-                if kind == 0 { Kind::Delete } else { Kind::Put },
+                if kind == 0 { Kind::Delete } else { Kind::PUT },
             );
             record.deadline_ms = if kind == 0 { 0 } else { deadline * 900 };
             part.records.push(record);

@@ -160,7 +160,7 @@ impl Tree {
             let record = Record {
                 key: &bytes,
                 seq,
-                kind: if put { Kind::Put } else { Kind::Delete },
+                kind: if put { Kind::PUT } else { Kind::Delete },
                 deadline_ms: 0,
                 value: b"",
             };

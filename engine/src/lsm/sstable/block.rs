@@ -6,7 +6,8 @@
 //!         | value length varint | key suffix | value
 //!   shared    bytes that the key has in common with the key before it; 0 at a restart
 //!   unshared  length of the key suffix, the rest of the key
-//!   flags     bits 0-1: kind (0 delete, 1 put, 2 separated value); bit 7: a deadline follows; others 0
+//!   flags     bits 0-1: kind (0 delete, 1 put, 2 separated value); bits 2-5: the value's type; bit 7: a deadline
+//!             follows; bit 6 is 0
 //! ```
 //!
 //! Entries lie in order of (key ascending, seq descending). Every sixteenth entry of a data block is a restart: it
@@ -25,7 +26,7 @@ use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
 /// The largest head of an entry: four varints of at most ten bytes, one of three and the flags.
 pub(crate) const ENTRY_HEAD_BYTES_MAX: usize = 48;
 
-const KIND_MASK: u8 = 0b11;
+const KIND_MASK: u8 = 0b11_1111;
 const HAS_DEADLINE: u8 = 0x80;
 
 const OUT_OF_BOUNDS: Damage = Damage("entry runs out of its block");
@@ -81,7 +82,7 @@ impl BlockBuilder {
         put_varint(out, shared as u64);
         put_varint(out, suffix.len() as u64);
         let has_deadline = record.deadline_ms != 0;
-        out.push(record.kind as u8 | if has_deadline { HAS_DEADLINE } else { 0 });
+        out.push(record.kind.to_u8() | if has_deadline { HAS_DEADLINE } else { 0 });
         put_varint(out, record.seq);
         if has_deadline {
             put_varint(out, record.deadline_ms);
@@ -355,7 +356,7 @@ mod tests {
     use proptest::prelude::*;
 
     fn put<'a>(key: &'a [u8], seq: u64) -> Record<'a> {
-        let (kind, value) = (Kind::Put, &key[..key.len().min(2)]);
+        let (kind, value) = (Kind::PUT, &key[..key.len().min(2)]);
         Record {
             key,
             seq,

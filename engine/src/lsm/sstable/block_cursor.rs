@@ -271,7 +271,7 @@ mod tests {
         let mut builder = BlockBuilder::new(interval);
         for (key, seq) in positions {
             let common = common_prefix(builder.last_key(), key);
-            let (kind, deadline_ms) = (Kind::Put, 0);
+            let (kind, deadline_ms) = (Kind::PUT, 0);
             builder.push(
                 &Record {
                     key,

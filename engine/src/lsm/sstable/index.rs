@@ -163,7 +163,7 @@ fn push(block: &mut BlockBuilder, scratch: &mut Vec<u8>, key: &[u8], seq: u64, h
     scratch.clear();
     handle.encode(scratch);
     let common = common_prefix(block.last_key(), key);
-    let (kind, deadline_ms) = (Kind::Put, 0);
+    let (kind, deadline_ms) = (Kind::PUT, 0);
     block.push(
         &Record {
             key,

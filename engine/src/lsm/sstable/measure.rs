@@ -53,7 +53,7 @@ fn measure(count: u64, compression: Compression) {
         let start = Instant::now();
         let mut writer = TableWriter::new(file.clone(), 7, options);
         for (i, (key, value)) in keys.iter().zip(&values).enumerate() {
-            let (seq, kind) = (1_000_000 + i as u64, Kind::Put);
+            let (seq, kind) = (1_000_000 + i as u64, Kind::PUT);
             writer
                 .add(Record {
                     key,

@@ -176,7 +176,7 @@ impl Tally {
     /// Counts an entry; an error if its reference to a value is malformed.
     #[inline]
     pub(crate) fn add(&mut self, record: &Record<'_>) -> Result<(), Damage> {
-        if record.kind == Kind::PutSeparated {
+        if record.kind.is_separated() {
             let reference = ValueRef::decode(record.value)?;
             let (bytes, count) = self.apart.entry(reference.file).or_default();
             *bytes = bytes.saturating_add(reference.stored_len);
@@ -186,7 +186,7 @@ impl Tally {
         let properties = &mut self.properties;
         properties.entries += 1;
         properties.deletes += u64::from(record.kind == Kind::Delete);
-        properties.values_apart += u64::from(record.kind == Kind::PutSeparated);
+        properties.values_apart += u64::from(record.kind.is_separated());
         properties.key_bytes += record.key.len() as u64;
         properties.value_bytes += record.value.len() as u64;
         if record.deadline_ms != 0 {

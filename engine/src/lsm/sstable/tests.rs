@@ -53,7 +53,7 @@ fn put(key: impl AsRef<[u8]>, seq: u64, value: impl AsRef<[u8]>) -> Owned {
     Owned {
         key: key.as_ref().to_vec(),
         seq,
-        kind: Kind::Put,
+        kind: Kind::PUT,
         deadline_ms: 0,
         value: value.as_ref().to_vec(),
     }
@@ -139,7 +139,7 @@ fn any_record() -> impl Strategy<Value = Owned> {
     )
         .prop_map(|(key, seq, kind, deadline_ms, mut value, word)| {
             let seq = seq >> (word % 50);
-            let kind = [Kind::Put, Kind::Delete, Kind::PutSeparated][kind as usize];
+            let kind = [Kind::PUT, Kind::Delete, Kind::PutSeparated][kind as usize];
             match kind {
                 Kind::Delete => value.clear(),
                 Kind::PutSeparated => {
@@ -153,7 +153,7 @@ fn any_record() -> impl Strategy<Value = Owned> {
                     }
                     .encode(&mut value);
                 }
-                Kind::Put => {}
+                Kind::PUT => {}
             }
             Owned {
                 key,

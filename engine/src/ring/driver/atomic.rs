@@ -13,7 +13,7 @@ use super::execute::{CROSSSLOT, NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, Transaction, apply, is_unchanged};
+use crate::command::{Command, Reply, Transaction};
 use crate::ring::ids::RangeId;
 use crate::ring::store::Overlay;
 use crate::slot::{range_of_slot, slot_of};
@@ -131,7 +131,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             Command::Exec(transaction) if transaction.is_about_all() => {
                 self.run_transaction(transaction, &mut overlay).await?
             }
-            command => apply(command, &mut overlay).await?,
+            command => overlay.run(command).await?,
         };
         let (hits, misses) = overlay.hits_and_misses();
         let payloads = overlay.into_payloads(|| self.led());
@@ -172,7 +172,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         transaction: &Transaction,
         overlay: &mut Overlay<'_, S, R>,
     ) -> Result<Reply> {
-        if !is_unchanged(transaction, overlay).await? {
+        if !overlay.is_unchanged(transaction).await? {
             return Ok(Reply::NullArray);
         }
         let mut replies = Vec::with_capacity(transaction.commands().len());
@@ -190,7 +190,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 command if command.is_for_store() => {
                     self.execute_whole(command, Consistency::default()).await
                 }
-                command => apply(command, overlay).await?,
+                command => overlay.run(command).await?,
             });
         }
         Ok(Reply::Array(replies))

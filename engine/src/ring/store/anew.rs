@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{META_KEY, RangeStore, encode, invalid, span_of};
 use crate::db::{Applied, AsyncRecords, Counts, Ingested, Replacement};
+use crate::record::ValueType;
 use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
@@ -81,6 +82,7 @@ impl AsyncRecords for First {
         Ok(self.0.take().map(|value| Ingested {
             key: META_KEY.to_vec(),
             value,
+            of: ValueType::BYTES,
             deadline_ms: 0,
         }))
     }

@@ -1,17 +1,17 @@
 //! Runs commands on the state of all ranges at one moment without changing it, and collects their replies and writes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::RangeStore;
 use super::read::is_alive;
 use crate::command::{
-    Command, Commands, Deadline, Expiry, State, Transaction, Value, command_payload, internal_key,
-    pattern,
+    Command, Commands, Deadline, Expiry, Meta, Restore, State, Transaction, Type, Value, apply,
+    command_payload, internal_key, pattern,
 };
-use crate::db::{Brief, Db};
+use crate::command::{Reply, is_unchanged};
+use crate::db::{Brief, Db, Halt, Lookups};
 use crate::ring::ids::RangeId;
 use crate::slot::{range_of_slot, slot_of};
 use crate::sorted::SortedMap;
@@ -19,22 +19,54 @@ use crate::{Result, Runtime, Storage};
 
 /// See the module.
 pub struct Overlay<'a, S: Storage, R: Runtime> {
-    db: &'a Db<S, R, Commands>,
     /// Pins the state that is read.
-    held: Brief<'a, S, R, Commands>,
+    _held: Brief<'a, S, R, Commands>,
+    below: Lookups<'a, S, R, Commands>,
     now_ms: u64,
     /// The time by the other clock, which may be later.
     later_ms: u64,
     seed: u64,
-    /// Some key that was read is alive now and not later.
-    elapses: bool,
-    hits: u64,
-    misses: u64,
+    /// What the commands before have done.
+    done: Layer,
+    /// What the present command has done so far. It is dropped if the command has to run again.
+    doing: Layer,
+}
+
+/// Writes over a state, and what was found in it.
+#[derive(Default)]
+struct Layer {
     written: BTreeMap<Bytes, Option<Value>>,
     /// All keys of the state below are removed.
     is_cleared: bool,
     /// The change in the number of keys.
     change: i64,
+    /// Some key that was read is alive now and not later.
+    elapses: bool,
+    hits: u64,
+    misses: u64,
+}
+
+impl Layer {
+    /// What this layer has of a key: `None` if the state below has to be asked.
+    fn get(&self, key: &[u8]) -> Option<&Option<Value>> {
+        const NONE: &Option<Value> = &None;
+        let written = self.written.get(key);
+        written.or(self.is_cleared.then_some(NONE))
+    }
+
+    /// Puts another layer on top of this one.
+    fn add(&mut self, above: Self) {
+        if above.is_cleared {
+            self.written.clear();
+            self.is_cleared = true;
+            self.change = 0;
+        }
+        self.written.extend(above.written);
+        self.change += above.change;
+        self.elapses |= above.elapses;
+        self.hits += above.hits;
+        self.misses += above.misses;
+    }
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -54,57 +86,113 @@ impl<'a, S: Storage, R: Runtime> Overlay<'a, S, R> {
         later_ms: u64,
     ) -> Self {
         Self {
-            db,
-            held,
+            below: Lookups::new(db.core(), held.seq()),
+            _held: held,
             now_ms,
             later_ms,
             seed: 0,
-            elapses: false,
-            hits: 0,
-            misses: 0,
-            written: BTreeMap::new(),
-            is_cleared: false,
-            change: 0,
+            done: Layer::default(),
+            doing: Layer::default(),
         }
     }
 
     /// A new overlay over the same state, at the later time.
     pub(super) fn later(self) -> Self {
-        Self::new(self.db, self.held, self.later_ms, self.later_ms)
+        Self {
+            now_ms: self.later_ms,
+            done: Layer::default(),
+            doing: Layer::default(),
+            ..self
+        }
+    }
+
+    /// Runs a command.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn run(&mut self, command: &Command) -> Result<Reply> {
+        loop {
+            let ran = apply(command, self);
+            if let Some(reply) = self.settle(ran).await? {
+                return Ok(reply);
+            }
+        }
+    }
+
+    /// Whether a transaction's watched keys have not changed.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn is_unchanged(&mut self, transaction: &Transaction) -> Result<bool> {
+        loop {
+            let ran = is_unchanged(transaction, self);
+            if let Some(is_unchanged) = self.settle(ran).await? {
+                return Ok(is_unchanged);
+            }
+        }
+    }
+
+    /// Keeps what has run to its end. `None` if it has to run again: what it wanted has been loaded.
+    async fn settle<T>(&mut self, ran: Result<T, Halt>) -> Result<Option<T>> {
+        let doing = std::mem::take(&mut self.doing);
+        match ran {
+            Ok(done) => {
+                self.done.add(doing);
+                Ok(Some(done))
+            }
+            Err(Halt::Cold(cold)) => {
+                self.below.load(cold).await?;
+                Ok(None)
+            }
+            Err(Halt::Uncounted) => {
+                self.below.core().await_counts().await?;
+                Ok(None)
+            }
+            Err(Halt::Failed(error)) => Err(error),
+        }
     }
 
     /// Whether some key that was read is alive now and not later.
     pub(super) fn elapses(&self) -> bool {
-        self.elapses
+        self.done.elapses
     }
 
     fn sees(&mut self, deadline_ms: Option<u64>) -> bool {
         let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.now_ms));
         match alive {
             Some(deadline_ms) => {
-                self.hits += 1;
-                self.elapses |= !is_alive(deadline_ms, self.later_ms);
+                self.doing.hits += 1;
+                self.doing.elapses |= !is_alive(deadline_ms, self.later_ms);
             }
-            None => self.misses += 1,
+            None => self.doing.misses += 1,
         }
         alive.is_some()
     }
 
+    /// What the commands have done to a key; `None` if the state below has to be asked.
+    fn written(&self, key: &[u8]) -> Option<&Option<Value>> {
+        self.doing.get(key).or_else(|| self.done.get(key))
+    }
+
     /// How many keys were found in the state below, and how many were not.
     pub fn hits_and_misses(&self) -> (u64, u64) {
-        (self.hits, self.misses)
+        (self.done.hits, self.done.misses)
     }
 
     /// How many keys there are, if the state below has `before`.
     pub fn keys(&self, before: u64) -> i64 {
-        let before = if self.is_cleared { 0 } else { before };
-        i64::try_from(before).unwrap_or(i64::MAX) + self.change
+        let before = if self.done.is_cleared { 0 } else { before };
+        i64::try_from(before).unwrap_or(i64::MAX) + self.done.change
     }
 
     /// The keys that match a pattern, if `before` are those of the state below.
     pub fn matching(&self, glob: &[u8], before: Vec<Bytes>) -> Vec<Bytes> {
-        let stays = |key: &Bytes| !self.is_cleared && !self.written.contains_key(key);
-        let written = self.written.iter().filter(|(_, value)| value.is_some());
+        let stays = |key: &Bytes| self.done.get(key).is_none();
+        let written = self
+            .done
+            .written
+            .iter()
+            .filter(|(_, value)| value.is_some());
         let new = written
             .map(|(key, _)| key)
             .filter(|key| pattern::matches(glob, key));
@@ -119,21 +207,19 @@ impl<'a, S: Storage, R: Runtime> Overlay<'a, S, R> {
     /// are removed.
     pub fn into_payloads(self, all: impl FnOnce() -> Vec<RangeId>) -> SortedMap<RangeId, Bytes> {
         let mut commands: SortedMap<RangeId, Vec<Command>> = SortedMap::new();
-        if self.is_cleared {
+        let Layer {
+            written,
+            is_cleared,
+            ..
+        } = self.done;
+        if is_cleared {
             commands.extend(all().into_iter().map(|range| (range, vec![Command::Clear])));
         }
-        for (key, value) in self.written {
+        for (key, value) in written {
             let range = RangeId::from(range_of_slot(slot_of(&key)));
             let command = match value {
-                Some(Value { bytes, deadline_ms }) => {
-                    let at_ms = i64::try_from(deadline_ms).unwrap_or(i64::MAX);
-                    let expiry = match at_ms {
-                        0 => Expiry::Clear,
-                        at_ms => Expiry::Set(Deadline::At(at_ms)),
-                    };
-                    Command::set(key, bytes, expiry)
-                }
-                None if self.is_cleared => continue,
+                Some(value) => sets(key, value),
+                None if is_cleared => continue,
                 None => Command::Del(vec![key]),
             };
             commands.entry(range).or_default().push(command);
@@ -152,6 +238,25 @@ impl<'a, S: Storage, R: Runtime> Overlay<'a, S, R> {
     }
 }
 
+/// The command that gives a key this value.
+fn sets(key: Bytes, value: Value) -> Command {
+    let at_ms = i64::try_from(value.deadline_ms).unwrap_or(i64::MAX);
+    let expiry = match at_ms {
+        0 => Expiry::Clear,
+        at_ms => Expiry::Set(Deadline::At(at_ms)),
+    };
+    match value.of {
+        Type::String => Command::set(key, value.bytes, expiry),
+        of => Command::Restore(Box::new(Restore {
+            key,
+            value: value.bytes,
+            of,
+            expiry,
+            replace: true,
+        })),
+    }
+}
+
 impl<S: Storage, R: Runtime> State for Overlay<'_, S, R> {
     fn now_ms(&self) -> u64 {
         self.now_ms
@@ -161,55 +266,47 @@ impl<S: Storage, R: Runtime> State for Overlay<'_, S, R> {
         self.seed
     }
 
-    async fn get(&mut self, key: &[u8]) -> Result<Option<Value>> {
-        if let Some(written) = self.written.get(key) {
+    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
+        if let Some(written) = self.written(key) {
             return Ok(written.clone());
         }
-        if self.is_cleared {
-            return Ok(None);
-        }
-        let (core, seq) = (self.db.core(), self.held.seq());
-        let found = core.get(&internal_key(key), seq, &mut ()).await?;
-        let is_seen = self.sees(found.as_ref().map(|&(_, deadline_ms)| deadline_ms));
+        let found = self.below.get(&internal_key(key))?;
+        let is_seen = self.sees(found.as_ref().map(|(_, meta)| meta.deadline_ms));
         let alive = found.filter(|_| is_seen);
-        Ok(alive.map(|(bytes, deadline_ms)| Value { bytes, deadline_ms }))
+        alive
+            .map(|(bytes, meta)| Value::stored(bytes, meta))
+            .transpose()
     }
 
-    async fn exists(&mut self, key: &[u8]) -> Result<Option<u64>> {
-        if let Some(written) = self.written.get(key) {
-            return Ok(written.as_ref().map(|value| value.deadline_ms));
+    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        if let Some(written) = self.written(key) {
+            return Ok(written.as_ref().map(Value::meta));
         }
-        if self.is_cleared {
-            return Ok(None);
-        }
-        let core = Arc::clone(self.db.core());
-        let found = core
-            .find(&internal_key(key), self.held.seq(), &mut ())
-            .await?;
-        let deadline_ms = found.map(|found| found.deadline_ms);
-        Ok(deadline_ms.filter(|_| self.sees(deadline_ms)))
+        let found = self.below.meta(&internal_key(key))?;
+        let is_seen = self.sees(found.map(|meta| meta.deadline_ms));
+        let alive = found.filter(|_| is_seen);
+        alive.map(Meta::stored).transpose()
     }
 
-    async fn put(&mut self, key: &[u8], value: &Bytes, deadline_ms: u64) -> Result<()> {
-        self.change += i64::from(self.exists(key).await?.is_none());
-        let bytes = value.clone();
-        let value = Some(Value { bytes, deadline_ms });
-        self.written.insert(Bytes::copy_from_slice(key), value);
+    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+        self.doing.change += i64::from(self.meta(key)?.is_none());
+        let key = Bytes::copy_from_slice(key);
+        self.doing.written.insert(key, Some(value));
         Ok(())
     }
 
-    async fn delete(&mut self, key: &[u8]) -> Result<()> {
-        if self.exists(key).await?.is_some() {
-            self.change -= 1;
-            self.written.insert(Bytes::copy_from_slice(key), None);
+    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
+        if self.meta(key)?.is_some() {
+            self.doing.change -= 1;
+            self.doing.written.insert(Bytes::copy_from_slice(key), None);
         }
         Ok(())
     }
 
-    async fn clear(&mut self) -> Result<()> {
-        self.written.clear();
-        self.is_cleared = true;
-        self.change = 0;
+    fn clear(&mut self) -> Result<(), Halt> {
+        self.doing.written.clear();
+        self.doing.is_cleared = true;
+        self.doing.change = 0;
         Ok(())
     }
 }

@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::{Overlay, RangeStore, invalid, span_of};
 use crate::command::split_deadline;
-use crate::command::{Command, Commands, Reply, apply, only_reads};
+use crate::command::{Command, Commands, Reply, Type, only_reads};
 use crate::command::{
     KEYS_PREFIX_BYTES, KeyRange, deadlines_of, expire_payload, internal_key, key_of_rank,
     keys_in_order, keys_of,
 };
-use crate::db::{Brief, Range, Scan};
+use crate::db::{Brief, Meta, Range, Scan};
 use crate::ring::ids::{Index, META, RangeId};
 use crate::{Result, Runtime, Storage};
 
@@ -26,7 +26,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             return Ok(Reply::Int(self.dbsize() as i64));
         }
         check_reads(command)?;
-        apply(command, &mut self.overlay(now_ms, 0)).await
+        self.overlay(now_ms, 0).run(command).await
     }
 
     /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `wall_ms` is
@@ -51,13 +51,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
         let (log_ms, later_ms) = (applied.time_ms, wall_ms.max(applied.time_ms));
         let mut overlay = Overlay::new(self.db(), held, log_ms, later_ms);
-        let reply = apply(command, &mut overlay).await?;
+        let reply = overlay.run(command).await?;
         let elapses = overlay.elapses();
         let (hits, misses) = overlay.hits_and_misses();
         let mut later = None;
         if elapses || (matches!(command, Command::Ttl { .. }) && later_ms > log_ms) {
             // The time that a key has left shrinks even where the log stands still.
-            later = Some(apply(command, &mut overlay.later()).await?);
+            later = Some(overlay.later().run(command).await?);
         }
         Ok(Some(Seen {
             reply,
@@ -77,7 +77,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub fn get_now(&self, key: &[u8], now_ms: u64, out: &mut Vec<u8>) -> Result<Option<bool>> {
         let core = self.db().core();
         // Keys that may have expired by one of the clocks are not decided here.
-        let alive = |deadline_ms| is_alive(deadline_ms, now_ms).then_some(true);
+        let alive = |meta: Meta| {
+            let is_string = meta.of == Type::String.stored();
+            (is_string && is_alive(meta.deadline_ms, now_ms)).then_some(true)
+        };
         core.get_now(&internal_key(key), out, alive)
     }
 

@@ -2,8 +2,10 @@
 //!
 //! ```text
 //! part      record (each), in ascending order of internal key
-//! record    internal key bytes, without the range · deadline varint · value bytes
+//! record    [0 · type u8] · internal key bytes, without the range · deadline varint · value bytes
 //! ```
+//!
+//! The type is left out where the value is plain bytes; no internal key is empty, so the 0 is no length.
 //!
 //! Stored parts are in an object that no manifest names: what a crash leaves of them is removed when the store is
 //! opened.
@@ -16,6 +18,7 @@ use super::{RangeStore, encode, invalid, span_of};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::command::{Commands, InternalKeyKind, internal_key_kind};
 use crate::db::{Applied, AsyncRecords, Counts, Ingested, Pin, Range, Replacement, Scan};
+use crate::record::ValueType;
 use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::message::SnapshotHead;
@@ -100,6 +103,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 break;
             }
             let (rest, value) = (place[ARC_BYTES..].to_vec(), Bytes::copy_from_slice(value));
+            let of = scan.value_type();
+            if of != ValueType::BYTES {
+                part.extend([0, of.number()]);
+            }
             put_bytes(&mut part, &rest);
             put_varint(&mut part, scan.deadline_ms());
             put_bytes(&mut part, &value);
@@ -114,8 +121,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((part.into(), last))
     }
 
-    /// A checksum of a pinned state, equal where the states are: of every key that is alive by the log, with its value
-    /// and deadline.
+    /// A checksum of a pinned state, equal where the states are: of every key that is alive by the log, with its value,
+    /// type and deadline.
     ///
     /// # Errors
     /// Those of storage, damage included.
@@ -136,9 +143,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             let (key_len, value_len) = (place.len() as u64, value.len() as u64);
             let key_sum = xxh3_64_with_seed(place, key_len);
             let value_sum = xxh3_64_with_seed(value, value_len);
+            // The sum of plain bytes is that of nodes which know no types.
+            let of = u64::from(scan.value_type().number()) << 56;
             let deadline_ms = scan.deadline_ms();
             if deadline_ms == 0 || deadline_ms > snapshot.time_ms {
-                for part in [key_sum, value_sum, deadline_ms] {
+                for part in [key_sum, value_sum, deadline_ms ^ of] {
                     sum.update(&part.to_le_bytes());
                 }
             }
@@ -380,6 +389,31 @@ impl<S: Storage> Parts<S> {
     }
 }
 
+/// A record of a part.
+struct Sent<'a> {
+    of: ValueType,
+    rest: &'a [u8],
+    deadline_ms: u64,
+    value: &'a [u8],
+}
+
+impl<'a> Sent<'a> {
+    /// The next one; `None` if the part is malformed.
+    fn read(input: &mut Decoder<'a>) -> Option<Self> {
+        let (mut of, mut rest) = (ValueType::BYTES, input.bytes()?);
+        if rest.is_empty() {
+            of = ValueType::new(input.u8()?)?;
+            rest = input.bytes()?;
+        }
+        Some(Self {
+            of,
+            rest,
+            deadline_ms: input.varint()?,
+            value: input.bytes()?,
+        })
+    }
+}
+
 impl<S: Storage> AsyncRecords for Parts<S> {
     async fn next(&mut self) -> Result<Option<Ingested>> {
         while self.part.is_empty() {
@@ -388,11 +422,15 @@ impl<S: Storage> AsyncRecords for Parts<S> {
             }
         }
         let mut input = Decoder::new(&self.part);
-        let (Some(rest), Some(deadline_ms), Some(value)) =
-            (input.bytes(), input.varint(), input.bytes())
-        else {
+        let Some(record) = Sent::read(&mut input) else {
             return Err(self.damaged("a part is malformed"));
         };
+        let Sent {
+            of,
+            rest,
+            deadline_ms,
+            value,
+        } = record;
         let key = [&self.arc, rest].concat();
         match internal_key_kind(&key) {
             Some(InternalKeyKind::Key) => self.counts.keys += 1,
@@ -404,6 +442,7 @@ impl<S: Storage> AsyncRecords for Parts<S> {
         Ok(Some(Ingested {
             key,
             value,
+            of,
             deadline_ms,
         }))
     }

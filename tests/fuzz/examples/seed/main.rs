@@ -242,18 +242,18 @@ fn sstable(random: &mut Random) -> Outcome<Vec<u8>> {
             let kind = if random.below(8) == 0 {
                 Kind::Delete
             } else {
-                Kind::Put
+                Kind::PUT
             };
             table.add(Record {
                 key: key.as_bytes(),
                 seq: 1 + random.below(1000),
                 kind,
-                deadline_ms: if kind == Kind::Put {
+                deadline_ms: if kind == Kind::PUT {
                     random.below(2) * 1_700_000_000_000
                 } else {
                     0
                 },
-                value: if kind == Kind::Put {
+                value: if kind == Kind::PUT {
                     value.as_bytes()
                 } else {
                     b""
