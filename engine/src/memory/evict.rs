@@ -92,7 +92,7 @@ impl Memory {
             for (addr, header) in records.by_ref().take(GROUP) {
                 self.arena.copy_key(addr, header, &mut filler.key);
                 let hash = hash_key(&filler.key);
-                self.prefetch(hash);
+                self.prefetch_bucket(hash);
                 filler.due.push((hash, addr, header));
             }
             if filler.due.is_empty() {

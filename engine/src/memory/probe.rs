@@ -211,7 +211,7 @@ impl Memory {
         let mut value = Vec::new();
         for (window, keys) in keys.chunks(WINDOW).enumerate() {
             for &(hash, _) in keys {
-                self.prefetch(hash);
+                self.prefetch_bucket(hash);
             }
             for &(hash, _) in keys {
                 self.prefetch_match(hash);
@@ -224,9 +224,16 @@ impl Memory {
         }
     }
 
-    /// Prefetches the bucket of a key that will be read soon.
+    /// Prefetches the buckets of keys that will be read or written soon, and then their records, so that the cache
+    /// misses overlap. Pays for up to some hundred keys: more would push the first ones out of the cache again.
+    pub fn prefetch(&self, hashes: &[u64]) {
+        hashes.iter().for_each(|&hash| self.prefetch_bucket(hash));
+        hashes.iter().for_each(|&hash| self.prefetch_match(hash));
+    }
+
+    /// Prefetches the home bucket of a key.
     #[inline]
-    pub fn prefetch(&self, hash: u64) {
+    pub(super) fn prefetch_bucket(&self, hash: u64) {
         prefetch(std::ptr::from_ref(self.table.bucket(self.table.home(hash))).cast());
     }
 
