@@ -9,7 +9,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::args::Args;
-use super::spec::{Handler, Spec};
+use super::positions::Movable;
+use super::spec::{Flag, Handler, Spec};
 use super::state::Stop;
 use super::{Reply, State};
 use crate::Result;
@@ -20,6 +21,8 @@ pub struct Call {
     spec: &'static Spec,
     /// The words after the name; their number fits the arity.
     arguments: Vec<Bytes>,
+    /// All its keys if some are movable, as those need not be adjacent.
+    gathered_keys: Box<[Bytes]>,
 }
 
 /// The functions that read and run a row's command. [`call!`] makes it.
@@ -53,14 +56,31 @@ impl Call {
         functions: Functions,
         arguments: Vec<Bytes>,
     ) -> Result<Self, Reply> {
-        (functions.check)(&mut Args::new(spec.name, &mut arguments.clone()))?;
-        Ok(Self { spec, arguments })
+        (functions.check)(&mut Args::shared(spec.name, &arguments))?;
+        Ok(Self::unchecked(spec, arguments))
+    }
+
+    fn unchecked(spec: &'static Spec, arguments: Vec<Bytes>) -> Self {
+        let gathered_keys = match spec.movable {
+            Some(_) => [
+                fixed_keys(spec, &arguments),
+                &arguments[spec.movable_keys(&arguments)],
+            ]
+            .concat()
+            .into(),
+            None => Box::default(),
+        };
+        Self {
+            spec,
+            arguments,
+            gathered_keys,
+        }
     }
 
     /// A command from a log: wrong arguments are found when it is run. `None` if their number is wrong.
     pub(super) fn logged(spec: &'static Spec, arguments: Vec<Bytes>) -> Option<Self> {
         let fits = spec.accepts(arguments.len() + 1);
-        fits.then_some(Self { spec, arguments })
+        fits.then(|| Self::unchecked(spec, arguments))
     }
 
     /// Its row of the table.
@@ -73,25 +93,56 @@ impl Call {
         &self.arguments
     }
 
-    /// The words from the first key to the last, and the distance between keys.
+    /// Whether it has a flag, or its subcommand has.
+    pub fn is(&self, flag: Flag) -> bool {
+        match (self.spec.flags, self.arguments.first()) {
+            ([], Some(name)) => self
+                .spec
+                .subcommand(name)
+                .is_some_and(|row| row.flags.contains(&flag)),
+            (flags, _) => flags.contains(&flag),
+        }
+    }
+
+    /// Whether it may change anything. SORT and GEORADIUS only do with a destination.
+    pub fn is_write(&self) -> bool {
+        let may_store = matches!(
+            self.spec.movable,
+            Some(Movable::Sort | Movable::GeoStore(_))
+        );
+        self.is(Flag::Write) && (!may_store || self.gathered_keys.len() > 1)
+    }
+
+    /// Whether it reads keys that it does not name, which may be in any slot: SORT with a pattern.
+    pub fn reads_unnamed_keys(&self) -> bool {
+        self.spec.pattern_option(&self.arguments).is_some()
+    }
+
+    /// Words from the first key to the last, and the distance between keys.
     pub(super) fn keys(&self) -> (&[Bytes], usize) {
-        let keys = self.spec.keys;
-        let places = keys.range(self.arguments.len() + 1);
-        // The name is word 0.
-        let places = places.start.saturating_sub(1)..places.end.saturating_sub(1);
-        (
-            self.arguments.get(places).unwrap_or_default(),
-            keys.step.max(1),
-        )
+        match self.spec.movable {
+            Some(_) => (&self.gathered_keys, 1),
+            None => (
+                fixed_keys(self.spec, &self.arguments),
+                self.spec.keys.step.max(1),
+            ),
+        }
     }
 
     pub(super) fn run(&self, state: &mut dyn State) -> Result<Reply, Stop> {
         let Handler::Call(functions) = self.spec.handler else {
             return Ok(Reply::SYNTAX);
         };
-        let mut arguments = self.arguments.clone();
-        (functions.run)(&mut Args::new(self.spec.name, &mut arguments), state)
+        (functions.run)(&mut Args::shared(self.spec.name, &self.arguments), state)
     }
+}
+
+/// The arguments from the first key at a fixed position to the last.
+fn fixed_keys<'a>(spec: &Spec, arguments: &'a [Bytes]) -> &'a [Bytes] {
+    let positions = spec.keys.range(arguments.len() + 1);
+    // The name is word 0.
+    let indexes = positions.start.saturating_sub(1)..positions.end.saturating_sub(1);
+    arguments.get(indexes).unwrap_or_default()
 }
 
 impl PartialEq for Call {
@@ -112,7 +163,8 @@ impl fmt::Debug for Call {
 
 #[cfg(test)]
 mod tests {
-    use super::super::spec::{Flag, Group, ROW, TWO_KEYS};
+    use super::super::positions::TWO_KEYS;
+    use super::super::spec::{Group, ROW};
     use super::super::testing::{Store, show, words};
     use super::super::{Command, Parsed, apply, events};
     use super::*;

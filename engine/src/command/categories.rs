@@ -3,7 +3,7 @@
 use super::subcommands::Subcommand;
 use super::table::{Flag, Group, Spec};
 
-/// All categories, in Redis's order. Those of types that Trilith does not have are empty.
+/// All categories, in Redis's order.
 pub const CATEGORIES: [&str; 21] = [
     "keyspace",
     "read",
@@ -72,6 +72,14 @@ fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
         "write" => has(Flag::Write),
         "string" => is_of(Group::String),
         "bitmap" => is_of(Group::Bitmap),
+        "hash" => is_of(Group::Hash),
+        "list" => is_of(Group::List) || has(Flag::InSortable),
+        "set" => is_of(Group::Set) || has(Flag::InSortable),
+        "sortedset" => is_of(Group::SortedSet) || has(Flag::InSortable),
+        "geo" => is_of(Group::Geo),
+        "hyperloglog" => is_of(Group::HyperLogLog),
+        "stream" => is_of(Group::Stream),
+        "blocking" => has(Flag::Blocking),
         "pubsub" => has(Flag::Messages),
         "admin" => has(Flag::Admin) || has(Flag::InAdmin),
         "fast" => has(Flag::Fast),

@@ -6,40 +6,48 @@ use super::spec::Spec;
 use super::table::TABLE;
 use super::{Command, Reply, Session};
 
-/// A name as a number: its letters in lower case, from the top. Comparing two numbers compares the names, and is
-/// faster. Names that are too long give 0, which no command has.
-const fn pack(name: &[u8]) -> u128 {
-    if name.len() > 16 {
+/// The index has about eight slots for each command, so that few names need a second probe.
+const SLOT_BITS: u32 = 11;
+const SLOTS: usize = 1 << SLOT_BITS;
+const EMPTY: u16 = u16::MAX;
+
+/// The first slot to probe for a name, in any case. Its length and five of its letters tell names apart well enough.
+const fn slot_of(name: &[u8]) -> usize {
+    let ([a, b, ..], [.., y, z]) = (name, name) else {
         return 0;
-    }
-    let mut packed = [0; 16];
-    let mut at = 0;
-    while at < name.len() {
-        packed[at] = name[at].to_ascii_lowercase();
-        at += 1;
-    }
-    u128::from_be_bytes(packed)
+    };
+    let letters = u64::from_le_bytes([0, *a, *b, name[name.len() / 2], *y, *z, 0, 0]);
+    let folded = (letters | 0x2020_2020_2000) ^ name.len() as u64;
+    (folded.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> (u64::BITS - SLOT_BITS)) as usize
 }
 
-static NAMES: [u128; TABLE.len()] = {
-    let mut names = [0; TABLE.len()];
-    let mut at = 0;
-    while at < names.len() {
-        names[at] = pack(TABLE[at].name.as_bytes());
-        assert!(
-            at == 0 || names[at - 1] < names[at],
-            "the table is in order of name"
-        );
-        at += 1;
+/// A hash table with linear probing, of indexes into the [`TABLE`].
+static INDEX: [u16; SLOTS] = {
+    let mut index = [EMPTY; SLOTS];
+    let mut row: u16 = 0;
+    while (row as usize) < TABLE.len() {
+        let mut slot = slot_of(TABLE[row as usize].name.as_bytes());
+        while index[slot] != EMPTY {
+            slot = (slot + 1) % SLOTS;
+        }
+        index[slot] = row;
+        row += 1;
     }
-    names
+    index
 };
 
 /// The row of the command with this name, in any case.
 pub fn find(name: &[u8]) -> Option<&'static Spec> {
-    let spec = &TABLE[NAMES.binary_search(&pack(name)).ok()?];
-    // A name that ends in zero bytes packs like one without them.
-    (spec.name.len() == name.len()).then_some(spec)
+    let mut slot = slot_of(name);
+    loop {
+        // An empty slot points beyond the table.
+        let spec = TABLE.get(usize::from(INDEX[slot]))?;
+        let lower_case = name.iter().map(u8::to_ascii_lowercase);
+        if spec.name.len() == name.len() && lower_case.eq(spec.name.bytes()) {
+            return Some(spec);
+        }
+        slot = (slot + 1) % SLOTS;
+    }
 }
 
 /// A parsed command, and the part of the server that runs it.
@@ -93,7 +101,7 @@ fn unknown_command(words: &[Bytes]) -> Reply {
 
 #[cfg(test)]
 mod tests {
-    use super::super::spec::{ALL_KEYS, Flag, KEY_VALUES, KeyWords, NO_KEY, ONE_KEY};
+    use super::super::spec::Flag;
     use super::super::testing::words;
     use super::super::{KEY_BYTES_MAX, KeyUse, SEMANTICS};
     use super::*;
@@ -113,6 +121,15 @@ mod tests {
         assert!(find(b"ge").is_none());
         assert!(find(b"get\0").is_none());
         assert!(find(b"averyveryverylongname").is_none());
+    }
+
+    #[test]
+    fn names_are_unique_and_nearly_all_in_their_first_slot() {
+        assert!(TABLE.is_sorted_by(|a, b| a.name < b.name));
+        let is_displaced = |spec: &&'static Spec| {
+            usize::from(INDEX[slot_of(spec.name.as_bytes())]) != spec.place()
+        };
+        assert!(TABLE.iter().filter(is_displaced).count() < TABLE.len() / 8);
     }
 
     /// A command with as few words as the arity allows. Words in capitals come from its usage; a number works as key,
@@ -140,7 +157,7 @@ mod tests {
                 "restore" => continue,
                 _ => least(spec),
             };
-            let count = spec.keys.positions(line.len()).count();
+            let count = spec.key_positions(&line).count();
             let Ok(Parsed::Store(command)) = parse(&mut line) else {
                 panic!("{} does not take its least arity", spec.name);
             };
@@ -203,16 +220,6 @@ mod tests {
         };
         assert!(text.len() < 400, "{}", text.len());
         assert_eq!(parse(&mut []), Err(Reply::error("ERR empty command")));
-    }
-
-    #[test]
-    fn keys_are_where_the_row_says() {
-        let at = |keys: KeyWords, words| keys.positions(words).collect::<Vec<_>>();
-        assert_eq!(at(NO_KEY, 3), Vec::<usize>::new());
-        assert_eq!(at(ONE_KEY, 3), [1]);
-        assert_eq!(at(ALL_KEYS, 4), [1, 2, 3]);
-        assert_eq!(at(KEY_VALUES, 5), [1, 3]);
-        assert_eq!(at(ONE_KEY, 1), Vec::<usize>::new());
     }
 
     #[test]

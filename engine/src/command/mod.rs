@@ -34,6 +34,7 @@ mod number;
 mod object;
 mod ordered;
 pub mod pattern;
+mod positions;
 mod reply;
 mod reply_read;
 mod routing;

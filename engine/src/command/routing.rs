@@ -3,6 +3,8 @@
 
 use bytes::Bytes;
 
+use super::args::is;
+use super::subcommands::Subcommand;
 use super::table::{Flag, Spec};
 
 /// What a command does to a key.
@@ -33,6 +35,12 @@ pub(super) const OVERWRITTEN: KeyUse = used(&["OW", "update"], false, true);
 pub(super) const MADE: KeyUse = used(&["OW", "insert"], false, true);
 pub(super) const REMOVED: KeyUse = used(&["RM", "delete"], false, true);
 pub(super) const TAKEN: KeyUse = used(&["RW", "access", "delete"], true, true);
+pub(super) const SHRUNK: KeyUse = used(&["RW", "delete"], false, true);
+pub(super) const MERGED_INTO: KeyUse = used(&["RW", "access", "insert"], true, true);
+/// Redis stores what it has computed in the value, which needs no permission to write.
+pub(super) const READ_AND_CACHED: KeyUse = used(&["RW", "access"], true, false);
+/// Not a key, but clients route by it as if it were one.
+pub(super) const SHARD_CHANNEL: KeyUse = used(&["not_key"], false, false);
 /// It depends on the arguments: see [`Spec::key_use`].
 pub(super) const VARIABLE: KeyUse = used(&["RW", "access", "update", "variable_flags"], true, true);
 
@@ -46,10 +54,27 @@ impl Spec {
         }
     }
 
+    /// The same for one of its subcommands, if one is given.
+    pub(super) fn key_uses_of(&self, subcommand: Option<&Subcommand>) -> &'static [KeyUse] {
+        match subcommand {
+            Some(row) if !row.uses.is_empty() => row.uses,
+            _ => self.key_uses(),
+        }
+    }
+
+    /// Whether the words at [`Spec::keys`] are shard channels.
+    pub fn names_shard_channels(&self) -> bool {
+        self.uses == [SHARD_CHANNEL]
+    }
+
     /// What it does to the key at this position among a command's words.
     pub fn key_use(&self, words: &[Bytes], position: usize) -> &'static KeyUse {
         let options = words.get(2..).unwrap_or_default();
-        let uses = self.key_uses();
+        let subcommand = words
+            .get(1)
+            .filter(|_| self.is_container())
+            .and_then(|name| self.subcommand(name));
+        let uses = self.key_uses_of(subcommand);
         match self.name {
             "bitfield" if only_gets(options) => &READ,
             "bitfield" => &CHANGED,
@@ -59,10 +84,6 @@ impl Spec {
             _ => &uses[uses.len() - 1],
         }
     }
-}
-
-fn is(word: &[u8], name: &str) -> bool {
-    word.eq_ignore_ascii_case(name.as_bytes())
 }
 
 /// Whether the operations of a BITFIELD only read.
@@ -77,6 +98,8 @@ fn only_gets(mut operations: &[Bytes]) -> bool {
     }
 }
 
+pub(super) const RANDOM: &[&str] = &["nondeterministic_output"];
+pub(super) const UNORDERED: &[&str] = &["nondeterministic_output_order"];
 const FROM_ALL_NODES: &[&str] = &[
     "nondeterministic_output",
     "request_policy:all_nodes",
@@ -108,10 +131,9 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
         | "object|encoding"
         | "object|freq"
         | "object|idletime"
-        | "object|refcount" => &["nondeterministic_output"],
-        "command|docs" | "command|info" | "command|list" | "function|list" => {
-            &["nondeterministic_output_order"]
-        }
+        | "object|refcount"
+        | "xinfo|consumers" => RANDOM,
+        "command|docs" | "command|info" | "command|list" | "function|list" => UNORDERED,
         "config|set" | "latency|reset" | "slowlog|reset" => ON_ALL_NODES,
         "function|flush" | "memory|purge" => ON_ALL_SHARDS,
         "memory|doctor" | "memory|malloc-stats" | "memory|stats" => FROM_ALL_SHARDS,

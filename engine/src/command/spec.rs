@@ -1,18 +1,17 @@
 //! The columns of the [`table`](super::table) of commands.
 
-use std::ops::Range;
-
 use bytes::Bytes;
 
 use super::args::Args;
 use super::call::{Call, Functions};
 use super::lookup::Parsed;
+use super::positions::{KeyWords, Movable, NO_KEY};
 use super::session::Session;
 use super::table::TABLE;
 use super::{Command, KEY_BYTES_MAX, KeyUse, Reply};
 
 /// Everything that is known of a command before it runs.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Spec {
     /// Its name, in lower case.
     pub name: &'static str,
@@ -22,8 +21,10 @@ pub struct Spec {
     pub group: Group,
     /// The flags that apply to every use of it; none if it exists only for its subcommands, which have their own.
     pub flags: &'static [Flag],
-    /// The positions of its keys: with subcommands, those of the ones that take a key.
+    /// The fixed positions of keys: with subcommands, those of the ones that take a key.
     pub keys: KeyWords,
+    /// Its other keys. [`Spec::key_positions`] finds both kinds.
+    pub movable: Option<Movable>,
     /// The version of Redis that introduced it; for those that Redis does not have, of Trilith.
     pub since: &'static str,
     /// Its time complexity.
@@ -54,6 +55,7 @@ pub(super) const ROW: Spec = Spec {
     group: Group::Generic,
     flags: &[],
     keys: NO_KEY,
+    movable: None,
     since: "",
     complexity: "",
     arguments: "",
@@ -93,6 +95,8 @@ pub enum Flag {
     Messages,
     /// Not for scripts.
     NoScript,
+    /// May wait until a key has something to answer.
+    Blocking,
     /// Allowed while the store is still being opened.
     Loading,
     /// Allowed on a replica that lags.
@@ -119,6 +123,8 @@ pub enum Flag {
     InKeyspace,
     /// In the category `scripting`.
     InScripting,
+    /// In the categories `list`, `set` and `sortedset`.
+    InSortable,
 }
 
 impl Flag {
@@ -131,6 +137,7 @@ impl Flag {
             Self::Admin => "admin",
             Self::Messages => "pubsub",
             Self::NoScript => "noscript",
+            Self::Blocking => "blocking",
             Self::Loading => "loading",
             Self::Stale => "stale",
             Self::SkipSlowlog => "skip_slowlog",
@@ -143,7 +150,8 @@ impl Flag {
             | Self::InAdmin
             | Self::InConnection
             | Self::InKeyspace
-            | Self::InScripting => return None,
+            | Self::InScripting
+            | Self::InSortable => return None,
         })
     }
 }
@@ -155,6 +163,20 @@ pub enum Group {
     String,
     /// On the bits of strings.
     Bitmap,
+    /// On hashes.
+    Hash,
+    /// On lists.
+    List,
+    /// On sets.
+    Set,
+    /// On sorted sets.
+    SortedSet,
+    /// On geospatial indexes.
+    Geo,
+    /// On estimates of cardinality.
+    HyperLogLog,
+    /// On streams.
+    Stream,
     /// On keys of any type.
     Generic,
     /// About atomic transactions.
@@ -171,9 +193,16 @@ pub enum Group {
 
 impl Group {
     /// All of them, in the order of the documentation.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 15] = [
         Self::String,
         Self::Bitmap,
+        Self::Hash,
+        Self::List,
+        Self::Set,
+        Self::SortedSet,
+        Self::Geo,
+        Self::HyperLogLog,
+        Self::Stream,
         Self::Generic,
         Self::Transactions,
         Self::Connection,
@@ -187,6 +216,13 @@ impl Group {
         match self {
             Self::String => "string",
             Self::Bitmap => "bitmap",
+            Self::Hash => "hash",
+            Self::List => "list",
+            Self::Set => "set",
+            Self::SortedSet => "sorted-set",
+            Self::Geo => "geo",
+            Self::HyperLogLog => "hyperloglog",
+            Self::Stream => "stream",
             Self::Generic => "generic",
             Self::Transactions => "transactions",
             Self::Connection => "connection",
@@ -196,71 +232,6 @@ impl Group {
         }
     }
 }
-
-/// The positions of keys among the words; the command's name is word 0.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeyWords {
-    /// The first; 0 if there is none.
-    pub first: usize,
-    /// The last; negative counts from the end.
-    pub last: isize,
-    /// The distance between them.
-    pub step: usize,
-}
-
-impl KeyWords {
-    /// The positions of the keys among `words` words.
-    pub fn positions(self, words: usize) -> impl Iterator<Item = usize> {
-        self.range(words).step_by(self.step.max(1))
-    }
-
-    /// The words from the first key to the last.
-    pub(super) fn range(self, words: usize) -> Range<usize> {
-        let last = if self.last < 0 {
-            words.saturating_sub(self.last.unsigned_abs())
-        } else {
-            self.last.unsigned_abs().min(words.saturating_sub(1))
-        };
-        let end = if self.first == 0 { 0 } else { last + 1 };
-        self.first..end
-    }
-}
-
-pub(super) const NO_KEY: KeyWords = KeyWords {
-    first: 0,
-    last: 0,
-    step: 0,
-};
-pub(super) const ONE_KEY: KeyWords = KeyWords {
-    first: 1,
-    last: 1,
-    step: 1,
-};
-pub(super) const TWO_KEYS: KeyWords = KeyWords {
-    first: 1,
-    last: 2,
-    step: 1,
-};
-pub(super) const SECOND_IS_KEY: KeyWords = KeyWords {
-    first: 2,
-    last: 2,
-    step: 1,
-};
-pub(super) const KEYS_FROM_SECOND: KeyWords = KeyWords {
-    first: 2,
-    last: -1,
-    step: 1,
-};
-pub(super) const ALL_KEYS: KeyWords = KeyWords {
-    first: 1,
-    last: -1,
-    step: 1,
-};
-pub(super) const KEY_VALUES: KeyWords = KeyWords {
-    first: 1,
-    last: -1,
-    step: 2,
-};
 
 impl Spec {
     /// Whether a command may have this many words, its name included.
@@ -274,8 +245,9 @@ impl Spec {
     ///
     /// The number of words is wrong, or they are invalid: the reply to send.
     pub fn parse(&'static self, words: &mut [Bytes]) -> Result<Parsed, Reply> {
-        if self.is_about_keys() && self.accepts(words.len()) {
-            for position in self.keys.positions(words.len()) {
+        let has_long_word = words.iter().any(|word| word.len() > KEY_BYTES_MAX);
+        if has_long_word && self.is_about_keys() && self.accepts(words.len()) {
+            for position in self.key_positions(words) {
                 if words[position].len() > KEY_BYTES_MAX {
                     return Err(key_too_long(words[position].len()));
                 }

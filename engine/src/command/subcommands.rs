@@ -3,16 +3,17 @@
 
 use bytes::Bytes;
 
-use super::Reply;
+use super::args::is;
 use super::spec::accepts;
-use super::table::{Flag, Spec, find};
+use super::table::{Flag, Spec, concat, find, streams, total_len};
+use super::{KeyUse, Reply};
 use Flag::{Admin, InConnection, InScripting, Loading, Messages, NoScript, ReadOnly, Stale, Write};
 
 /// Bytes of an unknown word that are quoted.
 const SHOWN: usize = 128;
 
 /// Everything that is known of a subcommand before it runs.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Subcommand {
     /// The command it belongs to, in lower case.
     pub of: &'static str,
@@ -26,9 +27,11 @@ pub struct Subcommand {
     pub arguments: &'static str,
     /// What it does, in one sentence.
     pub summary: &'static str,
+    /// What it does to its key; empty if its command's row says it.
+    pub uses: &'static [KeyUse],
 }
 
-const fn row(
+pub(super) const fn row(
     of: &'static str,
     name: &'static str,
     flags: &'static [Flag],
@@ -43,12 +46,17 @@ const fn row(
         arity,
         arguments,
         summary,
+        uses: &[],
     }
 }
 
 /// All subcommands, by command and name.
+pub static SUBCOMMANDS: &[Subcommand] = &concat::<_, { total_len(PARTS) }>(PARTS);
+
+const PARTS: &[&[Subcommand]] = &[GENERAL, streams::SUBCOMMANDS];
+
 #[rustfmt::skip]
-pub static SUBCOMMANDS: &[Subcommand] = &[
+const GENERAL: &[Subcommand] = &[
     row("acl", "cat", &[NoScript, Loading, Stale], -2, "[category]", "Answers the categories of commands, or the commands of one."),
     row("acl", "deluser", &[Admin, NoScript, Loading, Stale], -3, "username [username ...]", "Removes users, and ends their connections."),
     row("acl", "dryrun", &[Admin, NoScript, Loading, Stale], -4, "username command [argument ...]", "Answers whether a user might run a command, without running it."),
@@ -162,10 +170,7 @@ pub fn subcommand(words: &[Bytes]) -> Result<&'static Subcommand, Reply> {
     let Some(name) = words.get(1) else {
         return Err(Reply::wrong_arity(spec.name));
     };
-    let row = spec
-        .subcommands()
-        .find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()));
-    let Some(row) = row else {
+    let Some(row) = spec.subcommand(name) else {
         let shown = String::from_utf8_lossy(&name[..name.len().min(SHOWN)]);
         let command = spec.name.to_uppercase();
         return Err(Reply::Error(
@@ -179,6 +184,11 @@ pub fn subcommand(words: &[Bytes]) -> Result<&'static Subcommand, Reply> {
 }
 
 impl Subcommand {
+    /// The row with its own use of the key.
+    pub(super) const fn using(self, uses: &'static [KeyUse]) -> Self {
+        Self { uses, ..self }
+    }
+
     /// Both names as Redis joins them: `cluster|slots`.
     pub fn full_name(&self) -> String {
         format!("{}|{}", self.of, self.name)
@@ -203,6 +213,11 @@ impl Subcommand {
 }
 
 impl Spec {
+    /// Its subcommand of this name, in any case.
+    pub fn subcommand(&self, name: &[u8]) -> Option<&'static Subcommand> {
+        self.subcommands().find(|row| is(name, row.name))
+    }
+
     /// Its subcommands, if it has any.
     pub fn subcommands(&self) -> impl Iterator<Item = &'static Subcommand> {
         let of = self.name;

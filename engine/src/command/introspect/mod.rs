@@ -1,12 +1,15 @@
 //! The table of commands in the replies to COMMAND, and as the page docs/commands.md.
 
+mod key_specs;
+
 use bytes::Bytes;
 
+use super::args::is;
+use super::positions::NO_KEY;
 use super::routing::tips;
-use super::spec::NO_KEY;
-use super::table::{self, Group, KeyWords, Spec, TABLE};
+use super::table::{self, Group, KeyWords, Movable, Spec, TABLE};
 use super::usage::arguments;
-use super::{CATEGORIES, KeyUse, Reply, Subcommand, explained, parse, pattern, subcommand};
+use super::{CATEGORIES, KeyUse, Reply, Subcommand, explained, pattern, subcommand};
 
 /// A command, or one of its subcommands.
 #[derive(Clone, Copy)]
@@ -49,7 +52,6 @@ pub fn answer_command(words: &[Bytes]) -> Reply {
 
 /// COMMAND LIST: the names of all commands, or of those that match a filter.
 fn list(filter: &[Bytes]) -> Reply {
-    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let of_category = |category: &Bytes| {
         let category = String::from_utf8_lossy(category).to_ascii_lowercase();
         move |row: &Row| row.is_in(&category)
@@ -88,10 +90,17 @@ fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
     {
         return keys_of(inner, tell);
     }
-    if let Err(reply) = parse(&mut words.to_vec()) {
-        return reply;
+    if spec.is_container() && subcommand(words).is_err() {
+        return Reply::error("ERR Invalid command specified");
     }
-    let positions = spec.keys.positions(words.len());
+    let needs_movable = matches!(
+        spec.movable,
+        Some(Movable::Counted(_) | Movable::Streams(_))
+    );
+    if needs_movable && spec.movable_keys(&words[1..]).is_empty() {
+        return Reply::error("ERR Invalid arguments specified for command");
+    }
+    let positions = spec.key_positions(words);
     let keys: Vec<Reply> = positions
         .map(|at| tell(Reply::Bulk(words[at].clone()), spec.key_use(words, at)))
         .collect();
@@ -127,9 +136,7 @@ impl Row {
         let Some(name) = parts.next() else {
             return Some(Self(spec, None));
         };
-        let mut subcommands = spec.subcommands();
-        let row = subcommands.find(|row| name.eq_ignore_ascii_case(row.name.as_bytes()))?;
-        Some(Self(spec, Some(row)))
+        Some(Self(spec, Some(spec.subcommand(name)?)))
     }
 
     fn with_subcommands(spec: &'static Spec) -> impl Iterator<Item = Self> {
@@ -169,6 +176,7 @@ impl Row {
         };
         let categories = CATEGORIES.into_iter().filter(|name| self.is_in(name));
         let categories = categories.map(|name| Reply::Simple(format!("@{name}").into()));
+        let flags = flags.iter().filter_map(|flag| flag.name());
         let name = self.name();
         let keys = self.keys();
         let tips = subcommand.map_or(spec.tips, |_| tips(&name));
@@ -176,57 +184,20 @@ impl Row {
         Reply::Array(vec![
             Reply::text(name),
             Reply::Int(arity.into()),
-            set_of(flags.iter().filter_map(|flag| flag.name())),
+            set_of(flags.chain(spec.movable.map(|_| "movablekeys"))),
             count(keys.first),
-            last(keys),
+            Reply::Int(keys.last as i64),
             count(keys.step),
             Reply::Set(categories.collect()),
             Reply::Set(tips.collect()),
-            Reply::Set(key_specifications(keys, spec.key_uses())),
+            Reply::Set(key_specs::all(
+                keys,
+                spec.movable,
+                spec.key_uses_of(subcommand),
+            )),
             Reply::Array(subcommands),
         ])
     }
-}
-
-fn last(keys: KeyWords) -> Reply {
-    Reply::Int(i64::try_from(keys.last).unwrap_or(-1))
-}
-
-/// The key specifications, as in Redis 7: one for the first key, and one for the others if their use differs.
-fn key_specifications(keys: KeyWords, uses: &[KeyUse]) -> Vec<Reply> {
-    if keys.first == 0 {
-        return Vec::new();
-    }
-    // The last key is counted from the first one here, unless it is counted from the end.
-    let from = |first: usize| match keys.last {
-        last if last < 0 => last,
-        last => last - first.cast_signed(),
-    };
-    match uses {
-        [first, others] => vec![
-            key_specification(keys.first, 0, keys.step, first),
-            key_specification(keys.first + 1, from(keys.first + 1), keys.step, others),
-        ],
-        uses => uses
-            .iter()
-            .map(|used| key_specification(keys.first, from(keys.first), keys.step, used))
-            .collect(),
-    }
-}
-
-fn key_specification(first: usize, last: isize, step: usize, used: &KeyUse) -> Reply {
-    let begin = map([("index", count(first))]);
-    let range = map([
-        ("lastkey", Reply::Int(i64::try_from(last).unwrap_or(-1))),
-        ("keystep", count(step)),
-        ("limit", Reply::Int(0)),
-    ]);
-    let search = |kind, spec| map([("type", Reply::fixed(kind)), ("spec", spec)]);
-    map([
-        ("flags", set_of(used.names.iter().copied())),
-        ("begin_search", search("index", begin)),
-        ("find_keys", search("range", range)),
-    ])
 }
 
 fn docs(spec: &Spec) -> (Reply, Reply) {
@@ -259,12 +230,12 @@ fn described(spec: &Spec, summary: &'static str, more: (&'static str, Reply)) ->
 pub fn markdown() -> String {
     let mut page = String::from(
         "# Commands\n\n\
-         Made from the table in `engine/src/command/table.rs`; do not edit.\n\n\
+         Made from the table in `engine/src/command/table/`; do not edit.\n\n\
          Replies and error texts are those of Redis 7. *Since* is the version of Redis that brought the \
          command; 0.1.0 marks those of Trilith itself.\n",
     );
     for group in Group::ALL {
-        let name = group.name();
+        let name = group.name().replace('-', " ");
         page += &format!("\n## {}{}\n", name[..1].to_uppercase(), &name[1..]);
         for spec in TABLE.iter().filter(|spec| spec.group == group) {
             page += &entry(spec);

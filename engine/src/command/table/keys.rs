@@ -1,0 +1,63 @@
+//! The commands on keys of any type.
+
+use super::prelude::*;
+use crate::command::{args, dump, expiry, keys, moving, object, ordered};
+
+const EXPIRE_CONDITIONS: &str = "key seconds [NX | XX | GT | LT]";
+const PEXPIRE_CONDITIONS: &str = "key milliseconds [NX | XX | GT | LT]";
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[Spec] = &[
+    Spec { name: "copy", arity: -3, group: Group::Generic, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "6.2.0", complexity: "O(N), N the length of the value", handler: Store(moving::parse_copy), uses: &[READ, OVERWRITTEN], event: Some(('g', "copy_to")),
+        arguments: "source destination [DB destination-db] [REPLACE]", summary: "Gives a value a second key. Answers 1, or 0 if nothing was copied.", ..ROW },
+    Spec { name: "del", arity: -2, group: Group::Generic, flags: &[Write], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
+        arguments: "key [key ...]", summary: "Deletes keys. Answers how many there were.", ..ROW },
+    Spec { name: "delete", arity: -2, group: Group::Generic, flags: &[Write], keys: ALL_KEYS, since: "0.1.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
+        arguments: "key [key ...]", summary: "Deletes keys: DEL by another name.", ..ROW },
+    Spec { name: "dump", arity: 2, group: Group::Generic, flags: &[ReadOnly], keys: ONE_KEY, since: "2.6.0", complexity: "O(N), N the length of the value", handler: call!(args::key, dump::dump), tips: &["nondeterministic_output"],
+        arguments: "key", summary: "Answers a value as RESTORE takes it, here or in Redis.", ..ROW },
+    Spec { name: "exists", arity: -2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_exists), uses: &[ASKED_ABOUT], tips: SUM_BY_KEY,
+        arguments: "key [key ...]", summary: "Answers how many of the keys there are; one named twice counts twice.", ..ROW },
+    Spec { name: "expire", arity: -3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(expiry::parse_expire), uses: &[CHANGED_UNSEEN], event: Some(('g', "expire")),
+        arguments: EXPIRE_CONDITIONS, summary: "Lets a key expire in so many seconds. Answers 1, or 0 if nothing changed.", ..ROW },
+    Spec { name: "expireat", arity: -3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "1.2.0", complexity: "O(1)", handler: Store(expiry::parse_expireat), uses: &[CHANGED_UNSEEN], event: Some(('g', "expire")),
+        arguments: EXPIRE_CONDITIONS, summary: "Lets a key expire at a Unix time in seconds. Answers 1, or 0 if nothing changed.", ..ROW },
+    Spec { name: "expiretime", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.0.0", complexity: "O(1)", handler: Store(expiry::parse_expiretime),
+        arguments: "key", summary: "Answers the Unix time in seconds at which a key expires, -1 for never, -2 if there is no key.", ..ROW },
+    Spec { name: "keys", arity: 2, group: Group::Generic, flags: &[ReadOnly, Dangerous], keys: NO_KEY, since: "1.0.0", complexity: "O(N), N the number of keys in the store", handler: Store(keys::parse_keys), tips: &["request_policy:all_shards", "nondeterministic_output_order"],
+        arguments: "pattern", summary: "Answers every key that matches a pattern. SCAN does the same in small steps.", ..ROW },
+    Spec { name: "move", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Move),
+        arguments: "key db", summary: "Refused: there is one database, 0.", ..ROW },
+    Spec { name: "object", arity: -2, group: Group::Generic, flags: &[], keys: SECOND_IS_KEY, since: "2.2.3", complexity: "O(1)", handler: call!(object::read_object, object::object), uses: &[ASKED_ABOUT],
+        arguments: "subcommand [argument ...]", summary: "Tells how Redis would hold a value.", ..ROW },
+    Spec { name: "persist", arity: 2, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: Store(expiry::parse_persist), uses: &[CHANGED_UNSEEN], event: Some(('g', "persist")),
+        arguments: "key", summary: "Lets a key never expire. Answers 1, or 0 if nothing changed.", ..ROW },
+    Spec { name: "pexpire", arity: -3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: Store(expiry::parse_pexpire), uses: &[CHANGED_UNSEEN], event: Some(('g', "expire")),
+        arguments: PEXPIRE_CONDITIONS, summary: "Lets a key expire in so many milliseconds. Answers 1, or 0 if nothing changed.", ..ROW },
+    Spec { name: "pexpireat", arity: -3, group: Group::Generic, flags: &[Write, Fast], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: Store(expiry::parse_pexpireat), uses: &[CHANGED_UNSEEN], event: Some(('g', "expire")),
+        arguments: PEXPIRE_CONDITIONS, summary: "Lets a key expire at a Unix time in milliseconds. Answers 1, or 0 if nothing changed.", ..ROW },
+    Spec { name: "pexpiretime", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.0.0", complexity: "O(1)", handler: Store(expiry::parse_pexpiretime),
+        arguments: "key", summary: "Answers the Unix time in milliseconds at which a key expires, -1 for never, -2 if there is no key.", ..ROW },
+    Spec { name: "pttl", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: Store(expiry::parse_pttl), tips: &["nondeterministic_output"],
+        arguments: "key", summary: "Answers how many milliseconds a key has left, -1 for ever, -2 if there is no key.", ..ROW },
+    Spec { name: "randomkey", arity: 1, group: Group::Generic, flags: &[ReadOnly], keys: NO_KEY, since: "1.0.0", complexity: "O(N), N the number of keys in one of 256 arcs", handler: Store(keys::parse_randomkey), tips: &["request_policy:all_shards", "nondeterministic_output"],
+        arguments: "", summary: "Answers any key.", ..ROW },
+    Spec { name: "rename", arity: 3, group: Group::Generic, flags: &[Write], keys: TWO_KEYS, since: "1.0.0", complexity: "O(N), N the length of the value", handler: Store(moving::parse_rename), uses: &[TAKEN, OVERWRITTEN], event: Some(('g', "rename_to")), removal: ('g', "rename_from"),
+        arguments: "key newkey", summary: "Gives a value another key, in the place of what that had.", ..ROW },
+    Spec { name: "renamenx", arity: 3, group: Group::Generic, flags: &[Write, Fast], keys: TWO_KEYS, since: "1.0.0", complexity: "O(N), N the length of the value", handler: Store(moving::parse_renamenx), uses: &[TAKEN, MADE], event: Some(('g', "rename_to")), removal: ('g', "rename_from"),
+        arguments: "key newkey", summary: "Gives a value another key if there is none of that name. Answers 1 or 0.", ..ROW },
+    Spec { name: "restore", arity: -4, group: Group::Generic, flags: &[Write, DenyOom, Dangerous], keys: ONE_KEY, since: "2.6.0", complexity: "O(N), N the length of the value", handler: Store(dump::parse_restore), uses: &[OVERWRITTEN], event: Some(('g', "restore")),
+        arguments: "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", summary: "Sets a key to what DUMP answered, here or in Redis. The time to live is in milliseconds, 0 for ever.", ..ROW },
+    Spec { name: "scan", arity: -2, group: Group::Generic, flags: &[ReadOnly], keys: NO_KEY, since: "2.8.0", complexity: "O(COUNT) a call", handler: Store(keys::parse_scan), tips: &["nondeterministic_output", "request_policy:special"],
+        arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]", summary: "Answers some keys and the cursor to go on with; 0 begins, and 0 ends.", ..ROW },
+    Spec { name: "scanrange", arity: -3, group: Group::Generic, flags: &[ReadOnly], keys: NO_KEY, since: "0.1.0", complexity: "O(N), N the number of keys answered, and some for each of 256 arcs", handler: Store(ordered::parse_scanrange),
+        arguments: "start end [LIMIT count] [REV]", summary: "Answers keys in their order, from the first name on and before the second; an empty name is no bound. REV answers them from the last to the first.", ..ROW },
+    Spec { name: "touch", arity: -2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ALL_KEYS, since: "3.2.1", complexity: "O(N), N the number of keys", handler: Store(keys::parse_exists), uses: &[ASKED_ABOUT], tips: SUM_BY_KEY,
+        arguments: "key [key ...]", summary: "Answers how many of the keys there are.", ..ROW },
+    Spec { name: "ttl", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(expiry::parse_ttl), tips: &["nondeterministic_output"],
+        arguments: "key", summary: "Answers how many seconds a key has left, -1 for ever, -2 if there is no key.", ..ROW },
+    Spec { name: "type", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: call!(args::key, keys::type_of), uses: &[ASKED_ABOUT],
+        arguments: "key", summary: "Answers what kind of value a key has: string, or none.", ..ROW },
+    Spec { name: "unlink", arity: -2, group: Group::Generic, flags: &[Write, Fast], keys: ALL_KEYS, since: "4.0.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
+        arguments: "key [key ...]", summary: "Deletes keys. The room comes back in the background, as it does with DEL.", ..ROW },
+];

@@ -1,0 +1,56 @@
+//! The commands on strings.
+
+use super::prelude::*;
+use crate::command::{args, floats, lcs, strings, substring};
+
+const SET_ARGUMENTS: &str = "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]";
+
+#[rustfmt::skip]
+pub(super) const ROWS: &[Spec] = &[
+    Spec { name: "append", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", complexity: "O(N), N the length of the value", handler: Store(strings::parse_append), uses: &[EXTENDED], event: Some(('$', "append")),
+        arguments: "key value", summary: "Adds bytes at the end of a value, or sets it. Answers the new length.", ..ROW },
+    Spec { name: "decr", arity: 2, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_decr), event: Some(('$', "incrby")),
+        arguments: "key", summary: "Takes one from a number. Answers the result.", ..ROW },
+    Spec { name: "decrby", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_decrby), event: Some(('$', "incrby")),
+        arguments: "key decrement", summary: "Subtracts from a number. Answers the result.", ..ROW },
+    Spec { name: "get", arity: 2, group: Group::String, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_get),
+        arguments: "key", summary: "Answers the value of a key.", ..ROW },
+    Spec { name: "getdel", arity: 2, group: Group::String, flags: &[Write, Fast], keys: ONE_KEY, since: "6.2.0", complexity: "O(1)", handler: call!(args::key, strings::getdel), uses: &[TAKEN],
+        arguments: "key", summary: "Deletes a key and answers the value it had.", ..ROW },
+    Spec { name: "getex", arity: -2, group: Group::String, flags: &[Write, Fast], keys: ONE_KEY, since: "6.2.0", complexity: "O(1)", handler: Store(strings::parse_getex), event: Some(('g', "expire")),
+        arguments: "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST]", summary: "Answers the value of a key and sets when it expires.", ..ROW },
+    Spec { name: "getrange", arity: 4, group: Group::String, flags: &[ReadOnly], keys: ONE_KEY, since: "2.4.0", complexity: "O(N), N the length of the part", handler: call!(substring::read_getrange, substring::getrange),
+        arguments: "key start end", summary: "Answers a part of a value, the last byte included. Negative places count from the end.", ..ROW },
+    Spec { name: "getset", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_getset), event: Some(('$', "set")),
+        arguments: "key value", summary: "Sets a key and answers the value it had.", ..ROW },
+    Spec { name: "incr", arity: 2, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_incr), event: Some(('$', "incrby")),
+        arguments: "key", summary: "Adds one to a number; a key that is not there counts as 0. Answers the sum.", ..ROW },
+    Spec { name: "incrby", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_incrby), event: Some(('$', "incrby")),
+        arguments: "key increment", summary: "Adds to a number. Answers the sum.", ..ROW },
+    Spec { name: "incrbyfloat", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: call!(floats::read_incrbyfloat, floats::incrbyfloat), event: Some(('$', "incrbyfloat")),
+        arguments: "key increment", summary: "Adds to a fraction. Answers the sum.", ..ROW },
+    Spec { name: "lcs", arity: -3, group: Group::String, flags: &[ReadOnly], keys: TWO_KEYS, since: "7.0.0", complexity: "O(N*M), N and M the lengths of the values", handler: call!(lcs::read_lcs, lcs::lcs),
+        arguments: "key1 key2 [LEN] [IDX] [MINMATCHLEN min-match-len] [WITHMATCHLEN]", summary: "Answers the longest sequence of bytes that two values have in common, its length, or where its parts are.", ..ROW },
+    Spec { name: "mget", arity: -2, group: Group::String, flags: &[ReadOnly, Fast], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N), N the number of keys", handler: Store(strings::parse_mget), tips: &["request_policy:multi_shard"],
+        arguments: "key [key ...]", summary: "Answers the values of keys.", ..ROW },
+    Spec { name: "mset", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N), N the number of keys", handler: Store(strings::parse_mset), uses: &[OVERWRITTEN], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
+        arguments: "key value [key value ...]", summary: "Sets several keys at once: all of them or none.", ..ROW },
+    Spec { name: "msetnx", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N), N the number of keys", handler: Store(strings::parse_msetnx), uses: &[MADE], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:agg_min"],
+        arguments: "key value [key value ...]", summary: "Sets several keys if there is none of them. Answers 1 or 0.", ..ROW },
+    Spec { name: "psetex", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: Store(strings::parse_psetex), uses: &[OVERWRITTEN], event: Some(('$', "set")),
+        arguments: "key milliseconds value", summary: "Sets a key that expires in so many milliseconds.", ..ROW },
+    Spec { name: "put", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "0.1.0", complexity: "O(1)", handler: Store(strings::parse_set), uses: &[VARIABLE], event: Some(('$', "set")),
+        arguments: SET_ARGUMENTS, summary: "Sets a key: SET by another name.", ..ROW },
+    Spec { name: "set", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_set), uses: &[VARIABLE], event: Some(('$', "set")),
+        arguments: SET_ARGUMENTS, summary: "Sets a key, on conditions if wanted, and when it expires.", ..ROW },
+    Spec { name: "setex", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.0.0", complexity: "O(1)", handler: Store(strings::parse_setex), uses: &[OVERWRITTEN], event: Some(('$', "set")),
+        arguments: "key seconds value", summary: "Sets a key that expires in so many seconds.", ..ROW },
+    Spec { name: "setnx", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_setnx), uses: &[MADE], event: Some(('$', "set")),
+        arguments: "key value", summary: "Sets a key if there is none of that name. Answers 1 or 0.", ..ROW },
+    Spec { name: "setrange", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", complexity: "O(N), N the length of the value", handler: call!(substring::read_setrange, substring::setrange), uses: &[CHANGED_UNSEEN], event: Some(('$', "setrange")),
+        arguments: "key offset value", summary: "Writes over a part of a value. Answers its length.", ..ROW },
+    Spec { name: "strlen", arity: 2, group: Group::String, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: Store(strings::parse_strlen), uses: &[ASKED_ABOUT],
+        arguments: "key", summary: "Answers the length of a value.", ..ROW },
+    Spec { name: "substr", arity: 4, group: Group::String, flags: &[ReadOnly], keys: ONE_KEY, since: "1.0.0", complexity: "O(N), N the length of the part", handler: call!(substring::read_getrange, substring::getrange),
+        arguments: "key start end", summary: "Answers a part of a value: GETRANGE by its old name.", ..ROW },
+];
