@@ -4,7 +4,10 @@
 //! Decoding must survive any bytes: damage is `Corrupt`, a later format is `Newer`, nothing panics, and
 //! memory is taken only in proportion to the bytes that are there.
 //!
-//! # Format, version 1
+//! # Format, versions 1 and 2
+//!
+//! Both have the same fields. Version 2 says that the store's records may have types, which an engine of version 1
+//! would take for damage.
 //!
 //! Integers are little-endian; `varint` is LEB128; `bytes` is a varint length and that many bytes.
 //!
@@ -68,8 +71,11 @@ use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::storage::Object;
 use crate::{Error, ErrorKind, Result};
 
-/// The format this engine writes, and the newest it reads.
-pub const FORMAT_VERSION: u32 = 1;
+/// The newest format this engine reads, which it writes for stores whose records may have types.
+pub const FORMAT_VERSION: u32 = 2;
+
+/// The format of stores whose values are all plain bytes.
+const UNTYPED_VERSION: u32 = 1;
 
 const MAGIC: &[u8; 8] = b"TRILMETA";
 const CRC_AT: usize = 8;
@@ -134,6 +140,8 @@ pub struct Manifest {
     pub log_synced: LogPosition,
     /// Whether the store was closed cleanly after this was written.
     pub clean: bool,
+    /// Whether records may have types: set for good when a node opens the store.
+    pub typed: bool,
     /// The ranges, by number, each once.
     pub ranges: Vec<RangeRecord>,
     /// The store's settings, as their owner encodes them; not decoded here.
@@ -148,7 +156,12 @@ impl Manifest {
         let mut out = Vec::with_capacity(256 + self.levels.all().count() * 96);
         out.extend_from_slice(MAGIC);
         out.extend_from_slice(&[0; VERSION_AT - CRC_AT]);
-        out.extend_from_slice(&FORMAT_VERSION.to_le_bytes());
+        let version = if self.typed {
+            FORMAT_VERSION
+        } else {
+            UNTYPED_VERSION
+        };
+        out.extend_from_slice(&version.to_le_bytes());
         self.put_store(&mut out);
         put_varint(&mut out, self.ranges.len() as u64);
         for range in &self.ranges {
@@ -162,8 +175,10 @@ impl Manifest {
 
     /// Reads what [`Manifest::encode`] wrote and checks every invariant of the levels.
     pub fn decode(blob: &[u8]) -> Result<Self> {
-        let mut input = Decoder::new(open(blob)?);
-        let manifest = Self::take(&mut input)?;
+        let (version, body) = open(blob)?;
+        let mut input = Decoder::new(body);
+        let mut manifest = Self::take(&mut input)?;
+        manifest.typed = version > UNTYPED_VERSION;
         if !input.is_empty() {
             return Err(damaged(blob, &input, "there are bytes behind its end"));
         }
@@ -245,8 +260,8 @@ impl Manifest {
     }
 }
 
-/// Checks the envelope and returns what is in it.
-fn open(blob: &[u8]) -> Result<&[u8]> {
+/// Checks the envelope and returns the format version and the body.
+fn open(blob: &[u8]) -> Result<(u32, &[u8])> {
     let mut header = Decoder::new(blob);
     if header.take(MAGIC.len()) != Some(MAGIC) {
         return Err(Error::corrupt(READING, "it does not begin as a manifest does").at(0));
@@ -265,7 +280,7 @@ fn open(blob: &[u8]) -> Result<&[u8]> {
             );
             Err(Error::new(ErrorKind::Newer, READING, detail))
         }
-        _ => Ok(&blob[BODY_AT..]),
+        version => Ok((version, &blob[BODY_AT..])),
     }
 }
 

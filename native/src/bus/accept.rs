@@ -82,6 +82,7 @@ async fn serve(
                 let broken = Broken::refused(Refusal::Crowded);
                 return shared.refusals.note(&from, &broken);
             };
+            peer.protocol.fetch_max(session.protocol, Relaxed);
             tracing::info!(node = %format_args!("{:016x}", peer.node), %from, "a node has connected");
             tokio::select! {
                 broken = hear(&shared, &peer, stream, session, &deliver) => broken,
@@ -114,7 +115,7 @@ async fn meet(
     from: SocketAddr,
 ) -> Result<(Stream, Session), Broken> {
     let local = stream.local_addr().ok();
-    let identity = &shared.identity.announcing(shared.own.told(local));
+    let identity = &shared.identity_at(local);
     let met = async {
         stream.set_nodelay(true)?;
         let mut stream = match &identity.tls {
@@ -163,7 +164,7 @@ async fn hear(
             Ok(Some(frame)) => Ok(frame),
             Err(broken) => Err(broken),
         };
-        let frame = match heard {
+        let frame = match shared.check_protocol(session.protocol).and(heard) {
             Ok(frame) => frame,
             Err(broken) => return broken,
         };

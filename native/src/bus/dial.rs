@@ -11,7 +11,7 @@ use trilith::random::Random;
 
 use super::address::bus_address;
 use super::frame::{FrameReader, Kind, Sealer};
-use super::handshake::{self, Session, Wanted};
+use super::handshake::{self, Identity, Session, Wanted};
 use super::packets::parts;
 use super::peer::{LinkState, Peer};
 use super::refusal::{Broken, Refusal};
@@ -21,8 +21,27 @@ use crate::stream::Stream;
 /// Bytes that are gathered for one write.
 const WRITE_BYTES: usize = 256 << 10;
 
-/// Connects to a node and exchanges identities with it.
+/// Connects to a node and exchanges identities with it, in the newest version of the protocol that it takes.
 pub(super) async fn connect(
+    shared: &Shared,
+    address: &str,
+    wanted: Wanted,
+) -> Result<(Stream, Session), Broken> {
+    let mut protocol = shared.identity.protocol;
+    loop {
+        match connect_in(protocol, shared, address, wanted).await {
+            Err(Broken::RefusedBy(Some(Refusal::Version)))
+                if protocol > shared.oldest_protocol.load(Relaxed) =>
+            {
+                protocol -= 1
+            }
+            connected => return connected,
+        }
+    }
+}
+
+async fn connect_in(
+    protocol: u16,
     shared: &Shared,
     address: &str,
     wanted: Wanted,
@@ -30,7 +49,10 @@ pub(super) async fn connect(
     let attempt = async {
         let stream = open(shared, address).await?;
         let local = stream.local_addr().ok();
-        let identity = shared.identity.announcing(shared.own.told(local));
+        let identity = Identity {
+            protocol,
+            ..shared.identity_at(local)
+        };
         let mut stream = match &shared.identity.tls {
             Some(tls) => tls.dial(stream).await?,
             None => Stream::Plain(stream),
@@ -157,6 +179,7 @@ async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, B
         connected = connect(shared, address, wanted) => connected?,
         () = peer.moved.notified() => return Ok(Ended::Moved),
     };
+    peer.protocol.fetch_max(session.protocol, Relaxed);
     peer.set_state(LinkState::Connected);
     peer.is_cut.store(false, Relaxed);
     tracing::info!(
@@ -172,10 +195,11 @@ async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, B
         sealer: Sealer::new(session.sends),
         buffer: Vec::new(),
         told: 0,
+        protocol: session.protocol,
         peer,
     };
     tokio::select! {
-        sent = sender.run(shared) => sent.map(|()| Ended::Idle).map_err(Broken::from),
+        sent = sender.run(shared) => sent.map(|()| Ended::Idle),
         broken = hear_life(shared, peer, &mut reader) => Err(broken),
     }
 }
@@ -207,17 +231,19 @@ struct Sender<'a, W> {
     buffer: Vec<u8>,
     /// The version of the news that were sent last.
     told: u64,
+    protocol: u16,
     peer: &'a Peer,
 }
 
 impl<W: AsyncWrite + Unpin> Sender<'_, W> {
-    async fn run(&mut self, shared: &Shared) -> io::Result<()> {
+    async fn run(&mut self, shared: &Shared) -> Result<(), Broken> {
         let limits = &shared.limits;
         let mut last_packet = Instant::now();
         let mut last_alive = Instant::now();
         loop {
             let batch = self.peer.queue.take(WRITE_BYTES);
             let published = self.peer.published.take(WRITE_BYTES);
+            shared.check_protocol(self.protocol)?;
             let is_idle = batch.is_empty() && published.is_empty();
             for packet in batch {
                 for (kind, part) in parts(&packet) {

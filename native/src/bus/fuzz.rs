@@ -6,6 +6,7 @@ use trilith::ring::node::Packet;
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;
 use super::packets::{self, Gather};
+use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
 
 /// What a receiver makes of a connection's bytes.
@@ -78,5 +79,5 @@ pub fn read(bytes: &[u8]) -> Option<Packet> {
 
 /// Whether the first words of a node that connects are understood.
 pub fn greet(mut bytes: &[u8]) -> bool {
-    block_on(Hello::read(&mut bytes)).is_ok()
+    block_on(Hello::read(&mut bytes, OLDEST_PROTOCOL)).is_ok()
 }

@@ -15,10 +15,8 @@ use super::frame::Seal;
 use super::refusal::{Broken, Refusal};
 use super::secret::{Key, Secret, keyed};
 use super::tls::{HANDSHAKE_RECORD, Tls};
+use super::version::{self, PROTOCOL};
 use crate::stream::Stream;
-
-/// The version of the protocol that this node speaks.
-pub const PROTOCOL: u16 = 2;
 
 pub(super) const MAGIC: [u8; 8] = *b"TRILBUS\n";
 
@@ -56,17 +54,13 @@ pub(super) struct Identity {
     pub(super) announce: String,
     pub(super) secret: Option<Secret>,
     pub(super) tls: Option<Tls>,
+    /// The version of the protocol that it dials with.
+    pub(super) protocol: u16,
+    /// The oldest version that it admits.
+    pub(super) oldest_protocol: u16,
 }
 
 impl Identity {
-    /// The same, as one peer is told of it.
-    pub(super) fn announcing(&self, announce: String) -> Self {
-        Self {
-            announce,
-            ..self.clone()
-        }
-    }
-
     /// Whether nodes are believed without any proof.
     pub(super) fn is_open(&self) -> bool {
         self.secret.is_none() && self.tls.is_none()
@@ -94,6 +88,8 @@ pub(super) struct Wanted {
 pub(super) struct Session {
     /// The node at the other end.
     pub(super) node: NodeId,
+    /// The version of the protocol that both speak.
+    pub(super) protocol: u16,
     /// Where it says that its clients reach it.
     pub(super) address: String,
     /// The dialler only wanted to know which node answers.
@@ -106,6 +102,7 @@ pub(super) struct Session {
 
 /// One side's words.
 pub(super) struct Hello {
+    protocol: u16,
     flags: u8,
     node: NodeId,
     address: String,
@@ -114,7 +111,7 @@ pub(super) struct Hello {
 }
 
 impl Hello {
-    fn new(identity: &Identity, introduction: bool) -> Result<Self, Broken> {
+    fn new(identity: &Identity, protocol: u16, introduction: bool) -> Result<Self, Broken> {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
         let length = u8::try_from(identity.announce.len()).map_err(|_long| {
@@ -128,13 +125,14 @@ impl Hello {
         if introduction {
             flags |= INTRODUCTION;
         }
-        let mut bytes = head(GO_ON);
+        let mut bytes = head(protocol, GO_ON);
         bytes.push(flags);
         bytes.extend_from_slice(&identity.node.0.to_le_bytes());
         bytes.extend_from_slice(&nonce);
         bytes.push(length);
         bytes.extend_from_slice(identity.announce.as_bytes());
         Ok(Self {
+            protocol,
             flags,
             node: identity.node,
             address: identity.announce.clone(),
@@ -142,7 +140,11 @@ impl Hello {
         })
     }
 
-    pub(super) async fn read(io: &mut (impl AsyncRead + Unpin)) -> Result<Self, Broken> {
+    /// Reads the words of a side that speaks version `oldest` or a later one.
+    pub(super) async fn read(
+        io: &mut (impl AsyncRead + Unpin),
+        oldest: u16,
+    ) -> Result<Self, Broken> {
         let mut bytes = vec![0; HEAD_BYTES];
         io.read_exact(&mut bytes).await?;
         let (magic, rest) = bytes.split_at(MAGIC.len());
@@ -153,11 +155,8 @@ impl Hello {
         if magic != MAGIC {
             return Err(malformed("no magic"));
         }
-        let version = u16::from_le_bytes([rest[0], rest[1]]);
-        if version != PROTOCOL {
-            let detail = format!("it speaks version {version}, and this node {PROTOCOL}");
-            return Err(Broken::Refused(Refusal::Version, detail));
-        }
+        let protocol = u16::from_le_bytes([rest[0], rest[1]]);
+        version::check(protocol, oldest)?;
         if rest[2] != GO_ON {
             return Err(Broken::RefusedBy(Refusal::of_code(rest[2])));
         }
@@ -176,6 +175,7 @@ impl Hello {
         let address = std::str::from_utf8(&bytes[start..])
             .map_err(|_other| malformed("an address that is no text"))?;
         Ok(Self {
+            protocol,
             flags,
             node: NodeId(u64::from_le_bytes(node)),
             address: address.to_owned(),
@@ -193,9 +193,9 @@ fn malformed(detail: &str) -> Broken {
 }
 
 /// What every version begins with.
-fn head(status: u8) -> Vec<u8> {
+fn head(protocol: u16, status: u8) -> Vec<u8> {
     let mut head = MAGIC.to_vec();
-    head.extend_from_slice(&PROTOCOL.to_le_bytes());
+    head.extend_from_slice(&protocol.to_le_bytes());
     head.push(status);
     head
 }
@@ -315,10 +315,10 @@ pub(super) async fn dial(
     identity: &Identity,
     wanted: Wanted,
 ) -> Result<Session, Broken> {
-    let own = Hello::new(identity, wanted.introduction)?;
+    let own = Hello::new(identity, identity.protocol, wanted.introduction)?;
     io.write_all(&own.bytes).await?;
     io.flush().await?;
-    let theirs = Hello::read(io).await?;
+    let theirs = Hello::read(io, identity.oldest_protocol).await?;
     if let Err(broken) = judge(&own, &theirs, wanted.node) {
         return Err(refuse(io, |status| vec![status], broken).await);
     }
@@ -335,6 +335,7 @@ pub(super) async fn dial(
     }
     Ok(Session {
         node: theirs.node,
+        protocol: theirs.protocol,
         sends: transcript.seal(DIALLER_SEALS),
         hears: transcript.seal(ACCEPTOR_SEALS),
         introduction: wanted.introduction,
@@ -344,14 +345,16 @@ pub(super) async fn dial(
 
 /// The handshake on the side that was connected to.
 pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Session, Broken> {
-    let own = Hello::new(identity, false)?;
-    let theirs = match Hello::read(io).await {
+    let theirs = match Hello::read(io, identity.oldest_protocol).await {
         Ok(theirs) => theirs,
         Err(broken @ Broken::Refused(Refusal::Version | Refusal::Tls, _)) => {
-            return Err(refuse(io, head, broken).await);
+            return Err(refuse(io, |status| head(PROTOCOL, status), broken).await);
         }
         Err(broken) => return Err(broken),
     };
+    // An older node understands its own version only.
+    let own = Hello::new(identity, theirs.protocol, false)?;
+    let head = |status| head(own.protocol, status);
     if identity.tls.is_some() && !io.is_private() {
         let detail = "this one has, and the other speaks in the clear";
         let broken = Broken::Refused(Refusal::Tls, detail.into());
@@ -383,6 +386,7 @@ pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Sessi
     io.flush().await?;
     Ok(Session {
         node: theirs.node,
+        protocol: theirs.protocol,
         sends: transcript.seal(ACCEPTOR_SEALS),
         hears: transcript.seal(DIALLER_SEALS),
         introduction: theirs.has(INTRODUCTION),

@@ -26,6 +26,7 @@ mod strangers;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod version;
 
 use std::fmt;
 use std::io;
@@ -48,13 +49,13 @@ use crate::server::Failure;
 
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};
-pub use handshake::PROTOCOL;
 pub use peer::{Link, LinkState};
 pub use refusal::Refusal;
 pub use secret::Secret;
 pub(crate) use seek::Found;
 pub use shared::Limits;
 pub use tls::Tls;
+pub use version::PROTOCOL;
 
 use accept::Deliver;
 use handshake::Identity;
@@ -171,6 +172,8 @@ impl Bus {
             announce: config.announce.unwrap_or_default(),
             secret: config.secret,
             tls: config.tls,
+            protocol: PROTOCOL,
+            oldest_protocol: version::OLDEST_PROTOCOL,
         };
         let local = listener.local_addr().unwrap_or(config.listen);
         if identity.announce.is_empty() {
@@ -360,6 +363,15 @@ impl Transport for Bus {
 
     fn own_address(&self) -> Option<String> {
         self.0.shared.own.address()
+    }
+
+    fn semantics_of(&self, node: NodeId) -> u8 {
+        let peer = self.0.shared.peer(node);
+        version::semantics_of(peer.map_or(0, |peer| peer.protocol.load(Relaxed)))
+    }
+
+    fn oldest_semantics(&self) -> u8 {
+        version::semantics_of(self.0.shared.oldest_protocol.load(Relaxed))
     }
 }
 

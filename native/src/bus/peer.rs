@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::Relaxed};
 use std::time::Instant;
 
 use parking_lot::Mutex;
@@ -116,6 +116,8 @@ pub(super) struct Peer {
     pub(super) moved: Notify,
     /// Whether the last connection has broken, or could not be made.
     pub(super) is_cut: AtomicBool,
+    /// The newest version of the protocol that it has spoken; 0 before the first handshake.
+    pub(super) protocol: AtomicU16,
     changing: Mutex<Changing>,
 }
 
@@ -130,6 +132,7 @@ impl Peer {
             nudge: Notify::new(),
             moved: Notify::new(),
             is_cut: AtomicBool::new(false),
+            protocol: AtomicU16::new(0),
             changing: Mutex::default(),
         })
     }

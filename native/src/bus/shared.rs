@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,7 +16,8 @@ use super::handshake::Identity;
 use super::own::Own;
 use super::peer::Peer;
 use super::published::Listener;
-use super::refusal::Refusals;
+use super::refusal::{Broken, Refusals};
+use super::version;
 
 /// Nodes that are no members and are remembered, at most.
 const STRANGERS_MOST: usize = 1024;
@@ -66,6 +67,8 @@ pub(super) struct Shared {
     pub(super) is_member: AtomicBool,
     /// Grows with what is known of where members are.
     pub(super) news_version: AtomicU64,
+    /// The oldest version of the protocol that the cluster's map admits.
+    pub(super) oldest_protocol: AtomicU16,
     pub(super) limits: Limits,
     pub(super) refusals: Refusals,
     /// Packets for nodes whose address is not known.
@@ -99,6 +102,7 @@ impl Shared {
             own: Own::new(&identity.announce),
             is_member: AtomicBool::new(false),
             news_version: AtomicU64::new(1),
+            oldest_protocol: AtomicU16::new(identity.oldest_protocol),
             identity,
             limits,
             refusals: Refusals::default(),
@@ -107,6 +111,20 @@ impl Shared {
             handle,
             book: Mutex::default(),
         }
+    }
+
+    /// What this node says of itself now, on a connection that has this address at its end.
+    pub(super) fn identity_at(&self, local: Option<SocketAddr>) -> Identity {
+        Identity {
+            announce: self.own.told(local),
+            oldest_protocol: self.oldest_protocol.load(Relaxed),
+            ..self.identity.clone()
+        }
+    }
+
+    /// Ends a connection whose version the cluster has stopped admitting since the handshake.
+    pub(super) fn check_protocol(&self, protocol: u16) -> Result<(), Broken> {
+        version::check(protocol, self.oldest_protocol.load(Relaxed))
     }
 
     /// A node that is known.
@@ -148,6 +166,8 @@ impl Shared {
         if book.is_closed {
             return;
         }
+        self.oldest_protocol
+            .fetch_max(version::oldest_with(map.semantics), Relaxed);
         if map.members.contains_key(&self.identity.node) {
             self.is_member.store(true, Relaxed);
         }

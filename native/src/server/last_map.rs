@@ -130,6 +130,14 @@ impl Transport for Wire {
     fn own_address(&self) -> Option<String> {
         self.bus.own_address()
     }
+
+    fn semantics_of(&self, node: NodeId) -> u8 {
+        self.bus.semantics_of(node)
+    }
+
+    fn oldest_semantics(&self) -> u8 {
+        self.bus.oldest_semantics()
+    }
 }
 
 /// Copies the file beside a store that was copied. None, or one that cannot be read, is left out.

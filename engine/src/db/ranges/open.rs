@@ -110,6 +110,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         next.settings = settings.encode();
         next.ranges = table.records();
         next.clean = false;
+        next.typed = true;
         next.host_epoch = contents.host_epoch;
         self.storage.commit(next.encode()).await?;
         *manifest = next;

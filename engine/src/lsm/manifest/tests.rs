@@ -75,7 +75,12 @@ fn manifest() -> impl Strategy<Value = Manifest> {
     );
     let ranges = (0u32..6)
         .prop_flat_map(|count| (0..count).map(|n| range_record(n * 7)).collect::<Vec<_>>());
-    let ids = (any::<u128>(), any::<Option<u128>>(), any::<bool>());
+    let ids = (
+        any::<u128>(),
+        any::<Option<u128>>(),
+        any::<bool>(),
+        any::<bool>(),
+    );
     let numbers = proptest::array::uniform5(any::<u64>());
     let settings = proptest::collection::vec(any::<u8>(), 0..40);
     (tables, ranges, ids, numbers, settings).prop_map(|(tables, ranges, ids, n, settings)| {
@@ -83,6 +88,7 @@ fn manifest() -> impl Strategy<Value = Manifest> {
             store_id: ids.0,
             host_epoch: ids.1,
             clean: ids.2,
+            typed: ids.3,
             next_object: n[0].max(1001),
             applied_seq: n[1],
             log_start: n[2],
@@ -110,6 +116,17 @@ fn a_new_store_round_trips() {
 }
 
 #[test]
+fn only_a_store_with_types_has_version_2() {
+    for (typed, version) in [(false, 1), (true, 2)] {
+        let manifest = Manifest {
+            typed,
+            ..Manifest::default()
+        };
+        assert_eq!(manifest.encode()[VERSION_AT..BODY_AT], [version, 0, 0, 0]);
+    }
+}
+
+#[test]
 fn an_endless_table_round_trips() {
     let mut endless = table(3, "a", "b", 1..=5);
     endless.largest = Bound::Unbounded;
@@ -131,7 +148,7 @@ fn a_newer_version_is_told_from_damage_and_both_are_named() {
     );
     let error = Manifest::decode(&sealed(blob)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
-    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 1"));
+    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 2"));
 }
 
 #[test]

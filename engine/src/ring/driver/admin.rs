@@ -128,6 +128,12 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             }
             self.sleep_ms(CATCH_UP_MS).await;
         }
+        // A node that is the whole cluster serves every command from its first request on.
+        if let Some(upgrade) = self.upgrade()
+            && let Err(error) = self.propose(&upgrade).await
+        {
+            tracing::warn!(%error, "could not complete the upgrade yet");
+        }
         for place in 0..self.shards.len() {
             self.step(place, |shard, _| shard.grant(&self.local));
         }

@@ -60,8 +60,8 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     pub(super) keeps_expired: AtomicBool,
     /// A sweep for expired keys is in progress.
     pub(super) is_sweeping: AtomicBool,
-    /// A request to join is in progress.
-    pub(super) is_joining: AtomicBool,
+    /// A proposal to join, or to complete an upgrade, is in progress.
+    pub(super) is_updating_map: AtomicBool,
     /// When the ranges were last looked at, by the monotonic clock.
     pub(super) looked_ms: AtomicU64,
     /// Leadership has changed since then.
@@ -102,7 +102,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             serving: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
             is_sweeping: AtomicBool::new(false),
-            is_joining: AtomicBool::new(false),
+            is_updating_map: AtomicBool::new(false),
             looked_ms: AtomicU64::new(0),
             must_look: AtomicBool::new(false),
             is_read_only: AtomicBool::new(false),

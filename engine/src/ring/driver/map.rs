@@ -7,7 +7,8 @@ use std::sync::atomic::Ordering::SeqCst;
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::View;
-use crate::ring::ids::{NodeId, RangeId, Term};
+use crate::command::SEMANTICS;
+use crate::ring::ids::{META, NodeId, RangeId, Term};
 use crate::ring::meta::{Map, MemberInfo, Proposal};
 use crate::ring::node::{Others, Packet, Progress, Said};
 use crate::ring::placement::State;
@@ -87,6 +88,28 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// The newest map.
     pub(super) fn map(&self) -> Option<Arc<Map>> {
         self.known.lock().map.clone()
+    }
+
+    /// The semantics that every member knows: commands of later ones must not reach a log or another node.
+    pub(super) fn semantics(&self) -> u8 {
+        match &self.view.load().map {
+            Some(map) => map.semantics,
+            None => self.transport.oldest_semantics(),
+        }
+    }
+
+    /// The proposal that completes an upgrade, if this node leads the meta range and every member knows its semantics.
+    pub(super) fn upgrade(&self) -> Option<Proposal> {
+        if self.semantics() >= SEMANTICS || !self.leads(META) {
+            return None;
+        }
+        let known_by: Vec<NodeId> = self.map()?.members.keys().copied().collect();
+        let knows =
+            |&node: &NodeId| node == self.id || self.transport.semantics_of(node) >= SEMANTICS;
+        known_by.iter().all(knows).then_some(Proposal::Semantics {
+            semantics: SEMANTICS,
+            known_by,
+        })
     }
 
     /// Adopts a map, if it is newer than the one known.
@@ -249,24 +272,32 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 
-    /// Proposes this node's entry in the map, if it is missing or out of date.
-    pub(super) fn join(self: &Arc<Self>) {
-        let Some(map) = self.map() else {
+    /// Proposes what the map lacks: this node's entry, if it is missing or out of date, or the end of an upgrade.
+    pub(super) fn update_map(self: &Arc<Self>) {
+        let info = self.map().and_then(|map| self.wants_to_be(&map));
+        let join = info.map(|info| Proposal::Join {
+            node: self.id,
+            info,
+        });
+        let Some(proposal) = join.or_else(|| self.upgrade()) else {
             return;
         };
-        let Some(info) = self.wants_to_be(&map) else {
-            return;
-        };
-        if self.is_joining.swap(true, SeqCst) {
+        if self.is_updating_map.swap(true, SeqCst) {
             return;
         }
         let this = Arc::clone(self);
         self.run(async move {
-            let node = this.id;
-            if let Err(error) = this.propose(&Proposal::Join { node, info }).await {
-                tracing::warn!(%error, "could not join the cluster yet");
+            match (this.propose(&proposal).await, proposal) {
+                (Ok(()), Proposal::Join { .. }) => {}
+                (Err(error), Proposal::Join { .. }) => {
+                    tracing::warn!(%error, "could not join the cluster yet")
+                }
+                (Ok(()), _) => tracing::info!(
+                    "all members are upgraded: older versions are refused from now on"
+                ),
+                (Err(error), _) => tracing::warn!(%error, "could not complete the upgrade yet"),
             }
-            this.is_joining.store(false, SeqCst);
+            this.is_updating_map.store(false, SeqCst);
         });
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::command::SEMANTICS;
 use crate::db;
 use crate::ring::effect::{Effect, Input};
 use crate::ring::ids::{NodeId, RangeId};
@@ -39,6 +40,17 @@ pub trait Transport: Clone + MaybeSend + MaybeSync + 'static {
     /// [`DriverOptions::address`] leaves the host open.
     fn own_address(&self) -> Option<String> {
         None
+    }
+
+    /// The newest [`SEMANTICS`] that another node has shown to know. The default suits a transport whose nodes all run
+    /// the same program.
+    fn semantics_of(&self, _node: NodeId) -> u8 {
+        SEMANTICS
+    }
+
+    /// The oldest semantics of nodes that the transport admits.
+    fn oldest_semantics(&self) -> u8 {
+        SEMANTICS
     }
 }
 

@@ -69,7 +69,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
         if tick.is_multiple_of(JOIN) {
             self.local.slew(self.now());
-            self.join();
+            self.update_map();
         }
         let scrub = (self.options.scrub_every.as_millis() / TICK.as_millis()).max(1) as u64;
         if tick.is_multiple_of(scrub) {

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::SEMANTICS;
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::placement::{Member, State, Table, place};
 use crate::ring::quorum::Quorum;
@@ -11,6 +12,9 @@ use crate::sorted::{SortedMap, SortedSet};
 
 /// The most nodes that hold the meta range.
 const META_MOST: usize = 5;
+
+/// The semantics of a cluster whose map names none: strings in database 0.
+pub const OLDEST_SEMANTICS: u8 = 2;
 
 /// A node's address, as its operator wrote it.
 pub type Address = String;
@@ -28,7 +32,7 @@ pub type Address = String;
 /// assert_eq!(map.holders(0).len(), 3);
 /// # Ok::<(), trilith::Error>(())
 /// ```
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Map {
     /// Counts the changes; of two maps the one with the higher version is in force.
     pub version: u64,
@@ -43,8 +47,9 @@ pub struct Map {
     /// Nodes that were removed. None of them comes back under its old id.
     pub removed: SortedSet<NodeId>,
     /// Access rules by user name, as the host writes them. The ring does not read them.
-    #[serde(default)]
     pub users: SortedMap<String, String>,
+    /// The [`SEMANTICS`] of commands that every member knows. It never decreases.
+    pub semantics: u8,
 }
 
 /// What the map says of a node.
@@ -104,6 +109,13 @@ pub enum Proposal {
     Moving(Moving),
     /// New rules for users: all of these or none.
     Users(Vec<UserChange>),
+    /// Raises the cluster's semantics, unless it has a member that is not named here.
+    Semantics {
+        /// The new semantics.
+        semantics: u8,
+        /// The nodes that know them.
+        known_by: Vec<NodeId>,
+    },
 }
 
 /// New rules for a user.
@@ -145,6 +157,9 @@ pub enum Refused {
     /// Another change came first.
     #[error("the user was changed meanwhile")]
     Changed,
+    /// A node has joined since the proposal was made.
+    #[error("a member may run an older version")]
+    OlderMember,
 }
 
 impl Map {
@@ -164,6 +179,7 @@ impl Map {
             moving: Moving::default(),
             removed: SortedSet::new(),
             users: SortedMap::new(),
+            semantics: SEMANTICS,
         }
     }
 
@@ -194,6 +210,15 @@ impl Map {
                 self.check_another_holds(*node)?;
                 self.members.remove(node).ok_or(Refused::NoSuchNode)?;
                 self.removed.insert(*node);
+            }
+            Proposal::Semantics {
+                semantics,
+                known_by,
+            } => {
+                if !self.members.keys().all(|node| known_by.contains(node)) {
+                    return Err(Refused::OlderMember);
+                }
+                self.semantics = self.semantics.max(*semantics);
             }
             Proposal::Quorum(quorum) => self.quorum = *quorum,
             Proposal::Moving(moving) => self.moving = *moving,
@@ -227,6 +252,7 @@ impl Map {
     /// Takes over a newer map. A node that either of the two has removed stays removed.
     fn catch_up_with(&mut self, newer: &Self) {
         let mut newer = newer.clone();
+        newer.semantics = newer.semantics.max(self.semantics);
         newer.removed.extend(self.removed.iter().copied());
         newer
             .members
@@ -406,6 +432,21 @@ mod tests {
             older.apply(&Proposal::Found(Box::new(map))).unwrap();
             assert_eq!(older, after);
         }
+    }
+
+    #[test]
+    fn semantics_rise_once_all_members_know_them_and_never_fall() {
+        let raise = |semantics, nodes| Proposal::Semantics {
+            semantics,
+            known_by: (1..=nodes).map(NodeId).collect(),
+        };
+        let mut raised = map(3);
+        assert_eq!(raised.apply(&raise(9, 2)), Err(Refused::OlderMember));
+        for proposal in [raise(9, 3), raise(8, 3), Proposal::Found(Box::new(map(6)))] {
+            raised.apply(&proposal).unwrap();
+            assert_eq!(raised.semantics, 9);
+        }
+        assert_eq!(raised.members.len(), 6);
     }
 
     #[test]

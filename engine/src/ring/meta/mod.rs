@@ -4,9 +4,10 @@
 //! the table, one change at a time ([`mover`]). Meta is replicated by majority on up to five nodes and always synced;
 //! every node keeps the newest [`Map`] it has heard of.
 
+mod encoding;
 mod map;
 pub mod mover;
 mod state;
 
-pub use map::{Address, Map, MemberInfo, Moving, Proposal, Refused, UserChange};
+pub use map::{Address, Map, MemberInfo, Moving, OLDEST_SEMANTICS, Proposal, Refused, UserChange};
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};

@@ -7,21 +7,23 @@ use super::*;
 use crate::bus::frame::{Kind, Sealer};
 use crate::bus::handshake::{MAGIC, Session, Wanted, dial};
 
-fn identity(node: u64, secret: Option<Secret>) -> Identity {
+pub(super) fn identity(node: u64, secret: Option<Secret>) -> Identity {
     Identity {
         node: NodeId(node),
         announce: "127.0.0.1:1".into(),
         secret,
         tls: None,
+        protocol: PROTOCOL,
+        oldest_protocol: version::OLDEST_PROTOCOL,
     }
 }
 
-const LINK: Wanted = Wanted {
+pub(super) const LINK: Wanted = Wanted {
     node: None,
     introduction: false,
 };
 
-async fn connect(node: &TestNode) -> TcpStream {
+pub(super) async fn connect(node: &TestNode) -> TcpStream {
     TcpStream::connect(node.bus.local_address()).await.unwrap()
 }
 
@@ -42,7 +44,11 @@ async fn last_words(stream: &mut TcpStream) -> Vec<u8> {
     said
 }
 
-async fn is_refused(node: &TestNode, stream: &mut TcpStream, refusal: Refusal) -> Vec<u8> {
+pub(super) async fn is_refused(
+    node: &TestNode,
+    stream: &mut TcpStream,
+    refusal: Refusal,
+) -> Vec<u8> {
     let said = last_words(stream).await;
     until(refusal.name(), || node.refused(refusal) == 1).await;
     assert_eq!(node.heard(), []);
@@ -50,7 +56,7 @@ async fn is_refused(node: &TestNode, stream: &mut TcpStream, refusal: Refusal) -
     said
 }
 
-fn head(version: u16, status: u8) -> Vec<u8> {
+pub(super) fn head(version: u16, status: u8) -> Vec<u8> {
     [&MAGIC[..], &version.to_le_bytes(), &[status]].concat()
 }
 

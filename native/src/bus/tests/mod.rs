@@ -5,6 +5,7 @@ mod links;
 mod places;
 mod private;
 mod rotation;
+mod versions;
 
 use std::time::Instant;
 
