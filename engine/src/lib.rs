@@ -16,6 +16,7 @@ pub mod archive;
 mod codec;
 pub mod command;
 pub mod db;
+pub mod double;
 mod error;
 pub mod log;
 pub mod lsm;

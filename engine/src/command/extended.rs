@@ -4,6 +4,7 @@
 //! are done here, in integers, and rounded as that type is: to the nearest, and to even in a tie.
 
 use super::natural::Natural;
+use crate::double::read_exponent;
 
 /// The exponent of the lowest bit of the smallest numbers.
 const EXPONENT_MIN: i32 = -16_445;
@@ -183,22 +184,6 @@ fn split_point(text: &[u8]) -> Option<(Vec<u8>, i64)> {
     let (whole, fraction) = (parts.next()?, parts.next().unwrap_or_default());
     let digits = [whole, fraction].concat();
     (!digits.is_empty()).then_some((digits, fraction.len() as i64))
-}
-
-/// The exponent in a text, limited to what makes a difference.
-fn read_exponent(text: &[u8]) -> Option<i64> {
-    let (is_negative, digits) = match text {
-        [b'-', rest @ ..] => (true, rest),
-        [b'+', rest @ ..] => (false, rest),
-        rest => (false, rest),
-    };
-    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
-        return None;
-    }
-    let size = digits.iter().fold(0i64, |size, digit| {
-        (size * 10 + i64::from(digit - b'0')).min(1 << 32)
-    });
-    Some(if is_negative { -size } else { size })
 }
 
 fn split_exponent(text: &[u8], mark: u8) -> Option<(&[u8], i64)> {
