@@ -4,6 +4,7 @@
 //! bytes. Reading never panics: `None` means that the bytes do not hold the requested value.
 
 /// Appends `value` as a varint.
+#[inline]
 pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     while value >= 0x80 {
         out.push(value as u8 | 0x80);
@@ -12,7 +13,13 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+/// Appends a signed number as a zigzag varint.
+pub(crate) fn put_signed(out: &mut Vec<u8>, number: i64) {
+    put_varint(out, (number << 1 ^ number >> 63) as u64);
+}
+
 /// Appends a length and that many bytes.
+#[inline]
 pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
@@ -46,6 +53,12 @@ impl<'a> Decoder<'a> {
             return Some(u64::from(first));
         }
         self.long_varint()
+    }
+
+    /// A zigzag varint.
+    pub(crate) fn signed(&mut self) -> Option<i64> {
+        let number = self.varint()?;
+        Some((number >> 1) as i64 ^ -((number & 1) as i64))
     }
 
     fn long_varint(&mut self) -> Option<u64> {

@@ -14,10 +14,12 @@
 
 pub mod archive;
 mod codec;
+pub mod collection;
 pub mod command;
 pub mod db;
 pub mod double;
 mod error;
+pub mod halt;
 pub mod log;
 pub mod lsm;
 pub mod memory;

@@ -20,25 +20,6 @@ use crate::sorted::{SortedMap, SortedSet};
 /// A buffer that has grown beyond this is freed.
 const KEPT_BYTES: usize = 4 << 20;
 
-/// What an entry does to a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect<'a> {
-    /// It has this value from now on.
-    Set {
-        /// The key.
-        key: &'a [u8],
-        /// Its value.
-        value: &'a [u8],
-        /// When it expires, in milliseconds since the Unix epoch; 0 for never.
-        deadline_ms: u64,
-    },
-    /// It is gone.
-    Del {
-        /// The key.
-        key: &'a [u8],
-    },
-}
-
 /// A part of the feed, taken to be written.
 #[derive(Default)]
 pub(crate) struct Batch {
@@ -183,33 +164,16 @@ impl Feed {
         self.state.lock().time_ms
     }
 
-    /// Adds the effects of an entry. Returns how many bytes wait.
+    /// Adds the commands of an entry, which has changed so many keys. Returns how many bytes wait.
     #[inline]
-    pub fn add<'a>(
-        &self,
-        range: u32,
-        index: u64,
-        time_ms: u64,
-        effects: impl Iterator<Item = Effect<'a>>,
-    ) -> usize {
+    pub fn add(&self, range: u32, index: u64, time_ms: u64, journal: &[u8], changes: u64) -> usize {
         let mut state = self.state.lock();
         if !self.is_on() || !state.enter(range, index, time_ms) {
             return 0;
         }
-        let mut changes = 0;
-        for effect in effects {
-            if changes == 0 {
-                state.stamp();
-            }
-            changes += 1;
-            match effect {
-                Effect::Set {
-                    key,
-                    value,
-                    deadline_ms,
-                } => encode::set(&mut state.bytes, key, value, deadline_ms),
-                Effect::Del { key } => encode::del(&mut state.bytes, key),
-            }
+        if !journal.is_empty() {
+            state.stamp();
+            state.bytes.extend_from_slice(journal);
         }
         state.reach(range, index);
         self.changes.fetch_add(changes, Relaxed);
@@ -419,13 +383,10 @@ impl State {
 mod tests {
     use super::*;
 
-    fn set(key: &'static str) -> impl Iterator<Item = Effect<'static>> {
-        let effect = Effect::Set {
-            key: key.as_bytes(),
-            value: b"v",
-            deadline_ms: 0,
-        };
-        std::iter::once(effect)
+    fn set(key: &str) -> Vec<u8> {
+        let mut out = Vec::new();
+        encode::set(&mut out, key.as_bytes(), b"v", 0);
+        out
     }
 
     fn begun() -> Feed {
@@ -457,7 +418,7 @@ mod tests {
     fn a_time_is_told_once_and_never_goes_back() {
         let feed = begun();
         for (index, time_ms) in [(1, 1_999), (2, 2_000), (3, 1_000), (4, 2_999), (5, 4_000)] {
-            feed.add(2, index, time_ms, set("k"));
+            feed.add(2, index, time_ms, &set("k"), 1);
         }
         let (text, ..) = taken(&feed);
         let times: Vec<&str> = text
@@ -472,7 +433,7 @@ mod tests {
         let feed = begun();
         for (range, index, time_ms) in [(2, 1, 1_500), (1, 6, 1_999), (1, 7, 2_000), (2, 2, 2_001)]
         {
-            feed.add(range, index, time_ms, set("k"));
+            feed.add(range, index, time_ms, &set("k"), 1);
         }
         feed.gap(3_000, Some([2].into()));
         let (text, ..) = taken(&feed);
@@ -488,7 +449,7 @@ mod tests {
     #[test]
     fn an_entry_without_effects_moves_the_position_and_nothing_else() {
         let feed = begun();
-        assert_eq!(feed.add(2, 1, 9_000, std::iter::empty()), 0);
+        assert_eq!(feed.add(2, 1, 9_000, &[], 0), 0);
         assert_eq!(taken(&feed), (String::new(), vec![(2, 1)], 1));
     }
 
@@ -496,15 +457,15 @@ mod tests {
     fn what_is_held_counts_as_added_only_when_it_is_told() {
         let feed = begun();
         assert!(!feed.hold(1, 5, 1_000), "the files have it");
-        feed.add(2, 1, 1_000, set("before"));
+        feed.add(2, 1, 1_000, &set("before"), 1);
         assert!(feed.hold(1, 6, 1_000));
-        feed.add(2, 2, 1_000, set("after"));
-        feed.add(1, 7, 1_000, std::iter::empty());
+        feed.add(2, 2, 1_000, &set("after"), 1);
+        feed.add(1, 7, 1_000, &[], 0);
         let (_, at, entries) = taken(&feed);
         assert_eq!((at, entries), (vec![(2, 2)], 1));
         assert!(feed.delete(1, [&b"k"[..]].into_iter()));
         feed.release(1);
-        assert!(!feed.any_held() && !feed.delete(1, std::iter::empty()));
+        assert!(!feed.any_held() && !feed.delete(1, &[], 0));
         let (text, at, entries) = taken(&feed);
         assert_eq!(text, "*2 $3 DEL $1 k ");
         assert_eq!((at, entries), (vec![(1, 7)], 3));
@@ -525,9 +486,9 @@ mod tests {
     #[test]
     fn what_comes_behind_a_cut_is_another_batch() {
         let feed = begun();
-        feed.add(1, 6, 1_000, set("before"));
+        feed.add(1, 6, 1_000, &set("before"), 1);
         feed.cut();
-        feed.add(1, 7, 1_000, set("behind"));
+        feed.add(1, 7, 1_000, &set("behind"), 1);
         let mut batch = Batch::default();
         assert!(feed.take(&mut batch) && batch.ends_file);
         assert_eq!(batch.at, [(1, 6)]);
@@ -542,11 +503,11 @@ mod tests {
     #[test]
     fn nothing_is_taken_while_it_is_off() {
         let feed = Feed::default();
-        assert_eq!(feed.add(1, 1, 1_000, set("k")), 0);
+        assert_eq!(feed.add(1, 1, 1_000, &set("k"), 1), 0);
         let feed = begun();
-        feed.add(1, 6, 1_000, set("k"));
+        feed.add(1, 6, 1_000, &set("k"), 1);
         feed.stop();
-        feed.add(1, 7, 1_000, set("k"));
+        feed.add(1, 7, 1_000, &set("k"), 1);
         assert_eq!(taken(&feed).0, "");
         assert_eq!((feed.entries(), feed.waiting()), (1, 0));
     }

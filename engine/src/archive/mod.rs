@@ -16,7 +16,6 @@ mod stats;
 use crate::storage::Object;
 
 pub(crate) use appender::Appender;
-pub use feed::Effect;
 pub(crate) use feed::{Batch, Feed};
 pub use options::{ArchiveOptions, Fsync, SavePoint};
 pub use stats::{AofStats, ArchiveStats, JobStats, RdbStats};

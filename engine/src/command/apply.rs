@@ -1,33 +1,43 @@
 //! Running a command against the state, at the moment its log entry is applied.
 
+use super::keyspace::internal_key;
 use super::state::Stop;
 use super::{Command, Reply, State, dump, expiry, keys, moving, strings, transaction};
-use crate::db::Halt;
+use crate::halt::Halt;
 
 /// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica.
 ///
 /// # Errors
 /// Those of the state: the command has to run again, or the store has failed.
-pub fn apply(command: &Command, state: &mut dyn State) -> Result<Reply, Halt> {
-    reply_of(match command {
-        Command::Exec(transaction) => transaction::exec(transaction, state),
-        command => run(command, state),
-    })
-}
-
-/// As [`apply()`], for anything but a transaction.
-pub(super) fn apply_one(command: &Command, state: &mut dyn State) -> Result<Reply, Halt> {
-    reply_of(run(command, state))
-}
-
-fn reply_of(ended: Result<Reply, Stop>) -> Result<Reply, Halt> {
-    match ended {
-        Ok(reply) | Err(Stop::Reply(reply)) => Ok(reply),
-        Err(Stop::Halt(halt)) => Err(halt),
+pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+    let (database, command) = command.unwrapped();
+    if let Command::Exec(transaction) = command {
+        return transaction::exec(transaction, state, &mut apply);
+    }
+    state.select(database);
+    let before = state.begin(command.is_write().then(|| command.spec()).flatten());
+    let stop = match run(command, state) {
+        Ok(reply) => return Ok(reply),
+        Err(stop) => stop,
+    };
+    state.undo(before);
+    match stop {
+        Stop::Reply(reply) => Ok(reply),
+        Stop::Halt(Halt::Cold(mut cold)) => {
+            // One halt for each of a thousand keys would run the command a thousand times.
+            let others = command
+                .keys()
+                .skip(1)
+                .map(|key| internal_key(state.home(key), key));
+            cold.keys.extend(others.map(|key| key.to_vec().into()));
+            Err(Halt::Cold(cold))
+        }
+        Stop::Halt(halt) => Err(halt),
     }
 }
 
-fn run(command: &Command, state: &mut dyn State) -> Result<Reply, Stop> {
+#[inline]
+fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
     match command {
         Command::Call(call) => call.run(state),
         Command::Get(key) => strings::get(key, state),
@@ -44,19 +54,25 @@ fn run(command: &Command, state: &mut dyn State) -> Result<Reply, Stop> {
         Command::Del(keys) => keys::del(keys, state),
         Command::Exists(keys) => keys::exists(keys, state),
         Command::Rename { keys, if_absent } => moving::rename(keys, *if_absent, state),
-        Command::Copy { keys, replace } => moving::copy(keys, *replace, state),
+        Command::Copy {
+            keys,
+            replace,
+            database,
+        } => moving::copy(keys, *replace, *database, state),
         Command::Restore(restore) => dump::restore(restore, state),
         Command::Expire(expire) => expiry::expire(expire, state),
         Command::Persist(key) => expiry::persist(key, state),
         Command::Ttl { key, form } => expiry::ttl(key, *form, state),
-        Command::Clear => keys::clear(state),
+        Command::Clear => keys::clear(None, state),
+        Command::ClearDatabase => keys::clear(Some(state.database()), state),
+        Command::DbSize => Ok(Reply::Int(state.key_count()?)),
         Command::Watch(keys) => transaction::watch(keys, state),
         Command::Exec(_)
         | Command::Scan(_)
         | Command::ScanRange(_)
         | Command::RandomKey
         | Command::Keys(_)
-        | Command::DbSize
+        | Command::In { .. }
         | Command::Explain { .. } => Ok(Reply::error("ERR this command cannot be part of another")),
     }
 }

@@ -115,7 +115,7 @@ pub(super) fn read_bitfield_ro(args: &mut Args<'_>) -> Result<(Bytes, Vec<Field>
 
 pub(super) fn bitfield(
     (key, fields): (Bytes, Vec<Field>),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));

@@ -60,7 +60,7 @@ pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes
 
 pub(super) fn bitop(
     (operation, keys): (BitOperation, Vec<Bytes>),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some((to, from)) = keys.split_first() else {
         return Ok(Reply::SYNTAX);

@@ -110,7 +110,7 @@ pub(super) fn read_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<St
     Ok((key, is_on, within))
 }
 
-pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut State<'_>) -> Result<Reply, Stop> {
     let value = string(&key, state)?;
     let is_on = value.is_some_and(|value| is_set(&value.bytes, offset));
     Ok(Reply::Int(is_on.into()))
@@ -118,7 +118,7 @@ pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut dyn State) -> Resu
 
 pub(super) fn bitcount(
     (key, within): (Bytes, Option<Stretch>),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let value = string(&key, state)?;
     Ok(place(value.map_or(0, |value| count(&value.bytes, within))))
@@ -126,7 +126,7 @@ pub(super) fn bitcount(
 
 pub(super) fn bitpos(
     (key, is_on, within): (Bytes, bool, Option<Stretch>),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     const NOWHERE: Reply = Reply::Int(-1);
     Ok(match string(&key, state)? {
@@ -154,7 +154,7 @@ fn mask(offset: u64) -> u8 {
 
 pub(super) fn setbit(
     (key, offset, is_on): (Bytes, u64, bool),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));

@@ -32,7 +32,7 @@ pub struct Functions {
     pub(super) run: Run,
 }
 
-type Run = fn(&mut Args<'_>, &mut dyn State) -> Result<Reply, Stop>;
+type Run = fn(&mut Args<'_>, &mut State<'_>) -> Result<Reply, Stop>;
 
 /// The handler of a command: `call!(read, run)`, where `read` parses [`Args`], and `run` takes the result and a
 /// [`State`].
@@ -129,7 +129,7 @@ impl Call {
         }
     }
 
-    pub(super) fn run(&self, state: &mut dyn State) -> Result<Reply, Stop> {
+    pub(super) fn run(&self, state: &mut State<'_>) -> Result<Reply, Stop> {
         let Handler::Call(functions) = self.spec.handler else {
             return Ok(Reply::SYNTAX);
         };
@@ -190,7 +190,7 @@ mod tests {
         }
     }
 
-    fn exchange([one, other]: [Bytes; 2], state: &mut dyn State) -> Result<Reply, Stop> {
+    fn exchange([one, other]: [Bytes; 2], state: &mut State<'_>) -> Result<Reply, Stop> {
         let (Some(first), Some(second)) = (state.get(&one)?, state.get(&other)?) else {
             return Ok(Reply::Int(0));
         };

@@ -5,13 +5,20 @@
 
 use bytes::Bytes;
 
-use super::{Call, Flag, KeyRange, Restore, Transaction};
+use super::{Call, KeyRange, Restore, Transaction};
 
 /// A request to the store. Commands about the connection are [`super::Session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Any command that has no variant of its own.
     Call(Call),
+    /// A command on a database other than 0: see [`Command::in_database`].
+    In {
+        /// The database.
+        database: u8,
+        /// The command, which is neither this variant nor a transaction.
+        command: Box<Command>,
+    },
     /// GET: the value of a key.
     Get(Bytes),
     /// SET and its relatives that answer OK.
@@ -76,6 +83,8 @@ pub enum Command {
         keys: [Bytes; 2],
         /// Whether it may replace another value.
         replace: bool,
+        /// The database to copy to, if one is named.
+        database: Option<u8>,
     },
     /// RESTORE: set a key to a value from DUMP.
     Restore(Box<Restore>),
@@ -90,8 +99,10 @@ pub enum Command {
         /// The unit, and what it counts from.
         form: TtlForm,
     },
-    /// FLUSHALL, FLUSHDB: remove every key.
+    /// FLUSHALL: remove every key.
     Clear,
+    /// FLUSHDB: remove every key of the database.
+    ClearDatabase,
     /// WATCH: for each key a mark that changes with the key.
     Watch(Vec<Bytes>),
     /// EXEC: commands that take effect atomically.
@@ -234,9 +245,31 @@ impl Command {
         })
     }
 
+    /// The command on a database. That of a transaction's commands is their own.
+    #[must_use]
+    #[inline]
+    pub fn in_database(self, database: u8) -> Self {
+        if database == 0 || matches!(self, Self::Exec(_) | Self::In { .. }) {
+            return self;
+        }
+        Self::In {
+            database,
+            command: Box::new(self),
+        }
+    }
+
+    /// Its database, and what it does there.
+    #[inline]
+    pub fn unwrapped(&self) -> (u8, &Self) {
+        match self {
+            Self::In { database, command } => (*database, command),
+            command => (0, command),
+        }
+    }
+
     /// The keys that it reads or writes, in the order it names them.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
-        let command = match self {
+        let command = match self.unwrapped().1 {
             Self::Explain { command, .. } => command,
             other => other,
         };
@@ -261,6 +294,8 @@ impl Command {
             }
             Self::MSet(pairs) | Self::MSetNx(pairs) => (pairs, 2),
             Self::Clear
+            | Self::ClearDatabase
+            | Self::In { .. }
             | Self::Scan(_)
             | Self::ScanRange(_)
             | Self::RandomKey
@@ -288,8 +323,9 @@ impl Command {
             | Self::Del(_)
             | Self::Expire(_)
             | Self::Persist(_)
-            | Self::Clear => true,
-            Self::Call(call) => call.spec().is(Flag::Write),
+            | Self::Clear
+            | Self::ClearDatabase => true,
+            Self::Call(call) => call.is_write(),
             Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
             Self::Get(_)
             | Self::StrLen(_)
@@ -302,7 +338,7 @@ impl Command {
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::DbSize => false,
-            Self::Explain { command, .. } => command.is_write(),
+            Self::In { command, .. } | Self::Explain { command, .. } => command.is_write(),
         }
     }
 
@@ -317,10 +353,36 @@ impl Command {
         }
     }
 
+    /// Whether it is about all keys: then no single range can run it.
+    pub(crate) fn is_about_all(&self) -> bool {
+        self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)
+    }
+
+    /// Whether it may touch keys of any range, besides those that it names.
+    pub(crate) fn touches_any_range(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Call(call) => call.reads_unnamed_keys(),
+            Self::Exec(transaction) => {
+                let mut commands = transaction.commands().iter();
+                commands.any(|command| command.is_about_all() || command.touches_any_range())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, or is in another database.
+    #[inline]
+    pub(super) fn needs_bounds(&self) -> bool {
+        matches!(
+            self,
+            Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_)
+        ) || self.semantics() > 2
+    }
+
     /// Whether the store answers it without [`super::apply()`]: it is about all keys, or about the path of a request.
     pub fn is_for_store(&self) -> bool {
         matches!(
-            self,
+            self.unwrapped().1,
             Self::Scan(_)
                 | Self::ScanRange(_)
                 | Self::RandomKey

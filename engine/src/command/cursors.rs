@@ -26,7 +26,7 @@ pub(crate) struct Cursors {
 
 impl Cursors {
     /// A cursor for continuing in `range` after `key`; without a key, at the range's start.
-    pub(crate) fn remember(&mut self, arc: u16, key: Option<Bytes>) -> u64 {
+    pub(crate) fn remember(&mut self, range: u16, key: Option<Bytes>) -> u64 {
         self.generation = (self.generation + 1) % GENERATIONS;
         self.generation = self.generation.max(1);
         let at = self.next % PLACES;
@@ -37,18 +37,18 @@ impl Cursors {
             Some(place) => *place = entry,
             None => self.places.push(entry),
         }
-        u64::from(arc) << 40 | u64::from(self.generation) << 16 | at as u64
+        u64::from(range) << 40 | u64::from(self.generation) << 16 | at as u64
     }
 
     /// The range to continue in, and the key to continue after.
     pub(crate) fn recall(&self, cursor: u64) -> (u16, Option<Bytes>) {
-        let arc = (cursor >> 40) as u16;
+        let range = (cursor >> 40) as u16;
         let generation = (cursor >> 16) as u32 % GENERATIONS;
         let place = self.places.get(cursor as usize % (1 << 16));
         let key = place
             .filter(|(held, _)| *held == generation)
             .and_then(|(_, key)| key.clone());
-        (arc, key)
+        (range, key)
     }
 }
 

@@ -26,6 +26,11 @@ pub struct Restore {
 }
 
 impl Restore {
+    /// The oldest semantics of programs that can hold the value.
+    pub(super) fn semantics(&self) -> u8 {
+        if self.of == Type::String { 2 } else { 3 }
+    }
+
     /// Appends the arguments in text form.
     pub(super) fn add_words(&self, out: &mut Vec<Bytes>) {
         let (ttl_ms, is_absolute) = match self.expiry {
@@ -118,14 +123,14 @@ pub fn restored_key(words: &[Bytes]) -> Option<Bytes> {
         .then_some(key)
 }
 
-pub(super) fn dump(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let value = state.get(&key)?;
     Ok(value.map_or(Reply::Null, |value| {
         Reply::Bulk(dump_value(&value.bytes).into())
     }))
 }
 
-pub(super) fn restore(restore: &Restore, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
     if !restore.replace && state.meta(&restore.key)?.is_some() {
         return Ok(KEY_EXISTS);
     }
@@ -138,6 +143,7 @@ pub(super) fn restore(restore: &Restore, state: &mut dyn State) -> Result<Reply,
             let value = Value {
                 bytes: restore.value.clone(),
                 of: restore.of,
+                is_large: false,
                 deadline_ms,
             };
             state.put(&restore.key, value)?;

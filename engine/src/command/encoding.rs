@@ -12,17 +12,18 @@ use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 
+use super::payload::read_database;
 use super::table::{Handler, find};
 use super::{
-    Call, Command, Condition, Deadline, Expire, ExpireCondition, Expiry, Parsed, ScanArgs, Set,
-    Transaction, TtlForm, Watched, parse,
+    Call, Command, Condition, DATABASES, Deadline, Expire, ExpireCondition, Expiry, Parsed,
+    ScanArgs, Set, Transaction, TtlForm, Watched, parse,
 };
-use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::codec::{Decoder, put_bytes, put_signed, put_varint};
 use crate::{Error, ErrorKind, Result};
 
 /// The version of the commands' meaning. Raised when the same bytes get another meaning, and only once every member of
 /// a cluster knows the new one.
-pub const SEMANTICS: u8 = 2;
+pub const SEMANTICS: u8 = 3;
 
 /// Operations from here on came with semantics 2. The others are written as 1, for programs that know no more.
 const SINCE_2: u8 = operation::WORDS;
@@ -55,6 +56,8 @@ mod operation {
     pub(super) const WATCH: u8 = 24;
     pub(super) const EXEC: u8 = 25;
     pub(super) const EXPLAIN_FIELDS: u8 = 26;
+    pub(super) const IN: u8 = 27;
+    pub(super) const CLEAR_DATABASE: u8 = 28;
 }
 
 impl Command {
@@ -70,8 +73,24 @@ impl Command {
     }
 
     /// The oldest semantics, from 2 on, of programs that know the command.
-    fn semantics(&self) -> u8 {
+    #[inline]
+    pub fn semantics(&self) -> u8 {
         match self {
+            Self::In { .. }
+            | Self::ClearDatabase
+            | Self::Copy {
+                database: Some(1..),
+                ..
+            } => 3,
+            Self::Restore(restore) => restore.semantics(),
+            Self::Exec(transaction)
+                if transaction
+                    .watched()
+                    .iter()
+                    .any(|watched| watched.database != 0) =>
+            {
+                3
+            }
             Self::Call(call) => call.spec().semantics,
             Self::Explain { command, .. } => command.semantics(),
             Self::Exec(transaction) => {
@@ -134,6 +153,11 @@ impl Command {
                 });
             }
             Self::Clear => out.push(operation::CLEAR),
+            Self::ClearDatabase => out.push(operation::CLEAR_DATABASE),
+            Self::In { database, command } => {
+                out.extend([operation::IN, *database]);
+                command.encode_operation(out);
+            }
             Self::Scan(scan) => {
                 out.push(operation::SCAN);
                 put_varint(out, scan.cursor);
@@ -167,11 +191,12 @@ impl Command {
     /// # Errors
     /// `Corrupt`, or `Newer` if a later version wrote them.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
-        Self::decode_shared(&Bytes::copy_from_slice(bytes))
+        let all = Bytes::copy_from_slice(bytes);
+        Self::decode_shared(&all, &all)
     }
 
-    /// The same, with keys and values that share the memory of `bytes`.
-    pub(crate) fn decode_shared(bytes: &Bytes) -> Result<Self> {
+    /// The same, with keys and values that share the memory of `all`, in which `bytes` lie.
+    pub(super) fn decode_shared(all: &Bytes, bytes: &[u8]) -> Result<Self> {
         const DOING: &str = "reading a command";
         let Some((&semantics, rest)) = bytes.split_first() else {
             return Err(Error::corrupt(DOING, "no bytes"));
@@ -185,7 +210,7 @@ impl Command {
         }
         let mut decoder = Words {
             left: Decoder::new(rest),
-            all: bytes,
+            all,
         };
         match decode_operation(&mut decoder, 0) {
             Some(command) if semantics != 0 && decoder.is_empty() => Ok(command),
@@ -227,18 +252,22 @@ fn put_call(out: &mut Vec<u8>, call: &Call) {
 fn put_transaction(out: &mut Vec<u8>, transaction: &Transaction) {
     out.push(operation::EXEC);
     put_varint(out, transaction.watched().len() as u64);
-    for Watched { key, seen } in transaction.watched() {
+    for Watched {
+        database,
+        key,
+        seen,
+    } in transaction.watched()
+    {
         put_bytes(out, key);
-        put_optional(out, seen.as_ref());
+        out.push(database << 1 | u8::from(seen.is_some()));
+        if let Some(seen) = seen {
+            put_bytes(out, seen);
+        }
     }
     put_varint(out, transaction.commands().len() as u64);
     for command in transaction.commands() {
         command.encode_operation(out);
     }
-}
-
-fn put_signed(out: &mut Vec<u8>, number: i64) {
-    put_varint(out, (number << 1 ^ number >> 63) as u64);
 }
 
 fn put_optional(out: &mut Vec<u8>, word: Option<&Bytes>) {
@@ -269,7 +298,7 @@ fn put_deadline(out: &mut Vec<u8>, deadline: Deadline) {
 }
 
 /// The deepest nesting of commands: bytes that say EXPLAIN a million times must not exhaust the stack.
-const DEPTH_MAX: u8 = 2;
+const DEPTH_MAX: u8 = 3;
 
 /// The rest of a command's bytes. Words are not copied out of them.
 #[derive(Clone, Copy)]
@@ -336,7 +365,7 @@ fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Command> {
         operation::STR_LEN => Command::StrLen(word(from)?),
         operation::INCR_BY => Command::IncrBy {
             key: word(from)?,
-            by: signed(from)?,
+            by: from.signed()?,
         },
         operation::M_GET => Command::MGet(list(from)?),
         operation::M_SET => {
@@ -379,6 +408,11 @@ fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Command> {
             Command::Ttl { key, form }
         }
         operation::CLEAR => Command::Clear,
+        operation::CLEAR_DATABASE => Command::ClearDatabase,
+        operation::IN if depth < DEPTH_MAX => {
+            let database = read_database(from)?;
+            decode_operation(from, depth + 1)?.in_database(database)
+        }
         operation::SCAN => Command::Scan(ScanArgs {
             cursor: from.varint()?,
             count: from.varint()?,
@@ -411,8 +445,17 @@ fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Command> {
         operation::EXEC if depth < DEPTH_MAX => {
             let watched = many(from, |from| {
                 let key = word(from)?;
-                let seen = optional(from)?;
-                Some(Watched { key, seen })
+                let flags = from.u8().filter(|flags| flags >> 1 < DATABASES)?;
+                let seen = if flags & 1 == 0 {
+                    None
+                } else {
+                    Some(word(from)?)
+                };
+                Some(Watched {
+                    database: flags >> 1,
+                    key,
+                    seen,
+                })
             })?;
             let commands = many(from, |from| decode_operation(from, depth + 1))?;
             Command::Exec(Box::new(Transaction::new(watched, commands)))
@@ -446,11 +489,6 @@ fn many<'a, T>(
     (0..len).map(|_| one(from)).collect()
 }
 
-fn signed(from: &mut Words<'_>) -> Option<i64> {
-    let number = from.varint()?;
-    Some((number >> 1) as i64 ^ -((number & 1) as i64))
-}
-
 fn optional(from: &mut Words<'_>) -> Option<Option<Bytes>> {
     match from.u8()? {
         0 => Some(None),
@@ -476,8 +514,8 @@ fn expiry(from: &mut Words<'_>) -> Option<Expiry> {
 
 fn deadline(from: &mut Words<'_>) -> Option<Deadline> {
     match from.u8()? {
-        2 => signed(from).map(Deadline::In),
-        3 => signed(from).map(Deadline::At),
+        2 => from.signed().map(Deadline::In),
+        3 => from.signed().map(Deadline::At),
         _ => None,
     }
 }

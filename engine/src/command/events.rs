@@ -1,10 +1,17 @@
 //! Keyspace events: the changes of keys by commands, under Redis's names.
+//!
+//! A command records its events while it runs, whether or not a watcher is on: one may come on before the writes are
+//! visible, and must not miss them. Watchers are told once they are.
+//!
+//! ```text
+//! event   range u16 · class u8 · database u8 · type u8 (255: none) · name bytes · key bytes
+//!         range u16 · 0                        any key of the range may have changed
+//! ```
 
-use std::collections::BTreeMap;
 use std::fmt;
 
-use super::{Command, Expiry, Transaction};
-use crate::db::Change;
+use crate::codec::{Decoder, put_bytes};
+use crate::collection::{Home, Type};
 use crate::storage::{MaybeSend, MaybeSync};
 
 /// A receiver of key changes, on every replica.
@@ -24,183 +31,93 @@ pub trait Watcher: fmt::Debug + MaybeSend + MaybeSync {
 pub struct Event<'a> {
     /// The letter of its class in `notify-keyspace-events`: `g` for any type, `$` for strings, `x` for expired keys.
     pub class: char,
-    /// Its name, such as `set` or `expired`.
-    pub name: &'static str,
+    /// Its name, such as `set` or `expired`; empty for a change that is no keyspace event.
+    pub name: &'a str,
     /// The key.
     pub key: &'a [u8],
+    /// The key's database.
+    pub database: u8,
+    /// The type that the key has now; `None` if it was removed.
+    pub of: Option<Type>,
 }
 
-const SET: (char, &str) = ('$', "set");
-const DELETED: (char, &str) = ('g', "del");
+/// The class and the name of an [`Event`].
+pub type EventKind = (char, &'static str);
 
-/// Reports a command's changes to `out`; `None` stands for the removal of expired keys.
-pub(super) fn tell<'a>(
-    command: Option<&Command>,
-    changes: &mut dyn Iterator<Item = Change<'a>>,
-    out: &mut dyn FnMut(Event<'a>),
+pub(super) const SET: EventKind = ('$', "set");
+pub(super) const DELETED: EventKind = ('g', "del");
+pub(super) const EXPIRE: EventKind = ('g', "expire");
+pub(super) const PERSIST: EventKind = ('g', "persist");
+pub(super) const UNNAMED: EventKind = ('g', "");
+
+#[inline]
+pub(super) fn put_change(
+    out: &mut Vec<u8>,
+    home: Home,
+    key: &[u8],
+    (class, name): EventKind,
+    of: Option<Type>,
 ) {
-    match command {
-        Some(Command::Exec(transaction)) => tell_transaction(transaction, changes, out),
-        command => changes.for_each(|change| tell_change(command, change, out)),
-    }
+    let [low, high] = home.range.to_le_bytes();
+    let of = of.map_or(u8::MAX, |of| of as u8);
+    out.extend_from_slice(&[low, high, class as u8, home.database, of]);
+    put_bytes(out, name.as_bytes());
+    put_bytes(out, key);
 }
 
-/// Each change of a key belongs to one of the commands that write the key. If some of them have changed nothing, it
-/// counts as the last one's.
-fn tell_transaction<'a>(
-    transaction: &Transaction,
-    changes: &mut dyn Iterator<Item = Change<'a>>,
-    out: &mut dyn FnMut(Event<'a>),
-) {
-    let mut places: BTreeMap<&[u8], usize> = BTreeMap::new();
-    let mut keys: Vec<Written<'_>> = Vec::new();
-    let commands = transaction.commands().iter();
-    for command in commands.filter(|command| command.is_write()) {
-        for key in command.keys() {
-            let place = *places.entry(key).or_insert(keys.len());
-            if place == keys.len() {
-                keys.push(Written::default());
-            }
-            keys[place].writers.push(command);
-        }
-    }
-    let changes: Vec<Change<'a>> = changes.collect();
-    for change in &changes {
-        if let Some(&place) = places.get(change.key) {
-            keys[place].changes += 1;
-        }
-    }
-    for change in changes {
-        let writer = places.get(change.key).and_then(|&place| keys[place].next());
-        // Without a writer, the change comes from a command about all keys of this range.
-        tell_change(Some(writer.unwrap_or(&Command::Clear)), change, out);
-    }
+pub(super) fn put_clear(out: &mut Vec<u8>, range: u16) {
+    out.extend_from_slice(&range.to_le_bytes());
+    out.push(0);
 }
 
-/// A key that a transaction writes.
-#[derive(Default)]
-struct Written<'a> {
-    writers: Vec<&'a Command>,
-    changes: usize,
-    told: usize,
-}
-
-impl<'a> Written<'a> {
-    /// The command that made the next change.
-    fn next(&mut self) -> Option<&'a Command> {
-        let place = self.told;
-        self.told += 1;
-        let writer = match self.changes == self.writers.len() {
-            true => self.writers.get(place),
-            false => self.writers.last(),
+/// The recorded events with their ranges; `None` stands for all keys of the range.
+pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Option<Event<'_>>)> {
+    let mut from = Decoder::new(events);
+    std::iter::from_fn(move || {
+        let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
+        let class @ 1.. = from.u8()? else {
+            return Some((range, None));
         };
-        writer.copied()
-    }
-}
-
-fn tell_change<'a>(
-    command: Option<&Command>,
-    Change { key, deadline_ms }: Change<'a>,
-    out: &mut dyn FnMut(Event<'a>),
-) {
-    let mut event = |class, name| out(Event { class, name, key });
-    match (command, deadline_ms) {
-        (None, _) => event('x', "expired"),
-        (Some(command), None) => {
-            let (class, name) = command.spec().map_or(DELETED, |spec| spec.removal);
-            event(class, name);
-        }
-        (Some(command), Some(_)) => {
-            let (class, name) = written(command);
-            event(class, name);
-            if let Command::Set(set) = command
-                && matches!(set.expiry, Expiry::Set(_))
-            {
-                event('g', "expire");
-            }
-        }
-    }
-}
-
-/// The event of a key that a command has written.
-fn written(command: &Command) -> (char, &'static str) {
-    match command {
-        Command::GetEx {
-            expiry: Expiry::Clear,
-            ..
-        } => ('g', "persist"),
-        command => command.spec().and_then(|spec| spec.event).unwrap_or(SET),
-    }
+        let event = Event {
+            class: class.into(),
+            database: from.u8()?,
+            of: Type::ALL.get(usize::from(from.u8()?)).copied(),
+            name: str::from_utf8(from.bytes()?).ok()?,
+            key: from.bytes()?,
+        };
+        Some((range, Some(event)))
+    })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::Transaction;
-    use super::super::testing::parse;
-    use super::*;
-
-    fn told(line: Option<&str>, deadlines: &[Option<u64>]) -> Vec<(char, &'static str)> {
-        let command = line.map(|line| parse(line).unwrap());
-        let change = |&deadline_ms| Change {
-            key: b"k",
-            deadline_ms,
-        };
-        let mut events = Vec::new();
-        let mut changes = deadlines.iter().map(change);
-        tell(command.as_ref(), &mut changes, &mut |event| {
-            events.push((event.class, event.name));
-        });
-        events
-    }
+    use super::super::testing::Store;
 
     #[test]
     fn events_have_the_names_of_redis() {
-        for (line, deadline_ms, expected) in [
-            ("SET k v", Some(0), &[('$', "set")][..]),
-            ("SET k v EX 5", Some(9), &[('$', "set"), ('g', "expire")]),
-            ("SET k v KEEPTTL", Some(9), &[('$', "set")]),
-            ("GETEX k PERSIST", Some(0), &[('g', "persist")]),
-            ("GETEX k EX 5", Some(9), &[('g', "expire")]),
-            ("RENAME k l", None, &[('g', "rename_from")]),
-            ("RENAME l k", Some(9), &[('g', "rename_to")]),
-            ("COPY l k", Some(9), &[('g', "copy_to")]),
-            ("INCR k", Some(0), &[('$', "incrby")]),
-            ("APPEND k v", Some(9), &[('$', "append")]),
-            ("EXPIRE k 5", Some(9), &[('g', "expire")]),
-            ("EXPIRE k 0", None, &[('g', "del")]),
-            ("PERSIST k", Some(0), &[('g', "persist")]),
-            ("DEL k", None, &[('g', "del")]),
+        let mut store = Store::at(1_000);
+        for (line, expected) in [
+            ("SET k 1", "$ set k"),
+            ("SET k 1 EX 5", "$ set k, g expire k"),
+            ("SET k 1 KEEPTTL", "$ set k"),
+            ("GETEX k PERSIST", "g persist k"),
+            ("GETEX k EX 5", "g expire k"),
+            ("RENAME k l", "g rename_from k, g rename_to l"),
+            ("COPY l k", "g copy_to k"),
+            ("INCR k", "$ incrby k"),
+            ("APPEND k v", "$ append k"),
+            ("EXPIRE k 5", "g expire k"),
+            ("PERSIST k", "g persist k"),
+            ("EXPIRE k 0", "g del k"),
+            ("DEL k l", "g del l"),
+            ("DEL k l", ""),
+            (
+                "SET k v; INCR k; APPEND k v; DEL k",
+                "$ set k, $ append k, g del k",
+            ),
         ] {
-            assert_eq!(told(Some(line), &[deadline_ms]), expected, "{line}");
+            store.run(line);
+            assert_eq!(store.events(), expected, "{line}");
         }
-        let commands = ["SET other v", "INCR k", "GET l"].map(|line| parse(line).unwrap());
-        let transaction = Transaction::new(Vec::new(), commands.into());
-        let mut events = Vec::new();
-        let change = Change {
-            key: b"k",
-            deadline_ms: Some(0),
-        };
-        tell(
-            Some(&Command::Exec(Box::new(transaction))),
-            &mut [change].into_iter(),
-            &mut |event| events.push(event.name),
-        );
-        assert_eq!(events, ["incrby"]);
-        let commands = ["SET k v", "APPEND k v", "DEL k"].map(|line| parse(line).unwrap());
-        let transaction = Transaction::new(Vec::new(), commands.into());
-        let deadlines = [Some(0), Some(0), None];
-        let mut changes = deadlines.into_iter().map(|deadline_ms| Change {
-            key: b"k",
-            deadline_ms,
-        });
-        let mut events = Vec::new();
-        tell(
-            Some(&Command::Exec(Box::new(transaction))),
-            &mut changes,
-            &mut |event| events.push(event.name),
-        );
-        assert_eq!(events, ["set", "append", "del"]);
-        assert_eq!(told(None, &[None, None]), [('x', "expired"); 2]);
-        assert_eq!(told(Some("DEL k other"), &[]), []);
     }
 }

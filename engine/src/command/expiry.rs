@@ -4,9 +4,9 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::state::{Meta, Stop};
-use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, TtlForm, Value};
+use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, TtlForm};
 use crate::Result;
-use crate::db::Halt;
+use crate::halt::Halt;
 
 /// Room for the entry's time on top of the longest relative time, some 35,000 years: the sum is certain to fit when the
 /// command is parsed, so it cannot fail when it is applied.
@@ -200,7 +200,7 @@ pub(super) fn parse_persist(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Persist(args.take()))
 }
 
-pub(super) fn expire(expire: &Expire, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, Stop> {
     let Some(old) = state.meta(&expire.key)? else {
         return Ok(Reply::Int(0));
     };
@@ -223,7 +223,7 @@ fn allows(condition: ExpireCondition, old_ms: u64, new_ms: Option<u64>) -> bool 
 }
 
 /// Gives an existing key another deadline; one that has passed removes the key.
-pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut dyn State) -> Result<(), Halt> {
+pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut State<'_>) -> Result<(), Halt> {
     let deadline_ms = match expiry {
         Expiry::Keep => return Ok(()),
         Expiry::Clear => 0,
@@ -232,19 +232,10 @@ pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut dyn State) -
             None => return state.delete(key),
         },
     };
-    match state.get(key)? {
-        Some(value) => state.put(
-            key,
-            Value {
-                deadline_ms,
-                ..value
-            },
-        ),
-        None => Ok(()),
-    }
+    state.set_deadline(key, deadline_ms)
 }
 
-pub(super) fn persist(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn persist(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let meta = state.meta(key)?;
     let has_deadline = meta.is_some_and(|meta| meta.deadline_ms != 0);
     if has_deadline {
@@ -253,7 +244,7 @@ pub(super) fn persist(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop>
     Ok(Reply::Int(has_deadline.into()))
 }
 
-pub(super) fn ttl(key: &Bytes, form: TtlForm, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn ttl(key: &Bytes, form: TtlForm, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(Reply::Int(match state.meta(key)? {
         None => -2,
         Some(Meta { deadline_ms: 0, .. }) => -1,
@@ -332,7 +323,7 @@ mod tests {
             store.run("SET k v");
             assert_eq!(store.run(command), ":1");
             assert_eq!(store.run("EXISTS k"), ":0");
-            assert!(store.keys.is_empty(), "{command} left the key behind");
+            assert!(store.is_empty(), "{command} left the key behind");
         }
     }
 

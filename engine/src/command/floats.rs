@@ -8,7 +8,7 @@ use super::state::{Stop, string};
 use super::{Reply, State, Value};
 use crate::Result;
 
-const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
+pub(super) const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
 
 /// Reads the key, and the number to add.
 pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Extended), Reply> {
@@ -18,7 +18,7 @@ pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Extended),
 
 pub(super) fn incrbyfloat(
     (key, by): (Bytes, Extended),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let deadline_ms = old.as_ref().map_or(0, |old| old.deadline_ms);

@@ -42,6 +42,10 @@ pub(super) fn parse_flush(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::Clear)
 }
 
+pub(super) fn parse_flushdb(args: &mut Args<'_>) -> Result<Command, Reply> {
+    parse_flush(args).and(Ok(Command::ClearDatabase))
+}
+
 pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
     let cursor = std::str::from_utf8(&args.take())
         .ok()
@@ -92,7 +96,7 @@ pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
     const NOT_THIS: Reply = Reply::error(
         "ERR EXPLAIN takes a command that reads or writes keys, such as EXPLAIN GET key",
     );
-    let words = args.rest_mut();
+    let words = &mut args.rest();
     let is_fields = |word: &Bytes| word.eq_ignore_ascii_case(FIELDS.as_bytes());
     let as_fields = words.first().is_some_and(is_fields);
     let words = &mut words[usize::from(as_fields)..];
@@ -112,7 +116,7 @@ pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
     }
 }
 
-pub(super) fn del(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn del(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut count = 0;
     for key in keys {
         if state.meta(key)?.is_some() {
@@ -123,7 +127,7 @@ pub(super) fn del(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> 
     Ok(Reply::Int(count))
 }
 
-pub(super) fn exists(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn exists(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut count = 0;
     for key in keys {
         count += i64::from(state.meta(key)?.is_some());
@@ -131,13 +135,13 @@ pub(super) fn exists(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Sto
     Ok(Reply::Int(count))
 }
 
-pub(super) fn type_of(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn type_of(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let name = state.meta(&key)?.map_or("none", |meta| meta.of.name());
     Ok(Reply::Simple(name.into()))
 }
 
-pub(super) fn clear(state: &mut dyn State) -> Result<Reply, Stop> {
-    state.clear()?;
+pub(super) fn clear(database: Option<u8>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    state.clear(database)?;
     Ok(Reply::OK)
 }
 

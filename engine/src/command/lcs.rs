@@ -58,7 +58,7 @@ struct Shared {
 
 pub(super) fn lcs(
     (keys, wants): ([Bytes; 2], LcsAnswer),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let [mut one, mut other] = [Bytes::new(), Bytes::new()];
     for (value, key) in [&mut one, &mut other].into_iter().zip(&keys) {

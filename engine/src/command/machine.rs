@@ -1,29 +1,19 @@
-//! Commands as entries of a store's log: their payloads, and how they are applied.
-//!
-//! ```text
-//! payload   2 · command                       a command, as it was parsed
-//!           3 · (deadline varint · key)*      keys to be removed, if they still have that deadline
-//! ```
+//! The machine of a node's store: applies the [payloads](super::payload) of its ranges' entries.
 
+use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
 
-use bytes::Bytes;
+use parking_lot::Mutex;
 
-use super::causes::{Causes, Part, Seen};
 use super::events::{self, Watcher};
-use super::keyspace::{
-    InternalKeyKind, PREFIX_BYTES, deadline_key, internal_key, internal_key_kind, span_of,
-};
-use super::{Command, Meta, Reply, State, Value, apply};
-use crate::codec::{Decoder, put_bytes, put_varint};
-use crate::db::{self as stored, Change, Changes, Counts, Entry, Halt, Machine, RangeSpan};
+use super::keyspace::{census_key, span_of, split_key};
+use super::payload::{Payload, malformed};
+use super::{Census, Reply, Scope, State, apply, effects};
+use crate::db::{Applicable, Changes, Counts, Machine, RangeSpan, Records};
+use crate::halt::Halt;
 use crate::slot::RANGE_COUNT;
-use crate::sorted::SortedMap;
-use crate::{Error, Result, Runtime, Storage};
-
-const COMMAND: u8 = 2;
-const EXPIRE: u8 = 3;
+use crate::sorted::SortedSet;
 
 /// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
 #[derive(Debug, Default)]
@@ -31,12 +21,12 @@ pub struct Commands {
     keys: AtomicI64,
     with_deadline: AtomicI64,
     expired: AtomicU64,
-    /// No key expires before this time.
-    next_deadline_ms: AtomicU64,
-    /// The receiver of key changes.
-    watcher: OnceLock<Arc<dyn Watcher>>,
-    /// The original commands of writes that take several entries.
-    causes: Causes,
+    /// No key expires before this time, and there is no garbage unless it has passed.
+    due_ms: AtomicU64,
+    /// The receivers of key changes: the driver's for blocked clients, and the host's.
+    watchers: [OnceLock<Arc<dyn Watcher>>; 2],
+    /// While the log is replayed: ranges that are known never to have held a large collection.
+    plain: Mutex<SortedSet<u16>>,
     /// Tells whether this node, in this incarnation, is the only voter in a configuration.
     votes_alone: Option<VotesAlone>,
 }
@@ -44,13 +34,28 @@ pub struct Commands {
 /// See [`Machine::commits_alone`].
 pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
 
-/// The effect of an entry on the counts.
-#[derive(Clone, Copy, Debug, Default)]
+/// What an entry changes in the machine itself.
+#[derive(Clone, Copy, Debug)]
 pub struct Tally {
-    keys: i64,
-    with_deadline: i64,
-    expired: u64,
-    earliest_deadline_ms: Option<u64>,
+    /// Expired keys that it has removed.
+    pub(super) expired: u64,
+    /// When the first thing that it has left is due to be removed.
+    pub(super) due_ms: u64,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        Self {
+            expired: 0,
+            due_ms: u64::MAX,
+        }
+    }
+}
+
+impl Tally {
+    pub(super) fn note_due(&mut self, due_ms: u64) {
+        self.due_ms = self.due_ms.min(due_ms);
+    }
 }
 
 impl Commands {
@@ -62,37 +67,19 @@ impl Commands {
         }
     }
 
-    /// Sets the receiver of key changes. Only the first call has an effect.
+    /// Adds a receiver of key changes. There is room for two; a third is ignored.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
-        // A second call is ignored, as documented.
-        let _ignored = self.watcher.set(watcher);
+        for slot in &self.watchers {
+            if slot.set(Arc::clone(&watcher)).is_ok() {
+                return;
+            }
+        }
     }
 
-    /// Registers the payloads of one command, by range, before they are logged. Returns a number to withdraw them by;
-    /// `None` if there is no watcher.
-    pub(crate) fn announce(
-        &self,
-        command: &Command,
-        payloads: impl Iterator<Item = (u32, Bytes)>,
-    ) -> Option<u64> {
-        if !self.is_watched() {
-            return None;
-        }
-        self.causes.announce(command, payloads.collect())
-    }
-
-    /// Ends an announcement after its entries took effect, or were not logged. Changes that were held back for it are
-    /// reported individually.
-    pub(crate) fn withdraw(&self, announced: Option<u64>) {
-        let (Some(number), Some(watcher)) = (announced, self.watcher.get()) else {
-            return;
-        };
-        for seen in self.causes.withdraw(number) {
-            let mut change = std::iter::once(seen.change());
-            events::tell(Some(&Command::Clear), &mut change, &mut |event| {
-                watcher.saw(seen.range, event);
-            });
-        }
+    /// The receivers that want key changes at present.
+    fn watchers(&self) -> impl Iterator<Item = &Arc<dyn Watcher>> {
+        let watchers = self.watchers.iter().filter_map(OnceLock::get);
+        watchers.filter(|watcher| watcher.is_on())
     }
 
     /// The number of keys, including expired ones that are not removed yet.
@@ -110,110 +97,104 @@ impl Commands {
         self.expired.load(Relaxed)
     }
 
-    /// Whether any key may have expired by `now_ms`.
+    /// Whether any key may have expired by `now_ms`, or there may be garbage.
     pub(crate) fn may_have_expired(&self, now_ms: u64) -> bool {
-        self.with_deadline.load(Relaxed) > 0 && self.next_deadline_ms.load(Relaxed) <= now_ms
+        self.due_ms.load(Relaxed) <= now_ms
     }
 
     /// Called before the deadlines are scanned: later writes lower the bound again.
     pub(crate) fn begin_sweep(&self) {
-        self.next_deadline_ms.store(u64::MAX, Relaxed);
+        self.due_ms.store(u64::MAX, Relaxed);
     }
 
     /// Records a future deadline.
     pub(crate) fn note_deadline(&self, deadline_ms: u64) {
-        self.next_deadline_ms.fetch_min(deadline_ms, Relaxed);
+        self.due_ms.fetch_min(deadline_ms, Relaxed);
     }
-}
 
-/// The payload of the log entry that runs a command.
-pub fn command_payload(command: &Command) -> Bytes {
-    let mut payload = vec![COMMAND];
-    command.encode(&mut payload);
-    payload.into()
-}
-
-/// The payload that removes expired keys.
-pub(crate) fn expire_payload<'a>(expired: impl Iterator<Item = (u64, &'a [u8])>) -> Bytes {
-    let mut payload = vec![EXPIRE];
-    for (deadline_ms, key) in expired {
-        put_varint(&mut payload, deadline_ms);
-        put_bytes(&mut payload, key);
+    /// Whether a range has never held a large collection. Only then may a write be blind: it would not notice that the
+    /// nodes of what it replaces are garbage.
+    fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Halt> {
+        if self.plain.lock().contains(&range) {
+            return Ok(true);
+        }
+        let record = below.get(&census_key(range))?;
+        let is_plain = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id == 0;
+        if is_plain {
+            self.plain.lock().insert(range);
+        }
+        Ok(is_plain)
     }
-    payload.into()
 }
 
 impl Machine for Commands {
     type Reply = Reply;
     type Summary = Tally;
 
-    fn apply<S: Storage, R: Runtime>(
+    fn apply(
         &self,
-        entry: &Entry,
-        changes: &mut Changes<'_, S, R, Self>,
-    ) -> Result<Reply, Halt> {
-        let mut state = Keyspace {
-            seed: entry.seed,
-            changes,
+        next: Applicable<'_>,
+        below: &impl Records,
+        changes: &mut Changes,
+    ) -> Result<(Reply, Tally), Halt> {
+        let entry = next.entry;
+        let range = u16::try_from(next.range).map_err(|_| malformed())?;
+        let payload = Payload::decode(entry.payload())?;
+        let mut scope = Scope {
+            ranges: range..range + 1,
+            journals: next.is_archived,
+            ..Scope::at(entry.time_ms, entry.seed)
         };
-        match entry.payload().split_first() {
-            Some((&COMMAND, command)) => {
-                let command = Command::decode_shared(&entry.payload().slice_ref(command))?;
-                apply(&command, &mut state)
+        match payload {
+            Payload::Command(_, None) => {
+                scope.writes_blindly = below.allows_blind_writes() && self.is_plain(range, below)?
             }
-            Some((&EXPIRE, list)) => state.expire(list),
-            _ => Err(Halt::Failed(Error::corrupt(
-                "applying an entry",
-                format!("entry {} is neither a command nor a batch", entry.index),
-            ))),
+            Payload::Command(_, Some(bounds)) => scope.bounds = bounds,
+            Payload::Expire(..) | Payload::Sweep(_) => {}
+            Payload::Effects(effects) => {
+                self.plain.lock().remove(&range);
+                let tally = effects::read(range, entry.payload(), effects, changes);
+                return Ok((Reply::OK, tally.ok_or_else(malformed)?));
+            }
         }
+        let mut state = State::new(below, changes, scope);
+        let reply = run(&payload, range, &mut state)?;
+        if state.has_new_ids {
+            self.plain.lock().remove(&range);
+        }
+        Ok((reply, state.tally))
     }
 
-    fn applied(&self, tally: Tally) {
-        self.keys.fetch_add(tally.keys, Relaxed);
-        self.with_deadline.fetch_add(tally.with_deadline, Relaxed);
-        self.expired.fetch_add(tally.expired, Relaxed);
-        if let Some(deadline_ms) = tally.earliest_deadline_ms {
-            self.note_deadline(deadline_ms);
+    #[inline]
+    fn applied(&self, tally: Tally, change: Counts) {
+        // Most writes change none of these, and an atomic update costs more than the test.
+        if change != Counts::default() {
+            self.keys.fetch_add(change.keys, Relaxed);
+            self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+            self.expired.fetch_add(tally.expired, Relaxed);
+        }
+        if tally.due_ms != u64::MAX {
+            self.note_deadline(tally.due_ms);
         }
     }
 
     fn is_watched(&self) -> bool {
-        let watcher = self.watcher.get();
-        watcher.is_some_and(|watcher| watcher.is_on())
+        self.watchers().next().is_some()
     }
 
-    fn watched(&self, range: u32, entry: &Entry, changes: &mut dyn Iterator<Item = Change<'_>>) {
-        let Some(watcher) = self.watcher.get() else {
-            return;
-        };
-        match self.causes.take(range, entry.payload(), changes) {
-            Part::None => {}
-            Part::Early => return,
-            Part::Last(command, changes) => {
-                let ranges: SortedMap<_, _> = changes
-                    .iter()
-                    .map(|seen| (seen.change().key, seen.range))
-                    .collect();
-                let mut changes = changes.iter().map(Seen::change);
-                return events::tell(Some(&command), &mut changes, &mut |event| {
-                    watcher.saw(ranges.get(event.key).copied().unwrap_or(range), event);
-                });
+    fn watched(&self, events: &[u8]) {
+        for watcher in self.watchers() {
+            for (range, event) in events::decode(events) {
+                match event {
+                    Some(event) => watcher.saw(range, event),
+                    None => watcher.saw_all(range),
+                }
             }
         }
-        let command = match entry.payload().split_first() {
-            Some((&COMMAND, command)) => Command::decode(command).ok(),
-            _ => None,
-        };
-        events::tell(command.as_ref(), changes, &mut |event| {
-            watcher.saw(range, event);
-        });
     }
 
     fn watched_all(&self, range: u32) {
-        if let Some(watcher) = self.watcher.get() {
-            watcher.saw_all(range);
-        }
+        self.watchers().for_each(|watcher| watcher.saw_all(range));
     }
 
     fn commits_alone(
@@ -233,15 +214,8 @@ impl Machine for Commands {
     }
 
     fn range_of(place: &[u8]) -> u32 {
-        let arc = place.first_chunk::<2>();
-        arc.map_or(u32::MAX, |arc| u16::from_be_bytes(*arc).into())
-    }
-
-    fn counted(tally: &Tally) -> Counts {
-        Counts {
-            keys: tally.keys,
-            with_deadline: tally.with_deadline,
-        }
+        let range = place.first_chunk::<2>();
+        range.map_or(u32::MAX, |range| u16::from_be_bytes(*range).into())
     }
 
     fn recount(&self, change: Counts) {
@@ -255,11 +229,8 @@ impl Machine for Commands {
         range < u32::from(RANGE_COUNT)
     }
 
-    fn key_of<'a>(&self, place: &'a [u8]) -> Option<&'a [u8]> {
-        match internal_key_kind(place) {
-            Some(InternalKeyKind::Key) => place.get(PREFIX_BYTES..),
-            Some(InternalKeyKind::Deadline) | None => None,
-        }
+    fn key_of<'a>(&self, place: &'a [u8]) -> Option<(u8, &'a [u8])> {
+        split_key(place)
     }
 
     fn expires_in_compaction(&self) -> bool {
@@ -268,127 +239,25 @@ impl Machine for Commands {
     }
 }
 
-/// The state as a command sees it, over the store's keys and deadlines.
-struct Keyspace<'a, 'b, S: Storage, R: Runtime> {
-    seed: u64,
-    changes: &'a mut Changes<'b, S, R, Commands>,
-}
-
-impl<S: Storage, R: Runtime> Keyspace<'_, '_, S, R> {
-    fn is_alive(&self, deadline_ms: u64) -> bool {
-        deadline_ms == 0 || deadline_ms > self.changes.now_ms()
-    }
-
-    /// Removes a key's deadline from the index and the counts.
-    fn forget_deadline(&mut self, key: &[u8], deadline_ms: u64) {
-        if deadline_ms != 0 {
-            self.changes.delete(deadline_key(key, deadline_ms));
-            self.changes.summary().with_deadline -= 1;
+/// Runs a payload that depends on the state. Upkeep answers how much it has removed.
+#[inline]
+fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Halt> {
+    let mut removed = 0;
+    match payload {
+        Payload::Command(command, _) => return apply(command, state),
+        Payload::Expire(database, keys) => {
+            state.select(*database);
+            for &(deadline_ms, key) in keys {
+                removed += i64::from(state.expire(key, deadline_ms)?);
+            }
         }
-    }
-
-    fn remove_known(&mut self, key: &[u8], place: Vec<u8>, deadline_ms: u64) {
-        self.forget_deadline(key, deadline_ms);
-        self.changes.delete(place);
-        self.changes.summary().keys -= 1;
-    }
-
-    /// Removes the listed keys that still have the listed deadline. For the others, only the listed deadline's entry in
-    /// the index is removed.
-    fn expire(&mut self, list: &[u8]) -> Result<Reply, Halt> {
-        let damaged = || Error::corrupt("applying an entry", "a list of expired keys is damaged");
-        let mut list = Decoder::new(list);
-        let mut removed = 0;
-        while !list.is_empty() {
-            let deadline_ms = list.varint().ok_or_else(damaged)?;
-            let key = list.bytes().ok_or_else(damaged)?;
-            let place = internal_key(key);
-            let present = self.changes.meta(&place)?;
-            if present.map(|meta| meta.deadline_ms) != Some(deadline_ms) {
-                self.changes.delete(deadline_key(key, deadline_ms));
-            } else if !self.is_alive(deadline_ms) {
-                self.remove_known(key, place, deadline_ms);
+        Payload::Sweep(sweeps) => {
+            for sweep in sweeps {
+                state.sweep(range, sweep)?;
                 removed += 1;
             }
         }
-        self.changes.summary().expired += removed;
-        Ok(Reply::Int(removed as i64))
+        Payload::Effects(_) => {}
     }
-}
-
-impl<S: Storage, R: Runtime> State for Keyspace<'_, '_, S, R> {
-    fn now_ms(&self) -> u64 {
-        self.changes.now_ms()
-    }
-
-    fn seed(&self) -> u64 {
-        self.seed
-    }
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
-        let found = self.changes.get(&internal_key(key))?;
-        let alive = found.filter(|(_, meta)| self.is_alive(meta.deadline_ms));
-        alive
-            .map(|(bytes, meta)| Value::stored(bytes, meta))
-            .transpose()
-    }
-
-    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        let found = self.changes.meta(&internal_key(key))?;
-        let alive = found.filter(|meta| self.is_alive(meta.deadline_ms));
-        alive.map(Meta::stored).transpose()
-    }
-
-    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
-        let place = internal_key(key);
-        let stored = value.meta().to_store();
-        let deadline_ms = stored.deadline_ms;
-        match self.changes.meta_to_count(&place)? {
-            None => self.changes.summary().keys += 1,
-            Some(before) if before.deadline_ms == deadline_ms => {
-                self.changes.put(place, value.bytes, stored);
-                return Ok(());
-            }
-            Some(before) => self.forget_deadline(key, before.deadline_ms),
-        }
-        if deadline_ms != 0 {
-            let place = deadline_key(key, deadline_ms);
-            let nothing = stored::Meta::default();
-            self.changes.put(place, Bytes::new(), nothing);
-            let tally = self.changes.summary();
-            tally.with_deadline += 1;
-            let earliest_ms = tally.earliest_deadline_ms.unwrap_or(u64::MAX);
-            tally.earliest_deadline_ms = Some(earliest_ms.min(deadline_ms));
-        }
-        self.changes.put(place, value.bytes, stored);
-        Ok(())
-    }
-
-    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
-        let place = internal_key(key);
-        match self.changes.meta_to_count(&place)? {
-            Some(before) => self.remove_known(key, place, before.deadline_ms),
-            None if self.changes.is_unseen(&place) => self.changes.delete(place),
-            None => {}
-        }
-        Ok(())
-    }
-
-    fn clear(&mut self) -> Result<(), Halt> {
-        // The counts must be exact here: a later correction would count the removed keys again.
-        self.changes.check_counted()?;
-        let Some(scope) = self.changes.scope().cloned() else {
-            let detail = "it belongs to no range";
-            return Err(Error::corrupt("applying an entry", detail).into());
-        };
-        let there = scope.counts;
-        let tally = self.changes.summary();
-        if there.keys + tally.keys == 0 {
-            // Most ranges of a small store are empty, and some clients clear the store before each of their tests.
-            return Ok(());
-        }
-        (tally.keys, tally.with_deadline) = (-there.keys, -there.with_deadline);
-        self.changes.delete_range(scope.span.start, scope.span.end);
-        Ok(())
-    }
+    Ok(Reply::Int(removed))
 }

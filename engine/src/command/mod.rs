@@ -12,11 +12,12 @@ mod bitop;
 mod bits;
 mod call;
 mod categories;
-mod causes;
+mod census;
 #[expect(clippy::module_inception, reason = "the type that the module is about")]
 mod command;
 mod cursors;
 mod dump;
+mod effects;
 mod encoding;
 mod events;
 mod expiry;
@@ -26,6 +27,7 @@ mod introspect;
 mod keys;
 mod keyspace;
 mod lcs;
+mod long;
 mod lookup;
 mod machine;
 mod moving;
@@ -34,6 +36,7 @@ mod number;
 mod object;
 mod ordered;
 pub mod pattern;
+mod payload;
 mod positions;
 mod reply;
 mod reply_read;
@@ -49,38 +52,49 @@ pub mod table;
 pub(crate) mod testing;
 mod transaction;
 mod usage;
+mod volatile;
 mod words;
 
+pub use crate::collection::Type;
 pub use apply::apply;
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
+pub(crate) use census::Census;
+pub use census::Databases;
 pub use command::{
     Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set, TtlForm,
 };
 pub(crate) use cursors::Cursors;
 pub use dump::{KEY_EXISTS, Restore, restored_key};
+pub(crate) use effects::effect_payloads;
 pub use encoding::SEMANTICS;
-pub use events::{Event, Watcher};
+pub use events::{Event, EventKind, Watcher};
 pub use introspect::{answer_command, markdown};
 pub use keys::explained;
+pub use keyspace::DATABASES;
 pub(crate) use keyspace::{
-    DEADLINE_PREFIX_BYTES, InternalKeyKind, PREFIX_BYTES as KEYS_PREFIX_BYTES, deadlines_of,
-    internal_key, internal_key_kind, keys_of, split_deadline,
+    DEADLINE_PREFIX_BYTES, InternalKeyKind, PREFIX_BYTES as KEYS_PREFIX_BYTES, census_key,
+    deadlines_of, garbage_of, home_of, internal_key, internal_key_kind, keys_of, split_deadline,
+    split_garbage,
 };
-pub(crate) use machine::expire_payload;
-pub use machine::{Commands, Tally, command_payload};
+pub use long::{Long, Shape};
+pub(crate) use long::{NextPage, Paged, Pager, Pages};
+pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
 pub use ordered::KeyRange;
 pub(crate) use ordered::{key_of_rank, keys_in_order};
+pub(crate) use payload::{Bounds, Sweep, bounded_payload, expire_payload, sweep_payload};
+pub use payload::{command_in, command_payload};
 pub use reply::{Encoder, Protocol, Reply};
 pub use routing::KeyUse;
-pub(crate) use state::only_reads;
-pub use state::{Meta, State, Stop, Type, Value};
+pub use state::{Meta, Open, State, Stop, Value};
+pub(crate) use state::{Reads, Scope, is_alive};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
-pub(crate) use transaction::is_unchanged;
+pub(crate) use transaction::exec;
 pub use transaction::{Transaction, Watched};
+pub use volatile::Volatile;
 
 /// The longest key that a command may name, in bytes. Less than a record's: the store puts the range in
 /// front, and in one of its entries the deadline too.

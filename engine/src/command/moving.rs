@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::args::Args;
 use super::number::parse_integer;
 use super::state::Stop;
-use super::{Command, Reply, State};
+use super::{Command, DATABASES, Reply, State};
 use crate::Result;
 
 pub(super) const SAME_OBJECT: Reply =
@@ -27,30 +27,34 @@ pub(super) fn parse_renamenx(args: &mut Args<'_>) -> Result<Command, Reply> {
 
 pub(super) fn parse_copy(args: &mut Args<'_>) -> Result<Command, Reply> {
     let keys = [args.take(), args.take()];
-    let mut replace = false;
+    let (mut replace, mut database) = (false, None);
     while let Some(word) = args.next() {
         if word.eq_ignore_ascii_case(b"replace") {
             replace = true;
         } else if word.eq_ignore_ascii_case(b"db") && args.len() > 0 {
-            check_database(&args.take())?;
+            database = Some(check_database(&args.take())?);
         } else {
             return Err(Reply::SYNTAX);
         }
     }
-    if keys[0] == keys[1] {
+    if keys[0] == keys[1] && database.is_none() {
         return Err(SAME_OBJECT);
     }
-    Ok(Command::Copy { keys, replace })
+    Ok(Command::Copy {
+        keys,
+        replace,
+        database,
+    })
 }
 
-/// Refuses every database except 0.
+/// The database with this number.
 ///
 /// # Errors
 ///
 /// The reply to send.
-pub fn check_database(word: &[u8]) -> Result<(), Reply> {
+pub fn check_database(word: &[u8]) -> Result<u8, Reply> {
     match parse_integer(word) {
-        Some(0) => Ok(()),
+        Some(number) if (0..DATABASES.into()).contains(&number) => Ok(number as u8),
         Some(number) if i32::try_from(number).is_err() => Err(Reply::error(
             "ERR value is out of range, value must between -2147483648 and 2147483647",
         )),
@@ -62,15 +66,14 @@ pub fn check_database(word: &[u8]) -> Result<(), Reply> {
 pub(super) fn rename(
     [from, to]: &[Bytes; 2],
     if_absent: bool,
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(value) = state.get(from)? else {
         return Ok(Reply::error("ERR no such key"));
     };
     let is_free = from != to && (!if_absent || state.meta(to)?.is_none());
     if is_free {
-        state.delete(from)?;
-        state.put(to, value)?;
+        state.rename(from, value, to)?;
     }
     Ok(if if_absent {
         Reply::Int(is_free.into())
@@ -82,15 +85,42 @@ pub(super) fn rename(
 pub(super) fn copy(
     [from, to]: &[Bytes; 2],
     replace: bool,
-    state: &mut dyn State,
+    database: Option<u8>,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
+    let home = state.home(from);
+    let database = database.unwrap_or(home.database);
+    if from == to && database == home.database {
+        return Ok(SAME_OBJECT);
+    }
     let Some(value) = state.get(from)? else {
         return Ok(Reply::Int(0));
     };
+    state.select(database);
     if !replace && state.meta(to)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    state.put(to, value)?;
+    state.put_copy((home, from), value, to)?;
+    Ok(Reply::Int(1))
+}
+
+pub(super) fn read_move(args: &mut Args<'_>) -> Result<(Bytes, u8), Reply> {
+    Ok((args.take(), check_database(&args.take())?))
+}
+
+pub(super) fn move_key((key, database): (Bytes, u8), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let home = state.home(&key);
+    if database == home.database {
+        return Ok(SAME_OBJECT);
+    }
+    let value = state.get(&key)?.ok_or(Reply::Int(0))?;
+    state.delete(&key)?;
+    state.select(database);
+    if state.meta(&key)?.is_some() {
+        // Ending early undoes the removal.
+        return Err(Reply::Int(0).into());
+    }
+    state.put_copy((home, &key), value, &key)?;
     Ok(Reply::Int(1))
 }
 

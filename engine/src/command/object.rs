@@ -51,7 +51,7 @@ pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), 
 
 pub(super) fn object(
     (key, aspect): (Bytes, ObjectAspect),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(value) = state.get(&key)? else {
         return Ok(Reply::Null);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use super::args::Args;
 use super::keyspace::{PREFIX_BYTES, keys_of};
 use super::{Command, Commands, Reply};
+use crate::collection::Home;
 use crate::db::{Range, Scan};
 use crate::{Result, Runtime, Storage};
 
@@ -46,8 +47,8 @@ pub(super) fn parse_scanrange(args: &mut Args<'_>) -> Result<Command, Reply> {
 
 impl KeyRange {
     /// The part of this interval in one range, in internal keys.
-    fn in_arc(&self, arc: u16) -> Range {
-        let (first, behind) = keys_of(arc);
+    fn within(&self, home: Home) -> Range {
+        let (first, behind) = keys_of(home);
         let end = match &self.end[..] {
             [] => behind.to_vec(),
             end => [&first, end].concat(),
@@ -91,7 +92,7 @@ impl Heap {
 /// Those of storage.
 pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
     range: &KeyRange,
-    arcs: impl IntoIterator<Item = u16>,
+    homes: impl IntoIterator<Item = Home>,
     now_ms: u64,
     open: impl Fn(Range) -> Result<Scan<S, R, Commands>>,
 ) -> Result<Reply> {
@@ -103,8 +104,8 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
         Heap::Rising(BinaryHeap::new())
     };
     let is_empty = !range.end.is_empty() && range.start >= range.end;
-    for arc in arcs.into_iter().filter(|_| !is_empty) {
-        let mut walk = open(range.in_arc(arc))?;
+    for home in homes.into_iter().filter(|_| !is_empty) {
+        let mut walk = open(range.within(home))?;
         if let Some(key) = next_alive(&mut walk, now_ms).await? {
             heap.push((key, walks.len() as u16));
             walks.push(walk);
@@ -128,14 +129,14 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
 /// # Errors
 /// Those of storage.
 pub(crate) async fn key_of_rank<S: Storage, R: Runtime>(
-    arcs: impl IntoIterator<Item = u16>,
+    homes: impl IntoIterator<Item = Home>,
     mut rank: u64,
     now_ms: u64,
     open: impl Fn(Range) -> Result<Scan<S, R, Commands>>,
 ) -> Result<Option<Bytes>> {
     let mut last = None;
-    for arc in arcs {
-        let (start, end) = keys_of(arc);
+    for home in homes {
+        let (start, end) = keys_of(home);
         let mut walk = open(Range::between(&start, &end))?;
         while let Some(key) = next_alive(&mut walk, now_ms).await? {
             if rank == 0 {

@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 use serde::Serialize;
 
+use super::long::{Long, Shape};
 use super::number::format_integer;
 use crate::{Error, ErrorKind};
 
@@ -31,6 +32,15 @@ pub enum Reply {
     Set(Vec<Reply>),
     /// Text for people; ordinary bytes in RESP2.
     Verbatim(String),
+    /// A floating-point number as text; ordinary bytes in RESP2.
+    Double(Bytes),
+    /// A list of pairs; a flat list in RESP2.
+    Pairs(Vec<(Reply, Reply)>),
+    /// A map; a list of pairs in RESP2.
+    Keyed(Vec<(Reply, Reply)>),
+    /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
+    #[serde(skip)]
+    Long(Long),
 }
 
 impl Reply {
@@ -163,10 +173,10 @@ impl<'a> Encoder<'a> {
                 Protocol::Resp3 => self.null(),
             },
             Reply::Array(items) => self.list(b'*', items),
-            Reply::Set(items) => match self.protocol {
-                Protocol::Resp2 => self.list(b'*', items),
-                Protocol::Resp3 => self.list(b'~', items),
-            },
+            Reply::Set(items) => {
+                self.begin(Shape::Set, items.len());
+                items.iter().for_each(|item| self.reply(item));
+            }
             Reply::Verbatim(text) => match self.protocol {
                 Protocol::Resp2 => self.bulk(text.as_bytes()),
                 Protocol::Resp3 => {
@@ -177,17 +187,52 @@ impl<'a> Encoder<'a> {
                     self.out.extend_from_slice(b"\r\n");
                 }
             },
-            Reply::Map(pairs) => {
-                match self.protocol {
-                    Protocol::Resp2 => self.header(b'*', 2 * pairs.len()),
-                    Protocol::Resp3 => self.header(b'%', pairs.len()),
+            Reply::Double(text) => match self.protocol {
+                Protocol::Resp2 => self.bulk(text),
+                Protocol::Resp3 => self.line(b',', &String::from_utf8_lossy(text)),
+            },
+            Reply::Pairs(pairs) => {
+                self.begin(Shape::Pairs, pairs.len());
+                pairs
+                    .iter()
+                    .for_each(|(first, second)| self.pair(first, second));
+            }
+            Reply::Keyed(pairs) if self.protocol == Protocol::Resp2 => {
+                self.array_header(pairs.len());
+                for (key, value) in pairs {
+                    self.array_header(2);
+                    self.reply(key);
+                    self.reply(value);
                 }
+            }
+            Reply::Map(pairs) | Reply::Keyed(pairs) => {
+                self.begin(Shape::Map, pairs.len());
                 for (key, value) in pairs {
                     self.reply(key);
                     self.reply(value);
                 }
             }
+            Reply::Long(_) => self.line(b'-', "ERR this reply has to be read in pages"),
         }
+    }
+
+    /// The header of so many elements or pairs.
+    pub(super) fn begin(&mut self, shape: Shape, len: usize) {
+        match (self.protocol, shape) {
+            (Protocol::Resp2, Shape::Map | Shape::Pairs) => self.header(b'*', 2 * len),
+            (Protocol::Resp3, Shape::Map) => self.header(b'%', len),
+            (Protocol::Resp3, Shape::Set) => self.header(b'~', len),
+            _ => self.header(b'*', len),
+        }
+    }
+
+    /// An element of [`Reply::Pairs`].
+    pub(super) fn pair(&mut self, first: &Reply, second: &Reply) {
+        if self.protocol == Protocol::Resp3 {
+            self.array_header(2);
+        }
+        self.reply(first);
+        self.reply(second);
     }
 
     /// Bytes.

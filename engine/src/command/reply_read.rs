@@ -11,7 +11,7 @@ use serde::{Deserialize, Deserializer};
 
 use super::reply::Reply;
 
-/// The deepest nesting of lists. Commands answer with two levels at most.
+/// The deepest nesting of lists. XINFO in a transaction answers with eight levels.
 pub(super) const DEPTH_MAX: usize = 16;
 
 /// Room for elements that is allocated before they arrive.
@@ -31,6 +31,9 @@ enum Kind {
     Map,
     Set,
     Verbatim,
+    Double,
+    Pairs,
+    Keyed,
 }
 
 const KINDS: &[&str] = &[
@@ -44,6 +47,9 @@ const KINDS: &[&str] = &[
     "Map",
     "Set",
     "Verbatim",
+    "Double",
+    "Pairs",
+    "Keyed",
 ];
 
 impl<'de> Deserialize<'de> for Reply {
@@ -86,6 +92,9 @@ impl<'de> Visitor<'de> for One {
 
     fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<Reply, A::Error> {
         let (kind, content) = data.variant::<Kind>()?;
+        let items = |content: A::Variant| content.newtype_variant_seed(Many::of(self.deeper()?));
+        let pairs =
+            |content: A::Variant| content.newtype_variant_seed(Many::of(Pair(self.deeper()?)));
         Ok(match kind {
             Kind::Simple => Reply::Simple(content.newtype_variant::<Cow<'static, str>>()?),
             Kind::Error => Reply::Error(content.newtype_variant::<Cow<'static, str>>()?),
@@ -99,18 +108,12 @@ impl<'de> Visitor<'de> for One {
                 content.unit_variant()?;
                 Reply::NullArray
             }
-            Kind::Array => {
-                let each = self.deeper()?;
-                Reply::Array(content.newtype_variant_seed(Many::of(each))?)
-            }
-            Kind::Map => {
-                let each = Pair(self.deeper()?);
-                Reply::Map(content.newtype_variant_seed(Many::of(each))?)
-            }
-            Kind::Set => {
-                let each = self.deeper()?;
-                Reply::Set(content.newtype_variant_seed(Many::of(each))?)
-            }
+            Kind::Array => Reply::Array(items(content)?),
+            Kind::Set => Reply::Set(items(content)?),
+            Kind::Map => Reply::Map(pairs(content)?),
+            Kind::Pairs => Reply::Pairs(pairs(content)?),
+            Kind::Keyed => Reply::Keyed(pairs(content)?),
+            Kind::Double => Reply::Double(content.newtype_variant()?),
             Kind::Verbatim => Reply::Verbatim(content.newtype_variant()?),
         })
     }

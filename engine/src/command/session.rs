@@ -39,8 +39,6 @@ pub enum Session {
     Info,
     /// LASTSAVE.
     LastSave,
-    /// MOVE.
-    Move,
     /// MULTI.
     Multi,
     /// LATENCY and its subcommands.

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::args::Args;
+use super::events::EXPIRE;
 use super::expiry::{self, ExpiryOption, Unit, set_deadline};
 use super::number::{format_integer, parse_integer};
 use super::state::{Stop, string};
@@ -146,14 +147,14 @@ pub(super) fn parse_decrby(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::IncrBy { key, by })
 }
 
-pub(super) fn get(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn get(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(match string(key, state)? {
         Some(value) => Reply::Bulk(value.bytes),
         None => Reply::Null,
     })
 }
 
-pub(super) fn mget(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut values = Vec::with_capacity(keys.len());
     for key in keys {
         // A value of another type is none here.
@@ -164,7 +165,7 @@ pub(super) fn mget(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop>
     Ok(Reply::Array(values))
 }
 
-pub(super) fn set(set: &Set, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
     // The old value is only read if the command depends on it: a plain SET stays blind.
     let mut old_value = Reply::Null;
     let mut old_deadline_ms = None;
@@ -193,6 +194,9 @@ pub(super) fn set(set: &Set, state: &mut dyn State) -> Result<Reply, Stop> {
         Some(deadline_ms) => {
             let value = Value::string(set.value.clone(), deadline_ms);
             state.put(&set.key, value)?;
+            if let Expiry::Set(_) = set.expiry {
+                state.notify(&set.key, EXPIRE, Some(Type::String));
+            }
         }
         // Set, and expired at once.
         None => state.delete(&set.key)?,
@@ -200,7 +204,7 @@ pub(super) fn set(set: &Set, state: &mut dyn State) -> Result<Reply, Stop> {
     Ok(if set.get { old_value } else { Reply::OK })
 }
 
-pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     if state.meta(key)?.is_some() {
         return Ok(Reply::Int(0));
     }
@@ -208,13 +212,13 @@ pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut dyn State) -> Result
     Ok(Reply::Int(1))
 }
 
-pub(super) fn getset(key: &Bytes, value: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn getset(key: &Bytes, value: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let old = get(key, state)?;
     state.put(key, Value::string(value.clone(), 0))?;
     Ok(old)
 }
 
-pub(super) fn getdel(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn getdel(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let old = get(&key, state)?;
     if old != Reply::Null {
         state.delete(&key)?;
@@ -222,7 +226,7 @@ pub(super) fn getdel(key: Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
     Ok(old)
 }
 
-pub(super) fn getex(key: &Bytes, expiry: Expiry, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn getex(key: &Bytes, expiry: Expiry, state: &mut State<'_>) -> Result<Reply, Stop> {
     let Some(value) = string(key, state)? else {
         return Ok(Reply::Null);
     };
@@ -233,14 +237,14 @@ pub(super) fn getex(key: &Bytes, expiry: Expiry, state: &mut dyn State) -> Resul
     Ok(Reply::Bulk(value.bytes))
 }
 
-pub(super) fn mset(pairs: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn mset(pairs: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     for pair in pairs.chunks_exact(2) {
         state.put(&pair[0], Value::string(pair[1].clone(), 0))?;
     }
     Ok(Reply::OK)
 }
 
-pub(super) fn msetnx(pairs: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn msetnx(pairs: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in pairs.iter().step_by(2) {
         if state.meta(key)?.is_some() {
             return Ok(Reply::Int(0));
@@ -250,7 +254,7 @@ pub(super) fn msetnx(pairs: &[Bytes], state: &mut dyn State) -> Result<Reply, St
     Ok(Reply::Int(1))
 }
 
-pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let Some(old) = string(key, state)? else {
         state.put(key, Value::string(tail.clone(), 0))?;
         return Ok(length(tail.len()));
@@ -268,7 +272,7 @@ pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut dyn State) -> Result
     Ok(length(len))
 }
 
-pub(super) fn strlen(key: &Bytes, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn strlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let value = string(key, state)?;
     Ok(length(value.map_or(0, |value| value.bytes.len())))
 }
@@ -278,7 +282,7 @@ pub(super) fn length(len: usize) -> Reply {
     Reply::Int(i64::try_from(len).unwrap_or(i64::MAX))
 }
 
-pub(super) fn incr_by(key: &Bytes, by: i64, state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn incr_by(key: &Bytes, by: i64, state: &mut State<'_>) -> Result<Reply, Stop> {
     let (old, deadline_ms) = match string(key, state)? {
         None => (0, 0),
         Some(value) => match parse_integer(&value.bytes) {
@@ -346,7 +350,7 @@ mod tests {
         let mut store = Store::at(1_000_000);
         store.run("SET k v");
         assert_eq!(store.run("SET k w PXAT 1000000"), "+OK");
-        assert!(store.keys.is_empty());
+        assert!(store.is_empty());
         assert_eq!(store.run("SET k w PXAT 1000001"), "+OK");
         assert_eq!(store.run("PTTL k"), ":1");
     }

@@ -40,7 +40,7 @@ pub(super) fn is_reversed(start: i64, end: i64) -> bool {
 
 pub(super) fn getrange(
     (key, start, end): (Bytes, i64, i64),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let value = string(&key, state)?.filter(|_| !is_reversed(start, end));
     let part = value.and_then(|value| {
@@ -52,7 +52,7 @@ pub(super) fn getrange(
 
 pub(super) fn setrange(
     (key, offset, part): (Bytes, u64, Bytes),
-    state: &mut dyn State,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));

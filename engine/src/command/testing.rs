@@ -1,12 +1,10 @@
 //! A store in a map, for tests of commands.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
-use super::{Command, Meta, Parsed, Reply, State, Value, apply, table};
-use crate::Result;
-use crate::db::Halt;
+use super::{Command, Parsed, Reply, Transaction, Volatile, events, table};
+use crate::collection::Limits;
+use crate::db::Changes;
 
 /// Every command, with every option.
 pub(super) const LINES: &[&str] = &[
@@ -83,7 +81,13 @@ pub(super) const LINES: &[&str] = &[
 /// Keys with their values and deadlines, at a fixed time.
 pub(crate) struct Store {
     pub(crate) now_ms: u64,
-    pub(crate) keys: BTreeMap<Vec<u8>, Value>,
+    pub(crate) keyspace: Volatile,
+    /// The database of the next commands.
+    pub(crate) database: u8,
+    /// What one line may write.
+    pub(crate) entry_bytes: usize,
+    /// What the last line has done.
+    last: Changes,
 }
 
 pub(crate) fn words(line: &str) -> Vec<Bytes> {
@@ -100,22 +104,78 @@ pub(super) fn parse(line: &str) -> Result<Command, Reply> {
 }
 
 impl Store {
-    pub(super) fn at(now_ms: u64) -> Self {
+    pub(crate) fn at(now_ms: u64) -> Self {
         Self {
             now_ms,
-            keys: BTreeMap::new(),
+            keyspace: Volatile::default(),
+            database: 0,
+            entry_bytes: usize::MAX,
+            last: Changes::default(),
         }
     }
 
-    /// Runs a line, by way of its encoding, and shows the reply: `+status`, `-error`, `:1`, `$bulk`,
-    /// `$-1`, `[a b]`.
-    pub(super) fn run(&mut self, line: &str) -> String {
-        let command = match parse(line) {
-            Ok(command) => command,
+    pub(crate) fn with_limits(mut self, limits: Limits) -> Self {
+        self.keyspace.limits = limits;
+        self
+    }
+
+    /// Whether it has no keys, not even expired ones.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.keyspace.keys().is_empty()
+    }
+
+    /// Runs a line, or several with `; ` between them as a transaction, and shows the reply: `+status`, `-error`,
+    /// `:1`, `$bulk`, `$-1`, `[a b]`, `{a=b}`.
+    pub(crate) fn run(&mut self, line: &str) -> String {
+        let commands = line
+            .split("; ")
+            .map(|line| Ok(parse(line)?.in_database(self.database)));
+        let command = match commands.collect::<Result<Vec<_>, Reply>>() {
+            Ok(mut commands) if commands.len() == 1 => commands.remove(0),
+            Ok(commands) => Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
             Err(reply) => return show(&reply),
         };
-        assert_encodes(&command);
-        show(&apply(&command, self).unwrap())
+        show(&self.apply(&command))
+    }
+
+    /// Runs a command, by way of its encoding.
+    pub(crate) fn apply(&mut self, command: &Command) -> Reply {
+        assert_encodes(command);
+        let (reply, changes) = self
+            .keyspace
+            .run_within(command, self.now_ms, self.entry_bytes);
+        self.last = changes;
+        reply
+    }
+
+    /// The events of the last line: `$ set k, g expire k`.
+    pub(crate) fn events(&self) -> String {
+        let events = events::decode(&self.last.events).filter_map(|(_, event)| event);
+        let events = events.map(|event| {
+            format!(
+                "{} {} {}",
+                event.class,
+                event.name,
+                event.key.escape_ascii()
+            )
+        });
+        events.collect::<Vec<_>>().join(", ")
+    }
+
+    /// What the last line has given the AOF: `DEL k; RPUSH k a`.
+    pub(crate) fn journal(&self) -> String {
+        let text = String::from_utf8_lossy(&self.last.journal);
+        let mut lines = text.lines();
+        let commands = std::iter::from_fn(|| {
+            let count: usize = lines.next()?[1..].parse().unwrap();
+            Some(
+                (0..count)
+                    .filter_map(|_| lines.nth(1))
+                    .collect::<Vec<_>>()
+                    .join(" "),
+            )
+        });
+        commands.collect::<Vec<_>>().join("; ")
     }
 }
 
@@ -132,51 +192,21 @@ pub(super) fn show(reply: &Reply) -> String {
         Reply::Simple(text) => format!("+{text}"),
         Reply::Error(text) => format!("-{text}"),
         Reply::Int(number) => format!(":{number}"),
-        Reply::Bulk(bytes) => format!("${}", String::from_utf8_lossy(bytes)),
+        Reply::Bulk(bytes) | Reply::Double(bytes) => format!("${}", String::from_utf8_lossy(bytes)),
         Reply::Null | Reply::NullArray => "$-1".to_owned(),
         Reply::Verbatim(text) => format!("${text}"),
         Reply::Array(items) | Reply::Set(items) => {
             format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
         }
-        Reply::Map(pairs) => {
+        Reply::Long(long) => format!("{long:?}"),
+        Reply::Pairs(pairs) => show(&Reply::Array(
+            pairs.iter().cloned().flat_map(<[_; 2]>::from).collect(),
+        )),
+        Reply::Map(pairs) | Reply::Keyed(pairs) => {
             let pairs = pairs
                 .iter()
                 .map(|(key, value)| format!("{}={}", show(key), show(value)));
             format!("{{{}}}", pairs.collect::<Vec<_>>().join(" "))
         }
-    }
-}
-
-impl State for Store {
-    fn now_ms(&self) -> u64 {
-        self.now_ms
-    }
-
-    fn seed(&self) -> u64 {
-        7
-    }
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
-        let value = self.keys.get(key).cloned();
-        Ok(value.filter(|value| value.deadline_ms == 0 || value.deadline_ms > self.now_ms))
-    }
-
-    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        Ok(self.get(key)?.map(|value| value.meta()))
-    }
-
-    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
-        self.keys.insert(key.to_vec(), value);
-        Ok(())
-    }
-
-    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
-        self.keys.remove(key);
-        Ok(())
-    }
-
-    fn clear(&mut self) -> Result<(), Halt> {
-        self.keys.clear();
-        Ok(())
     }
 }

@@ -3,11 +3,10 @@
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
-use super::apply::apply_one;
 use super::state::Stop;
 use super::{Command, Reply, State, Type, Value};
 use crate::Result;
-use crate::db::Halt;
+use crate::halt::{Cold, Halt};
 
 /// Commands that take effect atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +20,8 @@ pub struct Transaction {
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
+    /// The key's database.
+    pub database: u8,
     /// The key.
     pub key: Bytes,
     /// The answer of [`Command::Watch`] for it; `None` if it did not exist.
@@ -50,13 +51,6 @@ impl Transaction {
         &self.commands
     }
 
-    /// Whether some command is about all keys: then no single range can run it.
-    pub(crate) fn is_about_all(&self) -> bool {
-        let is_about_all =
-            |command: &Command| command.is_for_store() || matches!(command, Command::Clear);
-        self.commands.iter().any(is_about_all)
-    }
-
     /// All keys that it names.
     pub(super) fn keys(&self) -> &[Bytes] {
         &self.keys
@@ -75,7 +69,7 @@ fn mark(value: &Value) -> Bytes {
     Bytes::copy_from_slice(&hasher.digest128().to_le_bytes())
 }
 
-pub(super) fn watch(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop> {
+pub(super) fn watch(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut marks = Vec::with_capacity(keys.len());
     for key in keys {
         let value = state.get(key)?;
@@ -85,8 +79,14 @@ pub(super) fn watch(keys: &[Bytes], state: &mut dyn State) -> Result<Reply, Stop
 }
 
 /// Whether the watched keys have not changed.
-pub(crate) fn is_unchanged(transaction: &Transaction, state: &mut dyn State) -> Result<bool, Halt> {
-    for Watched { key, seen } in &transaction.watched {
+fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> Result<bool, Halt> {
+    for Watched {
+        database,
+        key,
+        seen,
+    } in &transaction.watched
+    {
+        state.select(*database);
         if state.get(key)?.as_ref().map(mark) != *seen {
             return Ok(false);
         }
@@ -94,33 +94,57 @@ pub(crate) fn is_unchanged(transaction: &Transaction, state: &mut dyn State) -> 
     Ok(true)
 }
 
-pub(super) fn exec(transaction: &Transaction, state: &mut dyn State) -> Result<Reply, Stop> {
+/// Runs one command of a transaction.
+type Step<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Halt> + 'a;
+
+/// Runs a transaction, each of its commands by `step`.
+pub(crate) fn exec(
+    transaction: &Transaction,
+    state: &mut State<'_>,
+    step: &mut Step<'_>,
+) -> Result<Reply, Halt> {
     if !is_unchanged(transaction, state)? {
         return Ok(Reply::NullArray);
     }
+    // A reply cannot be read later: the next command may change the collection.
+    state.scope.streams = false;
     let mut replies = Vec::with_capacity(transaction.commands.len());
+    let mut cold = Cold {
+        keys: Vec::new(),
+        with_value: false,
+    };
     for command in &transaction.commands {
-        replies.push(apply_one(command, state)?);
+        match step(command, state) {
+            Ok(reply) => replies.push(reply),
+            // The others still run, to find what they need: a halt for each would take quadratic time.
+            Err(Halt::Cold(more)) => {
+                cold.keys.extend(more.keys);
+                cold.with_value |= more.with_value;
+            }
+            Err(halt) => return Err(halt),
+        }
     }
-    Ok(Reply::Array(replies))
+    match cold.keys.is_empty() {
+        true => Ok(Reply::Array(replies)),
+        false => Err(Halt::Cold(cold)),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::testing::{Store, parse, words};
-    use super::super::{apply, testing};
+
     use super::*;
 
     fn exec(store: &mut Store, watched: Vec<Watched>, lines: &[&str]) -> Reply {
         let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
         let command = Command::Exec(Box::new(Transaction::new(watched, commands)));
-        testing::assert_encodes(&command);
-        apply(&command, store).unwrap()
+        store.apply(&command)
     }
 
     fn watch(store: &mut Store, keys: &str) -> Vec<Watched> {
         let keys = words(keys);
-        let Reply::Array(marks) = apply(&Command::Watch(keys.clone()), store).unwrap() else {
+        let Reply::Array(marks) = store.apply(&Command::Watch(keys.clone())) else {
             panic!("not a list");
         };
         let seen = marks.into_iter().map(|mark| match mark {
@@ -128,7 +152,13 @@ mod tests {
             _ => None,
         });
         let watched = keys.into_iter().zip(seen);
-        watched.map(|(key, seen)| Watched { key, seen }).collect()
+        watched
+            .map(|(key, seen)| Watched {
+                database: 0,
+                key,
+                seen,
+            })
+            .collect()
     }
 
     #[test]
@@ -156,10 +186,8 @@ mod tests {
             ("SET other 1", true),
             ("DEL a", false),
         ] {
-            let mut store = Store {
-                now_ms: store.now_ms,
-                keys: store.keys.clone(),
-            };
+            let mut store = Store::at(1_000_000);
+            store.run("SET a 1 PX 500");
             let watched = watch(&mut store, "a none");
             store.run(change);
             let reply = exec(&mut store, watched, &["SET b 1"]);

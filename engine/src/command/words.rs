@@ -6,7 +6,7 @@ use super::table::find;
 use super::{Command, Condition, Deadline, ExpireCondition, Expiry, Set, Spec, TtlForm};
 
 impl Command {
-    /// The words that [`parse`](super::parse) parses into this command.
+    /// The words that [`parse`](super::parse) parses into this command, in its database.
     ///
     /// ```
     /// use trilith::command::{Command, Parsed, parse};
@@ -31,6 +31,7 @@ impl Command {
     /// The name that its words begin with.
     fn name(&self) -> &'static str {
         match self {
+            Self::In { command, .. } => command.name(),
             Self::Call(call) => call.spec().name,
             Self::Get(_) => "GET",
             Self::Set(_) => "SET",
@@ -57,6 +58,7 @@ impl Command {
                 TtlForm::AtMillis => "PEXPIRETIME",
             },
             Self::Clear => "FLUSHALL",
+            Self::ClearDatabase => "FLUSHDB",
             Self::Scan(_) => "SCAN",
             Self::Keys(_) => "KEYS",
             Self::Rename { if_absent, .. } => match if_absent {
@@ -75,11 +77,12 @@ impl Command {
     }
 
     fn add_words(&self, out: &mut Vec<Bytes>) {
-        out.push(match self {
+        let (_, command) = self.unwrapped();
+        out.push(match command {
             Self::Call(call) => Bytes::from(call.spec().name.to_uppercase()),
             command => fixed(command.name()),
         });
-        match self {
+        match command {
             Self::Call(call) => out.extend_from_slice(call.arguments()),
             Self::Get(key) | Self::StrLen(key) | Self::Persist(key) | Self::Keys(key) => {
                 out.push(key.clone());
@@ -116,8 +119,13 @@ impl Command {
                 add_option(out, "TYPE", scan.of_type.clone());
             }
             Self::Rename { keys, .. } => out.extend_from_slice(keys),
-            Self::Copy { keys, replace } => {
+            Self::Copy {
+                keys,
+                replace,
+                database,
+            } => {
                 out.extend_from_slice(keys);
+                add_option(out, "DB", database.map(|database| number(database.into())));
                 out.extend(replace.then(|| fixed("REPLACE")));
             }
             Self::Restore(restore) => restore.add_words(out),
@@ -137,7 +145,11 @@ impl Command {
                 out.extend(as_fields.then(|| fixed("FIELDS")));
                 command.add_words(out);
             }
-            Self::Clear | Self::RandomKey | Self::DbSize => {}
+            Self::Clear
+            | Self::ClearDatabase
+            | Self::In { .. }
+            | Self::RandomKey
+            | Self::DbSize => {}
         }
     }
 }

@@ -166,6 +166,13 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         reclaimable < wanted + memory.chunk_bytes
     }
 
+    /// The most memory that the records of one entry may take.
+    pub(crate) fn entry_bytes_max(&self) -> usize {
+        // Where memtables are small there is room for more than one holds.
+        let budget = &self.budget;
+        budget.memtable_bytes().max(budget.arena_bytes() / 8)
+    }
+
     /// Refuses an entry that could never be applied within the memory budget. Once in the log it would stop the store,
     /// and stop it again whenever it is opened.
     pub(crate) fn check_size(&self, payload_bytes: usize, needs: &Needs) -> Result<()> {
@@ -174,11 +181,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             return invalid(format!("it is too large: {payload_bytes} bytes; split it"));
         }
         let (chunk, slots) = (self.tree.memory.chunk_bytes(), self.tree.memory.slots());
-        // Where memtables are small there is room for more than one holds.
-        let most = self
-            .budget
-            .memtable_bytes()
-            .max(self.budget.arena_bytes() / 8);
+        let most = self.entry_bytes_max();
         if needs.bytes > most || needs.records > slots / 5 {
             return invalid(format!(
                 "it is too large: {} records of {} bytes where the memory budget allows {} of {most}; split it",

@@ -11,12 +11,11 @@ use parking_lot::Mutex;
 
 use super::batch::{Op, Ops};
 use super::boxed::boxed;
-use super::changes::Write;
+use super::changes::{Action, Changes};
 use super::core::Core;
 use super::flush::Frozen;
 use super::lookups::Meta;
 use super::machine::Machine;
-use super::watch::Untold;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::values::ValueRef;
 use crate::memory::ChunkSet;
@@ -43,8 +42,10 @@ pub(crate) struct Applier<S: Storage> {
     pub position: u64,
     /// An atomic cross-range batch is applied in part: nothing of it is visible before all of it is applied.
     pub is_amid: bool,
-    /// The entries of that batch, if the machine is watched.
-    pub untold: Vec<Untold>,
+    /// The events of that batch.
+    pub untold: Vec<u8>,
+    /// The buffers of the entry before, to be used again.
+    pub spare: Option<Box<Changes>>,
     active: Arc<Memtable>,
     chunks: ChunkSet,
     _storage: std::marker::PhantomData<fn() -> S>,
@@ -60,6 +61,7 @@ impl<S: Storage> Applier<S> {
             position: 0,
             is_amid: false,
             untold: Vec::new(),
+            spare: None,
             active,
             chunks,
             _storage: std::marker::PhantomData,
@@ -97,24 +99,13 @@ impl<S: Storage> Applier<S> {
     pub(super) fn apply_writes<R: Runtime, M: Machine>(
         &mut self,
         core: &Core<S, R, M>,
-        writes: &[Write],
+        changes: &Changes,
     ) -> Result<()> {
-        for write in writes {
-            match write {
-                Write::Put {
-                    key,
-                    value,
-                    of,
-                    deadline_ms,
-                } => {
-                    let meta = Meta {
-                        of: *of,
-                        deadline_ms: *deadline_ms,
-                    };
-                    self.put(core, key, value, meta, || value.clone())?;
-                }
-                Write::Delete { key } => self.delete(core, key)?,
-                Write::DeleteRange { start, end } => self.delete_range(core, start, end.as_deref()),
+        for (key, action) in changes.writes() {
+            match action {
+                Action::Put(value, meta) => self.put(core, key, value, *meta, || value.clone())?,
+                Action::Delete => self.delete(core, key)?,
+                Action::DeleteUpto(end) => self.delete_range(core, key, Some(end)),
             }
         }
         Ok(())

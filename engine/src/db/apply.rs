@@ -12,28 +12,17 @@ use bytes::Bytes;
 use super::applier::{Applier, Applying};
 use super::batch::Ops;
 use super::boxed::boxed;
-use super::changes::{Changes, Scope, Write};
+use super::changes::{Action, Changes};
 use super::commit::Pending;
 use super::core::Core;
 use super::entry::{Content, Entry};
-use super::lookups::{Halt, Lookups};
-use super::machine::{Counts, Machine};
-use super::ranges::Before;
-use crate::record::ValueType;
+use super::lookups::{Lookups, Meta};
+use super::machine::{Applicable, Machine};
+use crate::halt::Halt;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// Memtables that may wait to be flushed before more is applied.
 const FROZEN_MOST: usize = 2;
-
-/// What an entry has done to the keys.
-#[derive(Default)]
-pub(super) struct Effects {
-    pub writes: Vec<Write>,
-    /// What it did to the counts of its range.
-    pub change: Counts,
-    /// Whether it removed all keys of its range.
-    pub clears: bool,
-}
 
 impl<S: Storage> Applier<S> {
     /// Applies a range's next entry. The machine's reply, if the entry was the machine's.
@@ -43,84 +32,66 @@ impl<S: Storage> Applier<S> {
         range: u32,
         entry: &Entry,
     ) -> Result<Option<M::Reply>> {
-        let mut before = Before::default();
+        let mut is_held = false;
         if M::HAS_RANGES {
             core.await_archive(range, entry).await?;
-            before = core.before_next(range, entry.index)?;
+            is_held = core.check_next(range, entry.index)?;
+        } else if let Some(ops) = Ops::new(entry.payload()) {
+            // A plain batch reads nothing, and is written as it lies in the entry.
+            self.apply_ops(core, entry.payload(), ops)?;
+            (self.index, self.time_ms) = (entry.index, entry.time_ms);
+            core.tree.visible.store(self.seq, Release);
+            return Ok(None);
         }
-        let (mut reply, mut effects) = (None, Effects::default());
-        if let Content::Command(payload) = &entry.content {
-            match Ops::new(payload).filter(|_| !M::HAS_RANGES) {
-                Some(ops) => self.apply_ops(core, payload, ops)?,
-                None => {
-                    let done = self.run(core, range, entry, before.counts).await?;
-                    (reply, effects) = (Some(done.0), done.1);
-                }
+        let is_archived = M::HAS_RANGES && core.is_archived(range);
+        let next = Applicable {
+            entry,
+            range,
+            is_archived,
+        };
+        let (mut reply, mut changes) = (None, self.spare.take().unwrap_or_default());
+        if let Content::Command(_) = entry.content {
+            let ran = core
+                .machine
+                .apply(next, &Lookups::new(core, self.seq), &mut changes);
+            let (answer, summary) = match ran {
+                Ok(done) => done,
+                Err(halt) => boxed(core.run_halted(next, self.seq, halt, &mut changes)).await?,
+            };
+            if is_archived && changes.clears() {
+                core.archive_clear(range, entry, &changes);
             }
+            self.write(core, &changes)?;
+            // Last: a task that is woken by this finds the entry's writes in the store.
+            core.machine.applied(summary, changes.counts(range));
+            reply = Some(answer);
         }
         (self.index, self.time_ms) = (entry.index, entry.time_ms);
         if M::HAS_RANGES {
-            core.note_applied(range, entry, before.is_held, &effects)?;
-            self.tell(core, range, entry, &effects);
-        } else {
-            core.tree.visible.store(self.seq, Release);
+            core.note_applied(range, entry, is_held, &changes)?;
+            self.tell(core, next, &changes);
         }
+        changes.clear();
+        self.spare = Some(changes);
         Ok(reply)
-    }
-
-    /// Has the machine carry an entry out, and writes the result.
-    async fn run<R: Runtime, M: Machine>(
-        &mut self,
-        core: &Core<S, R, M>,
-        range: u32,
-        entry: &Entry,
-        counts: Counts,
-    ) -> Result<(M::Reply, Effects)> {
-        let mut below = Lookups::new(core, self.seq);
-        let (reply, changes) = loop {
-            let mut changes = Changes::new(&below, entry.time_ms);
-            if M::HAS_RANGES {
-                let span = M::span(range);
-                changes = changes.within(Scope { span, counts });
-            }
-            match core.machine.apply(entry, &mut changes) {
-                Ok(reply) => break (reply, changes),
-                Err(Halt::Cold(cold)) => boxed(below.load(cold)).await?,
-                Err(Halt::Uncounted) => boxed(core.count_while_applying()).await?,
-                Err(Halt::Failed(error)) => return Err(error),
-            }
-        };
-        let mut effects = Effects {
-            clears: M::HAS_RANGES && core.is_archived(range) && changes.clears(),
-            ..Effects::default()
-        };
-        let (writes, summary, blind) = changes.into_parts();
-        effects.change = M::counted(&summary);
-        if effects.clears {
-            core.archive_clear(range, entry, counts.keys);
-        }
-        if M::HAS_RANGES {
-            // Writes are numbered in their order.
-            let seqs = blind.into_iter().map(|place| self.seq + 1 + place);
-            seqs.for_each(|seq| core.log.blind_writes.mark(seq));
-        }
-        self.write(core, &writes)?;
-        effects.writes = writes;
-        // Last: a task that is woken by this finds the entry's writes in the store.
-        core.machine.applied(summary);
-        Ok((reply, effects))
     }
 
     /// Writes what an entry does. Of an atomic cross-range batch nothing is visible before all of it is written.
     pub(super) fn write<R: Runtime, M: Machine>(
         &mut self,
         core: &Core<S, R, M>,
-        writes: &[Write],
+        changes: &Changes,
     ) -> Result<()> {
-        if writes.is_empty() {
+        if changes.is_empty() {
             return Ok(());
         }
-        let written = self.apply_writes(core, writes);
+        if M::HAS_RANGES {
+            // Writes get their sequence numbers in order.
+            for &number in changes.blind() {
+                core.log.blind_writes.mark(self.seq + 1 + number as u64);
+            }
+        }
+        let written = self.apply_writes(core, changes);
         written.inspect_err(|error| core.health.fail(error.clone()))?;
         if !self.is_amid {
             core.tree.visible.store(self.seq, Release);
@@ -128,35 +99,73 @@ impl<S: Storage> Applier<S> {
         Ok(())
     }
 
-    /// Reports an entry that has taken effect to the watcher and the archive.
+    /// Reports an entry that has taken effect to the watchers and the archive.
     fn tell<R: Runtime, M: Machine>(
         &mut self,
         core: &Core<S, R, M>,
-        range: u32,
-        entry: &Entry,
-        effects: &Effects,
+        applied: Applicable<'_>,
+        changes: &Changes,
     ) {
-        let writes = &effects.writes;
-        if core.machine.is_watched() {
-            if self.is_amid {
-                // The watcher may read at once, and must not find the state before the change.
-                self.untold.push((range, entry.clone(), writes.clone()));
-            } else {
-                core.tell_watcher(range, entry, writes);
-            }
-        }
-        if core.is_archived(range) {
-            core.archive_entry(range, entry, writes);
+        if self.is_amid {
+            // A watcher may read at once, and must not find the state before the change.
+            self.untold.extend_from_slice(&changes.events);
         } else {
-            core.note_unarchived(writes.len() as u64);
+            core.tell_watchers(&changes.events);
         }
-        if effects.clears {
+        if !applied.is_archived {
+            return core.note_unarchived(changes);
+        }
+        core.archive_entry(applied.range, applied.entry, changes);
+        if changes.clears() {
             core.archive_cleared();
         }
     }
 }
 
+/// The changes that set one key, outside of any machine.
+pub(super) fn plain_put(key: &[u8], value: &[u8]) -> Changes {
+    let mut changes = Changes::default();
+    changes.push(
+        key,
+        Action::Put(Bytes::copy_from_slice(value), Meta::default()),
+    );
+    changes
+}
+
 impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
+    /// Runs an entry that was halted until it ends. The caller holds the right to apply.
+    async fn run_halted(
+        &self,
+        next: Applicable<'_>,
+        seq: u64,
+        mut halt: Halt,
+        changes: &mut Changes,
+    ) -> Result<(M::Reply, M::Summary)> {
+        let mut below = Lookups::new(self, seq);
+        loop {
+            match halt {
+                Halt::Cold(cold) => {
+                    self.counters.apply_reads.fetch_add(1, Relaxed);
+                    below.load(cold).await?;
+                }
+                Halt::Uncounted if M::HAS_RANGES => self.count_while_applying().await?,
+                Halt::Uncounted => {}
+                Halt::Failed(error) => return Err(error),
+            }
+            changes.clear();
+            match self.machine.apply(next, &below, changes) {
+                Ok(done) => return Ok(done),
+                Err(again) => halt = again,
+            }
+        }
+    }
+
+    fn tell_watchers(&self, events: &[u8]) {
+        if !events.is_empty() && self.machine.is_watched() {
+            self.machine.watched(events);
+        }
+    }
+
     /// Waits until there is memory for what is to be applied. The caller holds the right to apply.
     pub(super) async fn await_memory(&self) -> Result<()> {
         if self.tree.frozen.lock().len() < FROZEN_MOST {
@@ -291,9 +300,8 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
             }
             if std::mem::take(&mut applier.is_amid) {
                 self.core.tree.visible.store(applier.seq, Release);
-                if M::HAS_RANGES {
-                    self.core.tell_of_all(&mut applier.untold);
-                }
+                self.core
+                    .tell_watchers(&std::mem::take(&mut applier.untold));
             }
             applier.position = position;
             self.core.log.applied.store(position, Release);
@@ -340,19 +348,11 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
     ) -> Result<()> {
         let core = self.core;
         core.await_memory().await?;
-        let before = core.before_next(range, entry.index)?;
-        let effects = Effects {
-            writes: vec![Write::Put {
-                key: Bytes::copy_from_slice(key),
-                value: Bytes::copy_from_slice(value),
-                of: ValueType::BYTES,
-                deadline_ms: 0,
-            }],
-            ..Effects::default()
-        };
+        let is_held = core.check_next(range, entry.index)?;
+        let changes = plain_put(key, value);
         let applier = self.applier()?;
-        applier.write(core, &effects.writes)?;
-        core.note_applied(range, entry, before.is_held, &effects)?;
+        applier.write(core, &changes)?;
+        core.note_applied(range, entry, is_held, &changes)?;
         applier.freeze_if_full(core);
         Ok(())
     }

@@ -1,265 +1,306 @@
-//! What a machine's entry reads and writes while it is applied.
+//! What an entry does, gathered before any of it takes effect: its writes, its commands for the archive, its events.
+//!
+//! The applier keeps one of these and clears it for each entry, so that an entry allocates nothing here.
 
-use std::sync::atomic::Ordering::Relaxed;
+use std::ops::Range;
 
 use bytes::Bytes;
-use hashbrown::HashMap;
+use hashbrown::HashTable;
 
-use super::lookups::{Halt, Lookups, Meta};
-use super::machine::{Counts, Machine};
-use super::ranges::Span;
-use super::read::Known;
-use crate::record::{ValueType, hash_key};
-use crate::{Runtime, Storage};
+use super::lookups::Meta;
+use super::machine::Counts;
+use crate::record::hash_key;
 
-/// From so many writes on they are looked up in a map.
+/// From so many writes on they are looked up in a hash table.
 const MANY: usize = 32;
+/// Buffers that have grown beyond this are freed.
+const KEPT_BYTES: usize = 256 << 10;
 
-/// One write of an entry.
+/// What a write does at its key.
 #[derive(Clone, Debug)]
-pub(crate) enum Write {
-    Put {
-        key: Bytes,
-        value: Bytes,
-        of: ValueType,
-        deadline_ms: u64,
-    },
-    Delete {
-        key: Bytes,
-    },
-    DeleteRange {
-        start: Bytes,
-        end: Option<Bytes>,
-    },
+pub(crate) enum Action {
+    Put(Bytes, Meta),
+    Delete,
+    /// Removes the keys from there on and before this one.
+    DeleteUpto(Bytes),
 }
 
-impl Write {
-    /// What this write leaves of `key`, if it concerns the key.
-    fn leaves(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
-        match self {
-            Self::Put {
-                key: other,
-                value,
-                of,
-                deadline_ms,
-            } => (other == key).then_some(Some((
-                value,
-                Meta {
-                    of: *of,
-                    deadline_ms: *deadline_ms,
-                },
-            ))),
-            Self::Delete { key: other } => (other == key).then_some(None),
-            Self::DeleteRange { start, end } => {
-                let covers = key >= &start[..] && end.as_ref().is_none_or(|end| key < &end[..]);
-                covers.then_some(None)
-            }
-        }
-    }
+#[derive(Debug)]
+struct Write {
+    key: Range<usize>,
+    action: Action,
 }
 
-/// The part of the keys that a replicated range's entry is confined to, and the number of keys in it.
-#[derive(Clone, Debug)]
-pub(crate) struct Scope {
-    pub span: Span,
+/// A run of changes to one database of one range.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Part {
+    pub range: u16,
+    pub database: u8,
+    /// What it does to the counts of the range.
     pub counts: Counts,
+    /// Where its commands begin in the journal.
+    journal_from: usize,
 }
 
-/// The state as of the entry before, with the entry's own writes over it.
-pub struct Changes<'a, S: Storage, R: Runtime, M: Machine> {
-    below: &'a Lookups<'a, S, R, M>,
-    now_ms: u64,
-    /// In order. Mostly few, and then a list is faster than a map.
+/// A point to which changes can be undone.
+#[derive(Clone, Copy)]
+pub(crate) struct Savepoint {
+    writes: usize,
+    journal: usize,
+    events: usize,
+    parts: usize,
+    last_counts: Counts,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// The keys of all writes.
+    keys: Vec<u8>,
     writes: Vec<Write>,
-    /// Where the last write to each key is among them, once they are many.
-    places: HashMap<Bytes, usize, foldhash::fast::FixedState>,
-    /// Where the writes are that delete ranges.
-    ranges: Vec<usize>,
-    summary: M::Summary,
-    scope: Option<Scope>,
-    /// The key that was last assumed to be absent.
-    unseen: Option<Bytes>,
-    /// The writes to such keys, by their place.
-    blind: Vec<u64>,
+    /// The number of the last write to each key, once the writes are many.
+    index: HashTable<usize>,
+    /// The numbers of the writes that delete ranges of keys.
+    range_deletes: Vec<usize>,
+    /// The numbers of the writes that did not look up what they replace.
+    blind: Vec<usize>,
+    parts: Vec<Part>,
+    /// Commands for the AOF. They follow the range deletes, and belong to the last [`Self::part`].
+    pub(crate) journal: Vec<u8>,
+    /// What the machine's watchers are told, in an encoding of the machine's.
+    pub(crate) events: Vec<u8>,
 }
 
-impl<'a, S: Storage, R: Runtime, M: Machine> Changes<'a, S, R, M> {
-    pub(crate) fn new(below: &'a Lookups<'a, S, R, M>, now_ms: u64) -> Self {
-        Self {
-            below,
-            now_ms,
-            writes: Vec::new(),
-            places: HashMap::default(),
-            ranges: Vec::new(),
-            summary: M::Summary::default(),
-            scope: None,
-            unseen: None,
-            blind: Vec::new(),
-        }
-    }
-
-    /// The same, for an entry that is confined to a part of the keys.
-    pub(crate) fn within(mut self, scope: Scope) -> Self {
-        self.scope = Some(scope);
-        self
-    }
-
-    /// The part of the keys that the entry is confined to; `None`: all.
-    pub(crate) fn scope(&self) -> Option<&Scope> {
-        self.scope.as_ref()
-    }
-
-    /// The entry's time, in milliseconds since the Unix epoch.
-    pub fn now_ms(&self) -> u64 {
-        self.now_ms
-    }
-
-    /// The value of `key`, expired or not; `None` if it is not there.
-    ///
-    /// # Errors
-    /// Those of [`Halt`].
-    pub fn get(&mut self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
-        if let Some(written) = self.written(key) {
-            return Ok(written.map(|(value, meta)| (value.clone(), meta)));
-        }
-        self.count_read();
-        self.below.get(key)
-    }
-
-    /// What is stored of `key` besides its value, expired or not; `None` if it is not there.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
-    pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        if let Some(written) = self.written(key) {
-            return Ok(written.map(|(_, meta)| meta));
-        }
-        self.count_read();
-        self.below.meta(key)
-    }
-
-    fn count_read(&self) {
-        let counters = &self.below.core().counters;
-        counters.apply_reads.fetch_add(1, Relaxed);
-    }
-
-    /// As [`Self::meta`], for a machine that is about to write or delete `key` and needs the answer for its counts
-    /// only. While a node's log is replayed a key that memory does not know is assumed to be absent, and counted later.
-    ///
-    /// # Errors
-    /// As [`Self::get`].
-    pub fn meta_to_count(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        let core = self.below.core();
-        if core.log.replaying.load(Relaxed)
-            && self.written(key).is_none()
-            && core.log.blind_writes.are_open()
-            && !core.tree.unflushed_ranges.any()
-        {
-            let known = core.known(hash_key(key), key, self.below.seq(), &mut Vec::new())?;
-            match known {
-                Known::Here { of, deadline_ms }
-                | Known::Separated {
-                    of, deadline_ms, ..
-                } => {
-                    return Ok(Some(Meta { of, deadline_ms }));
-                }
-                Known::Absent => return Ok(None),
-                Known::Cold => {
-                    self.unseen = Some(Bytes::copy_from_slice(key));
-                    return Ok(None);
-                }
-                Known::Older => {}
-            }
-        }
-        self.meta(key)
-    }
-
-    /// Whether [`Self::meta_to_count`] has just assumed that `key` is absent.
-    pub fn is_unseen(&self, key: &[u8]) -> bool {
-        self.unseen.as_ref().is_some_and(|unseen| unseen == key)
-    }
-
-    /// Fails unless the counts of all ranges are exact.
-    ///
-    /// # Errors
-    /// `Uncounted`.
-    pub fn check_counted(&self) -> Result<(), Halt> {
-        match self.below.core().log.blind_writes.are_open() {
-            true => Err(Halt::Uncounted),
-            false => Ok(()),
-        }
-    }
-
-    /// What this entry has already done to `key`, if anything.
-    fn written(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
-        if self.places.is_empty() {
-            let mut writes = self.writes.iter().rev();
-            return writes.find_map(|write| write.leaves(key));
-        }
-        let last = self.places.get(key).copied();
-        let ranges = self.ranges.iter().copied();
-        let mut newest: Vec<usize> = last.into_iter().chain(ranges).collect();
-        newest.sort_unstable();
-        let mut newest = newest.into_iter().rev();
-        newest.find_map(|place| self.writes[place].leaves(key))
-    }
-
-    /// Sets `key`.
-    pub fn put(&mut self, key: impl Into<Bytes>, value: Bytes, meta: Meta) {
-        let key = key.into();
-        self.note(&key);
-        self.writes.push(Write::Put {
-            key,
-            value,
-            of: meta.of,
-            deadline_ms: meta.deadline_ms,
-        });
-    }
-
-    /// Removes `key`.
-    pub fn delete(&mut self, key: impl Into<Bytes>) {
-        let key = key.into();
-        self.note(&key);
-        self.writes.push(Write::Delete { key });
-    }
-
-    /// Indexes the next write.
-    fn note(&mut self, key: &Bytes) {
-        let place = self.writes.len();
-        if self.unseen.take_if(|unseen| unseen == key).is_some() {
-            self.blind.push(place as u64);
-        }
-        if place + 1 < MANY {
+impl Changes {
+    /// Drops everything.
+    pub(crate) fn clear(&mut self) {
+        if self.keys.len() + self.journal.len() + self.events.len() > KEPT_BYTES {
+            *self = Self::default();
             return;
         }
-        if self.places.is_empty() {
-            for (place, write) in self.writes.iter().enumerate() {
-                if let Write::Put { key, .. } | Write::Delete { key } = write {
-                    self.places.insert(key.clone(), place);
-                }
+        self.keys.clear();
+        self.writes.clear();
+        self.index.clear();
+        self.range_deletes.clear();
+        self.blind.clear();
+        self.parts.clear();
+        self.journal.clear();
+        self.events.clear();
+    }
+
+    /// The writes with their keys, in order.
+    pub(crate) fn writes(&self) -> impl ExactSizeIterator<Item = (&[u8], &Action)> {
+        let writes = self.writes.iter();
+        writes.map(|write| (&self.keys[write.key.clone()], &write.action))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.writes.is_empty()
+    }
+
+    /// The start and the end of each range of keys that is deleted.
+    pub(crate) fn cleared(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let numbers = self.range_deletes.iter();
+        numbers.filter_map(|&number| match &self.writes[number].action {
+            Action::DeleteUpto(end) => Some((self.key(number), &end[..])),
+            _ => None,
+        })
+    }
+
+    /// Whether any range of keys is deleted.
+    pub(crate) fn clears(&self) -> bool {
+        !self.range_deletes.is_empty()
+    }
+
+    fn key(&self, number: usize) -> &[u8] {
+        &self.keys[self.writes[number].key.clone()]
+    }
+
+    /// What the writes leave of `key`; `None` if they do not concern it.
+    #[inline]
+    pub(crate) fn written(&self, key: &[u8]) -> Option<Option<(&Bytes, Meta)>> {
+        if self.writes.is_empty() {
+            return None;
+        }
+        let concerns = |&number: &usize| match &self.writes[number].action {
+            Action::DeleteUpto(end) => self.key(number) <= key && key < &end[..],
+            _ => self.key(number) == key,
+        };
+        let last = if self.index.is_empty() {
+            (0..self.writes.len()).rfind(concerns)
+        } else {
+            let named = self.index.find(hash_key(key), concerns).copied();
+            named.max(self.range_deletes.iter().copied().rfind(concerns))
+        };
+        Some(match &self.writes[last?].action {
+            Action::Put(value, meta) => Some((value, *meta)),
+            Action::Delete | Action::DeleteUpto(_) => None,
+        })
+    }
+
+    /// Adds a write that no later look-up has to see.
+    #[inline]
+    pub(crate) fn push(&mut self, key: &[u8], action: Action) {
+        if let Action::DeleteUpto(_) = action {
+            self.range_deletes.push(self.writes.len());
+        }
+        let start = self.keys.len();
+        self.keys.extend_from_slice(key);
+        let key = start..self.keys.len();
+        self.writes.push(Write { key, action });
+    }
+
+    /// Adds a write.
+    #[inline]
+    pub(crate) fn write(&mut self, key: &[u8], action: Action) {
+        self.push(key, action);
+        if self.writes.len() >= MANY {
+            self.index_last();
+        }
+    }
+
+    /// Indexes the last write, and the others if they are not indexed yet.
+    fn index_last(&mut self) {
+        let (keys, writes) = (&self.keys, &self.writes);
+        let key = |&number: &usize| &keys[writes[number].key.clone()];
+        let hash = |number: &usize| hash_key(key(number));
+        let first = match self.index.is_empty() {
+            true => 0,
+            false => writes.len() - 1,
+        };
+        for (number, write) in (first..).zip(&writes[first..]) {
+            if !matches!(write.action, Action::DeleteUpto(_)) {
+                let is_same = |other: &usize| key(other) == key(&number);
+                self.index
+                    .entry(hash(&number), is_same, hash)
+                    .insert(number);
             }
         }
-        self.places.insert(key.clone(), place);
     }
 
-    /// Removes every key from `start` on and before `end`.
-    pub fn delete_range(&mut self, start: Bytes, end: Option<Bytes>) {
-        self.ranges.push(self.writes.len());
-        self.writes.push(Write::DeleteRange { start, end });
+    /// Marks the next write as one that has assumed its key to be absent.
+    pub(crate) fn mark_blind(&mut self) {
+        self.blind.push(self.writes.len());
     }
 
-    /// Whether the entry removes all keys of a range.
-    pub(crate) fn clears(&self) -> bool {
-        !self.ranges.is_empty()
+    /// The numbers of the marked writes.
+    pub(super) fn blind(&self) -> &[usize] {
+        &self.blind
     }
 
-    /// What [`Machine::applied`] gets when the entry has taken effect.
-    pub fn summary(&mut self) -> &mut M::Summary {
-        &mut self.summary
+    /// The part for what follows, which changes this database of this range.
+    #[inline]
+    pub(crate) fn part(&mut self, range: u16, database: u8) -> &mut Part {
+        let is_it = |part: &Part| (part.range, part.database) == (range, database);
+        if !self.parts.last().is_some_and(is_it) {
+            self.parts.push(Part {
+                range,
+                database,
+                counts: Counts::default(),
+                journal_from: self.journal.len(),
+            });
+        }
+        let last = self.parts.len() - 1;
+        &mut self.parts[last]
     }
 
-    /// The writes, the machine's summary, and which of the writes are blind.
-    pub(crate) fn into_parts(self) -> (Vec<Write>, M::Summary, Vec<u64>) {
-        (self.writes, self.summary, self.blind)
+    /// The parts, each with its commands.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = (&Part, &[u8])> {
+        let ends = self.parts.iter().skip(1).map(|part| part.journal_from);
+        let parts = self.parts.iter().zip(ends.chain([self.journal.len()]));
+        parts.map(|(part, end)| (part, &self.journal[part.journal_from..end]))
+    }
+
+    /// What the changes do to the counts of a range.
+    pub(crate) fn counts(&self, range: u32) -> Counts {
+        let parts = self.parts.iter();
+        let parts = parts.filter(|part| u32::from(part.range) == range);
+        parts.fold(Counts::default(), |sum, part| sum.plus(part.counts))
+    }
+
+    /// Drops the commands of the parts that a range delete has made void. Not to be undone.
+    pub(crate) fn void_journal(&mut self, is_void: impl Fn(&Part) -> bool) {
+        let (mut journal, mut parts) = (Vec::new(), Vec::new());
+        for (part, commands) in self.parts() {
+            parts.push(Part {
+                journal_from: journal.len(),
+                ..*part
+            });
+            if !is_void(part) {
+                journal.extend_from_slice(commands);
+            }
+        }
+        (self.journal, self.parts) = (journal, parts);
+    }
+
+    #[inline]
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        let last = self.parts.last();
+        Savepoint {
+            writes: self.writes.len(),
+            journal: self.journal.len(),
+            events: self.events.len(),
+            parts: self.parts.len(),
+            last_counts: last.map(|part| part.counts).unwrap_or_default(),
+        }
+    }
+
+    /// Undoes everything since a savepoint.
+    pub(crate) fn undo(&mut self, to: Savepoint) {
+        if let Some(first) = self.writes.get(to.writes) {
+            self.keys.truncate(first.key.start);
+            self.writes.truncate(to.writes);
+            self.index.clear();
+            self.range_deletes.retain(|&number| number < to.writes);
+            self.blind.retain(|&number| number < to.writes);
+        }
+        self.journal.truncate(to.journal);
+        self.events.truncate(to.events);
+        self.parts.truncate(to.parts);
+        if let Some(last) = self.parts.last_mut() {
+            last.counts = to.last_counts;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use crate::random::Random;
+
+    #[test]
+    fn the_last_write_decides_however_many_there_are_and_whatever_was_undone() {
+        let mut random = Random::new(1);
+        let (mut changes, mut model) = (Changes::default(), BTreeMap::new());
+        let mut saved = (changes.savepoint(), model.clone());
+        for step in 0..2_000_u32 {
+            let key = random.below(200) as u8;
+            match random.below(20) {
+                0 => saved = (changes.savepoint(), model.clone()),
+                1 => {
+                    changes.undo(saved.0);
+                    model = saved.1.clone();
+                }
+                2 => {
+                    changes.write(&[key], Action::DeleteUpto(vec![key + 9].into()));
+                    model.extend((key..key + 9).map(|key| (key, None)));
+                }
+                3..6 => {
+                    changes.write(&[key], Action::Delete);
+                    model.insert(key, None);
+                }
+                _ => {
+                    let value = Bytes::from(step.to_string());
+                    changes.write(&[key], Action::Put(value.clone(), Meta::default()));
+                    model.insert(key, Some(value));
+                }
+            }
+            let key = random.below(200) as u8;
+            let found = changes.written(&[key]);
+            let found = found.map(|found| found.map(|(value, _)| value.clone()));
+            assert_eq!(found.as_ref(), model.get(&key), "step {step}");
+        }
     }
 }

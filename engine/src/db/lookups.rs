@@ -1,42 +1,21 @@
 //! The look-ups of an entry or a command that runs: answered at once, from memory.
 //!
-//! What runs never waits. A key that only the disk has halts it: its host [loads](Lookups::load) the key and runs it
+//! What runs never waits. A key that only the disk has halts it: its host [loads](Lookups::resolve) the key and runs it
 //! again from the start, and what it had written is dropped. So a command is a plain function, and the task that
 //! applies entries waits for the disk only where a key was not read ahead.
+
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use hashbrown::HashMap;
 
 use super::core::Core;
-use super::machine::Machine;
+use super::machine::{Counts, Machine};
 use super::read::Found;
+use crate::collection::{NodeKey, Nodes};
+use crate::halt::{Cold, Halt};
 use crate::record::{ValueType, hash_key};
 use crate::{Error, Result, Runtime, Storage};
-
-/// Why something could not run to its end.
-#[derive(Debug)]
-pub enum Halt {
-    /// This has to be loaded first.
-    Cold(Cold),
-    /// Keys that were written without a look-up have to be counted first.
-    Uncounted,
-    /// The store cannot go on.
-    Failed(Error),
-}
-
-impl From<Error> for Halt {
-    fn from(error: Error) -> Self {
-        Self::Failed(error)
-    }
-}
-
-/// A key that memory does not know.
-#[derive(Debug)]
-pub struct Cold {
-    key: Bytes,
-    /// Whether its value is wanted, even if that is separated.
-    with_value: bool,
-}
 
 /// What is stored of a key besides its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,6 +24,37 @@ pub struct Meta {
     pub of: ValueType,
     /// When it expires, in milliseconds since the Unix epoch; 0 for never.
     pub deadline_ms: u64,
+}
+
+/// The records of a store at one moment, expired ones included. Every error is to be handed on.
+pub trait Records {
+    /// The value of `key`.
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt>;
+
+    /// What is stored of `key` besides its value.
+    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        Ok(self.get(key)?.map(|(_, meta)| meta))
+    }
+
+    /// The exact counts of a range.
+    fn counts(&self, range: u32) -> Result<Counts, Halt>;
+
+    /// Whether the log is being replayed, so that writes may be [blind](Self::is_unseen).
+    fn allows_blind_writes(&self) -> bool {
+        false
+    }
+
+    /// Whether memory does not know `key`. A blind write assumes that it is absent, and is counted later.
+    fn is_unseen(&self, key: &[u8]) -> bool {
+        let _ = key;
+        false
+    }
+
+    /// Halts for all of these nodes at once, if the disk has to be asked for them.
+    fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        let _ = keys;
+        Ok(())
+    }
 }
 
 /// The state at one sequence number, and what was loaded of it.
@@ -64,82 +74,133 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         }
     }
 
-    pub(crate) fn core(&self) -> &'a Core<S, R, M> {
-        self.core
-    }
-
-    pub(crate) fn seq(&self) -> u64 {
-        self.seq
-    }
-
-    /// What is stored of `key` besides its value, expired or not.
+    /// Removes the reason of a halt, so that what was halted can run again. Not for the holder of the right to apply,
+    /// which would wait for itself.
     ///
     /// # Errors
-    /// `Cold`, and those of storage.
-    pub(crate) fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        if let Some(loaded) = self.loaded_of(key) {
-            return Ok(loaded.as_ref().map(Found::meta));
-        }
-        match self.core.meta_now(hash_key(key), key, self.seq)? {
-            Some(found) => Ok(found),
-            None => Err(cold(key, false)),
+    /// Those of storage.
+    pub(crate) async fn resolve(&mut self, halt: Halt) -> Result<()> {
+        match halt {
+            Halt::Cold(cold) => self.load(cold).await,
+            Halt::Uncounted => self.core.await_counts().await,
+            Halt::Failed(error) => Err(error),
         }
     }
 
-    /// The value of `key`, expired or not.
-    ///
-    /// # Errors
-    /// As [`Self::meta`].
-    pub(crate) fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
-        let found = match self.loaded_of(key) {
-            Some(loaded) => loaded.clone(),
-            None => match self.core.find_now(hash_key(key), key, self.seq)? {
-                Some(found) => found,
-                None => return Err(cold(key, true)),
-            },
-        };
-        let Some(found) = found else {
-            return Ok(None);
-        };
-        match self.core.value_now(&found) {
-            Some(value) => Ok(Some((value, found.meta()))),
-            None => Err(cold(key, true)),
-        }
-    }
-
-    #[inline]
-    fn loaded_of(&self, key: &[u8]) -> Option<&Option<Found>> {
-        match self.loaded.is_empty() {
-            true => None,
-            false => self.loaded.get(key),
-        }
-    }
-
-    /// Reads a key, so that it is known when what wanted it runs again.
+    /// Reads keys from the disk.
     ///
     /// # Errors
     /// Those of storage.
     pub(crate) async fn load(&mut self, cold: Cold) -> Result<()> {
-        let found = loop {
-            let found = self.core.find(&cold.key, self.seq, &mut ()).await?;
-            match found {
-                Some(found) if cold.with_value => {
-                    // A large value may have moved since its reference was read.
-                    if let Some(whole) = self.core.whole(found).await? {
-                        break Some(whole);
+        for key in cold.keys {
+            let found = loop {
+                let known = self.loaded.remove(&key);
+                let found = match known {
+                    Some(found) => found,
+                    None => self.core.find(&key, self.seq, &mut ()).await?,
+                };
+                match found {
+                    Some(found) if cold.with_value => {
+                        // A large value may have moved since its reference was read.
+                        if let Some(whole) = self.core.whole(found).await? {
+                            break Some(whole);
+                        }
                     }
+                    found => break found,
                 }
-                found => break found,
-            }
-        };
-        self.loaded.insert(cold.key, found);
+            };
+            self.loaded.insert(key, found);
+        }
         Ok(())
     }
 }
 
+impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
+    fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+        let found = match self.loaded.get(key) {
+            Some(loaded) => Some(loaded.clone()),
+            None => self.core.find_now(hash_key(key), key, self.seq)?,
+        };
+        let Some(found) = found.ok_or_else(|| cold(key, true))? else {
+            return Ok(None);
+        };
+        let meta = found.meta();
+        let value = self.core.value_now(found);
+        Ok(Some((value.ok_or_else(|| cold(key, true))?, meta)))
+    }
+
+    fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        if let Some(loaded) = self.loaded.get(key) {
+            return Ok(loaded.as_ref().map(Found::meta));
+        }
+        let found = self.core.meta_now(hash_key(key), key, self.seq)?;
+        found.ok_or_else(|| cold(key, false))
+    }
+
+    fn counts(&self, range: u32) -> Result<Counts, Halt> {
+        match self.core.log.blind_writes.are_open() {
+            true => Err(Halt::Uncounted),
+            false => Ok(self.core.ranges.counts(&[range])),
+        }
+    }
+
+    fn allows_blind_writes(&self) -> bool {
+        let core = self.core;
+        core.log.replaying.load(Relaxed)
+            && core.log.blind_writes.are_open()
+            && !core.tree.unflushed_ranges.any()
+    }
+
+    fn is_unseen(&self, key: &[u8]) -> bool {
+        self.core.is_cold(hash_key(key), key, self.seq)
+    }
+
+    fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        // Before the first halt everything may be in memory, and would be looked up twice.
+        if self.loaded.is_empty() {
+            return Ok(());
+        }
+        let keys = keys.iter().map(|key| key.internal_key());
+        let is_cold = |key: &[u8; 19]| matches!(self.get(key), Err(Halt::Cold(_)));
+        let keys: Vec<Bytes> = keys
+            .filter(is_cold)
+            .map(|key| key.to_vec().into())
+            .collect();
+        match keys.is_empty() {
+            true => Ok(()),
+            false => Err(Halt::Cold(Cold {
+                keys,
+                with_value: true,
+            })),
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime, M: Machine> Nodes for Lookups<'_, S, R, M> {
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+        node_of(key, self.get(&key.internal_key())?)
+    }
+
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.prefetch_nodes(keys)
+    }
+}
+
+/// The bytes of a node, whose record has to be there.
+pub(crate) fn node_of(key: NodeKey, record: Option<(Bytes, Meta)>) -> Result<Bytes, Halt> {
+    let missing = || {
+        let detail = format!(
+            "node {} of collection {} in range {} is missing",
+            key.node, key.collection, key.home.range
+        );
+        Error::corrupt("reading a collection", detail).into()
+    };
+    record.map(|(bytes, _)| bytes).ok_or_else(missing)
+}
+
 fn cold(key: &[u8], with_value: bool) -> Halt {
     Halt::Cold(Cold {
-        key: Bytes::copy_from_slice(key),
+        keys: vec![Bytes::copy_from_slice(key)],
         with_value,
     })
 }

@@ -4,15 +4,15 @@
 //! runs at apply, in log order, on every replica and again on replay, so it must be a function of the state, the
 //! entry's time and the entry's seed, and of nothing else.
 
-use super::changes::Changes;
+use super::changes::{Action, Changes};
 use super::conditional::Conditional;
 use super::entry::Entry;
-use super::lookups::{Halt, Meta};
+use super::lookups::{Meta, Records};
 use super::ranges::Span;
-use super::watch::Change;
+use crate::Error;
+use crate::halt::Halt;
 use crate::record::ValueType;
 use crate::storage::{MaybeSend, MaybeSync};
-use crate::{Error, Runtime, Storage};
 
 /// How many keys there are, or by how many a change moves that.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -43,6 +43,17 @@ impl Counts {
     }
 }
 
+/// An entry that is about to be applied.
+#[derive(Clone, Copy)]
+pub struct Applicable<'a> {
+    /// The entry.
+    pub entry: &'a Entry,
+    /// Its range.
+    pub range: u32,
+    /// Whether the archive wants its commands.
+    pub is_archived: bool,
+}
+
 /// Interprets entries. See the module.
 pub trait Machine: MaybeSend + MaybeSync + 'static {
     /// What the submitter gets.
@@ -51,22 +62,21 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
     /// What an entry changes in the machine itself.
     type Summary: Clone + Default + MaybeSend + MaybeSync;
 
-    /// Carries an entry out: reads through `changes`, writes into it. Called again from the start if it is halted, so
-    /// it must touch nothing but `changes`.
+    /// Carries an entry out: reads the state `below`, and writes into `changes`. Called again from the start if it is
+    /// halted, so it must have no other effect.
     ///
     /// # Errors
-    /// Those that `changes` gives, and `Failed` for an entry that makes no sense: that stops the store.
-    fn apply<S: Storage, R: Runtime>(
+    /// Those that `below` gives, and `Failed` for an entry that makes no sense: that stops the store.
+    fn apply(
         &self,
-        entry: &Entry,
-        changes: &mut Changes<'_, S, R, Self>,
-    ) -> Result<Self::Reply, Halt>
-    where
-        Self: Sized;
+        next: Applicable<'_>,
+        below: &impl Records,
+        changes: &mut Changes,
+    ) -> Result<(Self::Reply, Self::Summary), Halt>;
 
     /// Called once the changes of an entry have taken effect, before anything else is applied.
-    fn applied(&self, summary: Self::Summary) {
-        let _ = summary;
+    fn applied(&self, summary: Self::Summary, change: Counts) {
+        let _ = (summary, change);
     }
 
     /// Whether [`Machine::watched`] is to be called. Checked for each entry.
@@ -74,13 +84,13 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
         false
     }
 
-    /// Reports what an entry of a range has done. Called only while the machine is watched.
-    fn watched(&self, range: u32, entry: &Entry, changes: &mut dyn Iterator<Item = Change<'_>>) {
-        let _ = (range, entry, changes);
+    /// Hands back the events of entries that have become visible. Called only while the machine is watched.
+    fn watched(&self, events: &[u8]) {
+        let _ = events;
     }
 
-    /// Keys of a range have changed without being named: all were removed, or its state was replaced or has left this
-    /// node. Called only while the machine is watched.
+    /// Keys of a range have changed by no entry: its state was replaced or has left this node. Called only while the
+    /// machine is watched.
     fn watched_all(&self, range: u32) {
         let _ = range;
     }
@@ -113,12 +123,6 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
         0
     }
 
-    /// What an entry changes in the counts of its range.
-    fn counted(summary: &Self::Summary) -> Counts {
-        let _ = summary;
-        Counts::default()
-    }
-
     /// Reports keys that came or went with a whole range, by no entry.
     fn recount(&self, change: Counts) {
         let _ = change;
@@ -130,8 +134,8 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
         false
     }
 
-    /// The client's key whose value lies at the internal key `place`, if there is one: the archive names it.
-    fn key_of<'a>(&self, place: &'a [u8]) -> Option<&'a [u8]> {
+    /// The database and the client's key whose value lies at the internal key `place`: the archive names them.
+    fn key_of<'a>(&self, place: &'a [u8]) -> Option<(u8, &'a [u8])> {
         let _ = place;
         None
     }
@@ -154,11 +158,12 @@ impl Machine for BatchesOnly {
 
     const HAS_RANGES: bool = false;
 
-    fn apply<S: Storage, R: Runtime>(
+    fn apply(
         &self,
-        entry: &Entry,
-        changes: &mut Changes<'_, S, R, Self>,
-    ) -> Result<bool, Halt> {
+        Applicable { entry, .. }: Applicable<'_>,
+        below: &impl Records,
+        changes: &mut Changes,
+    ) -> Result<(bool, ()), Halt> {
         let Some(conditional) = Conditional::decode(entry.payload()) else {
             let error = Error::corrupt(
                 "applying an entry",
@@ -169,24 +174,21 @@ impl Machine for BatchesOnly {
             );
             return Err(error.into());
         };
-        let now_ms = changes.now_ms();
-        let found = changes.get(conditional.key)?;
+        let now_ms = entry.time_ms;
+        let found = below.get(conditional.key)?;
         let found = found.filter(|(_, meta)| meta.deadline_ms == 0 || meta.deadline_ms > now_ms);
         if found.as_ref().map(|(value, _)| &value[..]) != conditional.expected {
-            return Ok(false);
+            return Ok((false, ()));
         }
-        let key = entry.payload().slice_ref(conditional.key);
-        match conditional.value {
-            Some(value) => {
-                let value = entry.payload().slice_ref(value);
-                let meta = Meta {
-                    of: ValueType::BYTES,
-                    deadline_ms: conditional.deadline_ms,
-                };
-                changes.put(key, value, meta);
-            }
-            None => changes.delete(key),
-        }
-        Ok(true)
+        let meta = Meta {
+            of: ValueType::BYTES,
+            deadline_ms: conditional.deadline_ms,
+        };
+        let put = |value| Action::Put(entry.payload().slice_ref(value), meta);
+        changes.push(
+            conditional.key,
+            conditional.value.map_or(Action::Delete, put),
+        );
+        Ok((true, ()))
     }
 }

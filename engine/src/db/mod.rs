@@ -45,7 +45,6 @@ mod upkeep;
 mod verify;
 mod view;
 pub mod warm;
-mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Relaxed};
@@ -61,8 +60,8 @@ pub use entry::{Content, Entry};
 use explain::Timed;
 pub use explain::{Explanation, Step};
 pub use health::Access;
-pub use lookups::{Cold, Halt, Meta};
-pub use machine::{BatchesOnly, Counts, Machine};
+pub use lookups::{Meta, Records};
+pub use machine::{Applicable, BatchesOnly, Counts, Machine};
 pub use options::{Options, Sync};
 pub use ranges::Span as RangeSpan;
 pub use scan::{Range, Scan};
@@ -70,14 +69,14 @@ pub use snapshot::Snapshot;
 pub use stats::{LevelStats, Stats};
 pub use verify::Verified;
 pub use warm::WarmStats;
-pub use watch::Change;
 
 pub(crate) use self::admit::{NEEDS_NO_LOOK_BYTES, Needs};
 use self::boxed::boxed;
+pub(crate) use self::changes::{Action, Savepoint};
 pub(crate) use self::commit::{Pending, Replies, ReplySlot, Ticket};
 use self::core::Core;
 pub(crate) use self::health::Effect;
-pub(crate) use self::lookups::Lookups;
+pub(crate) use self::lookups::{Lookups, node_of};
 pub(crate) use self::ranges::{
     AMNESIAC, Applied, AsyncRecords, Found as FoundRange, Ingested, LogOperation, Replacement,
     Standing, StoredHardState, read_manifest,

@@ -576,12 +576,20 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         Ok(found.map(|found| found.as_ref().map(Found::meta)))
     }
 
+    /// Whether the hash table knows nothing of a key.
+    pub(crate) fn is_cold(&self, hash: u64, key: &[u8], seq_max: u64) -> bool {
+        matches!(
+            self.probe_visible(hash, key, seq_max, &mut ()),
+            Visible::Missing
+        )
+    }
+
     /// The value of a version that was found, unless it has to be fetched.
-    pub(crate) fn value_now(&self, found: &Found) -> Option<Bytes> {
-        match &found.at {
-            ValueAt::Inline(value) => Some(value.clone()),
+    pub(crate) fn value_now(&self, found: Found) -> Option<Bytes> {
+        match found.at {
+            ValueAt::Inline(value) => Some(value),
             ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
-                large_in_memtable(&self.tree.view.borrow(), reference)
+                large_in_memtable(&self.tree.view.borrow(), &reference)
             }
             ValueAt::Separated(_) => None,
         }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::core::Core;
+use super::lookups::Lookups;
 use super::machine::Machine;
 use super::scan::{Range, Scan};
 use crate::sorted::SortedMap;
@@ -66,15 +67,27 @@ pub(crate) struct Brief<'a, S: Storage, R: Runtime, M: Machine> {
 impl<'a, S: Storage, R: Runtime, M: Machine> Brief<'a, S, R, M> {
     /// Holds what is visible now.
     pub(crate) fn hold(core: &'a Core<S, R, M>) -> Self {
-        let seq = core
-            .tree
-            .snapshots
-            .hold(&core.tree.visible, core.runtime.wall_ms());
+        // The time only matters to a compaction that drops expired records.
+        let now_ms = match core.machine.expires_in_compaction() {
+            true => core.runtime.wall_ms(),
+            false => 0,
+        };
+        let seq = core.tree.snapshots.hold(&core.tree.visible, now_ms);
         Self { core, seq }
     }
 
     pub(crate) fn seq(&self) -> u64 {
         self.seq
+    }
+
+    /// Holds the same sequence number for longer.
+    pub(crate) fn keep(&self, core: &Arc<Core<S, R, M>>) -> Pin<S, R, M> {
+        core.tree.snapshots.hold_again(self.seq, 0);
+        Pin {
+            core: Arc::clone(core),
+            seq: self.seq,
+            now_ms: 0,
+        }
     }
 }
 
@@ -115,6 +128,11 @@ impl<S: Storage, R: Runtime, M: Machine> Pin<S, R, M> {
 
     pub(crate) fn seq(&self) -> u64 {
         self.seq
+    }
+
+    /// Look-ups in the pinned state.
+    pub(crate) fn lookups(&self) -> Lookups<'_, S, R, M> {
+        Lookups::new(&self.core, self.seq)
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -34,6 +34,7 @@ pub(crate) struct Counters {
     pub compaction_read_bytes: AtomicU64,
     pub compaction_write_bytes: AtomicU64,
     pub cold_reads: Striped,
+    /// How often an entry had to wait for the disk while it was applied.
     pub apply_reads: AtomicU64,
     pub delayed_writes: AtomicU64,
     pub stopped_writes: AtomicU64,

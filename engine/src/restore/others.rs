@@ -217,7 +217,7 @@ impl<K: Sink> Interpreter<'_, K> {
             Command::Rename { keys, if_absent } => {
                 return self.passes_on(offset, keys, *if_absent, true).await;
             }
-            Command::Copy { keys, replace } => {
+            Command::Copy { keys, replace, .. } => {
                 return self.passes_on(offset, keys, !replace, false).await;
             }
             Command::Call(call) if call.spec().name == "bitop" => {

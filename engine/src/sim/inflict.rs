@@ -252,7 +252,10 @@ impl Simulation {
         let value = random.next().to_string();
         let mut applying = poll_now(core.begin_apply())?.ok()?;
         applying
-            .tamper(&internal_key(&key), value.as_bytes())
+            .tamper(
+                &internal_key(crate::command::home_of(0, &key), &key),
+                value.as_bytes(),
+            )
             .ok()?;
         let rot = &mut self.world.invariants.rot;
         rot.begin(node.id(), range, applied.index, key);

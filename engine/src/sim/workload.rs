@@ -122,7 +122,11 @@ impl Workload {
             2 if self.vary => (0, true),
             _ => (0, false),
         };
-        Consistency { w: 0, r, weak }
+        Consistency {
+            r,
+            weak,
+            ..Consistency::default()
+        }
     }
 
     fn draw_register(

@@ -1,13 +1,11 @@
 //! A store in a map, which forgets everything at the end: what the server is tested against.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use trilith::command::{Command, Encoder, Meta, Reply, ScanArgs, State, Value, apply, pattern};
-use trilith::db::Halt;
+use trilith::command::{self, Command, Encoder, Reply, ScanArgs, Type, pattern};
 use trilith::ring::driver::Consistency;
 
 use super::backend::{Backend, Stats};
@@ -15,74 +13,60 @@ use super::backend::{Backend, Stats};
 /// A store in memory alone.
 #[derive(Clone, Debug, Default)]
 pub struct Volatile {
-    keys: Arc<Mutex<BTreeMap<Bytes, Value>>>,
-}
-
-type Keys = BTreeMap<Bytes, Value>;
-
-/// The map at one moment.
-struct At<'a> {
-    keys: &'a Volatile,
-    now_ms: u64,
+    keyspace: Arc<Mutex<command::Volatile>>,
 }
 
 impl Volatile {
-    fn lock(&self) -> MutexGuard<'_, Keys> {
-        self.keys.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, command::Volatile> {
+        self.keyspace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn alive(keys: &Keys, now_ms: u64) -> impl Iterator<Item = &Bytes> {
-        let alive = move |value: &Value| value.deadline_ms == 0 || value.deadline_ms > now_ms;
-        keys.iter()
-            .filter(move |(_, value)| alive(value))
-            .map(|(key, _)| key)
+    /// The live keys of a database, in order.
+    fn alive(&self, database: u8) -> impl Iterator<Item = (Bytes, Type)> {
+        let (keys, now_ms) = (self.lock().keys().into_iter(), now_ms());
+        keys.filter(move |((of, _), value)| {
+            *of == database && !(1..=now_ms).contains(&value.deadline_ms)
+        })
+        .map(|((_, key), value)| (key, value.of))
     }
 
-    fn own(&self, command: &Command, now_ms: u64) -> Option<Reply> {
-        let keys = self.lock();
-        Some(match command {
-            Command::DbSize => Reply::Int(Self::alive(&keys, now_ms).count() as i64),
+    fn run(&self, command: &Command) -> Reply {
+        let (database, unwrapped) = command.unwrapped();
+        let keys = || self.alive(database).map(|(key, _)| key);
+        match unwrapped {
+            Command::DbSize => Reply::Int(keys().count() as i64),
             Command::Keys(glob) => Reply::Array(
-                Self::alive(&keys, now_ms)
+                keys()
                     .filter(|key| pattern::matches(glob, key))
-                    .cloned()
                     .map(Reply::Bulk)
                     .collect(),
             ),
-            Command::Scan(scan) => Self::scan(scan, &keys, now_ms),
-            Command::RandomKey => Self::alive(&keys, now_ms)
-                .next()
-                .map_or(Reply::Null, |key| Reply::Bulk(key.clone())),
+            Command::Scan(scan) => self.scan(scan, database),
+            Command::RandomKey => keys().next().map_or(Reply::Null, Reply::Bulk),
             Command::Explain { .. } => Reply::error("ERR there is nothing to explain"),
-            _ => return None,
-        })
+            _ => self.lock().run(command, now_ms()),
+        }
     }
 
     /// The cursor counts keys in order.
-    fn scan(scan: &ScanArgs, keys: &Keys, now_ms: u64) -> Reply {
+    fn scan(&self, scan: &ScanArgs, database: u8) -> Reply {
         let skip = usize::try_from(scan.cursor).unwrap_or(usize::MAX);
         let count = usize::try_from(scan.count).unwrap_or(usize::MAX);
-        let seen: Vec<_> = Self::alive(keys, now_ms).skip(skip).take(count).collect();
+        let mut seen: Vec<_> = self.alive(database).skip(skip).take(count).collect();
         let next = if seen.len() < count {
             0
         } else {
             scan.cursor.saturating_add(scan.count)
         };
-        let matching = seen
-            .into_iter()
-            .filter(|key| {
-                scan.pattern
-                    .as_ref()
-                    .is_none_or(|glob| pattern::matches(glob, key))
-            })
-            .filter(|_| {
-                scan.of_type
-                    .as_ref()
-                    .is_none_or(|of_type| **of_type == *b"string")
-            });
+        let (glob, of_type) = (scan.pattern.as_ref(), scan.of_type.as_ref());
+        seen.retain(|(key, of)| {
+            glob.is_none_or(|glob| pattern::matches(glob, key))
+                && of_type.is_none_or(|name| name == of.name())
+        });
+        let keys = seen.into_iter().map(|(key, _)| Reply::Bulk(key));
         Reply::Array(vec![
             Reply::text(next.to_string()),
-            Reply::Array(matching.cloned().map(Reply::Bulk).collect()),
+            Reply::Array(keys.collect()),
         ])
     }
 }
@@ -93,40 +77,6 @@ fn now_ms() -> u64 {
         .map_or(0, |time| time.as_millis() as u64)
 }
 
-impl State for At<'_> {
-    fn now_ms(&self) -> u64 {
-        self.now_ms
-    }
-
-    fn seed(&self) -> u64 {
-        0
-    }
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
-        let value = self.keys.lock().get(key).cloned();
-        Ok(value.filter(|value| value.deadline_ms == 0 || value.deadline_ms > self.now_ms))
-    }
-
-    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        Ok(self.get(key)?.map(|value| value.meta()))
-    }
-
-    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
-        self.keys.lock().insert(Bytes::copy_from_slice(key), value);
-        Ok(())
-    }
-
-    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
-        self.keys.lock().remove(key);
-        Ok(())
-    }
-
-    fn clear(&mut self) -> Result<(), Halt> {
-        self.keys.lock().clear();
-        Ok(())
-    }
-}
-
 impl Backend for Volatile {
     type Cluster = Infallible;
 
@@ -135,38 +85,19 @@ impl Backend for Volatile {
     }
 
     async fn execute(&self, batch: Vec<Command>, _: Consistency) -> Vec<Reply> {
-        let now_ms = now_ms();
-        let mut replies = Vec::with_capacity(batch.len());
-        for command in &batch {
-            let reply = match self.own(command, now_ms) {
-                Some(reply) => reply,
-                None => match apply(command, &mut At { keys: self, now_ms }) {
-                    Ok(reply) => reply,
-                    Err(Halt::Failed(error)) => Reply::from(&error),
-                    // Everything is in memory.
-                    Err(halt) => Reply::Error(format!("ERR {halt:?}").into()),
-                },
-            };
-            replies.push(reply);
-        }
-        replies
+        batch.iter().map(|command| self.run(command)).collect()
     }
 
     fn execute_now(&self, command: &Command, _: Consistency, out: &mut Encoder<'_>) -> bool {
-        let Command::Get(key) = command else {
-            return false;
-        };
-        match self.lock().get(key) {
-            Some(value) if value.deadline_ms == 0 || value.deadline_ms > now_ms() => {
-                out.bulk(&value.bytes)
-            }
-            _ => out.null(),
+        let is_get = matches!(command, Command::Get(_));
+        if is_get {
+            out.reply(&self.run(command));
         }
-        true
+        is_get
     }
 
     async fn stats(&self) -> Stats {
-        let keys = self.lock();
+        let keys = self.lock().keys();
         Stats {
             keys: keys.len() as u64,
             keys_with_deadline: keys.values().filter(|value| value.deadline_ms != 0).count() as u64,

@@ -317,7 +317,12 @@ impl Ring {
     pub fn ask(&mut self, node: u32, words: &Array, how: JsValue) -> Result<f64, JsValue> {
         let words = words_of(words)?;
         let How { w, r, weak } = given(how)?;
-        let how = trilith::ring::driver::Consistency { w, r, weak };
+        let how = trilith::ring::driver::Consistency {
+            w,
+            r,
+            weak,
+            streams: false,
+        };
         self.do_one(Action::Ask { node, how, words })
             .map(|id| id.unwrap_or(0.0))
     }

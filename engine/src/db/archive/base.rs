@@ -140,7 +140,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let mut keys = 0_u64;
         let mut slice = self.begin_slice();
         while let Some((place, value, deadline_ms)) = scan.next_until().await? {
-            if let Some(key) = self.machine.key_of(place) {
+            if let Some((_, key)) = self.machine.key_of(place) {
                 writer.entry(key, value, deadline_ms).await?;
                 keys += 1;
             }

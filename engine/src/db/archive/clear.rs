@@ -96,7 +96,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 more = false;
                 break;
             };
-            if let Some(key) = self.machine.key_of(place) {
+            if let Some((_, key)) = self.machine.key_of(place) {
                 told.keys.push(Bytes::copy_from_slice(key));
             }
         }

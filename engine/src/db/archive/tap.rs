@@ -2,13 +2,13 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
-use super::super::changes::Write;
+use super::super::changes::Changes;
 use super::super::core::Core;
 use super::super::entry::{Content, Entry};
 use super::super::machine::Machine;
 use super::clear::Clear;
 use super::task::WRITE_BYTES;
-use crate::archive::{Effect, Fsync};
+use crate::archive::Fsync;
 use crate::sorted::SortedSet;
 use crate::{Result, Runtime, Storage};
 
@@ -54,11 +54,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .await
     }
 
-    /// Called before an entry takes effect that removes all keys of its range, of which there are `keys`: pins them, so
-    /// that they can be archived afterwards.
-    pub(in crate::db) fn archive_clear(&self, range: u32, entry: &Entry, keys: i64) {
+    /// Called before an entry takes effect that removes keys of its range without naming them: pins them, so that they
+    /// can be archived afterwards.
+    pub(in crate::db) fn archive_clear(&self, range: u32, entry: &Entry, changes: &Changes) {
         let feed = &self.archive.feed;
-        if keys > 0
+        if self.ranges.counts(&[range]).keys > 0
+            && changes.cleared().next().is_some()
             && let Some(clear) = Clear::pin(self, range)
             && feed.hold(range, entry.index, entry.time_ms)
         {
@@ -68,23 +69,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     /// Called after an entry has taken effect.
     #[inline]
-    pub(in crate::db) fn archive_entry(&self, range: u32, entry: &Entry, writes: &[Write]) {
+    pub(in crate::db) fn archive_entry(&self, range: u32, entry: &Entry, changes: &Changes) {
         let feed = &self.archive.feed;
-        let effects = writes.iter().filter_map(|write| match write {
-            Write::Put {
-                key,
-                value,
-                deadline_ms,
-                ..
-            } => self.machine.key_of(key).map(|key| Effect::Set {
-                key,
-                value,
-                deadline_ms: *deadline_ms,
-            }),
-            Write::Delete { key } => self.machine.key_of(key).map(|key| Effect::Del { key }),
-            Write::DeleteRange { .. } => None,
-        });
-        let waiting = feed.add(range, entry.index, entry.time_ms, effects);
+        let keys = self.keys_changed(changes);
+        let waiting = feed.add(range, entry.index, entry.time_ms, &changes.journal, keys);
         let is_always = self.archive.options.fsync == Fsync::Always;
         if waiting >= WRITE_BYTES || (is_always && waiting > 0) {
             self.archive.wake();
@@ -101,8 +89,16 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     }
 
     /// Counts changes that were applied and are not archived.
-    pub(in crate::db) fn note_unarchived(&self, changes: u64) {
-        self.archive.feed.note_changes(changes);
+    pub(in crate::db) fn note_unarchived(&self, changes: &Changes) {
+        self.archive.feed.note_changes(self.keys_changed(changes));
+    }
+
+    /// How many of the writes are to clients' keys.
+    fn keys_changed(&self, changes: &Changes) -> u64 {
+        let keys = changes
+            .writes()
+            .filter_map(|(key, _)| self.machine.key_of(key));
+        keys.count() as u64
     }
 
     /// Waits until the first `entries` of the feed are synced, or the AOF cannot be written.

@@ -2,37 +2,25 @@
 
 use std::sync::atomic::Ordering::Release;
 
-use bytes::Bytes;
-
 use super::super::applier::Applying;
-use super::super::apply::Effects;
-use super::super::changes::Write;
+use super::super::apply::plain_put;
+use super::super::changes::Changes;
 use super::super::core::Core;
 use super::super::entry::{Content, Entry};
-use super::super::machine::{Counts, Machine};
+use super::super::machine::Machine;
 use super::{Applied, no_such_range};
-use crate::record::ValueType;
 use crate::{Result, Runtime, Storage};
 
-/// A range before its next entry is applied.
-#[derive(Default)]
-pub(in crate::db) struct Before {
-    pub counts: Counts,
-    /// Whether it has held entries, which a flush may have to write again.
-    pub is_held: bool,
-}
-
 impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
-    pub(in crate::db) fn before_next(&self, range: u32, index: u64) -> Result<Before> {
+    /// Checks that `index` is a range's next entry. Returns whether the range has held entries, which a flush may have
+    /// to write again.
+    pub(in crate::db) fn check_next(&self, range: u32, index: u64) -> Result<bool> {
         let table = self.ranges.table.lock();
         let state = table.live(range)?;
         if index != state.applied.index + 1 {
             return Err(no_such_range(range, "its entries are applied in order"));
         }
-        Ok(Before {
-            counts: state.counts,
-            is_held: !state.held.is_empty(),
-        })
+        Ok(!state.held.is_empty())
     }
 
     /// Records an entry that has taken effect.
@@ -41,7 +29,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         range: u32,
         entry: &Entry,
         is_held: bool,
-        effects: &Effects,
+        changes: &Changes,
     ) -> Result<()> {
         // A memtable that is yet to be flushed may have been frozen between the entry's record and now.
         let frozen_upto = match is_held {
@@ -59,9 +47,9 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             state.let_go(entry.index, frozen_upto);
         }
         state.applied = Applied::of(entry);
-        if !effects.writes.is_empty() {
+        if !changes.is_empty() {
             state.changed = state.applied;
-            state.counts = state.counts.plus(effects.change);
+            state.counts = state.counts.plus(changes.counts(range));
         }
         if let Content::Configuration(encoded) = &entry.content {
             state.configured = (entry.index, encoded.clone());
@@ -86,13 +74,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
     /// Changes the state without the ranges' logs, as failing memory or a failing disk might: for the simulator.
     pub(crate) fn tamper(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let core = self.core;
-        let put = Write::Put {
-            key: Bytes::copy_from_slice(key),
-            value: Bytes::copy_from_slice(value),
-            of: ValueType::BYTES,
-            deadline_ms: 0,
-        };
-        self.applier()?.write(core, &[put])
+        self.applier()?.write(core, &plain_put(key, value))
     }
 
     /// The first of the sequence numbers below the active memtable.

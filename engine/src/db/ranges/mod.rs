@@ -36,7 +36,6 @@ use super::machine::Counts;
 use crate::lsm::manifest::Manifest;
 use crate::{Error, ErrorKind, Result};
 
-pub(super) use apply::Before;
 pub(super) use forward::{Forwarded, FrozenRanges, correct_frozen};
 pub(crate) use replace::{AsyncRecords, Ingested, Replacement};
 pub(super) use rewrite::Behind;

@@ -13,10 +13,10 @@ use super::execute::{CROSSSLOT, NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, Transaction};
+use crate::command::{Command, Reply, Scope, State, apply, effect_payloads, exec};
+use crate::halt::Halt;
 use crate::ring::ids::RangeId;
-use crate::ring::store::Overlay;
-use crate::slot::{range_of_slot, slot_of};
+use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
 use crate::sorted::SortedSet;
 use crate::{Result, Runtime, Storage};
 
@@ -32,12 +32,16 @@ pub(super) const TOO_LARGE: Reply = Reply::error(
     "ERR this is too much to be written at once, and nothing was written: do it in parts of less than 512 MiB",
 );
 
+const NO_PATTERNS: Reply = Reply::error(
+    "ERR BY and GET options of SORT denied in Cluster mode: the keys that they name may be on other nodes",
+);
+
 /// Whether this many bytes are too many to be logged atomically.
 pub(super) fn is_too_large(bytes: usize) -> bool {
     bytes > BYTES_MAX
 }
 
-/// Whether a command names keys of several slots, or is a transaction with commands about all keys.
+/// Whether a command names keys of several slots, or may touch keys that it does not name.
 fn spans(command: &Command) -> bool {
     let mut keys = command.keys();
     let first = keys.next().map(|key| (key, keys.next()));
@@ -47,14 +51,14 @@ fn spans(command: &Command) -> bool {
             return true;
         }
     }
-    matches!(command, Command::Exec(transaction) if transaction.is_about_all())
+    command.touches_any_range()
 }
 
 /// Whether a command has to run as an atomic cross-range batch. Commands that can be split are, except reads where this
 /// node is the whole cluster: those see all of their keys at one moment.
 pub(super) fn is_atomic(command: &Command, is_all: bool) -> bool {
     spans(command)
-        && match command {
+        && match command.unwrapped().1 {
             Command::MSet(_) | Command::Del(_) => false,
             Command::MGet(_) | Command::Exists(_) => is_all,
             _ => true,
@@ -76,12 +80,18 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let keys = command
             .keys()
             .map(|key| RangeId::from(range_of_slot(slot_of(key))));
-        let ranges: SortedSet<RangeId> = keys.collect();
+        let ranges: SortedSet<RangeId> = match command.touches_any_range() {
+            true => (0..RANGE_COUNT.into()).collect(),
+            false => keys.collect(),
+        };
         let began_ms = self.now_ms();
         let mut tries = 0;
         loop {
             if !self.is_all() || how.w > 1 || how.r > 1 {
-                return CROSSSLOT;
+                return match command.unwrapped().1 {
+                    Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
+                    _ => CROSSSLOT,
+                };
             }
             let tried = if tries < TRIES {
                 let _passes = self.gate.read().await;
@@ -126,73 +136,72 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             self.store.finish_local(ticket).await?;
         }
         let now_ms = self.runtime.wall_ms().max(standing.time_ms);
-        let mut overlay = self.store.overlay(now_ms, self.runtime.seed());
-        let reply = match command {
-            Command::Exec(transaction) if transaction.is_about_all() => {
-                self.run_transaction(transaction, &mut overlay).await?
-            }
-            command => overlay.run(command).await?,
+        let scope = Scope {
+            bounds: self.store.bounds(),
+            journals: true,
+            ..Scope::at(now_ms, self.runtime.seed())
         };
-        let (hits, misses) = overlay.hits_and_misses();
-        let payloads = overlay.into_payloads(|| self.led());
+        let scans = self.scans_of(command).await;
+        let run = |state: &mut State<'_>| {
+            let reply = run_with_scans(command, &scans, state)?;
+            Ok((reply, state.reads, effect_payloads(state)))
+        };
+        let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
         if !payloads.is_empty() {
             let bytes = payloads.values().map(Bytes::len).sum();
             if is_too_large(bytes) {
                 return Ok(Some(TOO_LARGE));
             }
             self.store.admit(bytes).await?;
-            // Watchers are told of the command itself, not of the commands that are logged for it.
-            let commands = self.store.db().machine();
-            let parts = payloads.iter();
-            let parts = parts.map(|(&range, payload)| (range, payload.clone()));
-            let announced = commands.announce(command, parts);
-            let appended = self.append_atomic(&standing, payloads);
-            if !matches!(appended, Ok(Some(_))) {
-                commands.withdraw(announced);
-            }
-            let Some(ticket) = appended? else {
+            let Some(ticket) = self.append_atomic(&standing, payloads)? else {
                 return Ok(None);
             };
-            let is_finished = self.is_finished(ticket).await;
-            // Watchers are told before the append is finished.
-            self.store.db().machine().withdraw(announced);
-            if !is_finished {
+            if !self.is_finished(ticket).await {
                 self.counters.unknown.add(1);
                 return Ok(Some(UNKNOWN));
             }
         }
-        self.counters.hits.add(hits);
-        self.counters.misses.add(misses);
+        self.counters.note_reads(reads.hits, reads.misses);
         Ok(Some(reply))
     }
 
-    /// Runs a transaction that contains commands about all keys.
-    async fn run_transaction(
-        self: &Arc<Self>,
-        transaction: &Transaction,
-        overlay: &mut Overlay<'_, S, R>,
-    ) -> Result<Reply> {
-        if !overlay.is_unchanged(transaction).await? {
-            return Ok(Reply::NullArray);
+    /// The replies to those commands of a transaction that scan keys, as they are before it.
+    async fn scans_of(self: &Arc<Self>, command: &Command) -> Vec<Reply> {
+        let mut replies = Vec::new();
+        if let Command::Exec(transaction) = command {
+            for command in transaction.commands() {
+                if scans(command) {
+                    replies.push(self.execute_whole(command, Consistency::default()).await);
+                }
+            }
         }
-        let mut replies = Vec::with_capacity(transaction.commands().len());
-        for command in transaction.commands() {
-            replies.push(match command {
-                Command::DbSize => {
-                    let before = self.store.count_keys(&self.led()).await?;
-                    Reply::Int(overlay.keys(before))
-                }
-                Command::Keys(glob) => {
-                    let keys = overlay.matching(glob, self.keys_matching(glob).await?);
-                    Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
-                }
-                // These commands need not see the transaction's own writes.
-                command if command.is_for_store() => {
-                    self.execute_whole(command, Consistency::default()).await
-                }
-                command => overlay.run(command).await?,
-            });
-        }
-        Ok(Reply::Array(replies))
+        replies
     }
+}
+
+fn scans(command: &Command) -> bool {
+    command.is_for_store() && !matches!(command.unwrapped().1, Command::DbSize)
+}
+
+/// Runs a command. Of the scans in a transaction only KEYS has to see the writes before it.
+fn run_with_scans(
+    command: &Command,
+    scanned: &[Reply],
+    state: &mut State<'_>,
+) -> Result<Reply, Halt> {
+    let Command::Exec(transaction) = command else {
+        return apply(command, state);
+    };
+    let mut scanned = scanned.iter();
+    exec(transaction, state, &mut |command, state| {
+        let before = if scans(command) { scanned.next() } else { None };
+        match (command.unwrapped(), before) {
+            ((database, Command::Keys(glob)), Some(Reply::Array(before))) => {
+                state.select(database);
+                state.matching(glob, before)
+            }
+            (_, Some(reply)) => Ok(reply.clone()),
+            (_, None) => apply(command, state),
+        }
+    })
 }

@@ -37,6 +37,7 @@ pub(super) struct Op<'a> {
     pub(super) range: RangeId,
     /// `None` if it is the node's own write.
     pub(super) command: Option<&'a Command>,
+    /// That of its entry; empty for a read.
     pub(super) payload: Bytes,
     pub(super) kind: Kind,
     /// The range's clock has been moved forward for it.

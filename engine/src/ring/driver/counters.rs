@@ -107,3 +107,16 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 }
+
+impl Counters {
+    /// Counts keys that were found, and keys that were not.
+    #[inline]
+    pub(super) fn note_reads(&self, hits: u64, misses: u64) {
+        if hits > 0 {
+            self.hits.add(hits);
+        }
+        if misses > 0 {
+            self.misses.add(misses);
+        }
+    }
+}

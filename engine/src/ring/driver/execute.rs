@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
+use bytes::Bytes;
+
 use super::atomic::{TOO_LARGE, is_atomic, is_too_large};
 use super::clients::{Kind, Op};
 use super::inner::Inner;
@@ -11,7 +13,7 @@ use super::options::Transport;
 use super::read::Read;
 use super::scatter::Scattered;
 use super::view::Consistency;
-use crate::command::{Command, Reply, command_payload};
+use crate::command::{Bounds, Command, Reply, bounded_payload};
 use crate::ring::effect::{Invalid, Outcome, Refusal};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::slot::{range_of_slot, slot_of};
@@ -43,6 +45,10 @@ pub(super) const NO_LEADER: Reply = Reply::error(
 const TOO_BUSY: Reply =
     Reply::error("TRYAGAIN too many commands are open: nothing was written, try again");
 
+const NOT_UPGRADED: Reply = Reply::error(
+    "ERR this command needs every member of the cluster to run this version or a later one, and nothing was written: upgrade the other nodes first",
+);
+
 /// What to do with an operation next.
 enum Verdict<'a> {
     Answer(Reply),
@@ -70,7 +76,7 @@ fn has_stopped(error: &Error) -> Reply {
 }
 
 /// The range of a command's keys, all of which have to be in one slot; `None` if it has none.
-fn range_of(command: &Command) -> Result<Option<RangeId>, Reply> {
+pub(super) fn range_of(command: &Command) -> Result<Option<RangeId>, Reply> {
     let mut slots = command.keys().map(|key| slot_of(key));
     let Some(slot) = slots.next() else {
         return Ok(None);
@@ -91,22 +97,27 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return vec![has_stopped(&error); batch.len()];
         }
         let commands = batch.iter().enumerate();
-        let is_all = self.is_all();
-        let spreads: Vec<Scattered> = commands
-            .filter(|(_, command)| !is_atomic(command, is_all))
+        let (is_all, bounds) = (self.is_all(), self.bounds());
+        let all_scattered: Vec<Scattered> = commands
+            .filter(|(_, command)| {
+                !is_all || !matches!(command.unwrapped().1, Command::MGet(_) | Command::Exists(_))
+            })
             .filter_map(|(place, command)| Scattered::of(place, command))
             .collect();
-        let mut spread = spreads.iter().peekable();
+        let mut scattered = all_scattered.iter().peekable();
         // The replies of parts follow those of whole commands.
-        let parts: usize = spreads.iter().map(|spread| spread.parts.len()).sum();
+        let parts: usize = all_scattered
+            .iter()
+            .map(|scattered| scattered.parts.len())
+            .sum();
         let mut replies: Vec<Option<Reply>> = vec![None; batch.len() + parts];
         let mut next_place = batch.len();
         let mut ops = Vec::with_capacity(replies.len());
         for (place, command) in batch.iter().enumerate() {
-            if let Some(spread) = spread.next_if(|spread| spread.place == place) {
+            if let Some(scattered) = scattered.next_if(|scattered| scattered.place == place) {
                 let mut first = ops.len();
-                for part in &spread.parts {
-                    self.open(next_place, &part.command, &mut ops, &mut replies);
+                for part in &scattered.parts {
+                    self.open(next_place, &part.command, bounds, &mut ops, &mut replies);
                     next_place += 1;
                 }
                 let bytes = ops[first..].iter().map(|op| op.payload.len()).sum();
@@ -121,27 +132,27 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 parts.for_each(|op| op.goes_on = is_all);
                 continue;
             }
-            if command.is_for_store() || matches!(command, Command::Clear) {
+            if command.is_about_all() {
                 // It is about all keys: earlier commands finish before it, and later ones start after it.
                 self.run_ops(std::mem::take(&mut ops), how, &mut replies)
                     .await;
-                replies[place] = Some(self.execute_whole(command, how).await);
+                replies[place] = Some(Box::pin(self.execute_whole(command, how)).await);
                 continue;
             }
             if is_atomic(command, is_all) {
                 self.run_ops(std::mem::take(&mut ops), how, &mut replies)
                     .await;
-                replies[place] = Some(self.execute_atomic(command, how).await);
+                replies[place] = Some(Box::pin(self.execute_atomic(command, how)).await);
                 continue;
             }
-            self.open(place, command, &mut ops, &mut replies);
+            self.open(place, command, bounds, &mut ops, &mut replies);
         }
         self.run_ops(ops, how, &mut replies).await;
         let mut replies = replies.into_iter().map(|reply| reply.unwrap_or(UNKNOWN));
         let mut whole: Vec<Reply> = replies.by_ref().take(batch.len()).collect();
-        for spread in &spreads {
-            let parts = replies.by_ref().take(spread.parts.len()).collect();
-            whole[spread.place] = spread.join(&batch[spread.place], parts);
+        for scattered in &all_scattered {
+            let parts = replies.by_ref().take(scattered.parts.len()).collect();
+            whole[scattered.place] = scattered.gather(&batch[scattered.place], parts);
         }
         whole
     }
@@ -151,19 +162,21 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         &self,
         place: usize,
         command: &'a Command,
+        bounds: Option<Bounds>,
         ops: &mut Vec<Op<'a>>,
         replies: &mut [Option<Reply>],
     ) {
-        match self.operation(place, command) {
+        let range = range_of(command)
+            .and_then(|range| range.ok_or(Reply::error("ERR this command names no key")));
+        match range.and_then(|range| self.operation_on(range, place, command, bounds)) {
             Ok(op) => ops.push(op),
             Err(reply) => replies[place] = Some(reply),
         }
     }
 
-    fn operation<'a>(&self, place: usize, command: &'a Command) -> Result<Op<'a>, Reply> {
-        let range = range_of(command)?;
-        let range = range.ok_or(Reply::error("ERR this command names no key"))?;
-        self.operation_on(range, place, command)
+    /// What new entries state; `None` while some member knows neither collections nor databases.
+    pub(super) fn bounds(&self) -> Option<Bounds> {
+        (self.semantics() >= 3).then(|| self.store.bounds())
     }
 
     /// A command as an operation on a range.
@@ -172,15 +185,17 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         range: RangeId,
         place: usize,
         command: &'a Command,
+        bounds: Option<Bounds>,
     ) -> Result<Op<'a>, Reply> {
-        let payload = command_payload(command);
-        let kind = if command.is_write() {
-            let fits = self.store.check_needs(command, &payload);
-            fits.map_err(|error| Reply::from(&error))?;
-            Kind::Write
-        } else {
-            Kind::Read
+        if bounds.is_none() && command.semantics() >= 3 {
+            return Err(NOT_UPGRADED);
+        }
+        let (kind, payload) = match command.is_write() {
+            true => (Kind::Write, bounded_payload(command, bounds)),
+            false => (Kind::Read, Bytes::new()),
         };
+        let fits = self.store.check_needs(command, &payload);
+        fits.map_err(|error| Reply::from(&error))?;
         Ok(Op {
             place,
             range,
@@ -219,7 +234,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             let mut must_wait = false;
             for (op, outcome) in round.into_iter().zip(outcomes) {
                 let place = op.place;
-                match self.judge(op, outcome, began_ms).await {
+                if let Outcome::Done { reply, .. } = outcome {
+                    replies[place] = Some(reply);
+                    continue;
+                }
+                match self.judge(op, outcome, how, began_ms).await {
                     Verdict::Answer(reply) => replies[place] = Some(reply),
                     Verdict::Again(op) => {
                         must_wait = true;
@@ -281,15 +300,24 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Waits until the store admits writes, and loads what they will read into memory.
     async fn prepare(&self, ops: &mut Vec<Op<'_>>, replies: &mut [Option<Reply>]) {
+        if ops.len() > 1 {
+            self.store.prefetch(ops.iter().filter_map(|op| {
+                let (database, command) = op.command?.unwrapped();
+                Some((database, &command.keys().next()?[..]))
+            }));
+        }
         let is_write = |op: &&Op<'_>| op.kind == Kind::Write;
         let bytes: usize = ops.iter().filter(is_write).map(|op| op.payload.len()).sum();
         if bytes == 0 {
             return;
         }
         let mut ready = self.store.admit(bytes).await;
-        if ready.is_ok() && self.store.db().outgrows_cache() {
-            for command in ops.iter().filter(is_write).filter_map(|op| op.command) {
-                ready = ready.and(self.store.warm(command).await);
+        if ready.is_ok() && self.store.should_read_ahead(ops.len()) {
+            // Entries of other ranges are read ahead by each of their replicas.
+            let is_local = |op: &&Op<'_>| is_write(op) && self.local.has(op.range);
+            for command in ops.iter().filter(is_local).filter_map(|op| op.command) {
+                ready = ready
+                    .and(Box::pin(self.store.read_ahead(command, self.runtime.wall_ms(), 0)).await);
             }
         }
         if let Err(error) = ready {
@@ -304,14 +332,23 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 
-    async fn judge<'a>(&self, op: Op<'a>, outcome: Outcome, began_ms: u64) -> Verdict<'a> {
+    async fn judge<'a>(
+        &self,
+        op: Op<'a>,
+        outcome: Outcome,
+        how: Consistency,
+        began_ms: u64,
+    ) -> Verdict<'a> {
         let is_write = op.kind == Kind::Write;
         match outcome {
             Outcome::Done { reply, .. } => Verdict::Answer(reply),
             Outcome::Read { index, behind_ms } => {
                 let strong_at = behind_ms.is_none().then_some(index);
                 match op.command {
-                    Some(command) => self.answer_read(op, command, strong_at, began_ms).await,
+                    Some(command) => {
+                        self.answer_read(op, command, strong_at, how, began_ms)
+                            .await
+                    }
                     None => Verdict::Answer(UNKNOWN),
                 }
             }
@@ -380,10 +417,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         op: Op<'a>,
         command: &Command,
         strong_at: Option<u64>,
+        how: Consistency,
         began_ms: u64,
     ) -> Verdict<'a> {
         let read = self
-            .read_state(op.range, command, strong_at, op.has_elapsed)
+            .read_state(op.range, command, strong_at, op.has_elapsed, how.streams)
             .await;
         match read {
             Ok(Read::Answer(reply)) => Verdict::Answer(reply),

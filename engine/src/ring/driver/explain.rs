@@ -76,7 +76,12 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.is_here(range) {
-            path.found = Some(self.store.db().explain_steps(&internal_key(key)).await?);
+            path.found = Some(
+                self.store
+                    .db()
+                    .explain_steps(&internal_key(crate::command::home_of(0, key), key))
+                    .await?,
+            );
         }
         Ok(path)
     }

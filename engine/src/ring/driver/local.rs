@@ -18,17 +18,19 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::clients::{Kind, Op};
+use super::execute::range_of;
 use super::inner::Inner;
 use super::options::Transport;
 use super::shard::Shard;
 use super::view::Consistency;
+use crate::collection::Home;
 use crate::command::{Command, Encoder};
 use crate::ring::effect::{Now, Outcome};
 use crate::ring::entry::Content;
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::range::Ownership;
 use crate::ring::store::{LocalEntry, LocalReplies, Ticket};
-use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use crate::slot::RANGE_COUNT;
 use crate::sorted::{SortedMap, SortedSet};
 use crate::{Result, Runtime, Storage};
 
@@ -395,7 +397,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         });
     }
 
-    /// Answers a GET of a range that is under exclusive ownership, if memory alone has the answer. False, and nothing
+    /// Answers a read of a range that is under exclusive ownership, if memory alone has the answer. False, and nothing
     /// written, if not.
     pub(super) fn execute_now(
         &self,
@@ -403,31 +405,57 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         how: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        let Command::Get(key) = command else {
+        let Ok(Some(range)) = range_of(command) else {
             return false;
         };
-        let slot = &self.local.slots[usize::from(range_of_slot(slot_of(key)))];
+        let slot = &self.local.slots[range as usize];
         let turn = slot.turn.load(Acquire);
         if turn.is_multiple_of(2) || how.r > 1 || self.trouble().is_some() {
             return false;
         }
-        let now_ms = self.runtime.wall_ms().max(slot.time_ms.load(Relaxed));
-        let mut value = Vec::new();
-        let Ok(Some(found)) = self.store.get_now(key, now_ms, &mut value) else {
-            return false;
-        };
+        let now_ms = || self.runtime.wall_ms().max(slot.time_ms.load(Relaxed));
         // If it was reclaimed meanwhile, the range may have moved to other nodes and been destroyed here.
-        if slot.turn.load(Acquire) != turn {
-            return false;
-        }
+        let is_valid = || slot.turn.load(Acquire) == turn;
+        let (hits, misses) = match command.unwrapped() {
+            (database, Command::Get(key)) => {
+                let (home, mut value) = (
+                    Home {
+                        range: range as u16,
+                        database,
+                    },
+                    Vec::new(),
+                );
+                let Some(found) = self
+                    .store
+                    .get_now(home, key, now_ms, &mut value)
+                    .filter(|_| is_valid())
+                else {
+                    return false;
+                };
+                if found {
+                    out.bulk(&value)
+                } else {
+                    out.null()
+                }
+                (u64::from(found), u64::from(!found))
+            }
+            _ if command.is_write() || command.is_for_store() || command.touches_any_range() => {
+                return false;
+            }
+            _ => {
+                let Some((reply, reads)) = self
+                    .store
+                    .read_now(command, now_ms())
+                    .filter(|_| is_valid())
+                else {
+                    return false;
+                };
+                out.reply(&reply);
+                (reads.hits, reads.misses)
+            }
+        };
         slot.reads.fetch_add(1, Relaxed);
-        if found {
-            self.counters.hits.add(1);
-            out.bulk(&value);
-        } else {
-            self.counters.misses.add(1);
-            out.null();
-        }
+        self.counters.note_reads(hits, misses);
         true
     }
 }

@@ -7,7 +7,7 @@ use super::clients::Op;
 use super::inner::Inner;
 use super::options::Transport;
 use super::requests::{Round, Waiter, Waiting};
-use crate::command::{Command, Reply};
+use crate::command::{Command, Reply, command_in, command_payload};
 use crate::ring::effect::{Input, Outcome, ReadLevel, Refusal};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, RequestId};
 use crate::ring::node::{ForwardedRead, NodeInput, Packet, Said};
@@ -83,7 +83,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             request,
             range: op.range,
             level,
-            payload: op.payload.clone(),
+            payload: op.command.map(command_payload).unwrap_or_default(),
         };
         self.tell(to, Said::AskedToRead(asked));
     }
@@ -135,11 +135,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     async fn read_here(self: &Arc<Self>, asked: &ForwardedRead) -> Outcome {
         let (range, level) = (asked.range, asked.level);
-        let command = asked
-            .payload
-            .split_first()
-            .map(|(_, command)| Command::decode(command));
-        let Some(Ok(command)) = command else {
+        let Some(command) = command_in(&asked.payload) else {
             // The command may be of a later version, which another node may know.
             return Outcome::NotLeader(None);
         };
@@ -169,7 +165,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             };
             let strong_at = behind_ms.is_none().then_some(index);
             match self
-                .read_state(range, &command, strong_at, has_elapsed)
+                .read_state(range, &command, strong_at, has_elapsed, false)
                 .await
             {
                 Ok(Read::Answer(reply)) => {
@@ -195,18 +191,18 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         command: &Command,
         strong_at: Option<Index>,
         has_elapsed: bool,
+        streams: bool,
     ) -> Result<Read> {
         let wall_ms = self.runtime.wall_ms();
         let at_least = strong_at.unwrap_or(0);
         let seen = self
             .store
-            .read_in(range, command, at_least, wall_ms)
+            .read_in(range, command, at_least, wall_ms, streams)
             .await?;
         let Some(seen) = seen else {
             return Ok(Read::Again);
         };
-        self.counters.hits.add(seen.hits);
-        self.counters.misses.add(seen.misses);
+        self.counters.note_reads(seen.hits, seen.misses);
         let Seen {
             reply,
             later,

@@ -31,6 +31,7 @@ pub(super) struct Part {
 impl Scattered {
     /// The parts of a command, if its keys are in several slots and it can be split.
     pub(super) fn of(place: usize, command: &Command) -> Option<Self> {
+        let (database, command) = command.unwrapped();
         match command {
             Command::MGet(keys) | Command::Del(keys) | Command::Exists(keys) if keys.len() > 1 => {}
             Command::MSet(pairs) if pairs.len() > 2 => {}
@@ -44,7 +45,7 @@ impl Scattered {
             return None;
         }
         let part = |keys: Vec<usize>| {
-            let command = part_of(command, &keys)?;
+            let command = part_of(command, &keys)?.in_database(database);
             Some(Part { command, keys })
         };
         let parts = slots.into_values().map(part).collect::<Option<_>>()?;
@@ -52,7 +53,7 @@ impl Scattered {
     }
 
     /// The reply to the command, joined from those to its parts.
-    pub(super) fn join(&self, command: &Command, replies: Vec<Reply>) -> Reply {
+    pub(super) fn gather(&self, command: &Command, replies: Vec<Reply>) -> Reply {
         let failed = replies.iter().filter(|reply| reply.is_error()).count();
         if failed > 0 {
             // Some replies say that nothing was written, which is not true of all parts.
@@ -62,7 +63,7 @@ impl Scattered {
             let first = replies.into_iter().find(Reply::is_error);
             return first.unwrap_or(HALF_DONE);
         }
-        match command {
+        match command.unwrapped().1 {
             Command::MGet(keys) => {
                 let mut values = vec![Reply::Null; keys.len()];
                 for (part, reply) in self.parts.iter().zip(replies) {
@@ -130,7 +131,7 @@ mod tests {
         let spread = Scattered::of(0, &command).unwrap();
         let array =
             |values: &[i64]| Reply::Array(values.iter().map(|&of| Reply::Int(of)).collect());
-        let joined = spread.join(&command, vec![array(&[2]), array(&[1, 3])]);
+        let joined = spread.gather(&command, vec![array(&[2]), array(&[1, 3])]);
         assert_eq!(joined, array(&[1, 2, 3]));
     }
 
@@ -140,15 +141,15 @@ mod tests {
         let command = Command::Del(words("foo bar"));
         let spread = Scattered::of(0, &command).unwrap();
         assert_eq!(
-            spread.join(&command, vec![Reply::Int(1), Reply::Int(1)]),
+            spread.gather(&command, vec![Reply::Int(1), Reply::Int(1)]),
             Reply::Int(2)
         );
         assert_eq!(
-            spread.join(&command, vec![Reply::Int(1), refused.clone()]),
+            spread.gather(&command, vec![Reply::Int(1), refused.clone()]),
             HALF_DONE
         );
         assert_eq!(
-            spread.join(&command, vec![refused.clone(), refused.clone()]),
+            spread.gather(&command, vec![refused.clone(), refused.clone()]),
             refused
         );
     }

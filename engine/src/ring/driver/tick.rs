@@ -148,7 +148,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     async fn sweep_range(self: &Arc<Self>, range: RangeId, now_ms: u64) {
         let commands = self.store.db().machine();
         loop {
-            let (payload, next_ms) = match self.store.due(range, now_ms).await {
+            let (payloads, next_ms) = match self.store.due(range, now_ms).await {
                 Ok(due) => due,
                 Err(error) => {
                     tracing::warn!(%error, "could not look for expired keys");
@@ -158,22 +158,29 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             if let Some(next_ms) = next_ms {
                 commands.note_deadline(next_ms);
             }
-            let Some(payload) = payload else {
+            if payloads.is_empty() {
                 return;
+            }
+            let mut ops: Vec<Op<'_>> = payloads
+                .into_iter()
+                .map(|payload| Op::own(range, payload))
+                .collect();
+            let outcomes = self.ask(&mut ops, Consistency::default()).await;
+            let has_removed = |outcome: &Outcome| {
+                matches!(
+                    outcome,
+                    Outcome::Done {
+                        reply: Reply::Int(1..),
+                        ..
+                    }
+                )
             };
-            let mut op = [Op::own(range, payload)];
-            let outcome = self.ask(&mut op, Consistency::default()).await.pop();
-            match outcome.unwrap_or(Outcome::Unknown) {
-                Outcome::Done {
-                    reply: Reply::Int(1..),
-                    ..
-                } if next_ms.is_some_and(|next_ms| next_ms <= now_ms) => {}
-                Outcome::Done {
-                    reply: Reply::Int(1..),
-                    ..
-                } => return,
+            if !outcomes.iter().all(has_removed) {
                 // By the log's clock they have not expired, or there is no leader any more.
-                _ => return commands.note_deadline(now_ms + TOO_EARLY_MS),
+                return commands.note_deadline(now_ms + TOO_EARLY_MS);
+            }
+            if next_ms.is_none_or(|next_ms| next_ms > now_ms) {
+                return;
             }
         }
     }

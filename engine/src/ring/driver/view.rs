@@ -68,4 +68,6 @@ pub struct Consistency {
     pub r: u8,
     /// Reads are answered at once, however old the state is.
     pub weak: bool,
+    /// The caller takes a [`Reply::Long`](crate::command::Reply::Long).
+    pub streams: bool,
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, ScanArgs, pattern};
+use crate::command::{Command, Reply, ScanArgs, Type, pattern};
 use crate::ring::ids::RangeId;
 use crate::{Result, Runtime, Storage};
 
@@ -23,23 +23,30 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         command: &Command,
         how: Consistency,
     ) -> Reply {
-        let done = match command {
-            Command::Clear => Ok(self.clear(command, how).await),
-            Command::DbSize => {
-                let keys = self.store.count_keys(&self.led()).await;
-                keys.map(|keys| Reply::Int(i64::try_from(keys).unwrap_or(i64::MAX)))
+        let (database, unwrapped) = command.unwrapped();
+        let done = match unwrapped {
+            // Members that know one database only know one command for both.
+            Command::ClearDatabase if database == 0 && self.semantics() < 3 => {
+                Ok(self.clear(&Command::Clear, how).await)
             }
-            Command::Scan(scan) => self.scan(scan).await,
+            Command::Clear | Command::ClearDatabase => Ok(self.clear(command, how).await),
+            Command::DbSize => self.count_keys(&self.led(), database).await.map(Reply::Int),
+            Command::Scan(scan) => self.scan(scan, database).await,
             Command::Keys(glob) => {
-                let keys = self.keys_matching(glob).await;
+                let keys = self.keys_matching(glob, database).await;
                 keys.map(|keys| Reply::Array(keys.into_iter().map(Reply::Bulk).collect()))
             }
-            Command::RandomKey => self.random_key().await,
+            Command::RandomKey => self.random_key(database).await,
             Command::ScanRange(range) => {
                 let now_ms = self.runtime.wall_ms();
-                self.store.in_order(range, &self.led(), now_ms).await
+                self.store
+                    .in_order(range, &self.led(), database, now_ms)
+                    .await
             }
-            Command::Explain { command, as_fields } => self.explain(command, *as_fields).await,
+            Command::Explain { command, as_fields } => {
+                let command = command.clone().in_database(database);
+                self.explain(&command, *as_fields).await
+            }
             _ => Ok(Reply::error("ERR this command is not known to the ring")),
         };
         done.unwrap_or_else(|error| Reply::from(&error))
@@ -50,7 +57,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let mut replies: Vec<Option<Reply>> = vec![None; ranges.len()];
         let mut ops = Vec::with_capacity(ranges.len());
         for (place, range) in ranges.into_iter().enumerate() {
-            match self.operation_on(range, place, command) {
+            match self.operation_on(range, place, command, self.bounds()) {
                 Ok(op) => ops.push(op),
                 Err(reply) => replies[place] = Some(reply),
             }
@@ -61,34 +68,40 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Some keys, and a cursor after them.
-    async fn scan(&self, scan: &ScanArgs) -> Result<Reply> {
-        let (arc, mut behind) = match scan.cursor {
+    async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
+        let (first, mut behind) = match scan.cursor {
             0 => (0, None),
             cursor => self.cursors.lock().recall(cursor),
         };
         let wanted = usize::try_from(scan.count).unwrap_or(usize::MAX);
         let mut wanted = wanted.min(SCAN_COUNT_MOST);
         let of_type = scan.of_type.as_deref();
-        let of_strings = of_type.is_none_or(|of_type| *of_type == *b"string");
         let mut found = Vec::new();
         let mut next = 0;
         for range in self.led() {
             let Ok(here) = u16::try_from(range) else {
                 continue;
             };
-            if here < arc {
+            if here < first {
                 continue;
             }
             // If the range where the scan stopped is led elsewhere by now, it goes on with the next.
-            let after = behind.take().filter(|_| here == arc);
-            let keys = self.keys_behind(range, after.as_deref(), wanted).await?;
+            let after = behind.take().filter(|_| here == first);
+            let keys = self
+                .keys_behind(range, database, after.as_deref(), wanted)
+                .await?;
             wanted -= keys.len();
-            let last = keys.last().cloned();
-            let is_wanted = |key: &Bytes| {
+            let last = keys.last().map(|(key, _)| key.clone());
+            let is_wanted = |(key, of): &(Bytes, Type)| {
                 let glob = scan.pattern.as_ref();
-                of_strings && glob.is_none_or(|glob| pattern::matches(glob, key))
+                of_type.is_none_or(|name| name == of.name().as_bytes())
+                    && glob.is_none_or(|glob| pattern::matches(glob, key))
             };
-            found.extend(keys.into_iter().filter(is_wanted).map(Reply::Bulk));
+            found.extend(
+                keys.into_iter()
+                    .filter(is_wanted)
+                    .map(|(key, _)| Reply::Bulk(key)),
+            );
             if wanted == 0 {
                 next = self.cursors.lock().remember(here, last);
                 break;
@@ -98,14 +111,24 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         Ok(Reply::Array(vec![next, Reply::Array(found)]))
     }
 
+    async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {
+        Ok(self.store.databases(ranges).await?[usize::from(database)].keys)
+    }
+
     /// A key of random rank. The host's random numbers choose it: a read has no entry, and so no seed.
-    async fn random_key(&self) -> Result<Reply> {
+    async fn random_key(&self, database: u8) -> Result<Reply> {
         let ranges = self.led();
-        let keys = self.store.count_keys(&ranges).await?;
-        let mut rank = self.runtime.seed().checked_rem(keys).unwrap_or(0);
+        let mut counts = Vec::with_capacity(ranges.len());
+        for &range in &ranges {
+            counts.push(self.count_keys(&[range], database).await?.unsigned_abs());
+        }
+        let mut rank = self
+            .runtime
+            .seed()
+            .checked_rem(counts.iter().sum())
+            .unwrap_or(0);
         // Ranges before that of the key are skipped by their counts.
-        let first = ranges.iter().position(|&range| {
-            let keys = self.store.keys_in(&[range]);
+        let first = counts.iter().position(|&keys| {
             let is_there = rank < keys;
             rank -= if is_there { 0 } else { keys };
             is_there
@@ -113,22 +136,25 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let (before, from) = ranges.split_at(first.unwrap_or(0));
         let ranges = [from, before].concat();
         let now_ms = self.runtime.wall_ms();
-        let key = self.store.key_of_rank(&ranges, rank, now_ms).await?;
+        let key = self
+            .store
+            .key_of_rank(&ranges, database, rank, now_ms)
+            .await?;
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 
-    pub(super) async fn keys_matching(&self, glob: &[u8]) -> Result<Vec<Bytes>> {
+    pub(super) async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Vec<Bytes>> {
         let mut found = Vec::new();
         for range in self.led() {
             let mut behind: Option<Bytes> = None;
             loop {
                 let keys = self
-                    .keys_behind(range, behind.as_deref(), KEYS_AT_ONCE)
+                    .keys_behind(range, database, behind.as_deref(), KEYS_AT_ONCE)
                     .await?;
                 let is_last = keys.len() < KEYS_AT_ONCE;
-                behind = keys.last().cloned();
-                let matching = keys.into_iter().filter(|key| pattern::matches(glob, key));
-                found.extend(matching);
+                behind = keys.last().map(|(key, _)| key.clone());
+                let keys = keys.into_iter().map(|(key, _)| key);
+                found.extend(keys.filter(|key| pattern::matches(glob, key)));
                 if is_last {
                     break;
                 }
@@ -140,10 +166,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     async fn keys_behind(
         &self,
         range: RangeId,
+        database: u8,
         behind: Option<&[u8]>,
         most: usize,
-    ) -> Result<Vec<Bytes>> {
+    ) -> Result<Vec<(Bytes, Type)>> {
         let now_ms = self.runtime.wall_ms();
-        self.store.keys(range, behind, most, now_ms).await
+        self.store.keys(range, database, behind, most, now_ms).await
     }
 }

@@ -48,7 +48,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         span_of(range)?;
         let no_keys = || Error::new(ErrorKind::Invalid, "backing a range up", "it has no keys");
-        let (start, end) = keys_of(u16::try_from(range).map_err(|_| no_keys())?);
+        let (start, end) = keys_of(crate::collection::Home {
+            range: u16::try_from(range).map_err(|_| no_keys())?,
+            database: 0,
+        });
         let core = self.db().core();
         core.await_counts().await?;
         // Nothing is applied while this is held, so the state matches the index.

@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 
 use super::RangeStore;
-use crate::command::Command;
+use crate::command::command_in;
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::storage::{Durability, Reader, Writer};
@@ -125,19 +125,14 @@ fn write_line(text: &mut String, range: RangeId, entry: &Entry, behind: LogId) {
             let members = entry.configuration().map(|next| next.members());
             let _ = write!(text, "(members) {:?}", members.unwrap_or_default());
         }
-        Content::Command(payload) if range != META => {
-            match payload
-                .split_first()
-                .map(|(_, command)| Command::decode(command))
-            {
-                Some(Ok(command)) => {
-                    let _ = write!(text, "{command:?}");
-                }
-                _ => {
-                    let _ = write!(text, "{:?}", payload.escape_ascii().to_string());
-                }
+        Content::Command(payload) if range != META => match command_in(payload) {
+            Some(command) => {
+                let _ = write!(text, "{command:?}");
             }
-        }
+            _ => {
+                let _ = write!(text, "{:?}", payload.escape_ascii().to_string());
+            }
+        },
         Content::Command(payload) => {
             let _ = write!(text, "\"{}\"", payload.escape_ascii());
         }

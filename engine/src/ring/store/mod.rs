@@ -14,7 +14,9 @@
 mod alone;
 mod anew;
 mod backup;
+mod due;
 mod encode;
+mod keys;
 mod lost;
 mod members;
 mod overlay;
@@ -35,7 +37,8 @@ use super::entry::Entry;
 use super::ids::{Index, LogId, META, NodeId, RangeId};
 use super::membership::{Configuration, Member};
 use super::range::Recovered;
-use crate::command::{Commands, Reply};
+use crate::collection::Limits;
+use crate::command::{Commands, Reply, command_in};
 use crate::db::{
     Applied, Counts, Db, LogOperation, Machine as _, Options, RangeSpan, Replacement,
     StoredHardState,
@@ -51,7 +54,7 @@ pub(super) use anew::anew_at;
 pub use backup::{BackedUp, Position, RangeBackup};
 pub use lost::LOST_WRITES;
 pub use members::Named;
-pub use overlay::Overlay;
+use overlay::Overlay;
 pub use read::Seen;
 pub use snapshot::RangeSnapshot;
 
@@ -77,6 +80,9 @@ struct Inner<S: Storage, R: Runtime> {
     lost: Turns,
     /// Operations that wait for room.
     waits: Mutex<room::Waits>,
+    /// The sizes of collections that new entries state.
+    limits: Mutex<Limits>,
+    read_ahead: prepare::ReadAhead,
 }
 
 /// Appended records, to wait for until they are durable.
@@ -127,6 +133,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             aside: Mutex::default(),
             lost: Turns::default(),
             waits: Mutex::default(),
+            limits: Mutex::default(),
+            read_ahead: prepare::ReadAhead::default(),
         });
         Ok((Self { inner }, recovered?))
     }
@@ -201,6 +209,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         for (slice, entries) in entries.chunks(APPLIED_AT_ONCE).enumerate() {
             if slice > 0 {
                 core.give_way().await;
+            }
+            if self.should_read_ahead(entries.len()) {
+                for entry in entries {
+                    if let Some(command) = command_in(entry.payload()) {
+                        // An error shows again when the entry is applied, after those before it.
+                        let _read =
+                            Box::pin(self.read_ahead(&command, entry.time_ms, entry.seed)).await;
+                    }
+                }
             }
             let mut applying = core.begin_apply().await?;
             for entry in entries {

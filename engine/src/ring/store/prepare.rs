@@ -1,11 +1,40 @@
 //! Prepares for a command before it is logged: checks that its writes fit in memory, and loads what it will read.
 
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
 use super::RangeStore;
-use crate::command::{Command, DEADLINE_PREFIX_BYTES, internal_key};
+use crate::collection::Limits;
+use crate::command::{Bounds, Command, DEADLINE_PREFIX_BYTES, Scope, apply, home_of, internal_key};
 use crate::db::{NEEDS_NO_LOOK_BYTES, Needs};
+use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
 
+/// How many commands are read ahead after one has needed the disk.
+const READ_AHEAD_COMMANDS: usize = 1_000;
+
+/// Reading ahead runs a command twice, so it is only done while commands need the disk.
+#[derive(Default)]
+pub(super) struct ReadAhead {
+    /// How often applying had waited for the disk when that was last checked.
+    waits: AtomicU64,
+    /// Commands that are still to be read ahead.
+    left: AtomicUsize,
+}
+
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Sets the sizes that collections aim at in the entries that this node proposes. Tests make them small.
+    pub fn set_limits(&self, limits: Limits) {
+        *self.inner.limits.lock() = limits;
+    }
+
+    /// What new entries state.
+    pub(crate) fn bounds(&self) -> Bounds {
+        Bounds {
+            entry_bytes: self.db().core().entry_bytes_max(),
+            limits: *self.inner.limits.lock(),
+        }
+    }
+
     /// Fails if what a command writes could never be held in memory when it is applied.
     ///
     /// # Errors
@@ -14,7 +43,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if payload.len() < NEEDS_NO_LOOK_BYTES {
             return Ok(());
         }
-        let db = self.db();
+        let (db, (_, command)) = (self.db(), command.unwrapped());
         let mut needs = Needs::default();
         let mut values = match command {
             Command::MSet(pairs) => Some(pairs.iter().skip(1).step_by(2)),
@@ -38,14 +67,54 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         db.check_needs(payload.len(), &needs)
     }
 
-    /// Loads into memory what a command will read when it is applied: entries are applied one after the other, and a
-    /// read from the disk would hold up those behind it.
-    ///
-    /// # Errors
-    /// Those of storage.
-    pub async fn warm(&self, command: &Command) -> Result<()> {
-        for key in command.keys() {
-            self.db().deadline(&internal_key(key)).await?;
+    /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
+        let mut hashes = [0; 64];
+        let mut len = 0;
+        for (hash, (database, key)) in hashes.iter_mut().zip(keys) {
+            *hash = hash_key(&internal_key(home_of(database, key), key));
+            len += 1;
+        }
+        self.db().core().tree.memory.prefetch(&hashes[..len]);
+    }
+
+    /// Whether the next so many commands are to be [read ahead](Self::read_ahead).
+    pub(crate) fn should_read_ahead(&self, commands: usize) -> bool {
+        // These are hints: updates that get lost between threads do no harm.
+        let ReadAhead { waits, left } = &self.inner.read_ahead;
+        let waited = self.db().core().counters.apply_reads.load(Relaxed);
+        if waits.load(Relaxed) != waited {
+            waits.store(waited, Relaxed);
+            left.store(READ_AHEAD_COMMANDS, Relaxed);
+        }
+        let before = left.load(Relaxed);
+        if before > 0 {
+            left.store(before.saturating_sub(commands), Relaxed);
+        }
+        before > 0
+    }
+
+    /// Loads into memory what a command will read when it is applied, by a dry run: entries are applied one after the
+    /// other, and a read from the disk would hold up those behind it.
+    pub(crate) async fn read_ahead(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
+        if command.is_about_all() {
+            return Ok(());
+        }
+        let scope = Scope {
+            bounds: self.bounds(),
+            ..Scope::at(now_ms, seed)
+        };
+        let (mut overlay, mut runs) = (self.overlay(), 0);
+        let dry_run = overlay.run(&scope, |state| {
+            runs += 1;
+            apply(command, state)
+        });
+        dry_run.await?;
+        if runs > 1 {
+            self.inner
+                .read_ahead
+                .left
+                .store(READ_AHEAD_COMMANDS, Relaxed);
         }
         Ok(())
     }

@@ -26,7 +26,7 @@ use crate::storage::{Durability, Reader as _, Writer as _};
 use crate::{Error, Object, Result, Runtime, Storage};
 
 /// Bytes of the range at the start of an internal key.
-const ARC_BYTES: usize = 2;
+const RANGE_BYTES: usize = 2;
 
 /// A range's applied state, pinned.
 pub struct RangeSnapshot<S: Storage, R: Runtime> {
@@ -102,7 +102,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 next = Some(Bytes::copy_from_slice(place));
                 break;
             }
-            let (rest, value) = (place[ARC_BYTES..].to_vec(), Bytes::copy_from_slice(value));
+            let (rest, value) = (place[RANGE_BYTES..].to_vec(), Bytes::copy_from_slice(value));
             let of = scan.value_type();
             if of != ValueType::BYTES {
                 part.extend([0, of.number()]);
@@ -339,7 +339,7 @@ impl<S: Storage> Aside<S> {
         Ok(Parts {
             reader: storage.open(self.object.clone()).await?,
             object: self.object.clone(),
-            arc: u16::try_from(range).unwrap_or(u16::MAX).to_be_bytes(),
+            prefix: u16::try_from(range).unwrap_or(u16::MAX).to_be_bytes(),
             parts: self.parts.clone(),
             next: 0,
             part: Bytes::new(),
@@ -352,7 +352,7 @@ impl<S: Storage> Aside<S> {
 struct Parts<S: Storage> {
     reader: S::Reader,
     object: Object,
-    arc: [u8; ARC_BYTES],
+    prefix: [u8; RANGE_BYTES],
     parts: Vec<(u64, u32)>,
     next: usize,
     /// The rest of the present part.
@@ -431,11 +431,10 @@ impl<S: Storage> AsyncRecords for Parts<S> {
             deadline_ms,
             value,
         } = record;
-        let key = [&self.arc, rest].concat();
-        match internal_key_kind(&key) {
-            Some(InternalKeyKind::Key) => self.counts.keys += 1,
-            Some(InternalKeyKind::Deadline) => self.counts.with_deadline += 1,
-            None => {}
+        let key = [&self.prefix, rest].concat();
+        if internal_key_kind(&key) == Some(InternalKeyKind::Key) {
+            self.counts.keys += 1;
+            self.counts.with_deadline += i64::from(deadline_ms != 0);
         }
         let value = self.part.slice_ref(value);
         self.part = self.part.slice_ref(input.rest());

@@ -296,6 +296,7 @@ fn read_ask(rest: &[&str]) -> Option<Action> {
     let (w, r) = how.split_once('/')?;
     let weak = r == "weak";
     let how = Consistency {
+        streams: false,
         w: w.parse().ok()?,
         r: if weak { 0 } else { r.parse().ok()? },
         weak,

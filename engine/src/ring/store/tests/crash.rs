@@ -272,7 +272,7 @@ fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, 
     let counted = process.store.dbsize();
     let keys = |range| {
         process
-            .do_(process.store.keys(range, None, 100, NOW_MS))
+            .do_(process.store.keys(range, 0, None, 100, NOW_MS))
             .unwrap()
     };
     // B's snapshot holds A's keys, which are found there only by walking.

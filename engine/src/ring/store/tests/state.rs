@@ -66,15 +66,18 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
         Reply::Bulk(Bytes::from_static(b"short"))
     );
     assert_eq!(read(NOW_MS + 500), Reply::Null);
-    let expired = |now_ms| process.do_(process.store.due(6, now_ms)).unwrap().0;
+    let expired = |now_ms| process.do_(process.store.due(6, now_ms)).unwrap().0.pop();
     assert_eq!(expired(NOW_MS + 499), None);
     let keys = |now_ms| {
         process
-            .do_(process.store.keys(6, None, 10, now_ms))
+            .do_(process.store.keys(6, 0, None, 10, now_ms))
             .unwrap()
     };
     assert_eq!(keys(NOW_MS + 499).len(), 2);
-    assert_eq!(keys(NOW_MS + 500), [key(6, 2)]);
+    assert_eq!(
+        keys(NOW_MS + 500),
+        [(key(6, 2), crate::command::Type::String)]
+    );
     let payload = expired(NOW_MS + 500).unwrap();
     let removal = Arc::new(Entry {
         time_ms: NOW_MS + 500,

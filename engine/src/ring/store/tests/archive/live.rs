@@ -90,7 +90,7 @@ fn expired_keys_are_deleted_in_the_archive() {
     let (payload, _) = due.unwrap();
     store.index[0] += 1;
     let mut expiry = store.entry(0, &Command::DbSize);
-    expiry.entry.content = Content::Command(payload.unwrap());
+    expiry.entry.content = Content::Command(payload[0].clone());
     let replies = LocalReplies::default();
     let entries = [expiry].into_iter();
     let ticket = store.process.store.append_local(entries, &replies).unwrap();

@@ -1,0 +1,83 @@
+//! A range's census: the record that counts its large collections, and the keys of its databases above 0.
+//!
+//! ```text
+//! census   last id varint · garbage varint · (database u8 · keys varint · keys with a deadline varint)*
+//! ```
+//!
+//! The range table counts the keys of all databases together, so database 0 has the rest. A range that has only ever
+//! held small values in database 0 has no census, and its writes do not pay for one.
+
+use bytes::Bytes;
+
+use super::keyspace::DATABASES;
+use crate::codec::{Decoder, put_varint};
+use crate::db::Counts;
+use crate::{Error, Result};
+
+/// The counts of each database.
+pub type Databases = [Counts; DATABASES as usize];
+
+/// See the module.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Census {
+    /// The id of the newest large collection; 0 before the first.
+    pub last_id: u64,
+    /// Large collections whose nodes are yet to be swept.
+    pub garbage: u64,
+    /// Those of database 0 stay 0.
+    pub(super) counts: Databases,
+}
+
+impl Census {
+    /// The census in a record, if there is one.
+    pub(crate) fn decode(record: Option<&[u8]>) -> Result<Self> {
+        let census = record.map_or(Some(Self::default()), |bytes| {
+            Self::read(Decoder::new(bytes))
+        });
+        census.ok_or_else(|| Error::corrupt("reading a range's census", "it is malformed"))
+    }
+
+    fn read(mut from: Decoder<'_>) -> Option<Self> {
+        let mut census = Self {
+            last_id: from.varint()?,
+            garbage: from.varint()?,
+            ..Self::default()
+        };
+        while let Some(database) = from.u8() {
+            *census.counts.get_mut(usize::from(database))? = Counts {
+                keys: from.varint()? as i64,
+                with_deadline: from.varint()? as i64,
+            };
+        }
+        Some(census)
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let mut out = Vec::with_capacity(16);
+        put_varint(&mut out, self.last_id);
+        put_varint(&mut out, self.garbage);
+        for (database, counts) in (0..)
+            .zip(self.counts)
+            .filter(|(_, counts)| counts.keys != 0)
+        {
+            out.push(database);
+            put_varint(&mut out, counts.keys as u64);
+            put_varint(&mut out, counts.with_deadline as u64);
+        }
+        out.into()
+    }
+
+    /// The databases that may have keys with a deadline.
+    pub(crate) fn expiring(&self) -> Vec<u8> {
+        let may_have =
+            |&database: &u8| database == 0 || self.counts[usize::from(database)].with_deadline > 0;
+        (0..DATABASES).filter(may_have).collect()
+    }
+
+    /// The counts of each database, if the range has `all` together.
+    pub(crate) fn databases(&self, all: Counts) -> Databases {
+        let mut counts = self.counts;
+        counts[0] = self.counts.into_iter().fold(all, Counts::less);
+        counts
+    }
+}
