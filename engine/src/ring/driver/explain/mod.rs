@@ -1,12 +1,14 @@
 //! EXPLAIN: the path that a command's keys take, as sentences for people or as fields for programs.
 
+mod layout;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::inner::Inner;
 use super::options::Transport;
-use crate::command::{Command, Reply, internal_key};
+use crate::command::{Command, Reply, Scope, State, Type, home_of, internal_key};
 use crate::db::{Explanation, Step};
 use crate::lsm::trace::{BlockKind, BlockSource};
 use crate::ring::effect::{Outcome, ReadLevel};
@@ -16,9 +18,12 @@ use crate::ring::node::NodeInput;
 use crate::slot::{position_of, range_of_slot, slot_of};
 use crate::{Result, Runtime, Storage};
 
+use layout::Layout;
+
 /// The path of one key.
 struct Path {
     key: Bytes,
+    database: u8,
     /// The known leader of the key's range.
     leader: Option<NodeId>,
     /// What the replica here knows, if there is one.
@@ -27,6 +32,8 @@ struct Path {
     outcome: Option<Outcome>,
     /// The steps in which the store here has looked for the key, and after how many nanoseconds each was done.
     found: Option<(Explanation, Vec<u64>)>,
+    /// Set if a collection was found.
+    layout: Option<Layout>,
 }
 
 struct Replica {
@@ -43,7 +50,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     ) -> Result<Reply> {
         let mut replies = Vec::new();
         for key in command.keys() {
-            let path = self.path_of(key, command.is_write()).await?;
+            let path = self.path_of(key, command).await?;
             if as_fields {
                 replies.push(path.fields());
             } else {
@@ -53,20 +60,21 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         Ok(Reply::Array(replies))
     }
 
-    async fn path_of(self: &Arc<Self>, key: &Bytes, is_write: bool) -> Result<Path> {
+    async fn path_of(self: &Arc<Self>, key: &Bytes, command: &Command) -> Result<Path> {
+let (database, _) = command.unwrapped();
         let range = range_of(key);
         let (leader, replica) = self.replica_of(range);
         let mut path = Path {
-            key: key.clone(),
+            key: key.clone(), database,
             leader,
             replica,
             outcome: None,
-            found: None,
+            found: None, layout: None,
         };
         if path.replica.is_none() {
             return Ok(path);
         }
-        if !is_write {
+        if !command.is_write() {
             let read = |request| NodeInput::Read {
                 request,
                 range,
@@ -76,12 +84,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.is_here(range) {
-            path.found = Some(
-                self.store
-                    .db()
-                    .explain_steps(&internal_key(crate::command::home_of(0, key), key))
-                    .await?,
-            );
+let record = internal_key(home_of(database, key), key);
+path.found = Some(self.store.db().explain_steps(&record).await?);
+let scope = Scope::at(self.runtime.wall_ms(), 0);
+let read = |state: &mut State<'_>| { state.select(database); Layout::read(key, state) };
+path.layout = self.store.overlay().run(&scope, read).await?;
         }
         Ok(path)
     }
@@ -114,6 +121,11 @@ impl Path {
         matches!(self.outcome, None | Some(Outcome::Read { .. }))
     }
 
+fn type_found(&self) -> Option<Type> {
+let (explanation, _) = self.found.as_ref()?;
+explanation.found.then(|| self.layout.map_or(Type::String, |layout| layout.of))
+}
+
     /// As sentences. Programs written for the first release read them, so their wording is fixed.
     fn lines(&self) -> Vec<String> {
         let slot = slot_of(&self.key);
@@ -123,6 +135,7 @@ impl Path {
             position_of(slot),
             range_of(&self.key),
         )];
+if self.database != 0 { lines.push(format!("in database {}", self.database)); }
         let Some(replica) = &self.replica else {
             let leader = self.leader.map_or("nobody who is known".into(), id);
             lines.push(format!("no copy is here: sent on to {leader}"));
@@ -162,6 +175,7 @@ impl Path {
         if let Some((explanation, _)) = &self.found {
             lines.extend(explanation.to_string().lines().map(Into::into));
         }
+lines.extend(self.layout.map(Layout::sentence));
         lines
     }
 
@@ -211,6 +225,11 @@ impl Path {
                 or_null(found, |(found, _)| number(found.value_bytes as u64)),
             ),
             ("ns", or_null(found, |(found, _)| number(found.took_ns))),
+("database", number(self.database.into())),
+("type", or_null(self.type_found(), |of| Reply::fixed(of.name()))),
+("layout", or_null(self.layout.map(Layout::name), Reply::fixed)),
+("elements", or_null(self.layout, |it| number(it.elements))),
+("total-bytes", or_null(self.layout, |it| number(it.bytes))),
         ])
     }
 
