@@ -53,6 +53,7 @@ pub(crate) mod testing;
 mod transaction;
 mod usage;
 mod volatile;
+mod waits;
 mod words;
 
 pub use crate::collection::Type;
@@ -95,6 +96,7 @@ pub use table::{Flag, Parsed, Session, Spec, parse};
 pub(crate) use transaction::exec;
 pub use transaction::{Transaction, Watched};
 pub use volatile::Volatile;
+pub(crate) use waits::{Source, Wait};
 
 /// The longest key that a command may name, in bytes. Less than a record's: the store puts the range in
 /// front, and in one of its entries the deadline too.

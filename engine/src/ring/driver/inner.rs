@@ -9,6 +9,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
+use super::blocking::Waiters;
 use super::counters::Counters;
 use super::job::{Done, Job, perform};
 use super::local::LocalPath;
@@ -48,6 +49,8 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     /// Reads forwarded to other nodes.
     pub(super) remote: Mutex<Remote>,
     pub(super) cursors: Mutex<Cursors>,
+    /// Clients of blocking commands.
+    pub(super) waiters: Arc<Waiters>,
     /// Writes share it; an atomic batch that keeps failing because of other writes takes it exclusively.
     pub(super) gate: async_lock::RwLock<()>,
     /// Batches take the gate exclusively one after the other.
@@ -96,6 +99,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             heard: Mutex::default(),
             local: LocalPath::default(),
             cursors: Mutex::default(),
+            waiters: Arc::new(Waiters::new()),
             gate: async_lock::RwLock::default(),
             gatekeepers: Turns::default(),
             open_bytes: AtomicUsize::new(0),
@@ -172,7 +176,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Takes no requests from now on. False if the node was closed already.
     pub(super) fn set_closed(&self) -> bool {
-        !self.is_closed.swap(true, SeqCst)
+        let was_closed = self.is_closed.swap(true, SeqCst);
+        self.waiters.wake_all();
+        !was_closed
     }
 
     /// Steps a shard, and carries out its effects.
@@ -400,6 +406,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             out.wakers.into_iter().for_each(Waker::wake);
         }
         self.forget_remote();
+        self.waiters.wake_all();
         // Clients must not be redirected here any more.
         self.look();
     }

@@ -11,6 +11,7 @@ mod admin;
 mod anew;
 mod atomic;
 mod backup;
+mod blocking;
 mod clients;
 mod counters;
 mod durable;
@@ -118,7 +119,7 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
         self.inner.confirm_map().await
     }
 
-    /// Registers a watcher, which is told of changes of keys in the replicas on this node. Only the first call counts.
+    /// Registers a watcher, which is told of changes of keys in the replicas on this node.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
         self.inner.store.db().machine().watch(watcher);
     }
@@ -161,6 +162,25 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
         self.inner.execute(batch, how).await
+    }
+
+    /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has
+    /// passed. [`execute`](Self::execute) tries such a command only once.
+    ///
+    /// `cancel` is first polled when the wait begins. Once it is ready, the wait ends with its reply, unless a pop that
+    /// is under way gets an element. Dropping the returned future instead may lose the elements of such pops.
+    pub async fn execute_blocking(
+        &self,
+        command: Command,
+        how: Consistency,
+        cancel: impl Future<Output = Reply>,
+    ) -> Reply {
+        self.inner.execute_blocking(command, how, cancel).await
+    }
+
+    /// The number of keys that clients of this node wait on.
+    pub fn blocked_keys(&self) -> usize {
+        self.inner.waiters.key_count()
     }
 
     /// Answers a GET at once, if this node has the answer in memory and need not ask another one. False, and nothing

@@ -14,7 +14,7 @@ use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::Map;
 use crate::ring::node::Node;
 use crate::ring::quorum::Quorum;
-use crate::ring::range::Recovered;
+use crate::ring::range::{Mutation, Recovered};
 use crate::ring::store::RangeStore;
 use crate::slot::RANGE_COUNT;
 use crate::{Result, Runtime, Storage, Work};
@@ -189,6 +189,9 @@ pub(super) async fn start<S: Storage, R: Runtime, T: Transport>(
     let inner = Arc::new(Inner::new(
         runtime, store, transport, options, counters, shards,
     ));
+    if ring.mutation != Some(Mutation::SkipWakeUp) {
+        inner.store.db().machine().watch(inner.waiters.clone());
+    }
     if let Some(map) = map {
         inner.learn_map(&map);
     }

@@ -21,6 +21,8 @@ const TICK: Duration = Duration::from_millis(25);
 const RANGES: u64 = 2;
 /// Ticks between looks at leadership.
 const LOOK: u64 = 4;
+/// Ticks between probes of keys that clients wait on, where no replica here reports their changes.
+const POLL: u64 = 4;
 /// Ticks between checks for late requests, expired keys and flushes.
 const UPKEEP: u64 = 10;
 /// Ticks between requests to join, and between adjustments of clocks: a second.
@@ -61,6 +63,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
         if tick.is_multiple_of(LOOK) || self.must_look.load(SeqCst) {
             self.look();
+        }
+        if tick.is_multiple_of(POLL) {
+            self.poll_waiters();
         }
         if tick.is_multiple_of(UPKEEP) {
             self.expire_requests();

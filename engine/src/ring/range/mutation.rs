@@ -31,11 +31,13 @@ pub enum Mutation {
     RunAhead,
     /// Rule 13: a snapshot is installed over what is there.
     MergeSnapshot,
+    /// The driver does not wake blocked clients when their keys change.
+    SkipWakeUp,
 }
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -50,11 +52,13 @@ impl Mutation {
         Self::TrustWallClock,
         Self::RunAhead,
         Self::MergeSnapshot,
+        Self::SkipWakeUp,
     ];
 
-    /// The rule that it breaks.
+    /// The rule of ranges that it breaks; 0 if it is about the driver.
     pub fn rule(self) -> u8 {
         match self {
+            Self::SkipWakeUp => 0,
             Self::CountUnsynced => 1,
             Self::ElectByMajority => 2,
             Self::CommitOlderTerms => 3,

@@ -3,7 +3,9 @@
 mod alone;
 mod atomic;
 mod backup;
+mod blocking;
 mod cluster;
+mod explain;
 mod full_disk;
 mod map;
 mod short_way;
