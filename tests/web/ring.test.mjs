@@ -76,3 +76,26 @@ test('what was done to a ring is kept, and there again', async () => {
   again.close();
   await assert.rejects(openRing({ storage: 'indexeddb' }), { code: 'invalid' });
 });
+
+test('collections, blocking pops and databases work through any node', async () => {
+  const ring = await openRing({ seed: 7 });
+  const text = (reply) => (Array.isArray(reply) ? reply.map(text) : reply instanceof Uint8Array ? new TextDecoder().decode(reply) : reply);
+  const ask = async (line, node) => text(await ring.ask(line.split(' '), { node }));
+  assert.equal(await ask('HSET user name Alex'), 1);
+  assert.deepEqual(await ask('HGETALL user', 2), [['name', 'Alex']]);
+  assert.equal(await ask('ZADD scores 1.5 a inf b'), 2);
+  assert.deepEqual(await ask('ZRANGE scores 0 -1 WITHSCORES', 3), [['a', 1.5], ['b', Infinity]]);
+  assert.equal(await ask('XADD log 1-1 f v'), '1-1');
+  assert.deepEqual(await ask('XREAD STREAMS log 0', 4), [['log', [['1-1', ['f', 'v']]]]]);
+  await assert.rejects(ask('LLEN user'), { code: 'wrongtype' });
+
+  const popped = ask('BLPOP jobs 30', 5);
+  ring.advance(500);
+  await ask('RPUSH jobs first');
+  assert.deepEqual(await popped, ['jobs', 'first']);
+  assert.equal(await ask('BLPOP jobs 0.2'), null);
+
+  assert.equal(await ask('SELECT 1'), 'OK');
+  assert.equal(await ask('TYPE user', 2), 'none');
+  ring.close();
+});

@@ -111,3 +111,25 @@ test('the console is for everyone', () =>
       assert.ok(wide <= 360, `${name} is ${wide} px wide`);
     }
   }));
+
+test('every type is shown with its elements, as text', () =>
+  look(async (page) => {
+    const keys = [
+      ['HSET a name <b>Alex</b>', 'hash, 1 field', ['"name"', '"<b>Alex</b>"']],
+      ['RPUSH b x y', 'list, 2 elements', ['0', '"x"', '1', '"y"']],
+      ['SADD c x', 'set, 1 member', ['"x"']],
+      ['ZADD d 1.5 x inf y', 'zset, 2 members', ['"x"', '1.5', '"y"', 'Infinity']],
+      ['XADD e 1-1 f v', 'stream, 1 entry', ['1-1', '"f" "v"']],
+    ];
+    await page.getByRole('button', { name: 'Node 3, running' }).waitFor();
+    await view(page, 'Command line');
+    for (const [line] of keys) await ask(page, line, /^(\(integer\) \d|"1-1")$/);
+    await view(page, 'Keys');
+    const value = page.getByRole('region', { name: 'The value' });
+    for (const [, summary, cells] of keys) {
+      await page.getByRole('button', { name: summary }).click();
+      await value.getByText(summary).waitFor();
+      await value.locator('table').waitFor();
+      assert.deepEqual(await value.locator('td').allTextContents(), cells);
+    }
+  }));

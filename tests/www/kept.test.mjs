@@ -66,3 +66,13 @@ test('a link does the run again, to the same trace', () =>
     const again = await other.evaluate(() => window.trilith.record());
     assert.equal(again.traceHash, hash);
   }));
+
+test('the collection that a command names is shown, as text', () =>
+  visit(async (page) => {
+    await view(page, 'Command line');
+    await page.getByRole('textbox', { name: 'Command' }).fill('ZADD my:scores 1.5 <b>Alex</b>');
+    await page.keyboard.press('Enter');
+    const value = page.getByRole('region', { name: 'The value' });
+    await value.getByText('zset, 1 member').waitFor();
+    assert.deepEqual(await value.locator('td').allTextContents(), ['"<b>Alex</b>"', '1.5']);
+  }));

@@ -7,7 +7,8 @@ const MODULE = 'virtual:commands';
 /** Commands of these sections are about a connection or a server: a ring in a page has neither. */
 const ELSEWHERE = ['Connection', 'Cluster', 'Server'];
 /** But for these. */
-const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL'];
+const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'SELECT'];
+const COLLECTION = /`@(list|set|hash|sortedset|geo|stream)`/;
 
 const read = (text: string) =>
   text.split(/^## /m).slice(1).flatMap((section) => {
@@ -15,7 +16,8 @@ const read = (text: string) =>
     return section.split(/^### /m).slice(1).flatMap((command) => {
       const name = command.split('\n', 1)[0]!.trim();
       const [, usage = '', summary = ''] = /```\n(.*?)\n```\s+(.*?)\n/s.exec(command) ?? [];
-      return isElsewhere && !HERE.includes(name) ? [] : [{ name, usage, summary, isWrite: command.includes('`@write`') }];
+      if (isElsewhere && !HERE.includes(name)) return [];
+      return [{ name, usage, summary, isWrite: command.includes('`@write`'), isCollection: COLLECTION.test(command) }];
     });
   });
 

@@ -63,6 +63,9 @@
 //! `error` is the reply's text, which begins with a word in capitals: `UNKNOWN` for a write that may or may not take
 //! effect, `REFUSED` if no process accepted the connection; after anything but `UNKNOWN` nothing was written.
 //!
+//! Replies have the shapes of RESP3: a score is a number, and a map is an array of pairs. Blocking commands wait in
+//! virtual time. SELECT holds for all later requests, whichever node they go to.
+//!
 //! # Observing
 //!
 //! `frame(withHeartbeats)`: one `Float64Array`, a picture of the moment. A head of 16 numbers: layout (1), now in ms,

@@ -63,6 +63,7 @@ export interface Load {
   valueBytes?: number;
 }
 
+/** In the shapes of RESP3: a status is a string, a value is bytes, a score is a number, a map is an array of pairs. */
 export type Reply = string | Uint8Array | number | bigint | null | Reply[];
 
 /** A request that has been sent. */

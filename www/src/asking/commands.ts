@@ -10,6 +10,6 @@ export const commandOf = (line: string): Command | undefined => {
 
 /** Commands that a line may become; before anything is typed, those that one begins with. */
 export const completionsOf = (line: string): readonly Command[] => {
-  if (line === '') return ['SET', 'GET', 'DEL', 'INCR', 'EXPIRE', 'EXPLAIN', 'DBSIZE'].flatMap((name) => commandOf(name) ?? []);
+  if (line === '') return ['SET', 'GET', 'DEL', 'INCR', 'EXPIRE', 'HSET', 'RPUSH', 'ZADD', 'EXPLAIN', 'DBSIZE'].flatMap((name) => commandOf(name) ?? []);
   return /\s/.test(line) ? [] : all.filter(({ name }) => name.startsWith(line.toUpperCase()));
 };

@@ -1,5 +1,7 @@
-// What a visitor asks by hand. What they write is kept in their browser as well, and is written into each new ring.
+// What a visitor asks by hand. Their strings are kept in their browser as well, and are written into each new ring.
+import { signal } from '@preact/signals';
 import { Kept } from '../kept/kept.js';
+import { readContents, type Contents } from '../source/contents.js';
 import type { Reply, Source } from '../source/source.js';
 import { commandOf } from './commands.js';
 import { Exchanges } from './exchanges.js';
@@ -10,7 +12,11 @@ const decoder = new TextDecoder();
 export class Session {
   readonly exchanges = new Exchanges();
   readonly kept = new Kept();
+  /** The collection that the last command has named. */
+  readonly shown = signal<(Contents & { key: string }) | undefined>(undefined);
   readonly #source: Source;
+  /** Only the keys of database 0 are kept. */
+  #database = 0;
 
   constructor(source: Source) {
     this.#source = source;
@@ -20,16 +26,31 @@ export class Session {
   async ask(words: readonly string[], node: number): Promise<Reply> {
     const show = this.exchanges.begin(words);
     try {
-      const { reply, error } = await this.#source.ask(words, { node });
-      if (error !== undefined) throw new Error(error);
+      const reply = await this.#reply(words, node);
       const [verb = '', key] = words;
-      if (key !== undefined && commandOf(verb)?.isWrite) await this.#keep(key, node);
+      const command = commandOf(verb);
+      if (command?.name === 'SELECT') this.#database = Number(key);
+      if (key !== undefined && command?.isWrite && this.#database === 0) await this.#keep(key, node);
       show(textOf(reply));
-      return reply ?? null;
+      if (key !== undefined && command?.isCollection) await this.#showCollection(key, node);
+      else this.shown.value = undefined;
+      return reply;
     } catch (error) {
       show((error as Error).message, true);
       throw error;
     }
+  }
+
+  async #reply(words: readonly string[], node: number): Promise<Reply> {
+    const { reply, error } = await this.#source.ask(words, { node });
+    if (error !== undefined) throw new Error(error);
+    return reply ?? null;
+  }
+
+  /** Shows nothing if the key cannot be read: the command itself has succeeded. */
+  async #showCollection(key: string, node: number): Promise<void> {
+    const contents = await readContents((command, ...rest) => this.#reply([command, key, ...rest], node)).catch(() => undefined);
+    this.shown.value = contents && !['none', 'string'].includes(contents.type) ? { ...contents, key } : undefined;
   }
 
   /** Keeps a key as the ring has it now, if it is a string. */
@@ -41,6 +62,12 @@ export class Session {
     } catch (cause) {
       throw new Error(`The ring has done it, and this browser cannot keep it: ${(cause as Error).message}`, { cause });
     }
+  }
+
+  /** Forgets what was true of the last ring only. */
+  reset(): void {
+    this.#database = 0;
+    this.shown.value = undefined;
   }
 
   /** Writes the visitor's own keys into the ring. */

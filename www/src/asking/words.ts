@@ -22,6 +22,7 @@ export const textOf = (reply: Reply | undefined, indent = ''): string => {
   if (reply === null || reply === undefined) return '(nil)';
   if (typeof reply === 'string') return reply;
   if (reply instanceof Uint8Array) return quoted(reply);
+  if (typeof reply === 'number' && !Number.isSafeInteger(reply)) return `(double) ${reply}`;
   if (!Array.isArray(reply)) return `(integer) ${reply}`;
   if (reply.length === 0) return '(empty array)';
   return reply.map((one, place) => `${place === 0 ? '' : indent}${place + 1}) ${textOf(one, `${indent}   `)}`).join('\n');

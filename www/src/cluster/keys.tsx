@@ -1,8 +1,9 @@
 // The keys of the whole cluster in their order, and what one of them holds.
 import { useEffect, useState } from 'preact/hooks';
 import { quoted } from '../asking/words.js';
-import { bytes } from '../parts/units.js';
-import { listKeys, preview, type Key } from '../source/cluster/keys.js';
+import { Elements, textOfSummary } from '../parts/contents.js';
+import { listKeys, type Key } from '../source/cluster/keys.js';
+import { readContents, type Contents } from '../source/contents.js';
 import type { Console } from './model.js';
 
 const PAGE = 25;
@@ -45,12 +46,12 @@ const useKeys = (model: Console, prefix: string, after: Uint8Array | undefined) 
 };
 
 const Value = ({ model, shown }: { model: Console; shown: Key }) => {
-  const [value, setValue] = useState<string>();
+  /** The contents, or a text in their place. */
+  const [value, setValue] = useState<Contents | string>('…');
   useEffect(() => {
     let isOver = false;
-    setValue(undefined);
-    preview(model.watch.own, shown.name).then(
-      (begin) => { if (!isOver) setValue(quoted(begin) + (begin.length < shown.bytes ? ' …' : '')); },
+    readContents((command, ...rest) => model.watch.own.ask(command, shown.name, ...rest)).then(
+      (contents) => { if (!isOver) setValue(contents); },
       (error: unknown) => { if (!isOver) setValue((error as Error).message); },
     );
     return () => { isOver = true; };
@@ -58,8 +59,8 @@ const Value = ({ model, shown }: { model: Console; shown: Key }) => {
   return (
     <section class="decoded small" aria-label="The value">
       <h3 class="mono">{nameOf(shown)}</h3>
-      <p class="soft">{shown.type}, {bytes(shown.bytes)}, {lifeOf(shown)}</p>
-      <pre>{value ?? '…'}</pre>
+      <p class="soft">{textOfSummary(typeof value === 'string' ? shown : value)}, {lifeOf(shown)}</p>
+      {typeof value === 'string' ? <pre>{value}</pre> : <Elements contents={value} />}
     </section>
   );
 };
@@ -88,7 +89,7 @@ export const Keys = ({ model }: { model: Console }) => {
           <li key={nameOf(key)}>
             <button type="button" aria-pressed={chosen === key} onClick={() => { setChosen(key); }}>
               <code>{nameOf(key)}</code>
-              <span class="soft">{bytes(key.bytes)}, {lifeOf(key)}</span>
+              <span class="soft">{textOfSummary(key)}, {lifeOf(key)}</span>
             </button>
           </li>
         ))}
@@ -97,7 +98,7 @@ export const Keys = ({ model }: { model: Console }) => {
         <button type="button" class="button small" disabled={before.length === 0} onClick={() => { setBefore(before.slice(0, -1)); }}>Back</button>
         <button type="button" class="button small" disabled={!last || keys!.length < PAGE} onClick={() => { setBefore([...before, last!.name]); }}>More</button>
       </div>
-      {chosen && <Value model={model} shown={chosen} />}
+      {chosen && <Value key={nameOf(chosen)} model={model} shown={chosen} />}
     </>
   );
 };

@@ -8,7 +8,7 @@ import { Link, type Credentials } from '../source/cluster/link.js';
 import type { Reply } from '../source/source.js';
 
 /** These are answered for ever, or not at all. */
-const ENDLESS = /^(monitor|p?subscribe|client reply)\b/i;
+const ENDLESS = /^(monitor|[ps]?subscribe|client reply)\b/i;
 const COMMON = ['SET', 'GET', 'DEL', 'SCANRANGE', 'EXPLAIN', 'INFO', 'RING STATUS'];
 
 export class Line {

@@ -12,6 +12,13 @@ export type Step = { afterNs: number } & (
   | { layer: 'block'; table: number; kind: 'data' | 'index' | 'filter'; bytes: number; source: 'open-table' | 'cache' | 'disk' }
 );
 
+export interface Collection {
+  type: string;
+  elements: number;
+  /** Its record is a header, and its elements are in nodes. */
+  isLarge: boolean;
+}
+
 export interface Explained {
   key: string;
   slot: number;
@@ -26,7 +33,7 @@ export interface Explained {
   behindMs: number | null;
   steps: Step[];
   /** What the node's store has; nothing if another one is asked. */
-  value: { found: boolean; bytes: number; ns: number } | null;
+  value: { found: boolean; bytes: number; ns: number; collection: Collection | null } | null;
 }
 
 /** Names and values: pairs as a ring in a page gives them, in turn as they come over the wire. */
@@ -60,6 +67,9 @@ const keyOf = (reply: Reply): Explained => {
     id: textIn(node.get('id')),
     role: textIn(node.get('role')) as 'leader' | 'follower' | 'learner',
   }));
+  const collection = known('elements')
+    ? { type: textIn(fields.get('type')), elements: number('elements'), isLarge: textIn(fields.get('layout')) === 'large' }
+    : null;
   return {
     key: textIn(fields.get('key')),
     slot: number('slot'),
@@ -70,7 +80,7 @@ const keyOf = (reply: Reply): Explained => {
     index: numberIfKnown('index'),
     behindMs: numberIfKnown('behind-ms'),
     steps: listIn(fields.get('steps')).map(stepOf),
-    value: known('found') ? { found: number('found') === 1, bytes: number('bytes'), ns: number('ns') } : null,
+    value: known('found') ? { found: number('found') === 1, bytes: number('bytes'), ns: number('ns'), collection } : null,
   };
 };
 
@@ -92,8 +102,12 @@ export const textOfStep = (step: Step): string => {
   }
 };
 
-export const textOfValue = ({ found, bytes, ns }: NonNullable<Explained['value']>): string => {
+export const textOfValue = ({ found, bytes, ns, collection }: NonNullable<Explained['value']>): string => {
   // Within one moment of virtual time no time passes.
   const took = ns > 0 ? `, after ${(ns / 1000).toFixed(ns < 10_000 ? 1 : 0)} µs` : '';
+  if (collection) {
+    const layout = collection.isLarge ? 'in nodes below a header of' : 'packed into';
+    return `found a ${collection.type} of length ${collection.elements}, ${layout} ${bytes} bytes${took}`;
+  }
   return found ? `found, ${bytes} bytes${took}` : `not found${took}`;
 };

@@ -140,6 +140,7 @@ export class Model {
       });
       this.log.clear();
       this.pulse.clear();
+      this.session.reset();
     } catch (error) {
       this.notice.value = (error as Error).message;
     }

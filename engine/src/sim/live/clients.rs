@@ -9,14 +9,14 @@ use super::options::invalid;
 use super::record::Part;
 use super::ring::{Due, Ring};
 use super::verdict::is_unknown;
-use crate::command::{Command, Parsed, Reply, parse};
+use crate::command::{Command, Parsed, Reply, Session, check_database, parse};
 use crate::random::Random;
 use crate::ring::RangeId;
 use crate::ring::driver::Consistency;
 use crate::sim::wire::Said;
 use crate::slot::{range_of_slot, slot_of};
 use crate::sorted::SortedMap;
-use crate::{Result, Runtime, Work};
+use crate::{Error, Result, Runtime, Work};
 
 /// Requests that may be open; a load waits while there are more.
 const OPEN_MOST: usize = 2_000;
@@ -73,6 +73,8 @@ pub(super) struct Clients {
     random: Random,
     pub(super) requests: SortedMap<u64, Open>,
     next_id: u64,
+    /// The database of the last SELECT: it holds for what is asked of any node, but not for a load.
+    database: u8,
     answers: Vec<Answer>,
     pub(super) counts: Counts,
     pub(super) load: Load,
@@ -88,6 +90,7 @@ impl Clients {
             random,
             requests: SortedMap::new(),
             next_id: 1,
+            database: 0,
             answers: Vec::new(),
             counts: Counts::default(),
             load: Load::default(),
@@ -101,37 +104,45 @@ impl Clients {
     }
 }
 
-/// A command from a client's words.
-pub(super) fn command_of(words: &[Bytes]) -> Result<Command> {
-    let mut words = words.to_vec();
-    match parse(&mut words) {
-        Ok(Parsed::Store(command)) => Ok(command),
-        Ok(Parsed::Session(_)) => Err(invalid(
-            "asking a node",
-            "this command is about a connection, and there are none",
-        )),
-        Err(Reply::Error(text)) => Err(invalid("asking a node", text)),
-        Err(other) => Err(invalid("asking a node", format!("{other:?}"))),
+/// The error for words that are no command.
+fn refusal(reply: Reply) -> Error {
+    match reply {
+        Reply::Error(text) => invalid("asking a node", text),
+        other => invalid("asking a node", format!("{other:?}")),
     }
 }
 
 impl Ring {
-    /// Sends a request to a machine's node. Returns the request's number.
-    pub(super) fn send_request(
+    /// Sends a client's words to a machine's node. Returns the request's number.
+    pub(super) fn ask(&mut self, place: usize, words: &[Bytes], how: Consistency) -> Result<u64> {
+        match parse(&mut words.to_vec()).map_err(refusal)? {
+            Parsed::Store(command) => {
+                let command = command.in_database(self.clients.database);
+                Ok(self.send_request(place, command, how, true))
+            }
+            Parsed::Session(Session::Select) => {
+                self.clients.database = check_database(&words[1]).map_err(refusal)?;
+                let (id, open) = self.open_request(place, false, None, true);
+                self.answer_to(id, open, &Reply::OK, None);
+                Ok(id)
+            }
+            Parsed::Session(_) => Err(refusal(Reply::error(
+                "this command is about a connection, and there are none",
+            ))),
+        }
+    }
+
+    /// Numbers, counts and traces a new request.
+    fn open_request(
         &mut self,
         place: usize,
-        command: Command,
-        how: Consistency,
+        is_write: bool,
+        range: Option<RangeId>,
         is_wanted: bool,
-    ) -> u64 {
+    ) -> (u64, Open) {
         let id = self.clients.next_id;
         self.clients.next_id += 1;
         self.clients.counts.asked += 1;
-        let is_write = command.is_write();
-        let range = command
-            .keys()
-            .next()
-            .map(|key| RangeId::from(range_of_slot(slot_of(key))));
         let number = self.machines[place].number;
         self.digest.add_all([self.now_us, id, u64::from(number)]);
         let row = Row {
@@ -142,7 +153,7 @@ impl Ring {
             ..Row::default()
         };
         self.events.add(self.now_us, Kind::Asked, row);
-        let mut open = Open {
+        let open = Open {
             place,
             asked_us: self.now_us,
             is_write,
@@ -150,6 +161,22 @@ impl Ring {
             is_wanted,
             parts: Vec::new(),
         };
+        (id, open)
+    }
+
+    /// Sends a request to a machine's node. Returns the request's number.
+    fn send_request(
+        &mut self,
+        place: usize,
+        command: Command,
+        how: Consistency,
+        is_wanted: bool,
+    ) -> u64 {
+        let range = command
+            .keys()
+            .next()
+            .map(|key| RangeId::from(range_of_slot(slot_of(key))));
+        let (id, mut open) = self.open_request(place, command.is_write(), range, is_wanted);
         let machine = &self.machines[place];
         let Some(node) = machine.node.clone() else {
             self.answer_to(id, open, &REFUSED, None);
@@ -157,15 +184,15 @@ impl Ring {
         };
         // A weak read may return old data, so it is not judged.
         if !how.weak {
-            open.parts = self.record.invoke(number, &command, self.now_us);
+            open.parts = self.record.invoke(machine.number, &command, self.now_us);
         }
         self.clients.requests.insert(id, open);
         let wire = self.wire(place);
         self.machines[place].process.spawn(Work::Ring, async move {
-            let mut replies = node.execute(vec![command], how).await;
-            if let Some(reply) = replies.pop() {
-                wire.say(Said::Answered(id, reply));
-            }
+            let reply = node
+                .execute_blocking(command, how, std::future::pending())
+                .await;
+            wire.say(Said::Answered(id, reply));
         });
         id
     }

@@ -1,7 +1,6 @@
 //! Carries actions out. An action that is not possible is an error and changes nothing; the others are recorded.
 
 use super::action::{Action, Number};
-use super::clients::command_of;
 use super::events::{Kind, Row};
 use super::options::{MACHINES_MOST, invalid};
 use super::ring::{Ring, promises};
@@ -103,9 +102,8 @@ impl Ring {
     fn carry_out(&mut self, action: &Action) -> Result<Option<u64>> {
         match action {
             Action::Ask { node, how, words } => {
-                let command = command_of(words)?;
                 let place = self.machine(*node)?.number as usize - 1;
-                return Ok(Some(self.send_request(place, command, *how, true)));
+                return self.ask(place, words, *how).map(Some);
             }
             Action::Load(load) => {
                 Self::check_load(load)?;

@@ -119,7 +119,12 @@ impl Record {
             Command::Del(keys) if keys.len() == 1 => {
                 vec![self.note(node, &keys[0], None, Kind::Delete, now_us)]
             }
-            Command::Clear => {
+            command
+                if matches!(
+                    command.unwrapped(),
+                    (_, Command::Clear) | (0, Command::ClearDatabase)
+                ) =>
+            {
                 self.slots.values_mut().for_each(Slot::leave_out);
                 Vec::new()
             }

@@ -405,3 +405,29 @@ proptest::proptest! {
         is_green(&mut ring);
     }
 }
+
+#[test]
+fn a_pop_waits_in_the_database_that_was_selected() {
+    let mut ring = ring("nodes=3 seed=1");
+    settle(&mut ring);
+    play(
+        &mut ring,
+        &[
+            (0, "ask 1 0/0 RPUSH k zero"),
+            (100, "ask 1 0/0 SELECT 1"),
+            (100, "ask 2 0/0 BLPOP k 0"),
+            (300, "ask 3 0/0 RPUSH k one"),
+        ],
+    );
+    ring.advance(200_000);
+    let mut answers = ring.take_answers();
+    answers.sort_by_key(|answer| answer.id);
+    let replies = answers
+        .iter()
+        .map(|answer| crate::command::testing::show(&answer.reply));
+    assert_eq!(
+        replies.collect::<Vec<_>>(),
+        [":1", "+OK", "[$k $one]", ":1"]
+    );
+    assert!(ring.act("ask 1 0/0 SELECT 16".parse().unwrap()).is_err());
+}

@@ -1,18 +1,13 @@
 // Keys in their order, whichever nodes master them.
-import type { Reply } from '../source.js';
+import { readSummary, type Summary } from '../contents.js';
 import type { Link } from './link.js';
-import { listIn, textIn } from './resp.js';
+import { listIn } from './resp.js';
 
-export interface Key {
+export interface Key extends Summary {
   name: Uint8Array;
-  type: string;
   /** -1 for ever. */
   ttlMs: number;
-  bytes: number;
 }
-
-/** What is shown of a value. */
-const PREVIEW_BYTES = 2048;
 
 const compare = (one: Uint8Array, other: Uint8Array): number => {
   const most = Math.min(one.length, other.length);
@@ -45,13 +40,7 @@ export const listKeys = async (nodes: readonly Link[], prefix: Uint8Array, after
   // A range that has just passed from one node to another is told of by both.
   const once = found.filter(({ name }, place) => place === 0 || compare(name, found[place - 1]!.name) !== 0);
   return Promise.all(once.slice(0, most).map(async ({ name, node }) => {
-    const [type, ttlMs, bytes] = await Promise.all([node.ask('TYPE', name), node.ask('PTTL', name), node.ask('STRLEN', name)]);
-    return { name, type: textIn(type), ttlMs: Number(ttlMs), bytes: Number(bytes) };
+    const [summary, ttlMs] = await Promise.all([readSummary((command) => node.ask(command, name)), node.ask('PTTL', name)]);
+    return { ...summary, name, ttlMs: Number(ttlMs) };
   }));
-};
-
-/** The beginning of a value. */
-export const preview = async (node: Link, name: Uint8Array): Promise<Uint8Array> => {
-  const value: Reply = await node.ask('GETRANGE', name, '0', String(PREVIEW_BYTES - 1));
-  return value instanceof Uint8Array ? value : new Uint8Array();
 };

@@ -99,7 +99,7 @@ export class Replies {
       case '-': return new Refusal(rest);
       case '!': return new Refusal(decoder.decode(this.#block(Number(rest))));
       case ':': return Number.isSafeInteger(Number(rest)) ? Number(rest) : BigInt(rest);
-      case ',': return Number(rest);
+      case ',': return Number(rest.replace('inf', 'Infinity'));
       case '(': return BigInt(rest);
       case '#': return rest === 't' ? 1 : 0;
       case '_': return null;
