@@ -60,6 +60,11 @@ pub struct SimArgs {
     #[arg(long, default_value_t = 40)]
     pub think_ms: u64,
 
+    /// Lists that are used as queues, each with a producer and blocking consumers. With an odd seed they are stored as
+    /// large collections.
+    #[arg(long, default_value_t = 3)]
+    pub queues: u8,
+
     /// Have stores note which keys are in use, and read them back after a restart.
     #[arg(long)]
     pub warm: bool,
@@ -157,6 +162,7 @@ impl SimArgs {
             mutation: self.mutation,
             clients: self.clients,
             think_ms: self.think_ms,
+            queues: self.queues,
             warm: self.warm,
         })
     }
@@ -299,7 +305,7 @@ fn print(setup: &Setup, report: &Report) {
         (true, None) => "undecided",
     };
     println!(
-        "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
+        "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} popped; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
         report.seed,
         report.quorum,
         report.simulated_seconds,
@@ -308,6 +314,7 @@ fn print(setup: &Setup, report: &Report) {
         report.acknowledged,
         report.lost,
         report.stale,
+        report.popped,
         report.elections,
         report.snapshots,
         report.recovered,

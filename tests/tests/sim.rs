@@ -98,7 +98,7 @@ fn count(report: &Value, field: &str) -> u64 {
 }
 
 fn assert_promise_holds(row: [&str; 3]) {
-    let mut acknowledged = 0;
+    let (mut acknowledged, mut popped) = (0, 0);
     for (line, report) in run_row(row) {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
         assert!(is_clean, "{line}\n{:#}", report["violations"]);
@@ -109,9 +109,11 @@ fn assert_promise_holds(row: [&str; 3]) {
             "{line}"
         );
         acknowledged += count(&report, "acknowledged");
+        popped += count(&report, "popped");
     }
     // A cluster that answers nobody keeps every promise.
     assert!(acknowledged > 1_000 * seeds(), "{acknowledged}");
+    assert!(popped > 100 * seeds(), "{popped}");
 }
 
 #[test]

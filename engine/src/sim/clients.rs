@@ -323,7 +323,7 @@ impl Clients {
 
 const NOT_HERE: Reply = Reply::error("TRYAGAIN no copy here is known to be up to date");
 
-fn is_unknown(reply: &Reply) -> bool {
+pub(super) fn is_unknown(reply: &Reply) -> bool {
     matches!(reply, Reply::Error(text) if text.starts_with("UNKNOWN"))
 }
 

@@ -9,7 +9,7 @@ use super::network::Weather;
 use super::simulation::Simulation;
 use super::steward::leader_of;
 use super::world::Event;
-use crate::command::internal_key;
+use crate::command::{home_of, internal_key};
 use crate::db::Sync;
 use crate::random::Random;
 use crate::ring::meta::{Map, Proposal};
@@ -253,7 +253,7 @@ impl Simulation {
         let mut applying = poll_now(core.begin_apply())?.ok()?;
         applying
             .tamper(
-                &internal_key(crate::command::home_of(0, &key), &key),
+                &internal_key(home_of(0, &key), &key),
                 value.as_bytes(),
             )
             .ok()?;

@@ -4,6 +4,7 @@ use super::checkers::{
     Key, Op, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry, linearizable,
 };
 use super::faults::FaultKind;
+use super::invariants::Invariants;
 use super::keys::Kind;
 use super::machine::{Machine, poll_now};
 use super::report::Report;
@@ -23,6 +24,7 @@ const LAST_CLIENT: u32 = u32::MAX;
 impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
+        let popped = self.queues.judge(&self.machines, &mut self.world);
         let promises = self.world.setup.promises();
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
@@ -93,6 +95,7 @@ impl Simulation {
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
+            popped,
             lost: lost.len() as u64,
             unnamed: unnamed.len() as u64,
             stale: stale.len() as u64,
@@ -129,7 +132,9 @@ impl Simulation {
                 let slot = &self.clients.workload.keys().slots[slot];
                 (slot.range, slot.slot)
             };
-            let Some(reply) = self.read_copies(range, key as Key) else {
+            let get = Command::Get(self.clients.workload.keys().name(key as Key).name);
+            let invariants = &mut self.world.invariants;
+            let Some(reply) = read_replicas(&self.machines, range, &get, invariants) else {
                 continue;
             };
             let Some(value) = self.clients.workload.value_of(key as Key, &reply) else {
@@ -145,30 +150,6 @@ impl Simulation {
             last.insert(key as Key, value);
         }
         last
-    }
-
-    /// The leader's value, if there is a leader; a replica with another value is a violation.
-    fn read_copies(&mut self, range: RangeId, key: Key) -> Option<Reply> {
-        let name = self.clients.workload.keys().name(key).name;
-        let place = leader_of(&self.machines, range)?.place;
-        let first = read(&self.machines[place], name.clone())?;
-        for machine in &self.machines {
-            let node = machine.node.as_ref();
-            // A removed replica's keys stay in the store for a moment.
-            let holds = node.is_some_and(|node| node.inspect(range, |_| ()).is_some());
-            if !holds || machine.number as usize == place + 1 {
-                continue;
-            }
-            let other = read(machine, name.clone());
-            if other.as_ref() != Some(&first) {
-                let what = format!(
-                    "range {range}: machine {} holds {other:?} in {name:?}, the leader {first:?}",
-                    machine.number
-                );
-                self.world.invariants.violate(what);
-            }
-        }
-        Some(first)
     }
 
     /// Lost writes that no lost-writes file lists.
@@ -210,7 +191,35 @@ impl Simulation {
     }
 }
 
-fn read(machine: &Machine, name: bytes::Bytes) -> Option<Reply> {
+/// The leader's reply to a read, if there is a leader; a replica with another reply is a violation.
+pub(super) fn read_replicas(
+    machines: &[Machine],
+    range: RangeId,
+    command: &Command,
+    invariants: &mut Invariants,
+) -> Option<Reply> {
+    let leader = leader_of(machines, range)?.place;
+    let first = read(&machines[leader], command)?;
+    for machine in machines {
+        let node = machine.node.as_ref();
+        // A removed replica's keys stay in the store for a moment.
+        let holds = node.is_some_and(|node| node.inspect(range, |_| ()).is_some());
+        if !holds || machine.number as usize == leader + 1 {
+            continue;
+        }
+        let other = read(machine, command);
+        if other.as_ref() != Some(&first) {
+            invariants.violate(format!(
+                "range {range}: machine {} answers {command:?} with {other:?}, the leader with {first:?}",
+                machine.number
+            ));
+        }
+    }
+    Some(first)
+}
+
+/// Reads a machine's store as it is.
+pub(super) fn read(machine: &Machine, command: &Command) -> Option<Reply> {
     let node = machine.node.as_ref()?;
-    poll_now(node.store().read(&Command::Get(name), 0))?.ok()
+    poll_now(node.store().read(command, 0))?.ok()
 }

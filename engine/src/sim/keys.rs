@@ -33,7 +33,7 @@ pub(super) const KINDS: [Kind; 6] = [
 pub(super) struct Slot {
     pub(super) range: RangeId,
     pub(super) slot: u16,
-    tag: String,
+    pub(super) tag: String,
     /// The key at each place, and how often it was used.
     places: [(Key, u32); KINDS.len()],
 }

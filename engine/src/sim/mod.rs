@@ -29,6 +29,7 @@ pub mod live;
 mod machine;
 mod network;
 mod proposals;
+mod queues;
 mod report;
 mod rot;
 mod runtime;

@@ -19,6 +19,8 @@ pub struct Report {
     pub operations: u64,
     /// Acknowledged requests.
     pub acknowledged: u64,
+    /// Elements that blocking consumers have received from queues.
+    pub popped: u64,
     /// Acknowledged writes that are gone.
     pub lost: u64,
     /// Of these, writes that no lost-writes file lists.

@@ -45,6 +45,9 @@ pub struct Setup {
     pub clients: u32,
     /// A client's mean pause between two requests, in milliseconds.
     pub think_ms: u64,
+    /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients. With an odd
+    /// seed they are stored as large collections.
+    pub queues: u8,
     /// Stores record which keys are in use, and load them after a restart.
     pub warm: bool,
 }
@@ -65,6 +68,7 @@ impl Default for Setup {
             mutation: None,
             clients: 12,
             think_ms: 40,
+            queues: 3,
             warm: false,
         }
     }
@@ -117,7 +121,7 @@ impl Setup {
             Sync::No => "no",
         };
         let mut line = format!(
-            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --arcs {} --clients {} --think-ms {} --sync {sync}",
+            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --arcs {} --clients {} --think-ms {} --queues {} --sync {sync}",
             self.seed,
             self.millis as f64 / 1000.0,
             self.nodes,
@@ -127,6 +131,7 @@ impl Setup {
             self.arcs,
             self.clients,
             self.think_ms,
+            self.queues,
         );
         if self.scenario == Scenario::Grow {
             line.push_str(" --scenario grow");

@@ -42,6 +42,8 @@ pub(super) enum Event {
         serial: u64,
         answer: Box<Answer>,
     },
+    /// The clients of queues take their next steps.
+    Queues,
     /// A fault begins.
     Strike(usize),
     /// A fault ends.

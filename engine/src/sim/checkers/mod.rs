@@ -8,6 +8,7 @@ pub mod expiry;
 pub mod history;
 pub mod linearizable;
 mod model;
+pub mod queue;
 #[cfg(test)]
 mod testing;
 pub mod watch;

@@ -1,4 +1,5 @@
 mod grow;
+mod queues;
 mod regressions;
 mod rows;
 

@@ -3,6 +3,14 @@
 use super::super::steward::leader_of;
 use super::*;
 
+/// Without queues, whose clients would change the course of these runs.
+fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
+    Setup {
+        queues: 0,
+        ..super::setup(seed, row, faults)
+    }
+}
+
 fn with(schedule: &str, setup: Setup) -> Setup {
     let faults = schedule
         .split(',')

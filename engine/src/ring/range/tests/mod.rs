@@ -6,6 +6,7 @@ mod membership;
 mod mutants;
 mod read_only;
 mod recover;
+mod removed;
 mod scrub;
 mod small;
 mod storage;

@@ -69,7 +69,7 @@ fn every_broken_rule_is_noticed_by_walks() {
     ];
     let mutations = Mutation::ALL
         .iter()
-        .filter(|mutation| !directed.contains(mutation));
+        .filter(|mutation| mutation.rule() != 0 && !directed.contains(mutation));
     let mut missed = Vec::new();
     for &mutation in mutations {
         match noticed(mutation, 150) {

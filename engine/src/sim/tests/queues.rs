@@ -1,0 +1,33 @@
+//! Lists as queues. Every other run has them too, and checks them.
+
+use super::*;
+
+fn only_queues(seed: u64, faults: &[FaultKind]) -> Setup {
+    Setup {
+        clients: 0,
+        queues: 9,
+        ..setup(seed, (3, 2, 2), faults)
+    }
+}
+
+#[test]
+fn packed_and_large_queues_deliver_while_their_ranges_move() {
+    for seed in [1, 2] {
+        let report = keeps_its_promise(only_queues(
+            seed,
+            &[FaultKind::Members, FaultKind::DiskSwap],
+        ));
+        assert!(report.popped > 50 && report.snapshots > 0, "{report:#?}");
+    }
+}
+
+#[test]
+fn a_broken_wake_up_is_noticed() {
+    keeps_its_promise(only_queues(1, &[]));
+    let report = run(Setup {
+        mutation: mutation_named("skip-wake-up"),
+        ..only_queues(1, &[])
+    });
+    let is_stuck = |what: &String| what.ends_with("waits beside an element");
+    assert!(report.violations.iter().any(is_stuck), "{report:#?}");
+}
