@@ -252,10 +252,7 @@ impl Simulation {
         let value = random.next().to_string();
         let mut applying = poll_now(core.begin_apply())?.ok()?;
         applying
-            .tamper(
-                &internal_key(home_of(0, &key), &key),
-                value.as_bytes(),
-            )
+            .tamper(&internal_key(home_of(0, &key), &key), value.as_bytes())
             .ok()?;
         let rot = &mut self.world.invariants.rot;
         rot.begin(node.id(), range, applied.index, key);

@@ -30,7 +30,13 @@ mod tests {
 
     #[test]
     fn timeouts_are_read_as_redis_reads_them() {
-        for (word, ms) in [("0", 0), ("-0.0001", 0), ("0.0001", 1), ("1.5", 1500), ("0x1p-4", 63)] {
+        for (word, ms) in [
+            ("0", 0),
+            ("-0.0001", 0),
+            ("0.0001", 1),
+            ("1.5", 1500),
+            ("0x1p-4", 63),
+        ] {
             assert_eq!(read_timeout(word.as_bytes()), Ok(ms), "{word}");
         }
         for word in ["-1", "inf", "-inf", "1e30"] {

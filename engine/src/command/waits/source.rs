@@ -54,7 +54,9 @@ impl Source {
 /// About how many entries a group has yet to deliver, and 0 only if there are none. `None` if the group is gone.
 fn undelivered(name: &Bytes, groups: &[Reply], last_entry: Option<&Reply>) -> Option<i64> {
     let name = Reply::Bulk(name.clone());
-    let group = groups.iter().find(|group| field(group, "name") == Some(&name))?;
+    let group = groups
+        .iter()
+        .find(|group| field(group, "name") == Some(&name))?;
     let Some(Reply::Array(last_entry)) = last_entry else {
         return Some(0);
     };
@@ -82,7 +84,9 @@ pub(super) fn field<'a>(reply: &'a Reply, name: &'static str) -> Option<&'a Repl
         return None;
     };
     let name = Reply::fixed(name);
-    fields.iter().find_map(|(other, value)| (*other == name).then_some(value))
+    fields
+        .iter()
+        .find_map(|(other, value)| (*other == name).then_some(value))
 }
 
 /// The command that has these words around its key.

@@ -49,9 +49,17 @@ impl Layout {
 
     pub(super) fn sentence(self) -> String {
         let form = match self.is_large {
-            true => format!("this record is its header; with its nodes it has about {} bytes", self.bytes),
+            true => format!(
+                "this record is its header; with its nodes it has about {} bytes",
+                self.bytes
+            ),
             false => "all of it is in this record".to_owned(),
         };
-        format!("a {} {} of length {}: {form}", self.name(), self.of.name(), self.elements)
+        format!(
+            "a {} {} of length {}: {form}",
+            self.name(),
+            self.of.name(),
+            self.elements
+        )
     }
 }

@@ -61,15 +61,17 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     async fn path_of(self: &Arc<Self>, key: &Bytes, command: &Command) -> Result<Path> {
-let (database, _) = command.unwrapped();
+        let (database, _) = command.unwrapped();
         let range = range_of(key);
         let (leader, replica) = self.replica_of(range);
         let mut path = Path {
-            key: key.clone(), database,
+            key: key.clone(),
+            database,
             leader,
             replica,
             outcome: None,
-            found: None, layout: None,
+            found: None,
+            layout: None,
         };
         if path.replica.is_none() {
             return Ok(path);
@@ -84,11 +86,14 @@ let (database, _) = command.unwrapped();
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.is_here(range) {
-let record = internal_key(home_of(database, key), key);
-path.found = Some(self.store.db().explain_steps(&record).await?);
-let scope = Scope::at(self.runtime.wall_ms(), 0);
-let read = |state: &mut State<'_>| { state.select(database); Layout::read(key, state) };
-path.layout = self.store.overlay().run(&scope, read).await?;
+            let record = internal_key(home_of(database, key), key);
+            path.found = Some(self.store.db().explain_steps(&record).await?);
+            let scope = Scope::at(self.runtime.wall_ms(), 0);
+            let read = |state: &mut State<'_>| {
+                state.select(database);
+                Layout::read(key, state)
+            };
+            path.layout = self.store.overlay().run(&scope, read).await?;
         }
         Ok(path)
     }
@@ -121,10 +126,12 @@ impl Path {
         matches!(self.outcome, None | Some(Outcome::Read { .. }))
     }
 
-fn type_found(&self) -> Option<Type> {
-let (explanation, _) = self.found.as_ref()?;
-explanation.found.then(|| self.layout.map_or(Type::String, |layout| layout.of))
-}
+    fn type_found(&self) -> Option<Type> {
+        let (explanation, _) = self.found.as_ref()?;
+        explanation
+            .found
+            .then(|| self.layout.map_or(Type::String, |layout| layout.of))
+    }
 
     /// As sentences. Programs written for the first release read them, so their wording is fixed.
     fn lines(&self) -> Vec<String> {
@@ -135,7 +142,9 @@ explanation.found.then(|| self.layout.map_or(Type::String, |layout| layout.of))
             position_of(slot),
             range_of(&self.key),
         )];
-if self.database != 0 { lines.push(format!("in database {}", self.database)); }
+        if self.database != 0 {
+            lines.push(format!("in database {}", self.database));
+        }
         let Some(replica) = &self.replica else {
             let leader = self.leader.map_or("nobody who is known".into(), id);
             lines.push(format!("no copy is here: sent on to {leader}"));
@@ -175,7 +184,7 @@ if self.database != 0 { lines.push(format!("in database {}", self.database)); }
         if let Some((explanation, _)) = &self.found {
             lines.extend(explanation.to_string().lines().map(Into::into));
         }
-lines.extend(self.layout.map(Layout::sentence));
+        lines.extend(self.layout.map(Layout::sentence));
         lines
     }
 
@@ -225,11 +234,17 @@ lines.extend(self.layout.map(Layout::sentence));
                 or_null(found, |(found, _)| number(found.value_bytes as u64)),
             ),
             ("ns", or_null(found, |(found, _)| number(found.took_ns))),
-("database", number(self.database.into())),
-("type", or_null(self.type_found(), |of| Reply::fixed(of.name()))),
-("layout", or_null(self.layout.map(Layout::name), Reply::fixed)),
-("elements", or_null(self.layout, |it| number(it.elements))),
-("total-bytes", or_null(self.layout, |it| number(it.bytes))),
+            ("database", number(self.database.into())),
+            (
+                "type",
+                or_null(self.type_found(), |of| Reply::fixed(of.name())),
+            ),
+            (
+                "layout",
+                or_null(self.layout.map(Layout::name), Reply::fixed),
+            ),
+            ("elements", or_null(self.layout, |it| number(it.elements))),
+            ("total-bytes", or_null(self.layout, |it| number(it.bytes))),
         ])
     }
 

@@ -10,11 +10,29 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
     cluster.run(0, &["SET text v", "HSET small f v", &large, "MOVE large 2"]);
     let explain = |database, key| {
         let command = command(&format!("EXPLAIN FIELDS TYPE {key}")).in_database(database);
-        let replies = cluster.runtime.block_on(cluster.node(0).execute(vec![command], Consistency::default()));
-        let [Reply::Array(keys)] = &replies[..] else { panic!("{replies:?}") };
-        let [Reply::Map(fields)] = &keys[..] else { panic!("{keys:?}") };
-        let field = |name| show(&fields.iter().find(|(other, _)| *other == bulk(name)).unwrap().1);
-        ["database", "type", "layout", "elements"].map(field).join(" ")
+        let replies = cluster.runtime.block_on(
+            cluster
+                .node(0)
+                .execute(vec![command], Consistency::default()),
+        );
+        let [Reply::Array(keys)] = &replies[..] else {
+            panic!("{replies:?}")
+        };
+        let [Reply::Map(fields)] = &keys[..] else {
+            panic!("{keys:?}")
+        };
+        let field = |name| {
+            show(
+                &fields
+                    .iter()
+                    .find(|(other, _)| *other == bulk(name))
+                    .unwrap()
+                    .1,
+            )
+        };
+        ["database", "type", "layout", "elements"]
+            .map(field)
+            .join(" ")
     };
     assert_eq!(explain(0, "text"), ":0 $string $-1 $-1");
     assert_eq!(explain(0, "small"), ":0 $hash $packed :1");
