@@ -142,7 +142,7 @@ const GENERAL: &[Subcommand] = &[
     row("pubsub", "numsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Answers how many subscribers channels have."),
     row("pubsub", "shardchannels", &[Messages, Loading, Stale], -2, "[pattern]", "Answers an empty list: there are no channels of single shards."),
     row("pubsub", "shardnumsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Answers 0 for every channel."),
-    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "OPEN range | NEXT | CLOSE", "Reads a range at one index, part by part, for `trilith backup`: each connection one range at a time."),
+    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "OPEN range | RDB | NEXT | CLOSE", "Reads a range at one index, part by part, for `trilith backup`: each connection one range at a time."),
     row("ring", "drain", &[Admin, NoScript, Loading, Stale], 3, "node", "Lets a node give up all that it holds, so that it can leave."),
     row("ring", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
     row("ring", "moving", &[Admin, NoScript, Loading, Stale], -3, "PAUSE | RESUME | RATE bytes-per-second at-once", "Says whether and how fast copies are moved."),

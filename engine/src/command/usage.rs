@@ -1,5 +1,5 @@
-//! The arguments of a command for COMMAND DOCS, parsed from the usage text that people read. `[ ]` is optional, `|`
-//! separates alternatives, `...` repeats, capitals are literal.
+//! The arguments of a command for COMMAND DOCS, parsed from the usage text that people read. `[ ]` is optional, `< >`
+//! groups, `|` separates alternatives, `...` repeats, capitals are literal.
 
 use super::Reply;
 
@@ -22,7 +22,7 @@ pub(super) fn arguments(usage: &str) -> Vec<Reply> {
     let spaced = usage
         .replace('[', " [ ")
         .replace(']', " ] ")
-        .replace('|', " | ");
+.replace('<', " < ").replace('>', " > ").replace('|', " | ");
     let mut words = spaced.split_whitespace();
     read(&mut words).0.iter().map(Argument::reply).collect()
 }
@@ -32,10 +32,11 @@ fn read<'a>(words: &mut impl Iterator<Item = &'a str>) -> (Vec<Argument>, bool) 
     let (mut alternatives, mut sequence, mut repeats) = (Vec::new(), Vec::new(), false);
     loop {
         match words.next() {
-            None | Some("]") => break,
+            None | Some("]" | ">") => break,
             Some("|") => alternatives.push(Argument::group(std::mem::take(&mut sequence))),
             Some("...") => repeats = true,
-            Some("[") => {
+Some("<") => sequence.push(Argument::group(read(words).0)),
+Some("[") => {
                 let (inner, inner_repeats) = read(words);
                 push_bracketed(&mut sequence, inner, inner_repeats);
             }
@@ -73,7 +74,7 @@ impl Argument {
             "pattern" => "pattern",
             "unix-seconds" | "unix-milliseconds" => "unix-time",
             "at-once" | "bytes-per-second" | "copies" | "count" | "cursor" | "decrement"
-            | "increment" | "index" | "milliseconds" | "n" | "r" | "seconds" | "slot"
+            | "increment" | "index" | "milliseconds" | "n" | "numkeys" | "offset" | "rank" | "r" | "seconds" | "slot"
             | "timeout" | "w" => "integer",
             _ => "string",
         };
@@ -200,7 +201,8 @@ mod tests {
                 "key value [key value ...]",
                 "key:block*(key:key value:string)",
             ),
-            ("[name ...]", "name:string?*"),
+("key <A | B> value", "key:key a:oneof(a:pure-token=A b:pure-token=B) value:string"),
+("[name ...]", "name:string?*"),
             ("[message]", "message:string?"),
             (
                 "key [NX | XX] [GET] [EX seconds | KEEPTTL]",

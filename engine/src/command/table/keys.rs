@@ -1,7 +1,7 @@
 //! The commands on keys of any type.
 
 use super::prelude::*;
-use crate::command::{args, dump, expiry, keys, moving, object, ordered};
+use crate::command::{args, dump, expiry, keys, moving, object, ordered, sort};
 
 const EXPIRE_CONDITIONS: &str = "key seconds [NX | XX | GT | LT]";
 const PEXPIRE_CONDITIONS: &str = "key milliseconds [NX | XX | GT | LT]";
@@ -52,12 +52,16 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "cursor [MATCH pattern] [COUNT count] [TYPE type]", summary: "Answers some keys and the cursor to go on with; 0 begins, and 0 ends.", ..ROW },
     Spec { name: "scanrange", arity: -3, group: Group::Generic, flags: &[ReadOnly], keys: NO_KEY, since: "0.1.0", complexity: "O(N), N the number of keys answered, and some for each of 256 arcs", handler: Store(ordered::parse_scanrange),
         arguments: "start end [LIMIT count] [REV]", summary: "Answers keys in their order, from the first name on and before the second; an empty name is no bound. REV answers them from the last to the first.", ..ROW },
+    Spec { name: "sort", arity: -2, group: Group::Generic, flags: &[Write, DenyOom, Dangerous, InSortable], keys: ONE_KEY, movable: Some(Movable::Sort), since: "1.0.0", uses: &[READ, OVERWRITTEN], semantics: 3, complexity: "O(N log N), N the number of elements", handler: call!(sort::read_sort, sort::sort), event: Some(('l', "sortstore")),
+        arguments: "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA] [STORE destination]", summary: "Sorts the elements of a list, set or sorted set, as numbers or with ALPHA by their bytes. Patterns with `*` read other keys, which needs a node that is the whole cluster.", ..ROW },
+    Spec { name: "sort_ro", arity: -2, group: Group::Generic, flags: &[ReadOnly, Dangerous, InSortable], keys: ONE_KEY, movable: Some(Movable::Sort), since: "7.0.0", semantics: 3, complexity: "O(N log N), N the number of elements", handler: call!(sort::read_sort, sort::sort),
+        arguments: "key [BY pattern] [LIMIT offset count] [GET pattern [GET pattern ...]] [ASC | DESC] [ALPHA]", summary: "Sorts as SORT does, without STORE.", ..ROW },
     Spec { name: "touch", arity: -2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ALL_KEYS, since: "3.2.1", complexity: "O(N), N the number of keys", handler: Store(keys::parse_exists), uses: &[ASKED_ABOUT], tips: SUM_BY_KEY,
         arguments: "key [key ...]", summary: "Answers how many of the keys there are.", ..ROW },
     Spec { name: "ttl", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(expiry::parse_ttl), tips: &["nondeterministic_output"],
         arguments: "key", summary: "Answers how many seconds a key has left, -1 for ever, -2 if there is no key.", ..ROW },
     Spec { name: "type", arity: 2, group: Group::Generic, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: call!(args::key, keys::type_of), uses: &[ASKED_ABOUT],
-        arguments: "key", summary: "Answers what kind of value a key has: string, or none.", ..ROW },
+        arguments: "key", summary: "Answers the type of a key's value: string, list, set, zset, hash, stream, or none.", ..ROW },
     Spec { name: "unlink", arity: -2, group: Group::Generic, flags: &[Write, Fast], keys: ALL_KEYS, since: "4.0.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
         arguments: "key [key ...]", summary: "Deletes keys. The room comes back in the background, as it does with DEL.", ..ROW },
 ];

@@ -1,7 +1,53 @@
 //! The commands on lists.
 
 use super::prelude::*;
+use crate::command::elements;
+use crate::command::lists::{self, ends};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
+    Spec { name: "blmove", arity: 6, group: Group::List, flags: &[Write, DenyOom, NoScript, Blocking], keys: TWO_KEYS, since: "6.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(ends::read_lmove, ends::lmove),
+        arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout", summary: "The blocking form of LMOVE. Waits for an element until the timeout, in seconds, or for ever if that is 0.", ..ROW },
+    Spec { name: "blmpop", arity: -5, group: Group::List, flags: &[Write, Blocking], keys: NO_KEY, movable: Some(Movable::Counted(2)), since: "7.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N), M the number of elements answered, N the length of the list", handler: call!(ends::read_blmpop, ends::lmpop),
+        arguments: "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", summary: "The blocking form of LMPOP. Waits for an element until the timeout, in seconds, or for ever if that is 0.", ..ROW },
+    Spec { name: "blpop", arity: -3, group: Group::List, flags: &[Write, NoScript, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N), N the number of keys", handler: call!(ends::read_bpop, ends::blpop),
+        arguments: "key [key ...] timeout", summary: "Removes the head of the first list that has one, and answers the key and the element. Waits for an element until the timeout, in seconds, or for ever if that is 0.", ..ROW },
+    Spec { name: "brpop", arity: -3, group: Group::List, flags: &[Write, NoScript, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N), N the number of keys", handler: call!(ends::read_bpop, ends::brpop),
+        arguments: "key [key ...] timeout", summary: "Removes the tail of the first list that has one, and answers the key and the element. Waits for an element until the timeout, in seconds, or for ever if that is 0.", ..ROW },
+    Spec { name: "brpoplpush", arity: 4, group: Group::List, flags: &[Write, DenyOom, NoScript, Blocking], keys: TWO_KEYS, since: "2.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(ends::read_rpoplpush, ends::lmove),
+        arguments: "source destination timeout", summary: "The blocking form of RPOPLPUSH. Waits for an element until the timeout, in seconds, or for ever if that is 0.", ..ROW },
+    Spec { name: "lindex", arity: 3, group: Group::List, flags: &[ReadOnly], keys: ONE_KEY, since: "1.0.0", semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(elements::read_one, lists::lindex),
+        arguments: "key index", summary: "Answers the element at an index. Negative indexes count from the end.", ..ROW },
+    Spec { name: "linsert", arity: 5, group: Group::List, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", uses: &[EXTENDED], semantics: 3, complexity: "O(N), N the number of elements before the pivot", handler: call!(lists::read_linsert, lists::linsert), event: Some(('l', "linsert")),
+        arguments: "key <BEFORE | AFTER> pivot element", summary: "Inserts an element next to the first one that equals the pivot. Answers the new length, or -1 if none does.", ..ROW },
+    Spec { name: "llen", arity: 2, group: Group::List, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[ASKED_ABOUT], semantics: 3, complexity: "O(1)", handler: call!(elements::read_key, lists::llen),
+        arguments: "key", summary: "Answers the length of a list.", ..ROW },
+    Spec { name: "lmove", arity: 5, group: Group::List, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "6.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(ends::read_lmove, ends::lmove),
+        arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT>", summary: "Moves an element from one end of a list to one end of another, or of the same. Answers the element.", ..ROW },
+    Spec { name: "lmpop", arity: -4, group: Group::List, flags: &[Write], keys: NO_KEY, movable: Some(Movable::Counted(1)), since: "7.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N), M the number of elements answered, N the length of the list", handler: call!(ends::read_lmpop, ends::lmpop),
+        arguments: "numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", summary: "Removes elements from the first list that has any. Answers its key and the elements.", ..ROW },
+    Spec { name: "lpop", arity: -2, group: Group::List, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N), M the number of elements answered, N the length of the list", handler: call!(ends::read_pop, ends::lpop),
+        arguments: "key [count]", summary: "Removes elements from the head of a list and answers them.", ..ROW },
+    Spec { name: "lpos", arity: -3, group: Group::List, flags: &[ReadOnly], keys: ONE_KEY, since: "6.0.6", semantics: 3, complexity: "O(N), N the number of elements compared", handler: call!(lists::read_lpos, lists::lpos),
+        arguments: "key element [RANK rank] [COUNT count] [MAXLEN len]", summary: "Answers the indexes at which an element occurs. A negative rank searches from the end.", ..ROW },
+    Spec { name: "lpush", arity: -3, group: Group::List, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list, for each element", handler: call!(elements::read_many, ends::lpush), event: Some(('l', "lpush")),
+        arguments: "key element [element ...]", summary: "Adds elements at the head of a list, one after the other. Answers the new length.", ..ROW },
+    Spec { name: "lpushx", arity: -3, group: Group::List, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.2.0", uses: &[EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list, for each element", handler: call!(elements::read_many, ends::lpushx), event: Some(('l', "lpush")),
+        arguments: "key element [element ...]", summary: "Adds elements as LPUSH does, but only if the list exists.", ..ROW },
+    Spec { name: "lrange", arity: 4, group: Group::List, flags: &[ReadOnly], keys: ONE_KEY, since: "1.0.0", semantics: 3, complexity: "O(M + log N), M the number of elements answered, N the length of the list", handler: call!(lists::read_range, lists::lrange),
+        arguments: "key start stop", summary: "Answers the elements between two indexes, both included.", ..ROW },
+    Spec { name: "lrem", arity: 4, group: Group::List, flags: &[Write], keys: ONE_KEY, since: "1.0.0", uses: &[SHRUNK], semantics: 3, complexity: "O(N), N the number of elements compared", handler: call!(lists::read_lrem, lists::lrem), event: Some(('l', "lrem")),
+        arguments: "key count element", summary: "Removes the first occurrences of an element: the last if the count is negative, all if it is 0. Answers how many.", ..ROW },
+    Spec { name: "lset", arity: 4, group: Group::List, flags: &[Write, DenyOom], keys: ONE_KEY, since: "1.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(elements::read_three, lists::lset), event: Some(('l', "lset")),
+        arguments: "key index element", summary: "Replaces the element at an index.", ..ROW },
+    Spec { name: "ltrim", arity: 4, group: Group::List, flags: &[Write], keys: ONE_KEY, since: "1.0.0", uses: &[SHRUNK], semantics: 3, complexity: "O(M + log N), M the number of elements removed, N the length of the list", handler: call!(lists::read_range, lists::ltrim), event: Some(('l', "ltrim")),
+        arguments: "key start stop", summary: "Keeps only the elements between two indexes, both included.", ..ROW },
+    Spec { name: "rpop", arity: -2, group: Group::List, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N), M the number of elements answered, N the length of the list", handler: call!(ends::read_pop, ends::rpop),
+        arguments: "key [count]", summary: "Removes elements from the tail of a list and answers them.", ..ROW },
+    Spec { name: "rpoplpush", arity: 3, group: Group::List, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "1.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list", handler: call!(ends::read_rpoplpush, ends::lmove),
+        arguments: "source destination", summary: "Moves an element as LMOVE with RIGHT LEFT does.", ..ROW },
+    Spec { name: "rpush", arity: -3, group: Group::List, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list, for each element", handler: call!(elements::read_many, ends::rpush), event: Some(('l', "rpush")),
+        arguments: "key element [element ...]", summary: "Adds elements at the tail of a list, one after the other. Answers the new length.", ..ROW },
+    Spec { name: "rpushx", arity: -3, group: Group::List, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.2.0", uses: &[EXTENDED], semantics: 3, complexity: "O(log N), N the length of the list, for each element", handler: call!(elements::read_many, ends::rpushx), event: Some(('l', "rpush")),
+        arguments: "key element [element ...]", summary: "Adds elements as RPUSH does, but only if the list exists.", ..ROW },
 ];

@@ -1,0 +1,179 @@
+//! Commands on hashes.
+
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::elements::{Sample, Scan, count};
+use super::extended::Extended;
+use super::floats::NOT_A_FLOAT;
+use super::long::{self, Shape};
+use super::{Reply, State, Stop, parse_integer};
+use crate::collection::{Collection, Hash, Nodes, Pager, Picks};
+
+/// A key, and fields with their values.
+type Assignments<'a> = (&'a Bytes, &'a [[Bytes; 2]]);
+
+pub(super) fn read_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Reply> {
+    match (args.word(), args.words().as_chunks()) {
+        (key, (pairs, [])) => Ok((key, pairs)),
+        _ => Err(Reply::wrong_arity(args.command())),
+    }
+}
+
+pub(super) fn hset((key, pairs): Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut hash = state.open::<Hash>(key)?;
+    hash.prefetch(state, pairs.iter().map(|[field, _]| field))?;
+    let mut added = 0;
+    for [field, value] in pairs {
+        added += i64::from(hash.insert(state, field, value)?);
+    }
+    state.save(hash)?;
+    Ok(Reply::Int(added))
+}
+
+pub(super) fn hmset(assignments: Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    hset(assignments, state).map(|_| Reply::OK)
+}
+
+pub(super) fn hsetnx([key, field, value]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut hash = state.open::<Hash>(key)?;
+    if hash.contains(state, field)? {
+        return Ok(Reply::Int(0));
+    }
+    hash.insert(state, field, value)?;
+    state.save(hash)?;
+    Ok(Reply::Int(1))
+}
+
+pub(super) fn hdel((key, fields): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut hash = state.open::<Hash>(key)?;
+    hash.prefetch(state, fields)?;
+    let mut removed = 0;
+    for field in fields {
+        removed += i64::from(hash.remove(state, field)?);
+    }
+    state.save(hash)?;
+    Ok(Reply::Int(removed))
+}
+
+pub(super) fn read_hincrby<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, i64), Reply> {
+    Ok((args.word(), args.word(), args.integer()?))
+}
+
+pub(super) fn hincrby((key, field, by): (&Bytes, &Bytes, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut hash = state.open::<Hash>(key)?;
+    let sum = hash
+        .get(state, field)?
+        .map_or(Some(0), |old| parse_integer(&old))
+        .ok_or(Reply::error("ERR hash value is not an integer"))?
+        .checked_add(by)
+        .ok_or(Reply::error("ERR increment or decrement would overflow"))?;
+    hash.insert(state, field, sum.to_string().as_bytes())?;
+    state.save(hash)?;
+    Ok(Reply::Int(sum))
+}
+
+pub(super) fn read_hincrbyfloat<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, Extended), Reply> {
+    let (key, field) = (args.word(), args.word());
+    match Extended::parse(args.word()).ok_or(NOT_A_FLOAT)? {
+        Extended::Infinite { .. } => Err(Reply::error("ERR value is NaN or Infinity")),
+        by => Ok((key, field, by)),
+    }
+}
+
+pub(super) fn hincrbyfloat((key, field, by): (&Bytes, &Bytes, Extended), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut hash = state.open::<Hash>(key)?;
+    let sum = hash
+        .get(state, field)?
+        .map_or(Some(Extended::ZERO), |old| Extended::parse(&old))
+        .ok_or(Reply::error("ERR hash value is not a float"))?
+        .plus(by)
+        .ok_or(Reply::error("ERR increment would produce NaN or Infinity"))?
+        .format();
+    hash.insert(state, field, sum.as_bytes())?;
+    state.save(hash)?;
+    Ok(Reply::text(sum))
+}
+
+pub(super) fn hget((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let value = state.open::<Hash>(key)?.get(state, field)?;
+    Ok(value.map_or(Reply::Null, Reply::Bulk))
+}
+
+pub(super) fn hmget((key, fields): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let hash = state.open::<Hash>(key)?;
+    hash.prefetch(state, fields)?;
+    let mut values = Vec::with_capacity(fields.len());
+    for field in fields {
+        values.push(hash.get(state, field)?.map_or(Reply::Null, Reply::Bulk));
+    }
+    Ok(Reply::Array(values))
+}
+
+pub(super) fn hexists((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let exists = state.open::<Hash>(key)?.contains(state, field)?;
+    Ok(Reply::Int(exists.into()))
+}
+
+pub(super) fn hstrlen((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let value = state.open::<Hash>(key)?.get(state, field)?;
+    Ok(count(value.map_or(0, |value| value.len() as u64)))
+}
+
+pub(super) fn hlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    Ok(count(state.open::<Hash>(key)?.len()))
+}
+
+pub(super) fn hgetall(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    whole(key, Shape::Map, |(field, value)| [field, value], state)
+}
+
+pub(super) fn hkeys(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    whole(key, Shape::Array, |(field, _)| [field], state)
+}
+
+pub(super) fn hvals(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    whole(key, Shape::Array, |(_, value)| [value], state)
+}
+
+/// The reply with the chosen parts of every field and its value.
+fn whole<const N: usize>(key: &Bytes, shape: Shape, parts: fn((Bytes, Bytes)) -> [Bytes; N], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let hash = state.open::<Hash>(key)?.into_inner();
+    let mut pager = Pager::default();
+    long::reply(state, shape, hash.len(), move |nodes: &dyn Nodes| {
+        let page = hash.page(nodes, &mut pager)?;
+        Ok(page.into_iter().flat_map(parts).map(Reply::Bulk).collect())
+    })
+}
+
+pub(super) fn read_hrandfield<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
+    Ok((args.word(), Sample::read(args, Some("withvalues"))?))
+}
+
+pub(super) fn hrandfield((key, sample): (&Bytes, Option<Sample>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let hash = state.open::<Hash>(key)?;
+    let mut random = state.random().fork();
+    let Some(sample) = sample else {
+        let picked = hash.random(state, &mut random, 1, Picks::Distinct)?.pop();
+        return Ok(picked.map_or(Reply::Null, |(field, _)| Reply::Bulk(field)));
+    };
+    let pairs = hash
+        .random(state, &mut random, sample.count(&*hash)?, sample.picks)?
+        .into_iter()
+        .map(|(field, value)| (Reply::Bulk(field), Reply::Bulk(value)));
+    Ok(if sample.with_values {
+        Reply::Pairs(pairs.collect())
+    } else {
+        Reply::Array(pairs.map(|(field, _)| field).collect())
+    })
+}
+
+pub(super) fn hscan(scan: Scan<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let hash = state.open::<Hash>(scan.key)?;
+    let (cursor, found) = hash.scan(state, scan.cursor, scan.count(&*hash)?)?;
+    let found = found.into_iter().map(|(field, value)| (field, Some(value)));
+    Ok(scan.reply(cursor, found))
+}

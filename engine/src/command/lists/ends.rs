@@ -1,0 +1,181 @@
+//! Pushes, pops and moves at the ends of lists. A blocking command tries once here; the ring's driver does the waiting.
+
+use bytes::Bytes;
+
+use crate::collection::{Collection, End, List};
+use crate::command::args::Args;
+use crate::command::elements::{MultiPop, NOT_POSITIVE, bulks, count, read_end};
+use crate::command::state::Open;
+use crate::command::waits::read_timeout;
+use crate::command::{Reply, State, Stop};
+
+const ENDS: [&str; 2] = ["left", "right"];
+
+fn push_event(end: End) -> (char, &'static str) {
+    ('l', if end == End::Front { "lpush" } else { "rpush" })
+}
+
+fn pop_event(end: End) -> (char, &'static str) {
+    ('l', if end == End::Front { "lpop" } else { "rpop" })
+}
+
+pub(in crate::command) fn lpush((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    push(state.open(key)?, End::Front, elements, state)
+}
+
+pub(in crate::command) fn lpushx((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    match state.open::<List>(key)? {
+        list if list.exists() => push(list, End::Front, elements, state),
+        _ => Ok(Reply::Int(0)),
+    }
+}
+
+pub(in crate::command) fn rpush((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    push(state.open(key)?, End::Back, elements, state)
+}
+
+pub(in crate::command) fn rpushx((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    match state.open::<List>(key)? {
+        list if list.exists() => push(list, End::Back, elements, state),
+        _ => Ok(Reply::Int(0)),
+    }
+}
+
+fn push(mut list: Open<List>, end: End, elements: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    for element in elements {
+        list.push(state, end, element)?;
+    }
+    let len = list.len();
+    state.save(list)?;
+    Ok(count(len))
+}
+
+/// Removes up to `count` elements; `None` if the key is absent.
+fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Option<Vec<Reply>>, Stop> {
+    let mut list = state.open::<List>(key)?;
+    if !list.exists() {
+        return Ok(None);
+    }
+    let elements = list.pop(state, end, count)?;
+    state.save_as(list, &[pop_event(end)])?;
+    Ok(Some(bulks(elements)))
+}
+
+pub(in crate::command) fn read_pop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
+    match (args.word(), args.len()) {
+        (key, 0) => Ok((key, None)),
+        (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
+        _ => Err(Reply::wrong_arity(args.command())),
+    }
+}
+
+pub(in crate::command) fn lpop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    pop(key, End::Front, count, state)
+}
+
+pub(in crate::command) fn rpop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    pop(key, End::Back, count, state)
+}
+
+fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let elements = take(key, end, count.unwrap_or(1), state)?;
+    Ok(match count {
+        Some(_) => elements.map_or(Reply::NullArray, Reply::Array),
+        None => elements.unwrap_or_default().pop().unwrap_or(Reply::Null),
+    })
+}
+
+/// Reads the keys of BLPOP or BRPOP.
+pub(in crate::command) fn read_bpop<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+    let (timeout, keys) = args.words().split_last().ok_or(Reply::SYNTAX)?;
+    read_timeout(timeout)?;
+    Ok(keys)
+}
+
+pub(in crate::command) fn blpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    pop_any(keys, End::Front, state)
+}
+
+pub(in crate::command) fn brpop(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    pop_any(keys, End::Back, state)
+}
+
+fn pop_any(keys: &[Bytes], end: End, state: &mut State<'_>) -> Result<Reply, Stop> {
+    for key in keys {
+        if let Some(mut items) = take(key, end, 1, state)? {
+            items.insert(0, Reply::Bulk(key.clone()));
+            return Ok(Reply::Array(items));
+        }
+    }
+    Ok(Reply::NullArray)
+}
+
+pub(in crate::command) fn read_lmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    MultiPop::read(args, ENDS)
+}
+
+pub(in crate::command) fn read_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPop<'a>, Reply> {
+    // The timeout comes first, but Redis checks it last.
+    let (timeout, pop) = (args.word(), read_lmpop(args)?);
+    read_timeout(timeout)?;
+    Ok(pop)
+}
+
+pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    for key in pop.keys {
+        if let Some(elements) = take(key, pop.end, pop.count, state)? {
+            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(elements)]));
+        }
+    }
+    Ok(Reply::NullArray)
+}
+
+/// The arguments of LMOVE and RPOPLPUSH, and of their blocking forms.
+pub(in crate::command) struct Move<'a> {
+    source: &'a Bytes,
+    destination: &'a Bytes,
+    from: End,
+    to: End,
+}
+
+pub(in crate::command) fn read_lmove<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
+    let movement = Move { source: args.word(), destination: args.word(), from: read_end(args, ENDS)?, to: read_end(args, ENDS)? };
+    check_timeout(args)?;
+    Ok(movement)
+}
+
+pub(in crate::command) fn read_rpoplpush<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
+    let movement = Move { source: args.word(), destination: args.word(), from: End::Back, to: End::Front };
+    check_timeout(args)?;
+    Ok(movement)
+}
+
+/// Checks the last word of a blocking form. The arity of the others leaves no word.
+fn check_timeout(args: &mut Args<'_>) -> Result<(), Reply> {
+    args.next_word().map_or(Ok(()), |word| read_timeout(word).map(drop))
+}
+
+pub(in crate::command) fn lmove(movement: Move<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let Move { from, to, .. } = movement;
+    let mut source = state.open::<List>(movement.source)?;
+    let at = match from {
+        End::Front => 0,
+        End::Back => source.len().saturating_sub(1),
+    };
+    let Some(element) = source.get(state, at)? else {
+        return Ok(Reply::Null);
+    };
+    if movement.source == movement.destination {
+        // Pushing first keeps the list from being empty in between, which would lose its deadline in the AOF.
+        source.push(state, to, &element)?;
+        source.pop(state, from, 1)?;
+        state.save_as(source, &[push_event(to), pop_event(from)])?;
+    } else {
+        let mut destination = state.open::<List>(movement.destination)?;
+        destination.push(state, to, &element)?;
+        source.pop(state, from, 1)?;
+        state.save_as(destination, &[push_event(to)])?;
+        state.save_as(source, &[pop_event(from)])?;
+    }
+    Ok(Reply::Bulk(element))
+}

@@ -1,0 +1,158 @@
+//! Commands on lists. Those that address elements by index or by value are here; pushes and pops are in [`ends`].
+
+pub(super) mod ends;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use super::args::{Args, is};
+use super::elements::{bulks, count, index_range, position, read_end};
+use super::long::{self, Shape};
+use super::{Reply, State, Stop, parse_integer};
+use crate::collection::{Collection, End, List, Nodes};
+
+pub(super) fn llen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    Ok(count(state.open::<List>(key)?.len()))
+}
+
+/// The position that an index names, if the list has it. Redis parses an index only after it has found the list.
+fn locate(index: &[u8], list: &List) -> Result<Option<u64>, Reply> {
+    let index = parse_integer(index).ok_or(Reply::NOT_AN_INTEGER)?;
+    Ok(position(index, list.len()).filter(|&at| at < list.len()))
+}
+
+pub(super) fn lindex((key, index): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let list = state.open::<List>(key)?;
+    if list.exists() && let Some(at) = locate(index, &list)? {
+        return Ok(list.get(state, at)?.map_or(Reply::Null, Reply::Bulk));
+    }
+    Ok(Reply::Null)
+}
+
+pub(super) fn lset([key, index, element]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut list = state.open::<List>(key)?;
+    if !list.exists() {
+        return Err(Reply::error("ERR no such key").into());
+    }
+    let at = locate(index, &list)?.ok_or(Reply::error("ERR index out of range"))?;
+    list.set(state, at, element)?;
+    state.save(list)?;
+    Ok(Reply::OK)
+}
+
+/// Reads `key start stop`.
+pub(super) fn read_range<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, i64), Reply> {
+    Ok((args.word(), args.integer()?, args.integer()?))
+}
+
+pub(super) fn lrange((key, start, stop): (&Bytes, i64, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let list = state.open::<List>(key)?.into_inner();
+    let mut left = index_range(start, stop, list.len());
+    let len = left.end - left.start;
+    long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| list.page(nodes, &mut left, End::Front).map(bulks))
+}
+
+pub(super) fn ltrim((key, start, stop): (&Bytes, i64, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut list = state.open::<List>(key)?;
+    let keep = index_range(start, stop, list.len());
+    list.trim(state, keep)?;
+    // Redis sends the event even if nothing was removed.
+    if list.exists() && !list.is_changed() {
+        state.notify(key, ('l', "ltrim"), Some(List::TYPE));
+    }
+    state.save(list)?;
+    Ok(Reply::OK)
+}
+
+/// A key, the side of the pivot to insert at, the pivot, and the element.
+type Insertion<'a> = (&'a Bytes, End, &'a Bytes, &'a Bytes);
+
+pub(super) fn read_linsert<'a>(args: &mut Args<'a>) -> Result<Insertion<'a>, Reply> {
+    let (key, side) = (args.word(), read_end(args, ["before", "after"])?);
+    Ok((key, side, args.word(), args.word()))
+}
+
+pub(super) fn linsert((key, side, pivot, element): Insertion<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut list = state.open::<List>(key)?;
+    if list.exists() && !list.insert(state, pivot, side, element)? {
+        return Ok(Reply::Int(-1));
+    }
+    let len = list.len();
+    state.save(list)?;
+    Ok(count(len))
+}
+
+pub(super) fn read_lrem<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, &'a Bytes), Reply> {
+    Ok((args.word(), args.integer()?, args.word()))
+}
+
+pub(super) fn lrem((key, wanted, element): (&Bytes, i64, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut list = state.open::<List>(key)?;
+    let count_max = unlimited_if_zero(wanted.unsigned_abs());
+    let removed = list.remove(state, element, end_by_sign(wanted), count_max)?;
+    state.save(list)?;
+    Ok(count(removed))
+}
+
+/// The arguments of LPOS.
+pub(super) struct Search<'a> {
+    key: &'a Bytes,
+    element: &'a Bytes,
+    /// The first match to answer, from 1; negative to search from the back.
+    rank: i64,
+    count: Option<u64>,
+    max_len: u64,
+}
+
+pub(super) fn read_lpos<'a>(args: &mut Args<'a>) -> Result<Search<'a>, Reply> {
+    let mut search = Search { key: args.word(), element: args.word(), rank: 1, count: None, max_len: 0 };
+    while args.len() >= 2 {
+        let option = args.word();
+        if is(option, "rank") {
+            search.rank = read_rank(args)?;
+        } else if is(option, "count") {
+            search.count = Some(args.at_least(0, "ERR COUNT can't be negative")?);
+        } else if is(option, "maxlen") {
+            search.max_len = args.at_least(0, "ERR MAXLEN can't be negative")?;
+        } else {
+            return Err(Reply::SYNTAX);
+        }
+    }
+    args.end()?;
+    Ok(search)
+}
+
+fn read_rank(args: &mut Args<'_>) -> Result<i64, Reply> {
+    match args.integer()? {
+        0 => Err(Reply::error(
+            "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
+             or use negative to start from the end of the list",
+        )),
+        rank => Ok(rank),
+    }
+}
+
+pub(super) fn lpos(search: Search<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let list = state.open::<List>(search.key)?;
+    let skipped = search.rank.unsigned_abs() - 1;
+    let matches_max = skipped.saturating_add(search.count.map_or(1, unlimited_if_zero));
+    let (from, compared_max) = (end_by_sign(search.rank), unlimited_if_zero(search.max_len));
+    let mut found = list
+        .positions(state, search.element, from, matches_max, compared_max)?
+        .into_iter()
+        .skip(skipped.try_into().unwrap_or(usize::MAX))
+        .map(count);
+    Ok(match search.count {
+        Some(_) => Reply::Array(found.collect()),
+        None => found.next().unwrap_or(Reply::Null),
+    })
+}
+
+fn end_by_sign(number: i64) -> End {
+    if number < 0 { End::Back } else { End::Front }
+}
+
+fn unlimited_if_zero(limit: u64) -> u64 {
+    if limit == 0 { u64::MAX } else { limit }
+}

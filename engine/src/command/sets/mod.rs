@@ -1,0 +1,119 @@
+//! Commands on sets.
+
+pub(super) mod algebra;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::elements::{NOT_POSITIVE, Sample, Scan, bulks, count};
+use super::long::{self, Shape};
+use super::{Reply, State, Stop};
+use crate::collection::{Collection, Nodes, Pager, Picks, Set};
+
+pub(super) fn sadd((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut set = state.open::<Set>(key)?;
+    set.prefetch(state, members)?;
+    let mut added = 0;
+    for member in members {
+        added += i64::from(set.insert(state, member)?);
+    }
+    state.save(set)?;
+    Ok(Reply::Int(added))
+}
+
+pub(super) fn srem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut set = state.open::<Set>(key)?;
+    set.prefetch(state, members)?;
+    let mut removed = 0;
+    for member in members {
+        removed += i64::from(set.remove(state, member)?);
+    }
+    state.save(set)?;
+    Ok(Reply::Int(removed))
+}
+
+pub(super) fn smove([from, to, member]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut source = state.open::<Set>(from)?;
+    if !source.exists() || from == to {
+        return Ok(Reply::Int(source.contains(state, member)?.into()));
+    }
+    let mut destination = state.open::<Set>(to)?;
+    if !source.remove(state, member)? {
+        return Ok(Reply::Int(0));
+    }
+    destination.insert(state, member)?;
+    state.save_as(source, &[('s', "srem")])?;
+    state.save(destination)?;
+    Ok(Reply::Int(1))
+}
+
+pub(super) fn read_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
+    match (args.word(), args.len()) {
+        (key, 0) => Ok((key, None)),
+        (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
+        _ => Err(Reply::SYNTAX),
+    }
+}
+
+pub(super) fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut set = state.open::<Set>(key)?;
+    let mut random = state.random().fork();
+    let wanted = count.unwrap_or(1).try_into().unwrap_or(usize::MAX);
+    let mut members = set.random(state, &mut random, wanted, Picks::Distinct)?;
+    for member in &members {
+        set.remove(state, member)?;
+    }
+    state.save(set)?;
+    Ok(match count {
+        Some(_) => Reply::Set(bulks(members)),
+        None => members.pop().map_or(Reply::Null, Reply::Bulk),
+    })
+}
+
+pub(super) fn scard(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    Ok(count(state.open::<Set>(key)?.len()))
+}
+
+pub(super) fn sismember((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let is_member = state.open::<Set>(key)?.contains(state, member)?;
+    Ok(Reply::Int(is_member.into()))
+}
+
+pub(super) fn smismember((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<Set>(key)?;
+    set.prefetch(state, members)?;
+    let mut replies = Vec::with_capacity(members.len());
+    for member in members {
+        replies.push(Reply::Int(set.contains(state, member)?.into()));
+    }
+    Ok(Reply::Array(replies))
+}
+
+pub(super) fn smembers(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<Set>(key)?.into_inner();
+    let mut pager = Pager::default();
+    long::reply(state, Shape::Set, set.len(), move |nodes: &dyn Nodes| set.page(nodes, &mut pager).map(bulks))
+}
+
+pub(super) fn read_srandmember<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
+    Ok((args.word(), Sample::read(args, None)?))
+}
+
+pub(super) fn srandmember((key, sample): (&Bytes, Option<Sample>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<Set>(key)?;
+    let mut random = state.random().fork();
+    let Some(sample) = sample else {
+        let member = set.random(state, &mut random, 1, Picks::Distinct)?.pop();
+        return Ok(member.map_or(Reply::Null, Reply::Bulk));
+    };
+    let members = set.random(state, &mut random, sample.count(&*set)?, sample.picks)?;
+    Ok(Reply::Array(bulks(members)))
+}
+
+pub(super) fn sscan(scan: Scan<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<Set>(scan.key)?;
+    let (cursor, found) = set.scan(state, scan.cursor, scan.count(&*set)?)?;
+    Ok(scan.reply(cursor, found.into_iter().map(|member| (member, None))))
+}

@@ -1,0 +1,161 @@
+//! SORT and SORT_RO. ALPHA compares bytes, as Redis does in the C locale: replicas must agree on the order.
+
+mod patterns;
+#[cfg(test)]
+mod tests;
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::args::{Args, is};
+use super::elements::count;
+use super::{Reply, State, Stop};
+use crate::collection::{Collection, End, List, Set, SortedSet, Type};
+use crate::double;
+use patterns::Pattern;
+
+/// The options of SORT.
+#[derive(Default)]
+pub(super) struct Options<'a> {
+    /// Where the weights are, unless the elements are their own.
+    by: Option<Pattern<'a>>,
+    /// BY had a pattern without `*`, which asks for the collection's own order.
+    keeps_order: bool,
+    offset: u64,
+    count: Option<u64>,
+    get: Vec<Pattern<'a>>,
+    is_descending: bool,
+    is_alpha: bool,
+    destination: Option<&'a Bytes>,
+}
+
+pub(super) fn read_sort<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Options<'a>), Reply> {
+    let (key, mut options) = (args.word(), Options::default());
+    let may_store = args.command() == "sort";
+    while let Some(word) = args.next_word() {
+        match args.len() {
+            _ if is(word, "asc") => options.is_descending = false,
+            _ if is(word, "desc") => options.is_descending = true,
+            _ if is(word, "alpha") => options.is_alpha = true,
+            2.. if is(word, "limit") => {
+                options.offset = args.integer()?.try_into().unwrap_or(0);
+                options.count = args.integer()?.try_into().ok();
+            }
+            1.. if is(word, "store") && may_store => options.destination = args.next_word(),
+            1.. if is(word, "get") => options.get.push(Pattern::parse(args.word())),
+            1.. if is(word, "by") => match Pattern::parse(args.word()) {
+                pattern @ Pattern::Key { .. } => options.by = Some(pattern),
+                Pattern::Element | Pattern::Constant => options.keeps_order = true,
+            },
+            _ => return Err(Reply::SYNTAX),
+        }
+    }
+    if options.get.is_empty() {
+        options.get.push(Pattern::Element);
+    }
+    Ok((key, options))
+}
+
+pub(super) fn sort((key, mut options): (&Bytes, Options<'_>), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let of = state.meta(key)?.map_or(Type::List, |meta| meta.of);
+    // A set has no order of its own, and what is stored has to be reproducible.
+    if of == Type::Set && options.keeps_order && options.destination.is_some() {
+        (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
+    }
+    let elements = if options.keeps_order {
+        unsorted(key, of, &options, state)?
+    } else {
+        sorted(read(key, of, |len| 0..len, state)?, &options, state)?
+    };
+    let values = patterns::look_up(&options.get, &elements, state)?;
+    let Some(destination) = options.destination else {
+        let reply = |value: Option<Bytes>| value.map_or(Reply::Null, Reply::Bulk);
+        return Ok(Reply::Array(values.into_iter().map(reply).collect()));
+    };
+    let mut list = state.create::<List>(destination);
+    for value in &values {
+        list.push(state, End::Back, value.as_deref().unwrap_or_default())?;
+    }
+    state.save(list)?;
+    Ok(count(values.len() as u64))
+}
+
+/// The elements at the positions that `choose` returns for the collection's length.
+fn read(key: &Bytes, of: Type, choose: impl FnOnce(u64) -> Range<u64>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+    Ok(match of {
+        Type::List => {
+            let list = state.open::<List>(key)?;
+            list.range(state, choose(list.len()))?
+        }
+        Type::SortedSet => {
+            let set = state.open::<SortedSet>(key)?;
+            let scored = set.range(state, choose(set.len()))?;
+            scored.into_iter().map(|(member, _)| member).collect()
+        }
+        Type::Set => {
+            let mut members = state.open::<Set>(key)?.all(state)?;
+            let Range { start, end } = choose(members.len() as u64);
+            members.drain(start as usize..end as usize).collect()
+        }
+        _ => return Err(Reply::WRONG_TYPE.into()),
+    })
+}
+
+/// The elements within LIMIT, in the collection's own order or its reverse.
+fn unsorted(key: &Bytes, of: Type, options: &Options<'_>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+    if !options.is_descending || of == Type::Set {
+        return read(key, of, |len| options.window(len), state);
+    }
+    let mirrored = |len| {
+        let window = options.window(len);
+        len - window.end..len - window.start
+    };
+    let mut elements = read(key, of, mirrored, state)?;
+    elements.reverse();
+    Ok(elements)
+}
+
+/// The elements within LIMIT, in the order of their weights.
+fn sorted(elements: Vec<Bytes>, options: &Options<'_>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+    const NOT_A_SCORE: Reply = Reply::error("ERR One or more scores can't be converted into double");
+    let by = options.by.unwrap_or(Pattern::Element);
+    let weights = patterns::look_up(&[by], &elements, state)?;
+    if options.is_alpha {
+        return Ok(options.select(&elements, |a, b| weights[a].cmp(&weights[b])));
+    }
+    let scores: Vec<f64> = weights
+        .into_iter()
+        .map(|weight| weight.as_deref().map_or(Some(0.0), double::parse_sort_key))
+        .collect::<Option<_>>()
+        .ok_or(NOT_A_SCORE)?;
+    Ok(options.select(&elements, |a, b| {
+        let by_score = scores[a].partial_cmp(&scores[b]).unwrap_or(Ordering::Equal);
+        by_score.then_with(|| elements[a].cmp(&elements[b]))
+    }))
+}
+
+impl Options<'_> {
+    /// The positions within LIMIT, among `len` elements.
+    fn window(&self, len: u64) -> Range<u64> {
+        let start = self.offset.min(len);
+        start..start + self.count.unwrap_or(len).min(len - start)
+    }
+
+    /// Sorts no more than LIMIT needs. `ascending` compares two indexes; equal elements keep their order.
+    fn select(&self, elements: &[Bytes], ascending: impl Fn(usize, usize) -> Ordering) -> Vec<Bytes> {
+        let compare = |&a: &usize, &b: &usize| match self.is_descending {
+            true => ascending(b, a).then(a.cmp(&b)),
+            false => ascending(a, b).then(a.cmp(&b)),
+        };
+        let window = self.window(elements.len() as u64);
+        let (start, end) = (window.start as usize, window.end as usize);
+        let mut order: Vec<usize> = (0..elements.len()).collect();
+        if end < order.len() {
+            order.select_nth_unstable_by(end, compare);
+        }
+        order[..end].sort_unstable_by(compare);
+        order[start..end].iter().map(|&at| elements[at].clone()).collect()
+    }
+}
