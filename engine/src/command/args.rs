@@ -83,14 +83,6 @@ impl<'a> Args<'a> {
         (0..self.len()).map(|_| self.take()).collect()
     }
 
-    /// All words that are left, in place; none if they are shared.
-    pub(super) fn rest_mut(&mut self) -> &mut [Bytes] {
-        match &mut self.left {
-            Words::Exclusive(words) => words,
-            Words::Shared(_) => &mut [],
-        }
-    }
-
     /// Borrows the next `count` words, if so many are left.
     #[inline]
     pub(super) fn next_words(&mut self, count: usize) -> Option<&'a [Bytes]> {

@@ -88,7 +88,9 @@ impl<'a> MultiPop<'a> {
         let end = read_end(args, ends)?;
         let count = match args.next_word() {
             None => 1,
-            Some(word) if is(word, "count") && args.len() > 0 => args.at_least(1, "ERR count should be greater than 0")?,
+            Some(word) if is(word, "count") && args.len() > 0 => {
+                args.at_least(1, "ERR count should be greater than 0")?
+            }
             Some(_) => return Err(Reply::SYNTAX),
         };
         args.end()?;
@@ -125,8 +127,16 @@ impl Sample {
         if with_values && count.abs() > i64::MAX / 2 {
             return Err(Reply::error("ERR value is out of range"));
         }
-        let picks = if count < 0 { Picks::Repeating } else { Picks::Distinct };
-        Ok(Some(Self { count: count.unsigned_abs(), picks, with_values }))
+        let picks = if count < 0 {
+            Picks::Repeating
+        } else {
+            Picks::Distinct
+        };
+        Ok(Some(Self {
+            count: count.unsigned_abs(),
+            picks,
+            with_values,
+        }))
     }
 
     /// The number of elements to pick from a collection.
@@ -177,10 +187,15 @@ fn parse_cursor(word: &[u8]) -> Option<u64> {
 }
 
 fn read_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> {
-    let mut options = ScanOptions { pattern: None, count: 10 };
+    let mut options = ScanOptions {
+        pattern: None,
+        count: 10,
+    };
     while args.len() >= 2 {
         match args.word() {
-            word if is(word, "match") => options.pattern = args.next_word().filter(|pattern| *pattern != "*"),
+            word if is(word, "match") => {
+                options.pattern = args.next_word().filter(|pattern| *pattern != "*")
+            }
             word if is(word, "count") => match args.integer()? {
                 ..=0 => return Err(Reply::SYNTAX),
                 count => options.count = count.try_into().unwrap_or(usize::MAX),
@@ -203,13 +218,20 @@ impl Scan<'_> {
     }
 
     /// The reply with the next cursor and those elements that match, each with its value if the type has one.
-    pub(super) fn reply(self, cursor: u64, found: impl Iterator<Item = (Bytes, Option<Bytes>)>) -> Reply {
+    pub(super) fn reply(
+        self,
+        cursor: u64,
+        found: impl Iterator<Item = (Bytes, Option<Bytes>)>,
+    ) -> Reply {
         let wanted = self.options.ok().and_then(|options| options.pattern);
         let items = found
             .filter(|(name, _)| wanted.is_none_or(|wanted| pattern::matches(wanted, name)))
             .flat_map(|(name, value)| std::iter::once(name).chain(value))
             .map(Reply::Bulk);
-        Reply::Array(vec![Reply::text(cursor.to_string()), Reply::Array(items.collect())])
+        Reply::Array(vec![
+            Reply::text(cursor.to_string()),
+            Reply::Array(items.collect()),
+        ])
     }
 }
 
@@ -219,13 +241,20 @@ impl Scan<'_> {
 pub(super) fn assert_replies(lines: &[(&str, &str)]) {
     use crate::collection::Limits;
 
-    let large = Limits { packed_bytes: 0, node_bytes: 64 };
+    let large = Limits {
+        packed_bytes: 0,
+        node_bytes: 64,
+    };
     for limits in [Limits::default(), large] {
         let mut store = super::testing::Store::at(1_000_000).with_limits(limits);
         for (line, expected) in lines {
             let wrong_type = super::testing::show(&Reply::WRONG_TYPE);
             let reply = store.run(line).replace(&wrong_type, "-WRONGTYPE");
-            let events = if reply.starts_with('-') { String::new() } else { store.events() };
+            let events = if reply.starts_with('-') {
+                String::new()
+            } else {
+                store.events()
+            };
             let expected = expected.split_once(" | ").unwrap_or((expected, ""));
             assert_eq!((&*reply, &*events), expected, "{line}, {limits:?}");
         }

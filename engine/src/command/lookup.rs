@@ -147,22 +147,56 @@ mod tests {
         std::iter::once(spec.name.into()).chain(words).collect()
     }
 
+    /// The commands for which [`least`] does not find valid words.
+    const EXAMPLES: &[&str] = &[
+        "blmove a b left left 0",
+        "blmpop 0 1 k left",
+        "bzmpop 0 1 k min",
+        "explain dbsize",
+        "geoadd k 1 1 m",
+        "georadius k 1 1 1 m store to",
+        "georadius_ro k 1 1 1 m",
+        "georadiusbymember k a 1 m store to",
+        "georadiusbymember_ro k a 1 m",
+        "geosearch k frommember a byradius 1 m",
+        "geosearchstore to k frommember a byradius 1 m",
+        "linsert k before a b",
+        "lmove a b left left",
+        "lmpop 1 k left",
+        "object encoding k",
+        "sort k store to",
+        "xadd k * f v",
+        "xgroup destroy k g",
+        "xinfo groups k",
+        "xread streams k 0",
+        "xreadgroup group g c streams k >",
+        "xtrim k maxlen 1",
+        "zadd k 1 m",
+        "zlexcount k - +",
+        "zmpop 1 k min",
+        "zrangebylex k - +",
+        "zremrangebylex k - +",
+        "zrevrangebylex k + -",
+    ];
+
     #[test]
     fn rows_agree_with_the_commands_they_read() {
         for spec in TABLE.iter().filter(|spec| spec.is_about_keys()) {
-            let mut line = match spec.name {
-                "explain" => words("explain dbsize"),
-                "object" => words("object encoding 7"),
-                // Its argument is binary.
-                "restore" => continue,
-                _ => least(spec),
-            };
+            // Its argument is binary.
+            if spec.name == "restore" {
+                continue;
+            }
+            let example = EXAMPLES
+                .iter()
+                .map(|line| words(line))
+                .find(|line| line[0] == spec.name);
+            let mut line = example.unwrap_or_else(|| least(spec));
             let count = spec.key_positions(&line).count();
             let Ok(Parsed::Store(command)) = parse(&mut line) else {
                 panic!("{} does not take its least arity", spec.name);
             };
             assert_eq!(command.keys().count(), count, "keys of {}", spec.name);
-            if !matches!(spec.name, "explain" | "object") {
+            if spec.name != "explain" && !spec.is_container() {
                 let writes = spec.is(Flag::Write);
                 assert_eq!(command.is_write(), writes, "{}", spec.name);
                 assert_eq!(
@@ -172,7 +206,19 @@ mod tests {
                     spec.name
                 );
                 let removes = |used: &KeyUse| used.names.contains(&"delete");
-                let is_told = spec.event.is_some() || spec.key_uses().iter().all(removes);
+                // These choose their events as they run.
+                let chooses = [
+                    "blmove",
+                    "brpoplpush",
+                    "lmove",
+                    "rpoplpush",
+                    "xack",
+                    "xclaim",
+                    "xreadgroup",
+                ]
+                .contains(&spec.name);
+                let is_told =
+                    spec.event.is_some() || chooses || spec.key_uses().iter().all(removes);
                 assert!(is_told || !writes || count == 0, "event of {}", spec.name);
             }
         }

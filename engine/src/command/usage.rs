@@ -22,7 +22,9 @@ pub(super) fn arguments(usage: &str) -> Vec<Reply> {
     let spaced = usage
         .replace('[', " [ ")
         .replace(']', " ] ")
-.replace('<', " < ").replace('>', " > ").replace('|', " | ");
+        .replace('<', " < ")
+        .replace('>', " > ")
+        .replace('|', " | ");
     let mut words = spaced.split_whitespace();
     read(&mut words).0.iter().map(Argument::reply).collect()
 }
@@ -35,8 +37,8 @@ fn read<'a>(words: &mut impl Iterator<Item = &'a str>) -> (Vec<Argument>, bool) 
             None | Some("]" | ">") => break,
             Some("|") => alternatives.push(Argument::group(std::mem::take(&mut sequence))),
             Some("...") => repeats = true,
-Some("<") => sequence.push(Argument::group(read(words).0)),
-Some("[") => {
+            Some("<") => sequence.push(Argument::group(read(words).0)),
+            Some("[") => {
                 let (inner, inner_repeats) = read(words);
                 push_bracketed(&mut sequence, inner, inner_repeats);
             }
@@ -74,8 +76,8 @@ impl Argument {
             "pattern" => "pattern",
             "unix-seconds" | "unix-milliseconds" => "unix-time",
             "at-once" | "bytes-per-second" | "copies" | "count" | "cursor" | "decrement"
-            | "increment" | "index" | "milliseconds" | "n" | "numkeys" | "offset" | "rank" | "r" | "seconds" | "slot"
-            | "timeout" | "w" => "integer",
+            | "increment" | "index" | "milliseconds" | "n" | "numkeys" | "offset" | "rank"
+            | "r" | "seconds" | "slot" | "timeout" | "w" => "integer",
             _ => "string",
         };
         Self {
@@ -201,8 +203,11 @@ mod tests {
                 "key value [key value ...]",
                 "key:block*(key:key value:string)",
             ),
-("key <A | B> value", "key:key a:oneof(a:pure-token=A b:pure-token=B) value:string"),
-("[name ...]", "name:string?*"),
+            (
+                "key <A | B> value",
+                "key:key a:oneof(a:pure-token=A b:pure-token=B) value:string",
+            ),
+            ("[name ...]", "name:string?*"),
             ("[message]", "message:string?"),
             (
                 "key [NX | XX] [GET] [EX seconds | KEEPTTL]",

@@ -38,7 +38,10 @@ pub(super) fn hmset(assignments: Assignments<'_>, state: &mut State<'_>) -> Resu
     hset(assignments, state).map(|_| Reply::OK)
 }
 
-pub(super) fn hsetnx([key, field, value]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hsetnx(
+    [key, field, value]: [&Bytes; 3],
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
     if hash.contains(state, field)? {
         return Ok(Reply::Int(0));
@@ -48,7 +51,10 @@ pub(super) fn hsetnx([key, field, value]: [&Bytes; 3], state: &mut State<'_>) ->
     Ok(Reply::Int(1))
 }
 
-pub(super) fn hdel((key, fields): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hdel(
+    (key, fields): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
     hash.prefetch(state, fields)?;
     let mut removed = 0;
@@ -63,7 +69,10 @@ pub(super) fn read_hincrby<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a By
     Ok((args.word(), args.word(), args.integer()?))
 }
 
-pub(super) fn hincrby((key, field, by): (&Bytes, &Bytes, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hincrby(
+    (key, field, by): (&Bytes, &Bytes, i64),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
     let sum = hash
         .get(state, field)?
@@ -76,7 +85,9 @@ pub(super) fn hincrby((key, field, by): (&Bytes, &Bytes, i64), state: &mut State
     Ok(Reply::Int(sum))
 }
 
-pub(super) fn read_hincrbyfloat<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, Extended), Reply> {
+pub(super) fn read_hincrbyfloat<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, &'a Bytes, Extended), Reply> {
     let (key, field) = (args.word(), args.word());
     match Extended::parse(args.word()).ok_or(NOT_A_FLOAT)? {
         Extended::Infinite { .. } => Err(Reply::error("ERR value is NaN or Infinity")),
@@ -84,7 +95,10 @@ pub(super) fn read_hincrbyfloat<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &
     }
 }
 
-pub(super) fn hincrbyfloat((key, field, by): (&Bytes, &Bytes, Extended), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hincrbyfloat(
+    (key, field, by): (&Bytes, &Bytes, Extended),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
     let sum = hash
         .get(state, field)?
@@ -103,7 +117,10 @@ pub(super) fn hget((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Res
     Ok(value.map_or(Reply::Null, Reply::Bulk))
 }
 
-pub(super) fn hmget((key, fields): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hmget(
+    (key, fields): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let hash = state.open::<Hash>(key)?;
     hash.prefetch(state, fields)?;
     let mut values = Vec::with_capacity(fields.len());
@@ -113,12 +130,18 @@ pub(super) fn hmget((key, fields): (&Bytes, &[Bytes]), state: &mut State<'_>) ->
     Ok(Reply::Array(values))
 }
 
-pub(super) fn hexists((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hexists(
+    (key, field): (&Bytes, &Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let exists = state.open::<Hash>(key)?.contains(state, field)?;
     Ok(Reply::Int(exists.into()))
 }
 
-pub(super) fn hstrlen((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hstrlen(
+    (key, field): (&Bytes, &Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let value = state.open::<Hash>(key)?.get(state, field)?;
     Ok(count(value.map_or(0, |value| value.len() as u64)))
 }
@@ -140,7 +163,12 @@ pub(super) fn hvals(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
 }
 
 /// The reply with the chosen parts of every field and its value.
-fn whole<const N: usize>(key: &Bytes, shape: Shape, parts: fn((Bytes, Bytes)) -> [Bytes; N], state: &mut State<'_>) -> Result<Reply, Stop> {
+fn whole<const N: usize>(
+    key: &Bytes,
+    shape: Shape,
+    parts: fn((Bytes, Bytes)) -> [Bytes; N],
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let hash = state.open::<Hash>(key)?.into_inner();
     let mut pager = Pager::default();
     long::reply(state, shape, hash.len(), move |nodes: &dyn Nodes| {
@@ -149,11 +177,16 @@ fn whole<const N: usize>(key: &Bytes, shape: Shape, parts: fn((Bytes, Bytes)) ->
     })
 }
 
-pub(super) fn read_hrandfield<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
+pub(super) fn read_hrandfield<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, Option<Sample>), Reply> {
     Ok((args.word(), Sample::read(args, Some("withvalues"))?))
 }
 
-pub(super) fn hrandfield((key, sample): (&Bytes, Option<Sample>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn hrandfield(
+    (key, sample): (&Bytes, Option<Sample>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let hash = state.open::<Hash>(key)?;
     let mut random = state.random().fork();
     let Some(sample) = sample else {

@@ -19,29 +19,46 @@ fn pop_event(end: End) -> (char, &'static str) {
     ('l', if end == End::Front { "lpop" } else { "rpop" })
 }
 
-pub(in crate::command) fn lpush((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn lpush(
+    (key, elements): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     push(state.open(key)?, End::Front, elements, state)
 }
 
-pub(in crate::command) fn lpushx((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn lpushx(
+    (key, elements): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     match state.open::<List>(key)? {
         list if list.exists() => push(list, End::Front, elements, state),
         _ => Ok(Reply::Int(0)),
     }
 }
 
-pub(in crate::command) fn rpush((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn rpush(
+    (key, elements): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     push(state.open(key)?, End::Back, elements, state)
 }
 
-pub(in crate::command) fn rpushx((key, elements): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn rpushx(
+    (key, elements): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     match state.open::<List>(key)? {
         list if list.exists() => push(list, End::Back, elements, state),
         _ => Ok(Reply::Int(0)),
     }
 }
 
-fn push(mut list: Open<List>, end: End, elements: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+fn push(
+    mut list: Open<List>,
+    end: End,
+    elements: &[Bytes],
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     for element in elements {
         list.push(state, end, element)?;
     }
@@ -51,7 +68,12 @@ fn push(mut list: Open<List>, end: End, elements: &[Bytes], state: &mut State<'_
 }
 
 /// Removes up to `count` elements; `None` if the key is absent.
-fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Option<Vec<Reply>>, Stop> {
+fn take(
+    key: &Bytes,
+    end: End,
+    count: u64,
+    state: &mut State<'_>,
+) -> Result<Option<Vec<Reply>>, Stop> {
     let mut list = state.open::<List>(key)?;
     if !list.exists() {
         return Ok(None);
@@ -61,7 +83,9 @@ fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Opti
     Ok(Some(bulks(elements)))
 }
 
-pub(in crate::command) fn read_pop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
+pub(in crate::command) fn read_pop<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, Option<u64>), Reply> {
     match (args.word(), args.len()) {
         (key, 0) => Ok((key, None)),
         (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
@@ -69,11 +93,17 @@ pub(in crate::command) fn read_pop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes
     }
 }
 
-pub(in crate::command) fn lpop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn lpop(
+    (key, count): (&Bytes, Option<u64>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     pop(key, End::Front, count, state)
 }
 
-pub(in crate::command) fn rpop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn rpop(
+    (key, count): (&Bytes, Option<u64>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     pop(key, End::Back, count, state)
 }
 
@@ -124,7 +154,10 @@ pub(in crate::command) fn read_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPo
 pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in pop.keys {
         if let Some(elements) = take(key, pop.end, pop.count, state)? {
-            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), Reply::Array(elements)]));
+            return Ok(Reply::Array(vec![
+                Reply::Bulk(key.clone()),
+                Reply::Array(elements),
+            ]));
         }
     }
     Ok(Reply::NullArray)
@@ -139,20 +172,31 @@ pub(in crate::command) struct Move<'a> {
 }
 
 pub(in crate::command) fn read_lmove<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
-    let movement = Move { source: args.word(), destination: args.word(), from: read_end(args, ENDS)?, to: read_end(args, ENDS)? };
+    let movement = Move {
+        source: args.word(),
+        destination: args.word(),
+        from: read_end(args, ENDS)?,
+        to: read_end(args, ENDS)?,
+    };
     check_timeout(args)?;
     Ok(movement)
 }
 
 pub(in crate::command) fn read_rpoplpush<'a>(args: &mut Args<'a>) -> Result<Move<'a>, Reply> {
-    let movement = Move { source: args.word(), destination: args.word(), from: End::Back, to: End::Front };
+    let movement = Move {
+        source: args.word(),
+        destination: args.word(),
+        from: End::Back,
+        to: End::Front,
+    };
     check_timeout(args)?;
     Ok(movement)
 }
 
 /// Checks the last word of a blocking form. The arity of the others leaves no word.
 fn check_timeout(args: &mut Args<'_>) -> Result<(), Reply> {
-    args.next_word().map_or(Ok(()), |word| read_timeout(word).map(drop))
+    args.next_word()
+        .map_or(Ok(()), |word| read_timeout(word).map(drop))
 }
 
 pub(in crate::command) fn lmove(movement: Move<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {

@@ -24,13 +24,18 @@ fn locate(index: &[u8], list: &List) -> Result<Option<u64>, Reply> {
 
 pub(super) fn lindex((key, index): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
     let list = state.open::<List>(key)?;
-    if list.exists() && let Some(at) = locate(index, &list)? {
+    if list.exists()
+        && let Some(at) = locate(index, &list)?
+    {
         return Ok(list.get(state, at)?.map_or(Reply::Null, Reply::Bulk));
     }
     Ok(Reply::Null)
 }
 
-pub(super) fn lset([key, index, element]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn lset(
+    [key, index, element]: [&Bytes; 3],
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
     if !list.exists() {
         return Err(Reply::error("ERR no such key").into());
@@ -46,14 +51,22 @@ pub(super) fn read_range<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, i64
     Ok((args.word(), args.integer()?, args.integer()?))
 }
 
-pub(super) fn lrange((key, start, stop): (&Bytes, i64, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn lrange(
+    (key, start, stop): (&Bytes, i64, i64),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let list = state.open::<List>(key)?.into_inner();
     let mut left = index_range(start, stop, list.len());
     let len = left.end - left.start;
-    long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| list.page(nodes, &mut left, End::Front).map(bulks))
+    long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| {
+        list.page(nodes, &mut left, End::Front).map(bulks)
+    })
 }
 
-pub(super) fn ltrim((key, start, stop): (&Bytes, i64, i64), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn ltrim(
+    (key, start, stop): (&Bytes, i64, i64),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
     let keep = index_range(start, stop, list.len());
     list.trim(state, keep)?;
@@ -73,7 +86,10 @@ pub(super) fn read_linsert<'a>(args: &mut Args<'a>) -> Result<Insertion<'a>, Rep
     Ok((key, side, args.word(), args.word()))
 }
 
-pub(super) fn linsert((key, side, pivot, element): Insertion<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn linsert(
+    (key, side, pivot, element): Insertion<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
     if list.exists() && !list.insert(state, pivot, side, element)? {
         return Ok(Reply::Int(-1));
@@ -87,7 +103,10 @@ pub(super) fn read_lrem<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, &'a 
     Ok((args.word(), args.integer()?, args.word()))
 }
 
-pub(super) fn lrem((key, wanted, element): (&Bytes, i64, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn lrem(
+    (key, wanted, element): (&Bytes, i64, &Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
     let count_max = unlimited_if_zero(wanted.unsigned_abs());
     let removed = list.remove(state, element, end_by_sign(wanted), count_max)?;
@@ -106,7 +125,13 @@ pub(super) struct Search<'a> {
 }
 
 pub(super) fn read_lpos<'a>(args: &mut Args<'a>) -> Result<Search<'a>, Reply> {
-    let mut search = Search { key: args.word(), element: args.word(), rank: 1, count: None, max_len: 0 };
+    let mut search = Search {
+        key: args.word(),
+        element: args.word(),
+        rank: 1,
+        count: None,
+        max_len: 0,
+    };
     while args.len() >= 2 {
         let option = args.word();
         if is(option, "rank") {

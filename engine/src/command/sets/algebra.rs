@@ -26,20 +26,31 @@ pub(in crate::command) fn sdiff(keys: &[Bytes], state: &mut State<'_>) -> Result
     Ok(Reply::Set(bulks(difference(keys, state)?)))
 }
 
-pub(in crate::command) fn sinterstore((to, keys): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn sinterstore(
+    (to, keys): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     store(to, &intersection(keys, state)?, state)
 }
 
-pub(in crate::command) fn sunionstore((to, keys): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn sunionstore(
+    (to, keys): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     store(to, &union(keys, state)?, state)
 }
 
-pub(in crate::command) fn sdiffstore((to, keys): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn sdiffstore(
+    (to, keys): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     store(to, &difference(keys, state)?, state)
 }
 
 /// Reads the keys, and the limit if there is one.
-pub(in crate::command) fn read_sintercard<'a>(args: &mut Args<'a>) -> Result<(&'a [Bytes], Option<usize>), Reply> {
+pub(in crate::command) fn read_sintercard<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a [Bytes], Option<usize>), Reply> {
     const TOO_MANY: Reply = Reply::error("ERR Number of keys can't be greater than number of args");
     let keys = args.at_least(1, NO_KEYS)?.try_into().unwrap_or(usize::MAX);
     let keys = args.next_words(keys).ok_or(TOO_MANY)?;
@@ -53,7 +64,10 @@ pub(in crate::command) fn read_sintercard<'a>(args: &mut Args<'a>) -> Result<(&'
     Ok((keys, limit.try_into().ok().filter(|&limit| limit > 0)))
 }
 
-pub(in crate::command) fn sintercard((keys, limit): (&[Bytes], Option<usize>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(in crate::command) fn sintercard(
+    (keys, limit): (&[Bytes], Option<usize>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let Some(limit) = limit else {
         return Ok(count(intersection(keys, state)?.len() as u64));
     };
@@ -79,7 +93,10 @@ fn difference(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop>
     let sets = open(keys, state)?;
     let members = sets[0].all(state)?;
     // Reading a set costs its size, and searching it costs the size of the first one.
-    let (smaller, larger): (Vec<_>, Vec<_>) = sets.into_iter().skip(1).partition(|set| set.len() < members.len() as u64);
+    let (smaller, larger): (Vec<_>, Vec<_>) = sets
+        .into_iter()
+        .skip(1)
+        .partition(|set| set.len() < members.len() as u64);
     let excluded = members_of(&smaller, state)?;
     let mut members = filter(members, Keep::InNone, &larger, state)?;
     members.retain(|member| !excluded.contains(member));
@@ -93,7 +110,9 @@ fn union(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
 
 /// The set of each key. The arity guarantees at least one.
 fn open(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
-    keys.iter().map(|key| Ok(state.open::<Set>(key)?.into_inner())).collect()
+    keys.iter()
+        .map(|key| Ok(state.open::<Set>(key)?.into_inner()))
+        .collect()
 }
 
 fn open_smallest_first(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
@@ -117,7 +136,12 @@ enum Keep {
 }
 
 /// Those of `members` that are in all of the sets, or in none.
-fn filter(mut members: Vec<Bytes>, keep: Keep, sets: &[Set], nodes: &dyn Nodes) -> Result<Vec<Bytes>, Halt> {
+fn filter(
+    mut members: Vec<Bytes>,
+    keep: Keep,
+    sets: &[Set],
+    nodes: &dyn Nodes,
+) -> Result<Vec<Bytes>, Halt> {
     for set in sets {
         set.prefetch(nodes, &members)?;
         for member in std::mem::take(&mut members) {

@@ -12,7 +12,10 @@ use super::long::{self, Shape};
 use super::{Reply, State, Stop};
 use crate::collection::{Collection, Nodes, Pager, Picks, Set};
 
-pub(super) fn sadd((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn sadd(
+    (key, members): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut set = state.open::<Set>(key)?;
     set.prefetch(state, members)?;
     let mut added = 0;
@@ -23,7 +26,10 @@ pub(super) fn sadd((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) ->
     Ok(Reply::Int(added))
 }
 
-pub(super) fn srem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn srem(
+    (key, members): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut set = state.open::<Set>(key)?;
     set.prefetch(state, members)?;
     let mut removed = 0;
@@ -57,7 +63,10 @@ pub(super) fn read_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u6
     }
 }
 
-pub(super) fn spop((key, count): (&Bytes, Option<u64>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn spop(
+    (key, count): (&Bytes, Option<u64>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let mut set = state.open::<Set>(key)?;
     let mut random = state.random().fork();
     let wanted = count.unwrap_or(1).try_into().unwrap_or(usize::MAX);
@@ -76,12 +85,18 @@ pub(super) fn scard(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(count(state.open::<Set>(key)?.len()))
 }
 
-pub(super) fn sismember((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn sismember(
+    (key, member): (&Bytes, &Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let is_member = state.open::<Set>(key)?.contains(state, member)?;
     Ok(Reply::Int(is_member.into()))
 }
 
-pub(super) fn smismember((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn smismember(
+    (key, members): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?;
     set.prefetch(state, members)?;
     let mut replies = Vec::with_capacity(members.len());
@@ -94,14 +109,21 @@ pub(super) fn smismember((key, members): (&Bytes, &[Bytes]), state: &mut State<'
 pub(super) fn smembers(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?.into_inner();
     let mut pager = Pager::default();
-    long::reply(state, Shape::Set, set.len(), move |nodes: &dyn Nodes| set.page(nodes, &mut pager).map(bulks))
+    long::reply(state, Shape::Set, set.len(), move |nodes: &dyn Nodes| {
+        set.page(nodes, &mut pager).map(bulks)
+    })
 }
 
-pub(super) fn read_srandmember<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
+pub(super) fn read_srandmember<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, Option<Sample>), Reply> {
     Ok((args.word(), Sample::read(args, None)?))
 }
 
-pub(super) fn srandmember((key, sample): (&Bytes, Option<Sample>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn srandmember(
+    (key, sample): (&Bytes, Option<Sample>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?;
     let mut random = state.random().fork();
     let Some(sample) = sample else {

@@ -58,7 +58,10 @@ pub(super) fn read_sort<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Options<'
     Ok((key, options))
 }
 
-pub(super) fn sort((key, mut options): (&Bytes, Options<'_>), state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn sort(
+    (key, mut options): (&Bytes, Options<'_>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let of = state.meta(key)?.map_or(Type::List, |meta| meta.of);
     // A set has no order of its own, and what is stored has to be reproducible.
     if of == Type::Set && options.keeps_order && options.destination.is_some() {
@@ -83,7 +86,12 @@ pub(super) fn sort((key, mut options): (&Bytes, Options<'_>), state: &mut State<
 }
 
 /// The elements at the positions that `choose` returns for the collection's length.
-fn read(key: &Bytes, of: Type, choose: impl FnOnce(u64) -> Range<u64>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+fn read(
+    key: &Bytes,
+    of: Type,
+    choose: impl FnOnce(u64) -> Range<u64>,
+    state: &mut State<'_>,
+) -> Result<Vec<Bytes>, Stop> {
     Ok(match of {
         Type::List => {
             let list = state.open::<List>(key)?;
@@ -104,7 +112,12 @@ fn read(key: &Bytes, of: Type, choose: impl FnOnce(u64) -> Range<u64>, state: &m
 }
 
 /// The elements within LIMIT, in the collection's own order or its reverse.
-fn unsorted(key: &Bytes, of: Type, options: &Options<'_>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+fn unsorted(
+    key: &Bytes,
+    of: Type,
+    options: &Options<'_>,
+    state: &mut State<'_>,
+) -> Result<Vec<Bytes>, Stop> {
     if !options.is_descending || of == Type::Set {
         return read(key, of, |len| options.window(len), state);
     }
@@ -118,8 +131,13 @@ fn unsorted(key: &Bytes, of: Type, options: &Options<'_>, state: &mut State<'_>)
 }
 
 /// The elements within LIMIT, in the order of their weights.
-fn sorted(elements: Vec<Bytes>, options: &Options<'_>, state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
-    const NOT_A_SCORE: Reply = Reply::error("ERR One or more scores can't be converted into double");
+fn sorted(
+    elements: Vec<Bytes>,
+    options: &Options<'_>,
+    state: &mut State<'_>,
+) -> Result<Vec<Bytes>, Stop> {
+    const NOT_A_SCORE: Reply =
+        Reply::error("ERR One or more scores can't be converted into double");
     let by = options.by.unwrap_or(Pattern::Element);
     let weights = patterns::look_up(&[by], &elements, state)?;
     if options.is_alpha {
@@ -144,7 +162,11 @@ impl Options<'_> {
     }
 
     /// Sorts no more than LIMIT needs. `ascending` compares two indexes; equal elements keep their order.
-    fn select(&self, elements: &[Bytes], ascending: impl Fn(usize, usize) -> Ordering) -> Vec<Bytes> {
+    fn select(
+        &self,
+        elements: &[Bytes],
+        ascending: impl Fn(usize, usize) -> Ordering,
+    ) -> Vec<Bytes> {
         let compare = |&a: &usize, &b: &usize| match self.is_descending {
             true => ascending(b, a).then(a.cmp(&b)),
             false => ascending(a, b).then(a.cmp(&b)),
@@ -156,6 +178,9 @@ impl Options<'_> {
             order.select_nth_unstable_by(end, compare);
         }
         order[..end].sort_unstable_by(compare);
-        order[start..end].iter().map(|&at| elements[at].clone()).collect()
+        order[start..end]
+            .iter()
+            .map(|&at| elements[at].clone())
+            .collect()
     }
 }

@@ -14,7 +14,11 @@ pub(super) enum Pattern<'a> {
     /// Any other pattern without `*`. It names no value.
     Constant,
     /// `prefix*suffix` names a string, and `prefix*suffix->field` a field of a hash.
-    Key { prefix: &'a [u8], suffix: &'a [u8], field: Option<&'a [u8]> },
+    Key {
+        prefix: &'a [u8],
+        suffix: &'a [u8],
+        field: Option<&'a [u8]>,
+    },
 }
 
 impl<'a> Pattern<'a> {
@@ -29,14 +33,22 @@ impl<'a> Pattern<'a> {
             Some(arrow) => (&rest[..arrow], Some(&rest[arrow + 2..])),
             None => (rest, None),
         };
-        Self::Key { prefix, suffix, field }
+        Self::Key {
+            prefix,
+            suffix,
+            field,
+        }
     }
 
     fn value(self, element: &Bytes, state: &mut State<'_>) -> Result<Option<Bytes>, Stop> {
         let (key, field) = match self {
             Self::Element => return Ok(Some(element.clone())),
             Self::Constant => return Ok(None),
-            Self::Key { prefix, suffix, field } => (Bytes::from([prefix, element, suffix].concat()), field),
+            Self::Key {
+                prefix,
+                suffix,
+                field,
+            } => (Bytes::from([prefix, element, suffix].concat()), field),
         };
         Ok(match field {
             _ if key.len() > KEY_BYTES_MAX => None,
@@ -47,7 +59,11 @@ impl<'a> Pattern<'a> {
 }
 
 /// For each element, the value of each pattern. A key of the wrong type counts as absent.
-pub(super) fn look_up(patterns: &[Pattern<'_>], elements: &[Bytes], state: &mut State<'_>) -> Result<Vec<Option<Bytes>>, Stop> {
+pub(super) fn look_up(
+    patterns: &[Pattern<'_>],
+    elements: &[Bytes],
+    state: &mut State<'_>,
+) -> Result<Vec<Option<Bytes>>, Stop> {
     let (mut values, mut is_cold) = (Vec::with_capacity(elements.len()), false);
     for element in elements {
         for pattern in patterns {
@@ -60,5 +76,9 @@ pub(super) fn look_up(patterns: &[Pattern<'_>], elements: &[Bytes], state: &mut 
             }
         }
     }
-    if is_cold { Err(Halt::Cold.into()) } else { Ok(values) }
+    if is_cold {
+        Err(Halt::Cold.into())
+    } else {
+        Ok(values)
+    }
 }

@@ -19,7 +19,7 @@ pub(super) const ROWS: &[Spec] = &[
     Spec { name: "reset", arity: 1, group: Group::Connection, flags: &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy], keys: NO_KEY, since: "6.2.0", complexity: "O(1)", handler: ForSession(Session::Reset),
         arguments: "", summary: "Makes the connection as it was when it began.", ..ROW },
     Spec { name: "select", arity: 2, group: Group::Connection, flags: &[Loading, Stale, Fast], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Select),
-        arguments: "index", summary: "Chooses the database. There is one, 0.", ..ROW },
+        arguments: "index", summary: "Chooses the connection's database, from 0 to 15, in a cluster too.", ..ROW },
     Spec { name: "wait", arity: 3, group: Group::Connection, flags: &[NoScript], keys: NO_KEY, since: "3.0.0", complexity: "O(N), N the number of ranges", handler: ForSession(Session::Wait), tips: &["request_policy:all_shards", "response_policy:agg_min"],
         arguments: "copies timeout", summary: "Answers on how many other copies this connection's acknowledged writes are for certain: W - 1. It does so at once, whatever was asked for, as nothing more can be learned by waiting: ask before the write, with CONSISTENCY W.", ..ROW },
 ];

@@ -9,7 +9,7 @@ const PEXPIRE_CONDITIONS: &str = "key milliseconds [NX | XX | GT | LT]";
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
     Spec { name: "copy", arity: -3, group: Group::Generic, flags: &[Write, DenyOom], keys: TWO_KEYS, since: "6.2.0", complexity: "O(N), N the length of the value", handler: Store(moving::parse_copy), uses: &[READ, OVERWRITTEN], event: Some(('g', "copy_to")),
-        arguments: "source destination [DB destination-db] [REPLACE]", summary: "Gives a value a second key. Answers 1, or 0 if nothing was copied.", ..ROW },
+        arguments: "source destination [DB destination-db] [REPLACE]", summary: "Copies a value to another key, in the same database or another. Answers 1, or 0 if nothing was copied.", ..ROW },
     Spec { name: "del", arity: -2, group: Group::Generic, flags: &[Write], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
         arguments: "key [key ...]", summary: "Deletes keys. Answers how many there were.", ..ROW },
     Spec { name: "delete", arity: -2, group: Group::Generic, flags: &[Write], keys: ALL_KEYS, since: "0.1.0", complexity: "O(N), N the number of keys", handler: Store(keys::parse_del), uses: &[REMOVED], tips: SUM_BY_KEY,
