@@ -191,7 +191,13 @@ impl Cluster {
         options.arguments(["--zone", &zones[number % zones.len()]])
     }
 
-    fn data(&self, number: usize) -> PathBuf {
+    /// Sets how servers are started from now on.
+    pub fn set_server(&mut self, server: ServerOptions) {
+        self.options.server = server;
+    }
+
+    /// The directory of a node's store.
+    pub fn data(&self, number: usize) -> PathBuf {
         self.directory.join(format!("node-{number}"))
     }
 

@@ -35,6 +35,7 @@ pub struct ServerOptions {
     port: Option<u16>,
     in_cluster: bool,
     within: Vec<String>,
+    program: Option<PathBuf>,
 }
 
 impl Default for ServerOptions {
@@ -49,6 +50,7 @@ impl Default for ServerOptions {
             port: None,
             in_cluster: false,
             within: Vec::new(),
+            program: None,
         }
     }
 }
@@ -107,6 +109,13 @@ impl ServerOptions {
     #[must_use]
     pub fn within<A: Into<String>>(mut self, command: impl IntoIterator<Item = A>) -> Self {
         self.within = command.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Runs another program than this workspace's, such as an earlier version.
+    #[must_use]
+    pub fn program(mut self, program: &Path) -> Self {
+        self.program = Some(program.to_owned());
         self
     }
 
@@ -173,7 +182,10 @@ impl ServerOptions {
 
     /// The binary, by way of what it runs within.
     fn command(&self) -> io::Result<Command> {
-        let binary = binary()?;
+        let binary = match &self.program {
+            Some(program) => program,
+            None => binary()?,
+        };
         let Some((program, arguments)) = self.within.split_first() else {
             return Ok(Command::new(binary));
         };

@@ -81,6 +81,12 @@ pub enum Session {
     Unwatch,
     /// SLOWLOG and its subcommands.
     SlowLog,
+    /// SPUBLISH.
+    SPublish,
+    /// SSUBSCRIBE.
+    SSubscribe,
+    /// SUNSUBSCRIBE.
+    SUnsubscribe,
     /// SUBSCRIBE.
     Subscribe,
     /// TIME.

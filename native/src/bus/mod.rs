@@ -35,7 +35,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
@@ -50,6 +49,7 @@ use crate::server::Failure;
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};
 pub use peer::{Link, LinkState};
+pub use published::Published;
 pub use refusal::Refusal;
 pub use secret::Secret;
 pub(crate) use seek::Found;
@@ -214,15 +214,14 @@ impl Bus {
         }
     }
 
-    /// Passes what clients of other nodes publish to `hear`: a channel's name and a message. Only the first call
-    /// counts, and `hear` must not block.
-    pub fn on_published(&self, hear: impl Fn(Bytes, Bytes) + Send + Sync + 'static) {
+    /// Passes what clients of other nodes publish to `hear`. Only the first call counts, and `hear` must not block.
+    pub fn on_published(&self, hear: impl Fn(Published) + Send + Sync + 'static) {
         self.0.shared.listener.set(hear);
     }
 
     /// Tells the other members what a client has published here. False if it is too long for that.
-    pub fn publish(&self, channel: &[u8], message: &[u8]) -> bool {
-        let Some(payload) = published::encode(channel, message) else {
+    pub fn publish(&self, published: &Published) -> bool {
+        let Some(payload) = published::encode(published) else {
             return false;
         };
         let peers = self.0.shared.peers();

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use trilith::archive::ArchiveStats;
-use trilith::command::{Command, Encoder, Reply};
+use trilith::collection::Limits;
+use trilith::command::{Command, Databases, Encoder, Reply};
 use trilith::ring::driver::Consistency;
 
 use super::archive::Asked;
@@ -27,6 +28,23 @@ pub trait Backend: Clone + Send + Sync + 'static {
         how: Consistency,
     ) -> impl Future<Output = Vec<Reply>> + Send;
 
+    /// Runs a command that may wait for an element. `cancel` is first polled when the wait begins, and ends it with its
+    /// reply. The future must not be dropped. By default the command is tried once.
+    fn execute_blocking(
+        &self,
+        command: Command,
+        how: Consistency,
+        cancel: impl Future<Output = Reply> + Send,
+    ) -> impl Future<Output = Reply> + Send {
+        drop(cancel);
+        async move {
+            self.execute(vec![command], how)
+                .await
+                .pop()
+                .unwrap_or(Reply::NullArray)
+        }
+    }
+
     /// Answers a read at once if memory suffices, and if that is as strong as `how` wants. False, and
     /// nothing written, if not.
     fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool;
@@ -47,6 +65,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
         let _ = removes;
     }
 
+    /// Sets the sizes by which collections are stored from now on.
+    fn set_collection_limits(&self, limits: Limits) {
+        let _ = limits;
+    }
+
     /// Registers a server, whose clients are told what other nodes' clients publish and what happens to keys here.
     fn serve(&self, shared: &Arc<Shared>) {
         let _ = shared;
@@ -54,6 +77,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
 
     /// Figures for INFO and the metrics.
     fn stats(&self) -> impl Future<Output = Stats> + Send;
+
+    /// The keys in each database; `None` if they cannot be counted at present.
+    fn databases(&self) -> impl Future<Output = Option<Databases>> + Send {
+        async { None }
+    }
 
     /// Hands over to other nodes what only this one does, while it still answers: it is about to be closed.
     fn step_down(&self) -> impl Future<Output = ()> + Send {

@@ -7,7 +7,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use super::access::AccessSettings;
 use super::archive::ArchiveSettings;
-use super::live::{LimitSettings, WatchSettings};
+use super::live::{EncodingSettings, LimitSettings, WatchSettings};
 use super::manual::CompletionsArgs;
 use super::membership::Membership;
 use super::tls::TlsSettings;
@@ -164,6 +164,9 @@ pub struct Config {
     /// What is noted of the commands that are run.
     #[command(flatten)]
     pub watch: WatchSettings,
+    /// Redis's thresholds between its encodings.
+    #[command(flatten)]
+    pub encodings: EncodingSettings,
     /// Access control.
     #[command(flatten)]
     pub access: AccessSettings,
@@ -266,7 +269,7 @@ impl Config {
             ("appendfsync", self.appendfsync.name().to_owned()),
             ("bind", self.bind.to_string()),
             ("daemonize", "no".to_owned()),
-            ("databases", "1".to_owned()),
+            ("databases", "16".to_owned()),
             ("dir", self.data.display().to_string()),
             // What does not fit into memory stays on disk.
             ("maxmemory-policy", "noeviction".to_owned()),

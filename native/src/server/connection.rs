@@ -1,6 +1,7 @@
 //! One client's connection: read what is there, run all complete commands as one batch, write the replies.
 
 mod admit;
+mod blocking;
 mod own;
 mod transaction;
 mod wire;
@@ -13,8 +14,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use trilith::command::table::find;
-use trilith::command::{Command, KEY_EXISTS, Parsed, Reply, parse, restored_key};
-use trilith::ring::driver::View;
+use trilith::command::{Command, KEY_EXISTS, Long, Parsed, Protocol, Reply, parse, restored_key};
+use trilith::ring::driver::{Consistency, View};
 
 use super::attention::Cause;
 use super::backend::Backend;
@@ -58,6 +59,8 @@ pub struct Connection<B> {
     first: usize,
     /// What took long.
     slow: Vec<Slow>,
+    /// How long the last blocking command has taken, which the slow log leaves out.
+    waited: Duration,
     /// What was sent in one piece, to be counted.
     round: Round,
     /// The last command.
@@ -86,7 +89,11 @@ enum Slot {
     /// This reply to a RESTORE, unless the next one of the batch says that its key is there.
     Unless(Option<Which>, Reply),
     /// The next reply of the batch, which is EXEC's, and what it consists of.
-    Transaction(Vec<Part>),
+    Transaction {
+        parts: Vec<Part>,
+        /// The database to go back to if a transaction with a SELECT in it is not run.
+        selected_before: Option<u8>,
+    },
 }
 
 impl<B: Backend> Connection<B> {
@@ -107,6 +114,7 @@ impl<B: Backend> Connection<B> {
             request: 0,
             first: 0,
             slow: Vec::new(),
+            waited: Duration::ZERO,
             round: Round::default(),
             last: None,
             query_bytes: 0,
@@ -315,6 +323,7 @@ impl<B: Backend> Connection<B> {
                 if self.client.tracking.is_some() {
                     self.track(std::slice::from_ref(&command));
                 }
+                let command = command.in_database(self.client.database());
                 // Only what nothing waits for: replies keep the order of their commands.
                 if self.slots.is_empty()
                     && !command.is_write()
@@ -329,11 +338,16 @@ impl<B: Backend> Connection<B> {
                     }
                     return Ok(());
                 }
+                if command.may_block() {
+                    // Boxed, so that a connection's task is no larger for it.
+                    return Box::pin(self.take_blocking(command)).await;
+                }
                 self.push(command, Slot::Batch(which));
             }
             Ok(Parsed::Session(session)) => self.take_own(session, words).await?,
             Err(reply) if restored.is_some() => {
-                let command = Command::Exists(restored.into_iter().collect());
+                let command = Command::Exists(restored.into_iter().collect())
+                    .in_database(self.client.database());
                 match self.redirect(&command) {
                     Some(moved) => self.refuse(moved),
                     None => self.push(command, Slot::Unless(which, reply)),
@@ -405,10 +419,11 @@ impl<B: Backend> Connection<B> {
         let batch = std::mem::take(&mut self.batch);
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start(limit);
-        let replies = self
-            .backend
-            .execute(batch, self.client.cluster_session.consistency)
-            .await;
+        let how = Consistency {
+            streams: true,
+            ..self.client.cluster_session.consistency
+        };
+        let replies = self.backend.execute(batch, how).await;
         if let Some(limit) = limit {
             let took = watch.elapsed();
             if took >= limit {
@@ -443,9 +458,17 @@ impl<B: Backend> Connection<B> {
                     self.round.fail(which);
                     reply
                 }
-                Slot::Transaction(parts) => {
+                Slot::Transaction {
+                    parts,
+                    selected_before,
+                } => {
                     let reply = replies.next().unwrap_or(NO_REPLY);
                     self.shared.note_reply(&reply);
+                    if let Some(database) = selected_before
+                        && !matches!(reply, Reply::Array(_))
+                    {
+                        self.client.select(database);
+                    }
                     transaction::join(parts, reply, &mut self.round, &self.shared)
                 }
             };
@@ -456,6 +479,7 @@ impl<B: Backend> Connection<B> {
                     self.wire.send_bytes(&value).await?;
                     self.wire.out.extend_from_slice(b"\r\n");
                 }
+                Reply::Long(long) => send_long(long, protocol, &mut self.wire).await?,
                 reply => self.wire.encoder(protocol).reply(&reply),
             }
             if self.wire.out.len() >= SEND_BYTES {
@@ -464,6 +488,28 @@ impl<B: Backend> Connection<B> {
         }
         Ok(())
     }
+}
+
+/// Sends a long reply page by page, as fast as the client takes it.
+async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
+    if wire.is_mute {
+        return Ok(());
+    }
+    // The header promises all elements, so an error cannot be a reply any more.
+    let broken = |error| {
+        tracing::warn!(%error, "a connection is ended: the rest of a long reply cannot be read");
+        io::Error::other(error)
+    };
+    long.header(&mut wire.encoder(protocol));
+    while let Some(page) = long.next().await.map_err(broken)? {
+        long.write(&page, &mut wire.encoder(protocol));
+        if wire.out.len() >= SEND_BYTES {
+            wire.send().await?;
+        }
+        // Pages in memory and a fast client would keep the thread from other connections.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
 }
 
 fn has_stopped(stopping: &watch::Receiver<bool>) -> bool {

@@ -1,56 +1,42 @@
-//! Commands about databases, of which there is one: 0.
+//! SWAPDB, which is refused.
 
 use bytes::Bytes;
-use trilith::command::{Reply, Session, check_database, parse_integer};
+use trilith::command::{Reply, check_database, parse_integer};
 
-/// The reply to SELECT, MOVE or SWAPDB; `words` are all of it.
-pub fn answer(session: Session, words: &[Bytes]) -> Reply {
-    let chosen = match session {
-        Session::Move => check_database(&words[2]).and(Err(Reply::error(
-            "ERR source and destination objects are the same",
-        ))),
-        Session::SwapDb => {
-            let texts = ["ERR invalid first DB index", "ERR invalid second DB index"];
-            let is_number = |word: &Bytes| {
-                parse_integer(word).is_some_and(|number| i32::try_from(number).is_ok())
-            };
-            let wrong = words[1..]
-                .iter()
-                .zip(texts)
-                .find(|(word, _)| !is_number(word));
-            match wrong {
-                Some((_, text)) => Err(Reply::error(text)),
-                None => check_database(&words[1]).and(check_database(&words[2])),
-            }
+const NOT_SUPPORTED: Reply = Reply::error(
+    "ERR SWAPDB is not supported: a database is spread over all ranges, whose logs cannot swap two in one step",
+);
+
+/// The reply to SWAPDB. A database may be swapped with itself, which changes nothing.
+pub fn swap(first: &Bytes, second: &Bytes) -> Reply {
+    for (word, invalid) in [
+        (first, "ERR invalid first DB index"),
+        (second, "ERR invalid second DB index"),
+    ] {
+        if parse_integer(word).is_none_or(|number| i32::try_from(number).is_err()) {
+            return Reply::error(invalid);
         }
-        _ => check_database(&words[1]),
-    };
-    chosen.err().unwrap_or(Reply::OK)
+    }
+    match (check_database(first), check_database(second)) {
+        (Err(reply), _) | (_, Err(reply)) => reply,
+        (Ok(first), Ok(second)) if first == second => Reply::OK,
+        _ => NOT_SUPPORTED,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn ask(session: Session, line: &'static str) -> Reply {
-        let words: Vec<Bytes> = line
-            .split(' ')
-            .map(|word| Bytes::from_static(word.as_bytes()))
-            .collect();
-        answer(session, &words)
-    }
-
     #[test]
-    fn there_is_one_database() {
-        let out_of_range = Reply::error("ERR DB index is out of range");
-        assert_eq!(ask(Session::Select, "SELECT 0"), Reply::OK);
-        assert_eq!(ask(Session::Select, "SELECT 1"), out_of_range);
-        assert_eq!(ask(Session::SwapDb, "SWAPDB 0 0"), Reply::OK);
-        assert_eq!(ask(Session::SwapDb, "SWAPDB 0 1"), out_of_range);
-        let invalid = Reply::error("ERR invalid second DB index");
-        assert_eq!(ask(Session::SwapDb, "SWAPDB 0 x"), invalid);
-        assert_eq!(ask(Session::Move, "MOVE k 1"), out_of_range);
-        let same = Reply::error("ERR source and destination objects are the same");
-        assert_eq!(ask(Session::Move, "MOVE k 0"), same);
+    fn wrong_numbers_are_told_before_the_refusal() {
+        for (second, reply) in [
+            ("0", Reply::OK),
+            ("1", NOT_SUPPORTED),
+            ("16", Reply::error("ERR DB index is out of range")),
+            ("x", Reply::error("ERR invalid second DB index")),
+        ] {
+            assert_eq!(swap(&"0".into(), &second.into()), reply);
+        }
     }
 }

@@ -3,9 +3,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use trilith::command::{Reply, subcommand};
+use trilith::collection::Limits;
+use trilith::command::{Reply, parse_integer, subcommand};
 
 use super::backend::Backend;
+
+/// The least size of a collection's node that tests may ask for.
+const NODE_BYTES_MIN: usize = 64;
 
 /// The reply to DEBUG; `words` are all of it.
 pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
@@ -14,6 +18,13 @@ pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
         Err(reply) => return reply,
     };
     match (row.name, &words[2..]) {
+        ("collection-limits", [packed, node]) => match limits(packed, node) {
+            Some(limits) => {
+                backend.set_collection_limits(limits);
+                Reply::OK
+            }
+            None => Reply::NOT_AN_INTEGER,
+        },
         ("log", [message]) => {
             tracing::info!(message = %String::from_utf8_lossy(message), "DEBUG LOG");
             Reply::OK
@@ -38,4 +49,17 @@ pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
         }
         _ => row.help(),
     }
+}
+
+/// Limits between the least and the defaults: they are lowered to test large collections with little data.
+fn limits(packed: &[u8], node: &[u8]) -> Option<Limits> {
+    let size = |word, least, most| {
+        let bytes = usize::try_from(parse_integer(word)?).ok()?;
+        (least..=most).contains(&bytes).then_some(bytes)
+    };
+    let most = Limits::default();
+    Some(Limits {
+        packed_bytes: size(packed, 0, most.packed_bytes)?,
+        node_bytes: size(node, NODE_BYTES_MIN, most.node_bytes)?,
+    })
 }

@@ -5,23 +5,27 @@ use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
+use trilith::command::Databases;
 
 use super::archive;
-use super::backend::Stats;
+use super::backend::{Backend, Stats};
 use super::cluster::Figures;
 use super::live::Setting;
+use super::messages::Topic;
 use super::session::REDIS_VERSION;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
 
 type Lines = Vec<(&'static str, String)>;
 
 /// INFO's text. Without sections: all of them.
-pub fn text(
-    sections: &[Bytes],
-    shared: &Shared,
-    stats: &Stats,
-    cluster: Option<&Figures>,
-) -> String {
+pub async fn text(sections: &[Bytes], shared: &Shared, backend: &impl Backend) -> String {
+    let stats = &backend.stats().await;
+    let databases = match is_wanted(sections, "Keyspace") {
+        true => backend.databases().await,
+        false => None,
+    };
+    let figures = backend.cluster().map(Figures::of);
+    let cluster = figures.as_ref();
     let all: [(&str, String); 14] = [
         ("Server", joined(server(shared, cluster.is_some()))),
         ("Clients", joined(clients(shared))),
@@ -36,7 +40,7 @@ pub fn text(
         ("Latencystats", shared.calls.latencystats()),
         ("Cluster", joined(membership(cluster))),
         ("Store", joined(store(stats))),
-        ("Keyspace", joined(keyspace(stats))),
+        ("Keyspace", keyspace(&databases.unwrap_or_default())),
     ];
     let mut text = String::new();
     for (name, lines) in all {
@@ -117,7 +121,7 @@ fn clients(shared: &Shared) -> Lines {
             "maxclients",
             shared.live.get(Setting::MaxClients).to_string(),
         ),
-        ("blocked_clients", "0".into()),
+        ("blocked_clients", shared.clients.blocked().to_string()),
         (
             "tracking_clients",
             shared.tracked_keys.clients().to_string(),
@@ -193,8 +197,18 @@ fn totals(shared: &Shared, stats: &Stats) -> Lines {
         ("expired_keys", stats.expired.to_string()),
         // What memory cannot hold is on disk.
         ("evicted_keys", "0".into()),
-        ("pubsub_channels", shared.channels.names().len().to_string()),
-        ("pubsub_patterns", shared.channels.patterns().to_string()),
+        (
+            "pubsub_channels",
+            shared.channels.count(Topic::Channel).to_string(),
+        ),
+        (
+            "pubsub_patterns",
+            shared.channels.count(Topic::Pattern).to_string(),
+        ),
+        (
+            "pubsubshard_channels",
+            shared.channels.count(Topic::ShardChannel).to_string(),
+        ),
         (
             "tracking_total_keys",
             shared.tracked_keys.keys().to_string(),
@@ -249,15 +263,14 @@ fn store(stats: &Stats) -> Lines {
         .collect()
 }
 
-fn keyspace(stats: &Stats) -> Lines {
-    if stats.keys == 0 {
-        return Vec::new();
-    }
-    let line = format!(
-        "keys={},expires={},avg_ttl=0",
-        stats.keys, stats.keys_with_deadline
-    );
-    vec![("db0", line)]
+fn keyspace(databases: &Databases) -> String {
+    let databases = databases.iter().enumerate();
+    let used = databases.filter(|(_, counts)| counts.keys > 0);
+    used.map(|(number, counts)| {
+        let (keys, expires) = (counts.keys, counts.with_deadline);
+        format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n")
+    })
+    .collect()
 }
 
 /// A number of bytes with a unit, as Redis shows it.
@@ -336,6 +349,12 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         "Bytes to clients.",
         true,
         counters.bytes_out.load(Relaxed),
+    );
+    figure(
+        "blocked_clients",
+        "Clients that wait in a blocking command.",
+        false,
+        shared.clients.blocked() as u64,
     );
     figure("keys", "Keys in the store.", false, stats.keys);
     figure(

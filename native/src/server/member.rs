@@ -3,14 +3,17 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use trilith::Result;
-use trilith::command::{Command, Encoder, Reply};
+use trilith::collection::Limits;
+use trilith::command::{Command, Databases, Encoder, Reply};
 use trilith::ring::driver::{
     Consistency, Driver, DriverOptions, Opened, RangeStatus, Start, Transport, View,
 };
 use trilith::ring::meta::Proposal;
 use trilith::ring::{META, NodeId, Quorum, RangeId};
+use trilith::slot::RANGE_COUNT;
 
 use super::archive::{self, Asked};
 use super::backend::{Backend, Figure, Stats};
@@ -27,10 +30,13 @@ use super::room::Room;
 use super::shared::Shared;
 use super::store::{stats_of, store_options};
 use super::{standing, surroundings};
-use crate::bus::{Bus, BusConfig, LinkState, PORT_OFFSET, Secret, Tls, without_any};
+use crate::bus::{Bus, BusConfig, LinkState, PORT_OFFSET, Published, Secret, Tls, without_any};
 use crate::{FileStorage, NativeRuntime};
 
 type Node = Driver<FileStorage, NativeRuntime, Wire>;
+
+/// How long INFO waits for the counts of keys, which are not known for a while after a crash.
+const COUNT_WITHIN: Duration = Duration::from_secs(2);
 
 /// A node of a cluster. Cloning shares it.
 #[derive(Clone)]
@@ -233,6 +239,15 @@ impl Backend for Member {
         self.driver.execute(batch, how).await
     }
 
+    async fn execute_blocking(
+        &self,
+        command: Command,
+        how: Consistency,
+        cancel: impl Future<Output = Reply> + Send,
+    ) -> Reply {
+        self.driver.execute_blocking(command, how, cancel).await
+    }
+
     fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
         self.driver.execute_now(command, how, out)
     }
@@ -260,6 +275,10 @@ impl Backend for Member {
         self.driver.remove_expired(removes);
     }
 
+    fn set_collection_limits(&self, limits: Limits) {
+        self.driver.store().set_limits(limits);
+    }
+
     fn serve(&self, shared: &Arc<Shared>) {
         let driver = self.driver.clone();
         let (events, notifier) = KeyEvents::new(shared, move |range| driver.leads(range));
@@ -268,10 +287,10 @@ impl Backend for Member {
             tracing::error!("a server was given two nodes: changes of keys are told of the first");
         }
         let clients = Arc::downgrade(shared);
-        self.bus.on_published(move |channel, message| {
+        self.bus.on_published(move |published| {
             if let Some(shared) = clients.upgrade() {
                 let most = shared.live.size(Setting::PubSubBufferLimit);
-                shared.channels.publish(&channel, &message, most);
+                shared.channels.deliver(&published, most);
             }
         });
     }
@@ -365,6 +384,12 @@ impl Backend for Member {
         stats
     }
 
+    async fn databases(&self) -> Option<Databases> {
+        let ranges: Vec<RangeId> = (0..RangeId::from(RANGE_COUNT)).collect();
+        let counted = self.driver.store().databases(&ranges);
+        tokio::time::timeout(COUNT_WITHIN, counted).await.ok()?.ok()
+    }
+
     async fn step_down(&self) {
         self.driver.step_down().await;
     }
@@ -443,8 +468,8 @@ impl Cluster for Member {
         self.driver.propose(proposal).await
     }
 
-    fn publish(&self, channel: &[u8], message: &[u8]) -> bool {
-        self.bus.publish(channel, message)
+    fn publish(&self, published: &Published) -> bool {
+        self.bus.publish(published)
     }
 
     fn hand_over(&self, range: RangeId, to: Option<NodeId>) {

@@ -13,16 +13,22 @@ use super::shared::{Shared, resident_bytes};
 const RECORD_BYTES: i64 = 64;
 
 /// Answers MEMORY; `words` are all of it.
-pub async fn answer<B: Backend>(words: &[Bytes], shared: &Shared, backend: &B) -> Reply {
+pub async fn answer<B: Backend>(
+    words: &[Bytes],
+    database: u8,
+    shared: &Shared,
+    backend: &B,
+) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
     match (row.name, &words[2..]) {
-        ("usage", [key]) => usage(key, backend).await,
+        ("usage", [key]) => usage(key, database, backend).await,
         ("usage", [key, word, count]) if word.eq_ignore_ascii_case(b"samples") => {
             match parse_integer(count) {
-                Some(_) => usage(key, backend).await,
+                Some(..0) => Reply::SYNTAX,
+                Some(_) => usage(key, database, backend).await,
                 None => Reply::NOT_AN_INTEGER,
             }
         }
@@ -35,10 +41,10 @@ pub async fn answer<B: Backend>(words: &[Bytes], shared: &Shared, backend: &B) -
     }
 }
 
-async fn usage<B: Backend>(key: &Bytes, backend: &B) -> Reply {
+async fn usage<B: Backend>(key: &Bytes, database: u8, backend: &B) -> Reply {
     let asked = vec![
-        Command::Exists(vec![key.clone()]),
-        Command::StrLen(key.clone()),
+        Command::Exists(vec![key.clone()]).in_database(database),
+        Command::StrLen(key.clone()).in_database(database),
     ];
     let replies = backend.execute(asked, Consistency::default()).await;
     match &replies[..] {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith::command::{Protocol, Reply, Session, answer_command, parse_integer, subcommand};
+use trilith::command::{
+    Protocol, Reply, Session, answer_command, check_database, parse_integer, subcommand,
+};
 
 use super::access::{Pass, WRONG_PASSWORD};
 use super::archive::Asked;
@@ -25,6 +27,8 @@ pub struct Client {
     pub pass: Pass,
     /// The protocol it asked for.
     pub protocol: Protocol,
+    /// The database it has selected.
+    database: u8,
     /// What it has said about the cluster.
     pub cluster_session: ClusterSession,
     /// What it has watched, and gathered since MULTI.
@@ -111,6 +115,9 @@ pub fn waits_for_replies(session: Session) -> bool {
             | Session::Save
             | Session::Shutdown
             | Session::SlowLog
+            | Session::SPublish
+            | Session::SSubscribe
+            | Session::SUnsubscribe
             | Session::Subscribe
             | Session::Unsubscribe
             | Session::Wait
@@ -128,6 +135,7 @@ impl Client {
         Self {
             pass: shared.access.stranger(),
             protocol: Protocol::Resp2,
+            database: 0,
             cluster_session: ClusterSession::new(reached),
             multi: Multi::default(),
             subscriptions: Subscriptions::new(Arc::clone(shared), Arc::clone(&entry)),
@@ -145,7 +153,14 @@ impl Client {
             Session::Auth => self.authenticate(&words[1..], shared),
             Session::Ping => self.ping(words),
             Session::Echo => Reply::Bulk(std::mem::take(&mut words[1])),
-            Session::Move | Session::Select | Session::SwapDb => databases::answer(session, words),
+            Session::Select => match check_database(&words[1]) {
+                Ok(database) => {
+                    self.select(database);
+                    Reply::OK
+                }
+                Err(reply) => reply,
+            },
+            Session::SwapDb => databases::swap(&words[1], &words[2]),
             Session::Discard
             | Session::Exec
             | Session::Multi
@@ -195,6 +210,9 @@ impl Client {
             | Session::Subscribe
             | Session::PSubscribe
             | Session::Unsubscribe
+            | Session::SPublish
+            | Session::SSubscribe
+            | Session::SUnsubscribe
             | Session::PUnsubscribe => return Answer::Messages,
             Session::Function => function(words),
             Session::Latency if is_histogram(words) => shared.calls.histograms(&words[2..]),
@@ -208,10 +226,22 @@ impl Client {
         })
     }
 
+    /// The database it has selected.
+    pub fn database(&self) -> u8 {
+        self.database
+    }
+
+    /// Selects the database of the commands that follow.
+    pub fn select(&mut self, database: u8) {
+        self.database = database;
+        self.entry.change(|facts| facts.database = database);
+    }
+
     /// As it was when it connected.
     fn reset(&mut self, shared: &Shared) {
         self.pass = shared.access.stranger();
         self.protocol = Protocol::Resp2;
+        self.database = 0;
         self.cluster_session = ClusterSession::new(self.cluster_session.reached.clone());
         self.multi = Multi::default();
         self.subscriptions.clear();

@@ -85,7 +85,7 @@ async fn replies_keep_the_order_of_their_commands() {
     let mut client = server.connect().await;
     send(
         &mut client,
-        b"GET a\r\nPING\r\nSET a 1\r\nGET a\r\nNOPE\r\nPING hi\r\nINCR a\r\nGET a\r\nSELECT 0\r\nSELECT 1\r\nGET\r\n",
+        b"GET a\r\nPING\r\nSET a 1\r\nGET a\r\nNOPE\r\nPING hi\r\nINCR a\r\nGET a\r\nSELECT 0\r\nSELECT 16\r\nGET\r\n",
     )
     .await;
     expect(

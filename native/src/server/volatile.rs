@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use trilith::command::{self, Command, Encoder, Reply, ScanArgs, Type, pattern};
+use trilith::command::{self, Command, Databases, Encoder, Reply, ScanArgs, Type, pattern};
 use trilith::ring::driver::Consistency;
 
 use super::backend::{Backend, Stats};
@@ -103,6 +103,16 @@ impl Backend for Volatile {
             keys_with_deadline: keys.values().filter(|value| value.deadline_ms != 0).count() as u64,
             ..Stats::default()
         }
+    }
+
+    async fn databases(&self) -> Option<Databases> {
+        let mut databases = Databases::default();
+        for ((database, _), value) in self.lock().keys() {
+            let counts = &mut databases[usize::from(database)];
+            counts.keys += 1;
+            counts.with_deadline += i64::from(value.deadline_ms != 0);
+        }
+        Some(databases)
     }
 
     async fn close(&self) -> trilith::Result<()> {

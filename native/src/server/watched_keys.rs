@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use trilith::command::DATABASES;
 
 /// The keys that clients watch at present.
 #[derive(Debug, Default)]
@@ -22,13 +23,15 @@ pub struct WatchedKeys {
 #[derive(Debug, Default)]
 struct Changes {
     watchers: usize,
-    changes: u64,
+    /// In each database.
+    changes: [u64; DATABASES as usize],
 }
 
 /// One connection's watch on a key, until it is dropped.
 #[derive(Debug)]
 pub struct Watch {
     keys: Arc<WatchedKeys>,
+    database: u8,
     key: Bytes,
     since: u64,
 }
@@ -40,30 +43,36 @@ impl WatchedKeys {
     }
 
     /// Watches a key from now on.
-    pub fn watch(self: &Arc<Self>, key: Bytes) -> Watch {
+    pub fn watch(self: &Arc<Self>, database: u8, key: Bytes) -> Watch {
         let mut keys = self.keys.lock();
         let changes = keys.entry(key.clone()).or_default();
         changes.watchers += 1;
-        let since = changes.changes;
+        let since = changes.changes[usize::from(database)];
         self.count.store(keys.len(), SeqCst);
         Watch {
             keys: Arc::clone(self),
+            database,
             key,
             since,
         }
     }
 
     /// A key was written to.
-    pub fn touch(&self, key: &[u8]) {
+    pub fn touch(&self, database: u8, key: &[u8]) {
         if self.is_any()
             && let Some(changes) = self.keys.lock().get_mut(key)
         {
-            changes.changes += 1;
+            changes.changes[usize::from(database)] += 1;
         }
     }
 }
 
 impl Watch {
+    /// The key's database.
+    pub fn database(&self) -> u8 {
+        self.database
+    }
+
     /// The key.
     pub fn key(&self) -> &Bytes {
         &self.key
@@ -73,7 +82,7 @@ impl Watch {
     pub fn is_touched(&self) -> bool {
         let keys = self.keys.keys.lock();
         keys.get(&self.key)
-            .is_none_or(|changes| changes.changes != self.since)
+            .is_none_or(|changes| changes.changes[usize::from(self.database)] != self.since)
     }
 }
 
@@ -97,11 +106,12 @@ mod tests {
     #[test]
     fn a_write_is_seen_by_all_who_watched_before_it() {
         let keys = Arc::new(WatchedKeys::default());
-        let watch = || keys.watch(Bytes::from_static(b"k"));
+        let watch = || keys.watch(1, Bytes::from_static(b"k"));
         let before = watch();
-        keys.touch(b"other");
+        keys.touch(1, b"other");
+        keys.touch(0, b"k");
         assert!(!before.is_touched());
-        keys.touch(b"k");
+        keys.touch(1, b"k");
         let after = watch();
         assert!(before.is_touched() && !after.is_touched());
         drop(before);

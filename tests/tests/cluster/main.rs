@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 #[cfg(unix)]
+mod collections;
+#[cfg(unix)]
 mod local;
 
 use std::path::Path;

@@ -4,8 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod blocking;
 mod clients;
+mod collections;
 mod crowd;
+mod databases;
 mod foreign;
 mod hostile;
 mod messages;

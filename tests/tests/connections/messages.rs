@@ -2,7 +2,7 @@
 
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-use super::trial::{Trial, await_that, say};
+use super::trial::{Trial, await_that, converse, hear, say};
 
 #[test]
 fn subscribers_hear_what_is_published_in_either_protocol() {
@@ -120,4 +120,32 @@ fn changes_of_keys_are_told_by_the_names_of_redis() {
     say(&mut client, "SET k v");
     assert_eq!(say(&mut client, "PUBLISH __keyx__:end x"), "1");
     assert_eq!(told(), "[__keyx__:end x]");
+}
+
+#[test]
+fn shard_channels_are_others_than_plain_ones() {
+    let trial = Trial::new(&[]);
+    let (mut client, mut other) = (trial.connect(), trial.connect());
+    converse(
+        &mut client,
+        &[
+            ("PSUBSCRIBE *", "[psubscribe * 1]"),
+            ("SSUBSCRIBE c", "[ssubscribe c 1]"),
+        ],
+    );
+    assert!(say(&mut other, "CLIENT LIST").contains(" sub=0 psub=1 ssub=1 "));
+    converse(
+        &mut other,
+        &[
+            ("PUBSUB CHANNELS", "[]"),
+            ("PUBSUB SHARDCHANNELS", "[c]"),
+            ("PUBSUB SHARDNUMSUB c d", "[c 1 d 0]"),
+            ("SPUBLISH c first", "1"),
+            ("PUBLISH c second", "1"),
+        ],
+    );
+    assert_eq!(hear(&mut client), "[smessage c first]");
+    assert_eq!(hear(&mut client), "[pmessage * c second]");
+    assert_eq!(say(&mut client, "SUNSUBSCRIBE"), "[sunsubscribe c 0]");
+    assert_eq!(say(&mut other, "SPUBLISH c third"), "0");
 }

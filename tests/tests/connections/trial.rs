@@ -74,6 +74,27 @@ pub fn say(client: &mut Client, line: &str) -> String {
     shown(ask(client, line))
 }
 
+/// Sends each line, and compares the reply as it is shown.
+#[track_caller]
+pub fn converse(client: &mut Client, lines: &[(&str, &str)]) {
+    for (line, reply) in lines {
+        assert_eq!(say(client, line), *reply, "{line}");
+    }
+}
+
+/// Sends inline commands in one piece, and shows so many of the replies.
+pub fn pipe(client: &mut Client, lines: &[&str], replies: usize) -> Vec<String> {
+    client
+        .send((lines.join("\r\n") + "\r\n").as_bytes())
+        .unwrap();
+    (0..replies).map(|_| hear(client)).collect()
+}
+
+/// Shows the next reply or message.
+pub fn hear(client: &mut Client) -> String {
+    shown(client.receive().unwrap())
+}
+
 /// Waits until something holds.
 #[track_caller]
 pub fn await_that(what: &str, mut holds: impl FnMut() -> bool) {

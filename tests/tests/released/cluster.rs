@@ -3,11 +3,14 @@
 use std::io;
 use std::path::Path;
 use std::thread;
+use std::time::Duration;
 
+use trilith_tests::cluster::await_some;
 use trilith_tests::server::cluster_port;
 use trilith_tests::{Server, ServerOptions};
 
 use crate::held::{assert_has, await_answers, unpack, versions};
+use crate::upgrade::{refuses_types, takes_types};
 
 /// Starts all nodes at once, at other addresses than they had: each is told where one of the others is.
 fn start(directory: &Path) -> io::Result<Vec<Server>> {
@@ -39,4 +42,36 @@ fn a_cluster_has_every_key_at_every_node() -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+#[test]
+fn new_types_wait_for_the_last_member_and_then_stay() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let oldest = &versions()[0];
+    let directory = unpack(oldest, "cluster", root.path());
+    let ports = [cluster_port()?, cluster_port()?, cluster_port()?];
+    let start = |number: usize, other: usize| {
+        let other = format!("127.0.0.1:{}", ports[other]);
+        let options = ServerOptions::default()
+            .port(ports[number])
+            .arguments(["--join", &other]);
+        options.start(&directory.join(format!("node-{}", number + 1)))
+    };
+    let await_types = |node: &Server| {
+        let mut client = node.connect()?;
+        await_some("the new types", Duration::from_secs(60), || {
+            takes_types(&mut client).then_some(())
+        })
+    };
+    let (first, _second) = (start(0, 1)?, start(1, 0)?);
+    await_answers(&mut first.connect()?, oldest, "cluster")?;
+    // The leader of the meta range looks once a second whether the upgrade is complete.
+    thread::sleep(Duration::from_secs(2));
+    assert!(refuses_types(&mut first.connect()?));
+
+    let last = start(2, 0)?;
+    await_types(&first)?;
+    last.kill()?;
+    first.kill()?;
+    await_types(&start(0, 1)?)
 }

@@ -4,3 +4,4 @@
 mod cluster;
 mod held;
 mod node;
+mod upgrade;

@@ -122,6 +122,7 @@ fn dry_run(user: Option<std::sync::Arc<User>>, words: &[Bytes]) -> Reply {
     let what = match denied {
         Denied::Command => format!("run the '{}' command", full_name(spec, command)),
         Denied::Key(at) => format!("access the '{}' key", text(&command[at])),
+        Denied::Pattern(option) => format!("use the {option} option of SORT"),
         Denied::Channel(at) => format!("access the '{}' channel", text(&command[at])),
     };
     Reply::text(format!("This user has no permissions to {what}"))

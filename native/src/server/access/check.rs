@@ -16,6 +16,8 @@ pub enum Denied {
     Key(usize),
     /// To use the channel that is this word of it.
     Channel(usize),
+    /// To read the keys that this option of SORT makes from a pattern, which may be any.
+    Pattern(&'static str),
 }
 
 impl User {
@@ -57,10 +59,15 @@ impl Selector {
                 return Err(Denied::Key(position));
             }
         }
+        if let Some(option) = spec.pattern_option(&words[1..])
+            && !self.reads_all_keys()
+        {
+            return Err(Denied::Pattern(option));
+        }
         let (channels, is_pattern) = match spec.name {
-            "subscribe" => (1..words.len(), false),
+            "subscribe" | "ssubscribe" => (1..words.len(), false),
             "psubscribe" => (1..words.len(), true),
-            "publish" => (1..2, false),
+            "publish" | "spublish" => (1..2, false),
             _ => (0..0, false),
         };
         for position in channels {
@@ -76,7 +83,7 @@ impl Denied {
     /// Counted from so many words earlier.
     fn further(self, words: usize) -> Self {
         match self {
-            Self::Command => self,
+            Self::Command | Self::Pattern(_) => self,
             Self::Key(position) => Self::Key(position + words),
             Self::Channel(position) => Self::Channel(position + words),
         }
@@ -92,7 +99,7 @@ fn inner(words: &[Bytes]) -> Option<(&'static Spec, usize)> {
 
 /// Where the keys are among the words, and what is done with them.
 fn keys(spec: &Spec, words: &[Bytes]) -> Vec<(usize, Use)> {
-    let positions = spec.keys.positions(words.len());
+    let positions = spec.key_positions(words);
     positions
         .map(|position| {
             let used = spec.key_use(words, position);

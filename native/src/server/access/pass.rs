@@ -115,6 +115,7 @@ impl Access {
         let (reason, object) = match denied {
             Denied::Command => ("command", full_name(spec, words)),
             Denied::Key(at) => ("key", text(&words[at])),
+            Denied::Pattern(_) => ("key", "*".to_owned()),
             Denied::Channel(at) => ("channel", text(&words[at])),
         };
         Some(Refusal::Denied {
@@ -136,6 +137,10 @@ fn told(denied: Denied, spec: &'static Spec, words: &[Bytes]) -> Reply {
         ),
         Denied::Key(_) => Reply::error(
             "NOPERM this user has no permissions to access one of the keys used as arguments",
+        ),
+        Denied::Pattern(option) => Reply::Error(
+            format!("ERR {option} option of SORT denied due to insufficient ACL permissions.")
+                .into(),
         ),
         Denied::Channel(_) => Reply::error(
             "NOPERM this user has no permissions to access one of the channels used as arguments",

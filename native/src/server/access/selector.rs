@@ -68,6 +68,14 @@ impl Selector {
         })
     }
 
+    /// Whether every key may be read, whatever its name.
+    pub fn reads_all_keys(&self) -> bool {
+        let reads_all = |pattern: &KeyPattern| pattern.allows.reads && pattern.glob == "*";
+        self.keys
+            .as_ref()
+            .is_none_or(|patterns| patterns.iter().any(reads_all))
+    }
+
     /// Whether a channel may be used, or a pattern of channels: that has to be allowed as it is.
     pub fn allows_channel(&self, channel: &[u8], is_pattern: bool) -> bool {
         let Some(patterns) = &self.channels else {

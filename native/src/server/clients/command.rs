@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use trilith::command::{Reply, parse_integer, subcommand};
 
-use super::{kill, list};
+use super::{Clients, kill, list};
 use crate::server::attention::Cause;
 use crate::server::session::{Answer, Client, Replies};
 use crate::server::shared::Shared;
@@ -77,7 +77,7 @@ pub fn answer(words: &[Bytes], client: &mut Client, shared: &Shared) -> Answer {
         }
         ("trackinginfo", _) => tracking::info(client.tracking.as_ref()),
         ("getredir", _) => tracking::redirect(client.tracking.as_ref()),
-        ("unblock", [id, how @ ..]) => unblock(id, how),
+        ("unblock", [id, how @ ..]) => unblock(id, how, &shared.clients),
         ("caching", [switch]) => tracking::caching(switch, client.tracking.as_mut()),
         _ => Reply::SYNTAX,
     })
@@ -100,16 +100,25 @@ fn set_info(attribute: &Bytes, value: &Bytes, client: &Client) -> Reply {
     Reply::OK
 }
 
-/// No client is ever blocked.
-fn unblock(id: &Bytes, how: &[Bytes]) -> Reply {
+fn unblock(id: &Bytes, how: &[Bytes], clients: &Clients) -> Reply {
     let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    match how {
-        [] => {}
-        [how] if is(how, "timeout") || is(how, "error") => {}
+    let reply = match how {
+        [] => Reply::NullArray,
+        [how] if is(how, "timeout") => Reply::NullArray,
+        [how] if is(how, "error") => Reply::error("UNBLOCKED client unblocked via CLIENT UNBLOCK"),
         [_] => return Reply::error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
         _ => return Reply::SYNTAX,
-    }
-    parse_integer(id).map_or(Reply::NOT_AN_INTEGER, |_| Reply::Int(0))
+    };
+    let Some(id) = parse_integer(id) else {
+        return Reply::NOT_AN_INTEGER;
+    };
+    let entry = u64::try_from(id).ok().and_then(|id| clients.get(id));
+    let waiting = entry.and_then(|entry| entry.unblock(clients.now_s()));
+    Reply::Int(
+        waiting
+            .is_some_and(|waiting| waiting.send(reply).is_ok())
+            .into(),
+    )
 }
 
 fn pause(words: &[Bytes], shared: &Shared) -> Result<Reply, Reply> {

@@ -9,7 +9,8 @@ use std::sync::atomic::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith::command::Protocol;
+use tokio::sync::oneshot;
+use trilith::command::{Protocol, Reply};
 
 use super::outbox::Outbox;
 use crate::server::watch::Which;
@@ -61,14 +62,24 @@ pub struct Facts {
     pub user: String,
     /// How it is spoken to.
     pub protocol: Protocol,
+    /// The database it has selected.
+    pub database: u8,
     /// Channels that it is subscribed to.
     pub channels: usize,
     /// Patterns of channels likewise.
     pub patterns: usize,
+    /// Shard channels likewise.
+    pub shard_channels: usize,
     /// It has sent MONITOR.
     pub is_monitor: bool,
     /// It hears of changes of keys.
     pub tracks: Option<Tracks>,
+}
+
+impl Facts {
+    fn is_subscribed(&self) -> bool {
+        self.channels + self.patterns + self.shard_channels > 0
+    }
 }
 
 /// How a client hears of changes of keys, for CLIENT LIST.
@@ -118,6 +129,8 @@ pub struct Entry {
     /// Messages for it, and the word to end.
     pub outbox: Outbox,
     facts: Mutex<Facts>,
+    /// Ends the wait of its blocking command with a reply, while there is one.
+    blocked: Mutex<Option<oneshot::Sender<Reply>>>,
     began_s: u64,
     seen_s: AtomicU64,
     /// Since when nothing of what it is sent has been taken, plus one; 0 for not at all.
@@ -148,6 +161,7 @@ impl Entry {
             origin,
             outbox: Outbox::default(),
             facts: Mutex::new(facts),
+            blocked: Mutex::default(),
             began_s: now_s,
             seen_s: AtomicU64::new(now_s),
             stuck_s: AtomicU64::new(0),
@@ -201,7 +215,27 @@ impl Entry {
     /// Whether it waits for messages, and so may be silent.
     pub fn is_listener(&self) -> bool {
         let facts = self.facts.lock();
-        facts.is_monitor || facts.channels + facts.patterns > 0
+        facts.is_monitor || facts.is_subscribed()
+    }
+
+    /// Marks it as blocked. The receiver gets the reply of a CLIENT UNBLOCK.
+    pub fn block(&self) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        *self.blocked.lock() = Some(sender);
+        receiver
+    }
+
+    /// Takes the mark off, if there is one, and returns the way to end the wait. Its idle time begins anew.
+    pub fn unblock(&self, now_s: u64) -> Option<oneshot::Sender<Reply>> {
+        let mut blocked = self.blocked.lock();
+        blocked
+            .take()
+            .inspect(|_| self.seen_s.store(now_s, Relaxed))
+    }
+
+    /// Whether it waits in a blocking command.
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.lock().is_some()
     }
 
     /// It takes nothing of what it is sent, or takes it again.
@@ -228,10 +262,9 @@ impl Entry {
 
     /// `normal` or `pubsub`, as CLIENT LIST TYPE has it.
     pub fn kind(&self) -> &'static str {
-        let facts = self.facts.lock();
-        match facts.channels + facts.patterns {
-            0 => "normal",
-            _ => "pubsub",
+        match self.facts.lock().is_subscribed() {
+            false => "normal",
+            true => "pubsub",
         }
     }
 
@@ -239,10 +272,11 @@ impl Entry {
     pub fn describe(&self, now_s: u64) -> String {
         let facts = self.facts();
         let text = String::from_utf8_lossy;
-        let is_subscribed = facts.channels + facts.patterns > 0;
+        let is_subscribed = facts.is_subscribed();
         let marks = [
             ('O', facts.is_monitor),
             ('P', is_subscribed && !facts.is_monitor),
+            ('b', self.is_blocked()),
             ('t', facts.tracks.is_some()),
             ('B', facts.tracks.is_some_and(|tracks| tracks.broadcasts)),
         ];
@@ -267,7 +301,7 @@ impl Entry {
             replies_peak,
         } = &self.buffers;
         format!(
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db=0 sub={} psub={} ssub=0 multi={} \
+            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} \
              qbuf={} qbuf-free={} argv-mem={} multi-mem={gathered_bytes} rbs={} rbp={} obl={} oll={pushes} \
              omem={pushes_bytes} tot-mem={} events=r cmd={} user={} redir={redirect} resp={} lib-name={} lib-ver={}",
             self.id,
@@ -277,8 +311,10 @@ impl Entry {
             text(&facts.name),
             now_s.saturating_sub(self.began_s),
             self.idle_s(now_s),
+            facts.database,
             facts.channels,
             facts.patterns,
+            facts.shard_channels,
             self.gathered.load(Relaxed),
             held(query).max(query_bytes),
             held(query_free).saturating_sub(query_bytes),

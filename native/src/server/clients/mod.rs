@@ -69,6 +69,12 @@ impl Clients {
         self.entries.lock().len()
     }
 
+    /// How many wait in a blocking command.
+    pub fn blocked(&self) -> usize {
+        let entries = self.entries.lock();
+        entries.values().filter(|entry| entry.is_blocked()).count()
+    }
+
     /// Seconds since the start, to about a second.
     pub fn now_s(&self) -> u64 {
         self.now_s.load(Relaxed)
@@ -89,7 +95,10 @@ impl Clients {
             if (REST_AFTER_S..REST_AFTER_S + 2).contains(&entry.idle_s(now_s)) {
                 entry.outbox.wake();
             }
-            let is_idle = idle_s > 0 && !entry.is_listener() && entry.idle_s(now_s) > idle_s;
+            let is_idle = idle_s > 0
+                && !entry.is_listener()
+                && !entry.is_blocked()
+                && entry.idle_s(now_s) > idle_s;
             if is_idle || (stuck_s > 0 && entry.stuck_for_s(now_s) > stuck_s) {
                 entry.outbox.cut();
             }

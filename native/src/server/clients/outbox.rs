@@ -23,6 +23,13 @@ pub enum Push {
         /// The pattern by which it is subscribed to, if it is by one.
         pattern: Option<Bytes>,
     },
+    /// A message on a shard channel.
+    ShardMessage {
+        /// The channel.
+        channel: Bytes,
+        /// What was published.
+        message: Bytes,
+    },
     /// A line for a client that has sent MONITOR.
     Line(Bytes),
     /// These keys have changed, or any may have: CLIENT TRACKING.
@@ -40,7 +47,8 @@ impl Push {
             + match self {
                 Self::Message {
                     channel, message, ..
-                } => channel.len() + message.len(),
+                }
+                | Self::ShardMessage { channel, message } => channel.len() + message.len(),
                 Self::Line(line) => line.len(),
                 Self::Invalidate(keys) => keys
                     .iter()
@@ -90,6 +98,11 @@ impl Push {
             } => out.push(&[
                 Reply::fixed("pmessage"),
                 Reply::Bulk(pattern),
+                Reply::Bulk(channel),
+                Reply::Bulk(message),
+            ]),
+            Self::ShardMessage { channel, message } => out.push(&[
+                Reply::fixed("smessage"),
                 Reply::Bulk(channel),
                 Reply::Bulk(message),
             ]),

@@ -11,6 +11,7 @@ use crate::server::Figure;
 pub struct Figures {
     /// The version of the map; 0 while this node is on none.
     pub version: u64,
+    semantics: u8,
     members: u64,
     silent: u64,
     quorum: Quorum,
@@ -41,6 +42,7 @@ impl Figures {
         let map = view.map.as_ref();
         Self {
             version: map.map_or(0, |map| map.version),
+            semantics: map.map_or(0, |map| map.semantics),
             members: map.map_or(0, |map| map.members.len() as u64),
             silent: view.silent.len() as u64,
             quorum: map.map_or(Quorum::ALONE, |map| map.quorum),
@@ -84,6 +86,7 @@ impl Figures {
     pub fn cluster(&self) -> Vec<(&'static str, String)> {
         let lines = [
             ("map_version", self.version),
+            ("semantics", self.semantics.into()),
             ("members", self.members),
             ("members_silent", self.silent),
             ("ranges_in_place", self.in_place),

@@ -28,6 +28,8 @@ use trilith::ring::meta::Proposal;
 use trilith::ring::{NodeId, RangeId};
 use trilith::{Error, ErrorKind, Result};
 
+use crate::bus::Published;
+
 pub use answer::answer;
 pub use backup::{Backups, OpenBackup};
 pub use figures::Figures;
@@ -87,7 +89,7 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     fn propose(&self, proposal: Proposal) -> impl Future<Output = Result<()>> + Send;
 
     /// Tells other nodes' clients what one has published here. False if it is too long for that.
-    fn publish(&self, channel: &[u8], message: &[u8]) -> bool;
+    fn publish(&self, published: &Published) -> bool;
 
     /// Begins to hand a range that this node leads over to `to`, or to the fittest node.
     fn hand_over(&self, range: RangeId, to: Option<NodeId>);
@@ -240,7 +242,7 @@ impl Cluster for Infallible {
         match *self {}
     }
 
-    fn publish(&self, _: &[u8], _: &[u8]) -> bool {
+    fn publish(&self, _: &Published) -> bool {
         match *self {}
     }
 

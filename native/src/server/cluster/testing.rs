@@ -12,6 +12,7 @@ use trilith::slot::RANGE_COUNT;
 use trilith::{Error, ErrorKind};
 
 use super::{Cluster, ClusterSession, Link, OpenBackup, Trouble, answer};
+use crate::bus::Published;
 use crate::server::volatile::Volatile;
 use crate::server::{Backend, Stats};
 
@@ -225,7 +226,7 @@ impl Cluster for Strings {
         held.outcome.clone()
     }
 
-    fn publish(&self, _: &[u8], _: &[u8]) -> bool {
+    fn publish(&self, _: &Published) -> bool {
         true
     }
 

@@ -4,6 +4,7 @@ use super::redis_form::Directive;
 use super::{Entry, Wrong};
 use crate::server::access::rules_of_default;
 use crate::server::archive::SavePoints;
+use crate::server::live::canonical;
 
 /// What a text in Redis's form comes to.
 #[derive(Debug, Default)]
@@ -53,6 +54,8 @@ fn refusal(name: &str, known: &[&str]) -> Option<String> {
         _ if !name.bytes().all(is_name) => {
             Some(format!("`{}` is no name of a setting", name.escape_debug()))
         }
+        // Settings of Redis 7.2, which look like slips of those for sorted sets.
+        "set-max-listpack-entries" | "set-max-listpack-value" => None,
         _ if known.contains(&name) || OF_REDIS.contains(&name) => None,
         _ => {
             let meant = misspelt(name, known)?;
@@ -113,7 +116,7 @@ impl Translated {
         known: &[&str],
     ) -> Result<Option<(&'a str, String)>, String> {
         let Directive { name, words, .. } = directive;
-        Ok(Some(match (name.as_str(), &words[..]) {
+        Ok(Some(match (canonical(name), &words[..]) {
             ("bind", [first, rest @ ..]) => {
                 if !rest.is_empty() {
                     let rest = rest.join(" ");
@@ -125,6 +128,7 @@ impl Translated {
                 let directory = directory.trim_end_matches('/');
                 ("data", format!("{directory}/{OWN_DIRECTORY}"))
             }
+            ("databases", [count]) if count == "16" => return Ok(None),
             ("loglevel", [level]) => ("log-level", log_level(level)),
             ("maxmemory", [size]) if size != "0" => ("memory", size.clone()),
             ("maxmemory", [_]) => {
@@ -214,7 +218,7 @@ fn misspelt<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
     long.find(|known| is_slip(name.as_bytes(), known.as_bytes()))
 }
 
-/// Whether two words differ by one push message that is missing, wrong, too many, or has changed places with the next.
+/// Whether two words differ by one letter that is missing, wrong, too many, or has changed places with the next.
 fn is_slip(one: &[u8], other: &[u8]) -> bool {
     let same = one
         .iter()

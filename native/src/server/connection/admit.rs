@@ -51,7 +51,7 @@ impl<B: Backend> Connection<B> {
             self.await_pause(words).await?;
         }
         if self.shared.attention.is_for(Cause::Monitor) && is_command(words) {
-            let line = watch::line(words, &self.client.entry.origin);
+            let line = watch::line(words, self.client.database(), &self.client.entry.origin);
             let most = self.shared.live.size(Setting::PubSubBufferLimit);
             self.shared.clients.tell_monitors(&line, most);
         }
@@ -142,13 +142,14 @@ impl<B: Backend> Connection<B> {
         let is_run = is_command(words);
         let was_gathering = self.client.multi.is_open();
         let began = Instant::now();
+        self.waited = Duration::ZERO;
         self.take(words).await?;
         self.finish_batch().await?;
         self.slow.clear();
         // What is gathered is not run yet: EXEC is noted for all of it.
         if is_run && !(was_gathering && self.client.multi.is_open()) {
             self.slow.push(Slow {
-                took: began.elapsed(),
+                took: began.elapsed().saturating_sub(self.waited),
                 commands: 1,
                 first: self.request,
             });
@@ -176,7 +177,7 @@ fn is_command(words: &[Bytes]) -> bool {
 }
 
 fn is_write(spec: &Spec) -> bool {
-    spec.is(Flag::Write) || matches!(spec.name, "exec" | "publish")
+    spec.is(Flag::Write) || matches!(spec.name, "exec" | "publish" | "spublish")
 }
 
 /// The refusal that goes with [`Connection::refuse_to_subscriber`].

@@ -8,7 +8,7 @@ use trilith::command::{Reply, Session};
 use super::{Connection, Slow, admit};
 use crate::server::attention::Cause;
 use crate::server::backend::Backend;
-use crate::server::cluster::{self, Figures};
+use crate::server::cluster;
 use crate::server::session::{Answer, waits_for_replies};
 use crate::server::watch::Stopwatch;
 use crate::server::{access, debug, info, live, memory, messages};
@@ -96,13 +96,9 @@ impl<B: Backend> Connection<B> {
             Answer::Reply(reply) => reply,
             Answer::Access => access::answer(words, &mut self.client.pass, shared, backend).await,
             Answer::Settings => live::answer(words, &mut self.client.pass, shared, backend).await,
-            Answer::Memory => memory::answer(words, shared, backend).await,
+            Answer::Memory => memory::answer(words, self.client.database(), shared, backend).await,
             Answer::Debug => debug::answer(words, backend).await,
-            Answer::Info(sections) => {
-                let stats = backend.stats().await;
-                let figures = backend.cluster().map(Figures::of);
-                Reply::Verbatim(info::text(&sections, shared, &stats, figures.as_ref()))
-            }
+            Answer::Info(sections) => Reply::Verbatim(info::text(&sections, shared, backend).await),
             Answer::Archive(asked) => backend.archive(asked).await,
             Answer::Cluster => {
                 cluster::answer(session, words, &mut self.client.cluster_session, backend).await

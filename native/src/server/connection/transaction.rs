@@ -209,12 +209,17 @@ impl<B: Backend> Connection<B> {
             return Ok(reply);
         }
         let watched = &self.client.multi.watched;
-        let is_new = |key: &&Bytes| watched.iter().all(|seen| *seen.watch.key() != **key);
+        let database = self.client.database();
+        let is_new = |key: &&Bytes| {
+            watched
+                .iter()
+                .all(|seen| (seen.watch.database(), seen.watch.key()) != (database, *key))
+        };
         let keys: Vec<Bytes> = command.keys().filter(is_new).cloned().collect();
         // One by one: they may be in several slots.
         let asked: Vec<_> = keys
             .iter()
-            .map(|key| Command::Watch(vec![key.clone()]))
+            .map(|key| Command::Watch(vec![key.clone()]).in_database(database))
             .collect();
         if let Some(reply) = asked
             .iter()
@@ -225,7 +230,7 @@ impl<B: Backend> Connection<B> {
         // What happens from here on is noticed, before it can be read.
         let watches = keys
             .into_iter()
-            .map(|key| self.shared.watched_keys.watch(key));
+            .map(|key| self.shared.watched_keys.watch(database, key));
         let watches: Vec<Watch> = watches.collect();
         let how = self.client.cluster_session.consistency;
         let marks = self.backend.execute(asked, how).await;
@@ -300,13 +305,14 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
         }
+        let database = self.client.database();
         let mut commands = Vec::with_capacity(gathered.commands.len());
         let mut parts = Vec::with_capacity(gathered.commands.len());
         for (place, (which, queued)) in gathered.commands.into_iter().enumerate() {
             let known = match queued {
                 _ if denied.contains_key(&place) => denied.get(&place).cloned(),
                 Queued::Store(command) => {
-                    commands.push(command);
+                    commands.push(command.in_database(self.client.database()));
                     None
                 }
                 Queued::Own(session, mut words) => {
@@ -328,14 +334,23 @@ impl<B: Backend> Connection<B> {
         }
         self.track(&commands);
         let watched = watched.into_iter().map(|seen| Watched {
+            database: seen.watch.database(),
             key: seen.watch.key().clone(),
             seen: seen.mark,
         });
+        let selected_before = (database != self.client.database()).then_some(database);
         let transaction = Transaction::new(watched.collect(), commands);
         self.push(
             Command::Exec(Box::new(transaction)),
-            Slot::Transaction(parts),
+            Slot::Transaction {
+                parts,
+                selected_before,
+            },
         );
+        if selected_before.is_some() {
+            // The database of the next command depends on whether the transaction is run.
+            self.finish_batch().await?;
+        }
         Ok(())
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith::command::{Reply, pattern, subcommand};
 
-use super::{Kind, SAVE, Setting, TABLE, rewrite};
+use super::{ALIASES, Kind, SAVE, Setting, TABLE, canonical, rewrite};
 use crate::server::access::{self, Pass};
 use crate::server::archive::{Asked, SavePoints};
 use crate::server::attention::Cause;
@@ -47,7 +47,11 @@ pub async fn answer<B: Backend>(
 fn get(patterns: &[Bytes], shared: &Shared) -> Reply {
     let password = if shared.access.is_open() { "" } else { HIDDEN };
     let mut settings = shared.config.settings();
-    settings.extend(shared.live.shown());
+    for (name, value) in shared.live.shown() {
+        let alias = ALIASES.iter().find(|(_, present)| *present == name);
+        settings.extend(alias.map(|(alias, _)| (*alias, value.clone())));
+        settings.push((name, value));
+    }
     settings.push((PASSWORD, password.to_owned()));
     settings.sort();
     let patterns: Vec<_> = (patterns.iter())
@@ -120,7 +124,10 @@ async fn set<B: Backend>(
             save = Some(SavePoints::parse(&text).map_err(|what| failed(&name, &what))?);
             continue;
         }
-        let Some(&(setting, _, kind)) = TABLE.iter().find(|(_, known, _)| *known == name) else {
+        let Some(&(setting, _, kind)) = TABLE
+            .iter()
+            .find(|(_, known, _)| *known == canonical(&name))
+        else {
             keep(&name, &pair[1], shared)?;
             continue;
         };

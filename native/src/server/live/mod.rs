@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 pub use command::answer;
 pub use events::Events;
-pub use options::{LimitSettings, WatchSettings};
+pub use options::{EncodingSettings, LimitSettings, WatchSettings};
 
 use super::archive::{SavePoints, Switch};
 use super::config::{Cli, Config};
@@ -37,6 +37,16 @@ pub enum Setting {
     TcpKeepalive,
     Timeout,
     WriteTimeout,
+    HashMaxListpackEntries,
+    HashMaxListpackValue,
+    SetMaxIntsetEntries,
+    ZsetMaxListpackEntries,
+    ZsetMaxListpackValue,
+    ListMaxListpackSize,
+    ListCompressDepth,
+    StreamNodeMaxEntries,
+    StreamNodeMaxBytes,
+    HllSparseMaxBytes,
 }
 
 /// What its values are.
@@ -51,6 +61,9 @@ enum Kind {
     Events,
 }
 
+const COUNT: Kind = Kind::Number(0, i64::MAX);
+const SIZE: Kind = Kind::Size(0, i64::MAX);
+
 const SECONDS_MAX: i64 = i32::MAX as i64;
 const WORD_BYTES_MIN: i64 = 1 << 20;
 
@@ -58,7 +71,7 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 15] = [
+const TABLE: [(Setting, &str, Kind); 25] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -67,14 +80,14 @@ const TABLE: [(Setting, &str, Kind); 15] = [
     (
         Setting::LatencyMonitorThreshold,
         "latency-monitor-threshold",
-        Kind::Number(0, i64::MAX),
+        COUNT,
     ),
     (
         Setting::MaxClients,
         "maxclients",
         Kind::Number(1, 1_000_000),
     ),
-    (Setting::MaxMemory, "maxmemory", Kind::Size(0, i64::MAX)),
+    (Setting::MaxMemory, "maxmemory", SIZE),
     (
         Setting::MaxMemoryClients,
         "maxmemory-clients",
@@ -91,11 +104,7 @@ const TABLE: [(Setting, &str, Kind); 15] = [
         "proto-max-bulk-len",
         Kind::Size(WORD_BYTES_MIN, 512 << 20),
     ),
-    (
-        Setting::PubSubBufferLimit,
-        "pubsub-buffer-limit",
-        Kind::Size(0, i64::MAX),
-    ),
+    (Setting::PubSubBufferLimit, "pubsub-buffer-limit", SIZE),
     (
         Setting::QueryBufferLimit,
         "client-query-buffer-limit",
@@ -122,6 +131,44 @@ const TABLE: [(Setting, &str, Kind); 15] = [
         "write-timeout",
         Kind::Number(0, SECONDS_MAX),
     ),
+    (
+        Setting::HashMaxListpackEntries,
+        "hash-max-listpack-entries",
+        COUNT,
+    ),
+    (
+        Setting::HashMaxListpackValue,
+        "hash-max-listpack-value",
+        SIZE,
+    ),
+    (
+        Setting::SetMaxIntsetEntries,
+        "set-max-intset-entries",
+        COUNT,
+    ),
+    (
+        Setting::ZsetMaxListpackEntries,
+        "zset-max-listpack-entries",
+        COUNT,
+    ),
+    (
+        Setting::ZsetMaxListpackValue,
+        "zset-max-listpack-value",
+        SIZE,
+    ),
+    (
+        Setting::ListMaxListpackSize,
+        "list-max-listpack-size",
+        Kind::Number(i32::MIN as i64, i32::MAX as i64),
+    ),
+    (Setting::ListCompressDepth, "list-compress-depth", COUNT),
+    (
+        Setting::StreamNodeMaxEntries,
+        "stream-node-max-entries",
+        COUNT,
+    ),
+    (Setting::StreamNodeMaxBytes, "stream-node-max-bytes", SIZE),
+    (Setting::HllSparseMaxBytes, "hll-sparse-max-bytes", SIZE),
 ];
 
 /// Their values.
@@ -139,6 +186,7 @@ impl Live {
     /// As the node was started.
     pub fn new(config: &Config) -> Self {
         let (limits, watch, access) = (&config.limits, &config.watch, &config.access);
+        let encodings = &config.encodings;
         let size = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
         let value = |setting| match setting {
             Setting::AclLogMaxLen => watch.acllog_max_len.into(),
@@ -156,6 +204,16 @@ impl Live {
             Setting::TcpKeepalive => limits.tcp_keepalive.into(),
             Setting::Timeout => limits.timeout.into(),
             Setting::WriteTimeout => limits.write_timeout.into(),
+            Setting::HashMaxListpackEntries => size(encodings.hash_max_listpack_entries),
+            Setting::HashMaxListpackValue => size(encodings.hash_max_listpack_value),
+            Setting::SetMaxIntsetEntries => size(encodings.set_max_intset_entries),
+            Setting::ZsetMaxListpackEntries => size(encodings.zset_max_listpack_entries),
+            Setting::ZsetMaxListpackValue => size(encodings.zset_max_listpack_value),
+            Setting::ListMaxListpackSize => encodings.list_max_listpack_size.into(),
+            Setting::ListCompressDepth => size(encodings.list_compress_depth),
+            Setting::StreamNodeMaxEntries => size(encodings.stream_node_max_entries),
+            Setting::StreamNodeMaxBytes => size(encodings.stream_node_max_bytes),
+            Setting::HllSparseMaxBytes => size(encodings.hll_sparse_max_bytes),
         };
         Self {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
@@ -198,6 +256,21 @@ impl Live {
         each.map(|&(setting, name, kind)| (name, kind.show(self.get(setting))))
             .chain([(SAVE, self.save.lock().to_string())])
     }
+}
+
+/// Names from before Redis 7, and the settings that they stand for.
+const ALIASES: [(&str, &str); 5] = [
+    ("hash-max-ziplist-entries", "hash-max-listpack-entries"),
+    ("hash-max-ziplist-value", "hash-max-listpack-value"),
+    ("zset-max-ziplist-entries", "zset-max-listpack-entries"),
+    ("zset-max-ziplist-value", "zset-max-listpack-value"),
+    ("list-max-ziplist-size", "list-max-listpack-size"),
+];
+
+/// The present name of a setting that may be named by an alias.
+pub fn canonical(name: &str) -> &str {
+    let known = ALIASES.iter().find(|(alias, _)| *alias == name);
+    known.map_or(name, |(_, present)| present)
 }
 
 /// The option of `serve` that sets what CONFIG knows by a name.
@@ -296,7 +369,7 @@ mod tests {
             Kind::Number(0, 5).read("-1").unwrap_err(),
             "argument must be between 0 and 5 inclusive"
         );
-        assert_eq!(Kind::Size(0, i64::MAX).read("1mb"), Ok(1 << 20));
+        assert_eq!(SIZE.read("1mb"), Ok(1 << 20));
         assert_eq!(Kind::SizeOrShare.read("5%"), Ok(-5));
         assert_eq!(Kind::SizeOrShare.show(-5), "5%");
         assert_eq!(

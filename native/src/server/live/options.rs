@@ -105,3 +105,105 @@ pub struct WatchSettings {
     )]
     pub notify_keyspace_events: Events,
 }
+
+/// Redis's thresholds between its encodings. They are kept for programs that set them, and decide nothing about how a
+/// collection is stored.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Redis's encodings (no effect on how data is stored)")]
+pub struct EncodingSettings {
+    /// The most fields of a hash in the encoding `listpack`.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "COUNT",
+        default_value_t = 512,
+        env = "TRILITH_HASH_MAX_LISTPACK_ENTRIES"
+    )]
+    pub hash_max_listpack_entries: u64,
+    /// The longest field or value of such a hash.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "SIZE",
+        default_value_t = 64,
+        value_parser = parse_size,
+        env = "TRILITH_HASH_MAX_LISTPACK_VALUE"
+    )]
+    pub hash_max_listpack_value: u64,
+    /// The most members of a set in the encoding `intset`.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "COUNT",
+        default_value_t = 512,
+        env = "TRILITH_SET_MAX_INTSET_ENTRIES"
+    )]
+    pub set_max_intset_entries: u64,
+    /// The most members of a sorted set in the encoding `listpack`.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "COUNT",
+        default_value_t = 128,
+        env = "TRILITH_ZSET_MAX_LISTPACK_ENTRIES"
+    )]
+    pub zset_max_listpack_entries: u64,
+    /// The longest member of such a sorted set.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "SIZE",
+        default_value_t = 64,
+        value_parser = parse_size,
+        env = "TRILITH_ZSET_MAX_LISTPACK_VALUE"
+    )]
+    pub zset_max_listpack_value: u64,
+    /// The size of a list's nodes in Redis.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "NUMBER",
+        default_value_t = -2,
+        allow_negative_numbers = true,
+        env = "TRILITH_LIST_MAX_LISTPACK_SIZE"
+    )]
+    pub list_max_listpack_size: i32,
+    /// The nodes at each end of a list that Redis does not compress.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "COUNT",
+        default_value_t = 0,
+        env = "TRILITH_LIST_COMPRESS_DEPTH"
+    )]
+    pub list_compress_depth: u64,
+    /// The most entries of a stream's node in Redis.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "COUNT",
+        default_value_t = 100,
+        env = "TRILITH_STREAM_NODE_MAX_ENTRIES"
+    )]
+    pub stream_node_max_entries: u64,
+    /// The size of such a node.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "SIZE",
+        default_value_t = 4096,
+        value_parser = parse_size,
+        env = "TRILITH_STREAM_NODE_MAX_BYTES"
+    )]
+    pub stream_node_max_bytes: u64,
+    /// The largest sparse HyperLogLog in Redis.
+    #[arg(
+        long,
+        hide_short_help = true,
+        value_name = "SIZE",
+        default_value_t = 3000,
+        value_parser = parse_size,
+        env = "TRILITH_HLL_SPARSE_MAX_BYTES"
+    )]
+    pub hll_sparse_max_bytes: u64,
+}

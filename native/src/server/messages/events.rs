@@ -81,13 +81,13 @@ impl Watcher for Notifier {
     }
 
     fn saw(&self, range: u32, event: Event<'_>) {
-        self.watched_keys.touch(event.key);
+        self.watched_keys.touch(event.database, event.key);
         if self.tracked_keys.is_any()
             && let Some(most) = self.most()
         {
             self.tracked_keys.invalidate(range, event.key, most);
         }
-        if !self.is_on.load(Relaxed) {
+        if !self.is_on.load(Relaxed) || event.name.is_empty() {
             return;
         }
         let Some(shared) = self.shared.upgrade() else {
@@ -106,11 +106,12 @@ impl Watcher for Notifier {
             Bytes::copy_from_slice(event.key),
         );
         if wanted.has('K') {
-            let channel = [b"__keyspace@0__:", event.key].concat().into();
+            let prefix = format!("__keyspace@{}__:", event.database);
+            let channel = [prefix.as_bytes(), event.key].concat().into();
             shared.channels.publish(&channel, &name, most);
         }
         if wanted.has('E') {
-            let channel = format!("__keyevent@0__:{}", event.name).into();
+            let channel = format!("__keyevent@{}__:{}", event.database, event.name).into();
             shared.channels.publish(&channel, &key, most);
         }
     }

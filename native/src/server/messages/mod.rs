@@ -1,7 +1,8 @@
 //! Messages: which clients are subscribed to what, and what is published.
 //!
 //! Subscribers are a node's own. What a client publishes goes to all nodes by the bus, at most once and without a
-//! confirmation, as Redis has it; what happens to keys is told on the node that leads their range.
+//! confirmation, as Redis has it; what happens to keys is told on the node that leads their range. Shard
+//! channels go the same way, so a subscription holds on any node, whichever leads the channel's slot.
 
 mod command;
 mod events;
@@ -15,6 +16,7 @@ use parking_lot::RwLock;
 use trilith::command::pattern;
 
 use super::clients::{Entry, Push};
+use crate::bus::Published;
 
 pub use command::{answer, confirms, is_allowed_while_subscribed, told};
 pub use events::KeyEvents;
@@ -23,11 +25,25 @@ pub use subscriptions::Subscriptions;
 /// Subscribers of something, by their numbers.
 type Subscribers = BTreeMap<u64, Arc<Entry>>;
 
+/// What a subscription names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// A channel: SUBSCRIBE.
+    Channel,
+    /// A pattern of channels: PSUBSCRIBE.
+    Pattern,
+    /// A shard channel, which no pattern matches: SSUBSCRIBE.
+    ShardChannel,
+}
+
+impl Topic {
+    const ALL: [Self; 3] = [Self::Channel, Self::Pattern, Self::ShardChannel];
+}
+
 /// Channels and patterns that have subscribers.
 #[derive(Debug, Default)]
 pub struct Channels {
-    by_name: RwLock<BTreeMap<Bytes, Subscribers>>,
-    by_pattern: RwLock<BTreeMap<Bytes, Subscribers>>,
+    by_topic: [RwLock<BTreeMap<Bytes, Subscribers>>; Topic::ALL.len()],
 }
 
 impl Channels {
@@ -40,13 +56,13 @@ impl Channels {
             pattern: pattern.cloned(),
         };
         let mut heard = 0;
-        if let Some(subscribers) = self.by_name.read().get(channel) {
+        if let Some(subscribers) = self.of(Topic::Channel).read().get(channel) {
             heard += subscribers.len();
             for entry in subscribers.values() {
                 entry.outbox.post(push(None), most);
             }
         }
-        let patterns = self.by_pattern.read();
+        let patterns = self.of(Topic::Pattern).read();
         for (glob, subscribers) in patterns.iter() {
             if pattern::matches(glob, channel) {
                 heard += subscribers.len();
@@ -58,21 +74,41 @@ impl Channels {
         heard
     }
 
-    fn of(&self, is_pattern: bool) -> &RwLock<BTreeMap<Bytes, Subscribers>> {
-        match is_pattern {
-            true => &self.by_pattern,
-            false => &self.by_name,
+    /// As [`publish`](Self::publish), for a client's message on either kind of channel.
+    pub fn deliver(&self, published: &Published, most: usize) -> usize {
+        let Published {
+            channel,
+            message,
+            is_shard,
+        } = published;
+        if !is_shard {
+            return self.publish(channel, message, most);
         }
+        let channels = self.of(Topic::ShardChannel).read();
+        let Some(subscribers) = channels.get(channel) else {
+            return 0;
+        };
+        for entry in subscribers.values() {
+            let (channel, message) = (channel.clone(), message.clone());
+            entry
+                .outbox
+                .post(Push::ShardMessage { channel, message }, most);
+        }
+        subscribers.len()
     }
 
-    fn subscribe(&self, name: &Bytes, is_pattern: bool, entry: &Arc<Entry>) {
-        let mut all = self.of(is_pattern).write();
+    fn of(&self, topic: Topic) -> &RwLock<BTreeMap<Bytes, Subscribers>> {
+        &self.by_topic[topic as usize]
+    }
+
+    fn subscribe(&self, name: &Bytes, topic: Topic, entry: &Arc<Entry>) {
+        let mut all = self.of(topic).write();
         let subscribers = all.entry(name.clone()).or_default();
         subscribers.insert(entry.id, Arc::clone(entry));
     }
 
-    fn unsubscribe(&self, name: &Bytes, is_pattern: bool, entry: &Entry) {
-        let mut all = self.of(is_pattern).write();
+    fn unsubscribe(&self, name: &Bytes, topic: Topic, entry: &Entry) {
+        let mut all = self.of(topic).write();
         if let Some(subscribers) = all.get_mut(name) {
             subscribers.remove(&entry.id);
             if subscribers.is_empty() {
@@ -84,10 +120,10 @@ impl Channels {
     /// Ends the connections whose subscriptions are no longer allowed: `is_revoked` is given a user, a name, and
     /// whether that is a pattern.
     pub fn end_where(&self, is_revoked: impl Fn(&str, &[u8], bool) -> bool) {
-        for is_pattern in [false, true] {
-            for (name, subscribers) in self.of(is_pattern).read().iter() {
+        for topic in Topic::ALL {
+            for (name, subscribers) in self.of(topic).read().iter() {
                 for entry in subscribers.values() {
-                    if is_revoked(&entry.facts().user, name, is_pattern) {
+                    if is_revoked(&entry.facts().user, name, topic == Topic::Pattern) {
                         entry.outbox.cut();
                     }
                 }
@@ -95,18 +131,18 @@ impl Channels {
         }
     }
 
-    /// The channels with subscribers.
-    pub fn names(&self) -> Vec<Bytes> {
-        self.by_name.read().keys().cloned().collect()
+    /// The names that have subscribers.
+    pub fn names(&self, topic: Topic) -> Vec<Bytes> {
+        self.of(topic).read().keys().cloned().collect()
     }
 
-    /// How many subscribers a channel has, not counting patterns.
-    pub fn subscribers(&self, channel: &Bytes) -> usize {
-        self.by_name.read().get(channel).map_or(0, BTreeMap::len)
+    /// How many names have subscribers.
+    pub fn count(&self, topic: Topic) -> usize {
+        self.of(topic).read().len()
     }
 
-    /// How many patterns there are.
-    pub fn patterns(&self) -> usize {
-        self.by_pattern.read().len()
+    /// How many clients are subscribed to this very name.
+    pub fn subscribers(&self, name: &Bytes, topic: Topic) -> usize {
+        self.of(topic).read().get(name).map_or(0, BTreeMap::len)
     }
 }

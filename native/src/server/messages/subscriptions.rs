@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::Topic;
 use crate::server::clients::Entry;
 use crate::server::shared::Shared;
 
@@ -12,8 +13,7 @@ use crate::server::shared::Shared;
 pub struct Subscriptions {
     shared: Arc<Shared>,
     entry: Arc<Entry>,
-    names: BTreeSet<Bytes>,
-    patterns: BTreeSet<Bytes>,
+    by_topic: [BTreeSet<Bytes>; Topic::ALL.len()],
 }
 
 impl Subscriptions {
@@ -22,66 +22,62 @@ impl Subscriptions {
         Self {
             shared,
             entry,
-            names: BTreeSet::new(),
-            patterns: BTreeSet::new(),
+            by_topic: Default::default(),
         }
     }
 
     /// How many there are.
     pub fn count(&self) -> usize {
-        self.names.len() + self.patterns.len()
+        self.by_topic.iter().map(BTreeSet::len).sum()
     }
 
-    /// The channels, or the patterns.
-    pub fn all(&self, is_pattern: bool) -> Vec<Bytes> {
-        let all = if is_pattern {
-            &self.patterns
-        } else {
-            &self.names
-        };
-        all.iter().cloned().collect()
+    /// The number that confirms a change of one: Redis counts shard channels by themselves.
+    pub fn count_with(&self, topic: Topic) -> usize {
+        let shard_channels = self.by_topic[Topic::ShardChannel as usize].len();
+        match topic {
+            Topic::ShardChannel => shard_channels,
+            Topic::Channel | Topic::Pattern => self.count() - shard_channels,
+        }
+    }
+
+    /// The names of one kind.
+    pub fn all(&self, topic: Topic) -> Vec<Bytes> {
+        self.by_topic[topic as usize].iter().cloned().collect()
     }
 
     /// Adds one.
-    pub fn add(&mut self, name: Bytes, is_pattern: bool) {
-        self.shared
-            .channels
-            .subscribe(&name, is_pattern, &self.entry);
-        self.of(is_pattern).insert(name);
+    pub fn add(&mut self, name: Bytes, topic: Topic) {
+        self.shared.channels.subscribe(&name, topic, &self.entry);
+        self.of(topic).insert(name);
         self.tell();
     }
 
     /// Removes one, if it is there.
-    pub fn remove(&mut self, name: &Bytes, is_pattern: bool) {
-        if self.of(is_pattern).remove(name) {
-            self.shared
-                .channels
-                .unsubscribe(name, is_pattern, &self.entry);
+    pub fn remove(&mut self, name: &Bytes, topic: Topic) {
+        if self.of(topic).remove(name) {
+            self.shared.channels.unsubscribe(name, topic, &self.entry);
         }
         self.tell();
     }
 
     /// Removes all.
     pub fn clear(&mut self) {
-        for is_pattern in [false, true] {
-            for name in self.all(is_pattern) {
-                self.remove(&name, is_pattern);
+        for topic in Topic::ALL {
+            for name in self.all(topic) {
+                self.remove(&name, topic);
             }
         }
     }
 
-    fn of(&mut self, is_pattern: bool) -> &mut BTreeSet<Bytes> {
-        match is_pattern {
-            true => &mut self.patterns,
-            false => &mut self.names,
-        }
+    fn of(&mut self, topic: Topic) -> &mut BTreeSet<Bytes> {
+        &mut self.by_topic[topic as usize]
     }
 
     /// Lets CLIENT LIST know.
     fn tell(&self) {
         self.entry.change(|facts| {
-            facts.channels = self.names.len();
-            facts.patterns = self.patterns.len();
+            [facts.channels, facts.patterns, facts.shard_channels] =
+                self.by_topic.each_ref().map(BTreeSet::len);
         });
     }
 }
