@@ -49,6 +49,7 @@ mod sets;
 mod sort;
 mod spec;
 mod state;
+mod streams;
 mod strings;
 mod subcommands;
 mod substring;

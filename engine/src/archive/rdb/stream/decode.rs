@@ -1,0 +1,240 @@
+//! Decodes a stream's RDB value unit by unit, and refuses one that contradicts itself.
+//!
+//! | version | type | adds |
+//! |---|---|---|
+//! | 1 | 15 | |
+//! | 2 | 19 | the first and the highest deleted ID, the counts of added and read entries |
+//! | 3 | 21 | when a consumer was last active, which is dropped |
+//! | 4 | 26 | records of idempotent producers, which are dropped |
+//! | 5 | 27 | pending entries without an owner, which go to a consumer with an empty name |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use super::super::scan::{Scan, Stop};
+use super::{Counters, Delivery, Id, Piece, Position, entries};
+
+/// The most pending entries in a piece.
+const PIECE_PENDING_MAX: u64 = 1000;
+
+/// The unit that comes next. A number says how many of its kind are left.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Next {
+    #[default]
+    Start,
+    Listpacks(u64),
+    Group,
+    Pending(u64),
+    Consumer,
+    Owned(u64),
+    Unowned(u64),
+    Producers(u64),
+    Messages {
+        left: u64,
+        producers: u64,
+    },
+    Done,
+}
+
+type Step = Result<(Next, Option<Piece>), Stop>;
+
+/// The decoder of one stream.
+#[derive(Debug, Default)]
+pub(crate) struct Decoder {
+    version: u8,
+    next: Next,
+    /// The number of entries so far, and their lowest and highest ID.
+    len: u64,
+    first_id: Id,
+    top_id: Id,
+    counters: Counters,
+    groups_left: u64,
+    group_names: BTreeSet<Bytes>,
+    group: Bytes,
+    /// The group's pending entries whose owners are still to come.
+    pending: BTreeMap<Id, Delivery>,
+    consumers_left: u64,
+    consumer: Bytes,
+    seen_ms: u64,
+}
+
+impl Decoder {
+    pub(in super::super) fn new(version: u8) -> Self {
+        Self {
+            version,
+            ..Self::default()
+        }
+    }
+
+    pub(in super::super) fn is_done(&self) -> bool {
+        self.next == Next::Done
+    }
+
+    /// Reads one unit. It can be repeated after [`Stop::Needs`]: each unit is read whole before the decoder changes.
+    pub(in super::super) fn step(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+        let (next, piece) = match self.next {
+            Next::Start => (Next::Listpacks(scan.number()?), None),
+            Next::Listpacks(0) => self.read_counters(scan)?,
+            Next::Listpacks(left) => (Next::Listpacks(left - 1), self.read_listpack(scan)?),
+            Next::Group => self.read_group(scan)?,
+            Next::Pending(left) => (self.read_pending(scan, left)?, None),
+            Next::Consumer => (self.read_consumer(scan)?, None),
+            Next::Owned(left) => match self.read_owned(scan, left)? {
+                (0, piece) => (Next::Consumer, Some(piece)),
+                (left, piece) => (Next::Owned(left), Some(piece)),
+            },
+            Next::Unowned(0) => (Next::Group, None),
+            Next::Unowned(left) => {
+                let (left, piece) = self.read_owned(scan, left)?;
+                (Next::Unowned(left), Some(piece))
+            }
+            Next::Producers(left) => (skip_producer(scan, left)?, None),
+            Next::Messages { left: 0, producers } => (Next::Producers(producers), None),
+            Next::Messages { left, producers } => {
+                scan.string()?;
+                read_id(scan)?;
+                let left = left - 1;
+                (Next::Messages { left, producers }, None)
+            }
+            Next::Done => (Next::Done, None),
+        };
+        self.next = next;
+        Ok(piece)
+    }
+
+    fn read_listpack(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
+        let base = <[u8; 16]>::try_from(&scan.string()?[..]);
+        let base = base.map_err(|_| Stop::Damage("the key of a stream's listpack is not an ID"))?;
+        let entries = entries::decode(Id::from_bytes(base), &scan.string()?)?;
+        for entry in &entries {
+            if entry.id <= self.top_id {
+                return Err(Stop::Damage("a stream's IDs do not ascend"));
+            }
+            if self.len == 0 {
+                self.first_id = entry.id;
+            }
+            self.top_id = entry.id;
+            self.len += 1;
+        }
+        Ok((!entries.is_empty()).then_some(Piece::Entries(entries)))
+    }
+
+    fn read_counters(&mut self, scan: &mut Scan<'_>) -> Step {
+        let (len, last_id) = (scan.number()?, read_id(scan)?);
+        let (_first_id, max_deleted_id, added) = match self.version {
+            1 => (Id::MIN, Id::MIN, len),
+            _ => (read_id(scan)?, read_id(scan)?, scan.number()?),
+        };
+        self.groups_left = scan.number()?;
+        if len != self.len || last_id < self.top_id || added < len {
+            return Err(Stop::Damage("a stream's counters contradict its entries"));
+        }
+        let counters = Counters {
+            last_id,
+            max_deleted_id,
+            entries_added: clamp(added),
+        };
+        self.counters = counters;
+        let is_empty = len == 0;
+        Ok((Next::Group, Some(Piece::Counters { counters, is_empty })))
+    }
+
+    fn read_group(&mut self, scan: &mut Scan<'_>) -> Step {
+        if !self.pending.is_empty() {
+            return Err(Stop::Damage("a pending entry has no consumer"));
+        }
+        if self.groups_left == 0 && self.version < 4 {
+            return Ok((Next::Done, None));
+        }
+        if self.groups_left == 0 {
+            let (_duration, _capacity) = (scan.number()?, scan.number()?);
+            return Ok((Next::Producers(scan.number()?), None));
+        }
+        let (name, last_id) = (scan.string()?, read_id(scan)?);
+        let entries_read = match self.version {
+            1 => self.counters.added_up_to(last_id, self.first_id, self.len),
+            _ => i64::try_from(scan.number()?).ok(),
+        };
+        let next = Next::Pending(scan.number()?);
+        if !self.group_names.insert(name.clone()) {
+            return Err(Stop::Damage("two consumer groups have one name"));
+        }
+        self.groups_left -= 1;
+        self.group = name.clone();
+        let position = Position {
+            last_id,
+            entries_read,
+        };
+        Ok((next, Some(Piece::Group { name, position })))
+    }
+
+    fn read_pending(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<Next, Stop> {
+        if left == 0 {
+            self.consumers_left = scan.number()?;
+            return Ok(Next::Consumer);
+        }
+        let id = Id::from_bytes(scan.array()?);
+        let (time_ms, count) = (read_time(scan)?, clamp(scan.number()?));
+        match self.pending.insert(id, Delivery { id, time_ms, count }) {
+            None => Ok(Next::Pending(left - 1)),
+            Some(_) => Err(Stop::Damage("an entry is pending twice")),
+        }
+    }
+
+    fn read_consumer(&mut self, scan: &mut Scan<'_>) -> Result<Next, Stop> {
+        if self.consumers_left == 0 {
+            let unowned = if self.version >= 5 { scan.number()? } else { 0 };
+            (self.consumer, self.seen_ms) = (Bytes::new(), 0);
+            return Ok(Next::Unowned(unowned));
+        }
+        let (name, seen_ms) = (scan.string()?, read_time(scan)?);
+        if self.version >= 3 {
+            read_time(scan)?;
+        }
+        let owned = scan.number()?;
+        self.consumers_left -= 1;
+        (self.consumer, self.seen_ms) = (name, seen_ms);
+        Ok(Next::Owned(owned))
+    }
+
+    /// Reads some of the current consumer's IDs. Returns how many are still left.
+    fn read_owned(&mut self, scan: &mut Scan<'_>, left: u64) -> Result<(u64, Piece), Stop> {
+        let count = left.min(PIECE_PENDING_MAX);
+        let ids = (0..count).map(|_| scan.array().map(Id::from_bytes));
+        let ids = ids.collect::<Result<Vec<_>, _>>()?;
+        let pending: Option<Vec<_>> = ids.iter().map(|id| self.pending.remove(id)).collect();
+        let piece = Piece::Consumer {
+            group: self.group.clone(),
+            name: self.consumer.clone(),
+            seen_ms: self.seen_ms,
+            pending: pending.ok_or(Stop::Damage("a consumer owns an entry that is not pending"))?,
+        };
+        Ok((left - count, piece))
+    }
+}
+
+fn skip_producer(scan: &mut Scan<'_>, left: u64) -> Result<Next, Stop> {
+    if left == 0 {
+        let (_messages, _duplicates) = (scan.number()?, scan.number()?);
+        return Ok(Next::Done);
+    }
+    scan.string()?;
+    Ok(Next::Messages {
+        left: scan.number()?,
+        producers: left - 1,
+    })
+}
+
+fn read_id(scan: &mut Scan<'_>) -> Result<Id, Stop> {
+    Ok(Id::new(scan.number()?, scan.number()?))
+}
+
+fn read_time(scan: &mut Scan<'_>) -> Result<u64, Stop> {
+    Ok(i64::from_le_bytes(scan.array()?).max(0) as u64)
+}
+
+/// A count as commands can express it.
+fn clamp(count: u64) -> i64 {
+    i64::try_from(count).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,60 @@
+//! The ID of a stream's entry.
+
+use bytes::Bytes;
+
+/// The ID of an entry, written `ms-sequence`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Id {
+    /// Milliseconds since 1970, unless the client chose the ID.
+    pub ms: u64,
+    /// Orders the entries of one millisecond.
+    pub sequence: u64,
+}
+
+impl Id {
+    /// 0-0, which no entry has.
+    pub const MIN: Self = Self::new(0, 0);
+    /// The highest ID.
+    pub const MAX: Self = Self::new(u64::MAX, u64::MAX);
+
+    /// The ID of these parts.
+    pub const fn new(ms: u64, sequence: u64) -> Self {
+        Self { ms, sequence }
+    }
+
+    /// The next higher ID.
+    pub fn successor(self) -> Option<Self> {
+        self.number().checked_add(1).map(Self::from_number)
+    }
+
+    /// The next lower ID.
+    pub fn predecessor(self) -> Option<Self> {
+        self.number().checked_sub(1).map(Self::from_number)
+    }
+
+    /// Both parts big-endian, so that the bytes sort as the IDs do.
+    pub fn to_bytes(self) -> [u8; 16] {
+        self.number().to_be_bytes()
+    }
+
+    /// The inverse of [`to_bytes`](Self::to_bytes).
+    pub fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self::from_number(u128::from_be_bytes(bytes))
+    }
+
+    /// As commands and replies have it.
+    pub fn text(self) -> Bytes {
+        let (mut ms, mut sequence) = (itoa::Buffer::new(), itoa::Buffer::new());
+        [ms.format(self.ms), "-", sequence.format(self.sequence)]
+            .concat()
+            .into()
+    }
+
+    fn number(self) -> u128 {
+        (u128::from(self.ms) << 64) | u128::from(self.sequence)
+    }
+
+    fn from_number(number: u128) -> Self {
+        Self::new((number >> 64) as u64, number as u64)
+    }
+}

@@ -1,0 +1,105 @@
+//! Streams in Redis's formats. A stream is read in bounded [`Piece`]s, each of which can be restored by commands.
+//!
+//! An RDB value has the entries in listpacks, then the counters, then the groups. A group lists its pending entries,
+//! and then its consumers with the IDs that each of them owns.
+
+pub(crate) mod commands;
+mod decode;
+pub(crate) mod encode;
+mod entries;
+mod id;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+pub(super) use decode::Decoder;
+pub use id::Id;
+
+/// An entry of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Its ID.
+    pub id: Id,
+    /// Field, value, field, value, and so on. A field may occur more than once.
+    pub fields: Vec<Bytes>,
+}
+
+/// What a stream records about its history, including entries that it no longer has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counters {
+    /// New entries have higher IDs than this.
+    pub last_id: Id,
+    /// The highest ID that XDEL has removed, or 0-0.
+    pub max_deleted_id: Id,
+    /// The number of entries that were ever added.
+    pub entries_added: i64,
+}
+
+/// How far a consumer group has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Position {
+    /// The last ID that was delivered.
+    pub last_id: Id,
+    /// The number of entries that were ever added up to that ID, if it is known.
+    pub entries_read: Option<i64>,
+}
+
+/// An entry that was delivered and not yet acknowledged. The entry itself may have been deleted since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Delivery {
+    /// The entry's ID.
+    pub id: Id,
+    /// When it was last delivered, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// How often it was delivered.
+    pub count: i64,
+}
+
+/// A bounded part of a stream. Entries come first, then the counters, then each group with its consumers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// Entries, whose IDs are above all earlier ones.
+    Entries(Vec<Entry>),
+    /// The end of the entries.
+    Counters {
+        /// The stream's counters.
+        counters: Counters,
+        /// Whether there were no entries.
+        is_empty: bool,
+    },
+    /// A consumer group.
+    Group {
+        /// Its name.
+        name: Bytes,
+        /// How far it has read.
+        position: Position,
+    },
+    /// A consumer. One with many pending entries comes in several pieces.
+    Consumer {
+        /// The name of its group.
+        group: Bytes,
+        /// Its name.
+        name: Bytes,
+        /// When it last read or claimed, in milliseconds since 1970.
+        seen_ms: u64,
+        /// Some of its pending entries.
+        pending: Vec<Delivery>,
+    },
+}
+
+impl Counters {
+    /// The number of entries that were ever added up to `id`, in a stream of `len` entries from `first_id` on. It is
+    /// known only at the ends of the stream, and at the front only if no later entry was deleted.
+    pub(crate) fn added_up_to(&self, id: Id, first_id: Id, len: u64) -> Option<i64> {
+        if self.entries_added == 0 || id == self.last_id || (len == 0 && id < self.last_id) {
+            return Some(self.entries_added);
+        }
+        let has_gaps = self.max_deleted_id != Id::MIN && self.max_deleted_id >= first_id;
+        if has_gaps || id > first_id || id > self.last_id {
+            return None;
+        }
+        let trimmed = self.entries_added.saturating_sub_unsigned(len);
+        Some(trimmed.saturating_add(i64::from(id == first_id)))
+    }
+}

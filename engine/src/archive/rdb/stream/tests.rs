@@ -1,0 +1,129 @@
+//! The decoder on a value of Redis 7.0, on the other versions, and on damage.
+
+use super::super::scan::{Scan, Stop};
+use super::*;
+
+/// What redis-server 7.0 dumps of the stream that [`COMMANDS`] rebuild. Its listpack has the deleted entry 2-0.
+const VALUE: &[u8] = b"\
+    \x01\x10\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x05\x40\x40\x40\x00\x00\x00\x18\x00\x02\x01\
+    \x01\x01\x01\x01\x81\x66\x02\x00\x01\x02\x01\x00\x01\x00\x01\x81\x61\x02\x04\x01\x03\x01\x01\x01\xdf\xfb\x02\x81\
+    \x62\x02\x04\x01\x00\x01\x02\x01\xdf\xfb\x02\x02\x01\x81\x67\x02\xdf\xf9\x02\x81\x68\x02\x81\x63\x02\x08\x01\xff\
+    \x02\x03\x00\x01\x05\x02\x00\x03\x01\x01\x67\x03\x00\x03\x02\x00\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x00\x00\
+    \x00\x00\x05\x09\x00\x00\x00\x00\x00\x00\x00\x04\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00\
+    \x09\x00\x00\x00\x00\x00\x00\x00\x04\x01\x01\x63\xf6\x14\xb4\xaa\xa2\x01\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\
+    \x01\x00\x00\x00\x00\x00\x00\x00\x05\x00\x00\x00\x00\x00\x00\x00\x02\x00\x00\x00\x00\x00\x00\x00\x00";
+
+const COMMANDS: [&str; 6] = [
+    "XADD s 1-5 f a",
+    "XADD s 3-0 g -7 h c",
+    "XSETID s 3-0 ENTRIESADDED 3 MAXDELETEDID 2-0",
+    "XGROUP CREATE s g 3-0 ENTRIESREAD 3 MKSTREAM",
+    "XGROUP CREATECONSUMER s g c",
+    "XCLAIM s g c 0 1-5 2-0 TIME 9 RETRYCOUNT 4 JUSTID FORCE FORCE",
+];
+
+/// The commands for a value that arrives a byte at a time.
+fn decode(version: u8, value: &[u8]) -> Result<Vec<String>, Stop> {
+    let mut decoder = Decoder::new(version);
+    let (mut start, mut end, mut pieces) = (0, 0, Vec::new());
+    while !decoder.is_done() {
+        let mut scan = Scan::new(&value[start..end], (value.len() - start) as u64);
+        match decoder.step(&mut scan) {
+            Err(Stop::Needs(_)) if end < value.len() => end += 1,
+            piece => {
+                pieces.extend(piece?);
+                start += scan.at();
+            }
+        }
+    }
+    if start < value.len() {
+        return Err(Stop::Damage("bytes are left"));
+    }
+    let commands = pieces.iter().flat_map(|piece| piece.commands(&"s".into()));
+    Ok(commands
+        .map(|words| words.join(&b' ').escape_ascii().to_string())
+        .collect())
+}
+
+/// [`VALUE`] with the only occurrence of `old` replaced.
+fn replaced(old: &[u8], new: &[u8]) -> Vec<u8> {
+    let at = VALUE
+        .windows(old.len())
+        .position(|bytes| bytes == old)
+        .unwrap();
+    [&VALUE[..at], new, &VALUE[at + old.len()..]].concat()
+}
+
+#[test]
+fn a_value_of_redis_becomes_the_commands_that_rebuild_it() {
+    assert_eq!(decode(2, VALUE).unwrap(), COMMANDS);
+}
+
+#[test]
+fn the_counters_that_the_first_version_lacks_are_derived() {
+    let value = replaced(
+        b"\x01\x05\x02\x00\x03\x01\x01g\x03\x00\x03",
+        b"\x01\x01g\x03\x00",
+    );
+    let commands = decode(1, &value).unwrap();
+    assert_eq!(commands[2], "XSETID s 3-0 ENTRIESADDED 2 MAXDELETEDID 0-0");
+    assert_eq!(commands[3], "XGROUP CREATE s g 3-0 ENTRIESREAD 2 MKSTREAM");
+}
+
+#[test]
+fn the_additions_of_later_versions_are_read() {
+    let third = replaced(b"\x01\x01c", b"\x01\x01c\0\0\0\0\0\0\0\0");
+    assert_eq!(decode(3, &third).unwrap(), COMMANDS);
+    let producers = b"\x09\x09\x01\x01p\x01\x01m\x03\x00\x01\x00";
+    assert_eq!(
+        decode(4, &[&third[..], producers].concat()).unwrap(),
+        COMMANDS
+    );
+    let (front, owned) = third.split_at(third.len() - 33);
+    let unowned = decode(5, &[front, b"\0", owned, producers].concat()).unwrap();
+    assert_eq!(unowned[6], COMMANDS[5].replace(" c ", "  "));
+}
+
+#[test]
+fn contradictions_are_refused() {
+    let (front, owned) = VALUE.split_at(VALUE.len() - 33);
+    for (value, why) in [
+        (replaced(b"\xff\x02\x03", b"\xff\x01\x03"), "counters"),
+        (replaced(b"\xff\x02\x03", b"\xff\x02\x02"), "counters"),
+        ([front, b"\0"].concat(), "no consumer"),
+        ([front, &owned[..17], &owned[1..17]].concat(), "not pending"),
+    ] {
+        let result = decode(2, &value);
+        assert!(
+            matches!(result, Err(Stop::Damage(text)) if text.contains(why)),
+            "{result:?}"
+        );
+    }
+}
+
+#[test]
+fn damage_never_panics() {
+    for at in 0..VALUE.len() {
+        assert!(decode(2, &VALUE[..at]).is_err());
+        for byte in [0, 1, 0x3f, 0x7f, 0x81, 0xc3, 0xf4, 0xff] {
+            let mut value = VALUE.to_vec();
+            value[at] = byte;
+            drop(decode(2, &value));
+        }
+    }
+}
+
+#[test]
+fn entries_survive_a_listpack_however_far_apart_their_ids_are() {
+    let entry = |id, fields: &'static str| Entry {
+        id,
+        fields: fields.split(' ').map(Bytes::from).collect(),
+    };
+    let all = [
+        entry(Id::new(0, u64::MAX), "f 1 f "),
+        entry(Id::new(1, 0), "f 007"),
+        entry(Id::MAX, "f a f b"),
+    ];
+    let pack = entries::encode(&all[0], &all).into();
+    assert_eq!(entries::decode(all[0].id, &pack).unwrap(), all);
+}

@@ -1,0 +1,137 @@
+//! XGROUP.
+
+use bytes::Bytes;
+
+use super::super::args::{Args, is};
+use super::super::state::Stop;
+use super::super::{Reply, State, elements};
+use super::{CONSUMER_CREATED, Subcall, ids};
+use crate::collection::Stream;
+use crate::collection::stream::{Group, Position};
+
+const NO_KEY: Reply = Reply::error(
+    "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
+     option to create an empty stream automatically.",
+);
+
+/// Group, ID, MKSTREAM, ENTRIESREAD and its count. Only repeated options make more.
+const ARGUMENTS_MAX: usize = 5;
+
+/// The options of CREATE and SETID.
+#[derive(Default)]
+struct Options {
+    creates_stream: bool,
+    entries_read: Option<i64>,
+}
+
+impl Options {
+    fn read(call: &Subcall<'_>) -> Result<Self, Reply> {
+        let mut args = Args::shared(call.command, call.arguments.get(2..).unwrap_or_default());
+        let mut options = Self::default();
+        while let Some(word) = args.next_word() {
+            if call.name == "create" && is(word, "mkstream") {
+                options.creates_stream = true;
+            } else if is(word, "entriesread") && args.len() > 0 {
+                options.entries_read = match args.integer()? {
+                    ..-1 => {
+                        return Err(Reply::error(
+                            "ERR value for ENTRIESREAD must be positive or -1",
+                        ));
+                    }
+                    -1 => None,
+                    count => Some(count),
+                };
+            } else {
+                return Err(call.syntax_error());
+            }
+        }
+        Ok(options)
+    }
+
+    fn position(&self, call: &Subcall<'_>, stream: &Stream, id: &[u8]) -> Result<Position, Reply> {
+        if call.arguments.len() > ARGUMENTS_MAX {
+            return Err(call.syntax_error());
+        }
+        let last_id = match (id, call.name) {
+            (b"$", _) => stream.counters().last_id,
+            (_, "setid") => ids::bound(id, 0)?,
+            _ => ids::exact(id)?,
+        };
+        Ok(Position {
+            last_id,
+            entries_read: self.entries_read,
+        })
+    }
+}
+
+pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let options = Options::read(&call)?;
+    let mut stream = state.open::<Stream>(call.key)?;
+    if !stream.exists() && !options.creates_stream {
+        return Ok(NO_KEY);
+    }
+    let (reply, event) = match (call.name, call.arguments) {
+        ("create", [name, id, ..]) => {
+            let position = options.position(&call, &stream, id)?;
+            if !stream.create_group(state, name, position)? {
+                return Ok(Reply::error("BUSYGROUP Consumer Group name already exists"));
+            }
+            (Reply::OK, ('t', "xgroup-create"))
+        }
+        ("setid", [name, id, ..]) => {
+            let mut group = call.group(&stream, name, state)?;
+            let position = options.position(&call, &stream, id)?;
+            stream.set_position(state, &mut group, position)?;
+            (Reply::OK, ('t', "xgroup-setid"))
+        }
+        ("destroy", [name]) => (destroy(&mut stream, name, state)?, ('t', "xgroup-destroy")),
+        ("createconsumer", [group, name]) => {
+            let group = call.group(&stream, group, state)?;
+            let reply = create_consumer(&mut stream, group, name, state)?;
+            (reply, CONSUMER_CREATED)
+        }
+        ("delconsumer", [group, name]) => {
+            let group = call.group(&stream, group, state)?;
+            let reply = delete_consumer(&mut stream, group, name, state)?;
+            (reply, ('t', "xgroup-delconsumer"))
+        }
+        _ => return Ok(call.syntax_error()),
+    };
+    state.save_as(stream, &[event])?;
+    Ok(reply)
+}
+
+fn destroy(stream: &mut Stream, name: &Bytes, state: &State<'_>) -> Result<Reply, Stop> {
+    let Some(group) = stream.group(state, name)? else {
+        return Ok(Reply::Int(0));
+    };
+    stream.remove_group(state, group)?;
+    Ok(Reply::Int(1))
+}
+
+fn create_consumer(
+    stream: &mut Stream,
+    mut group: Group,
+    name: &Bytes,
+    state: &State<'_>,
+) -> Result<Reply, Stop> {
+    if stream.consumer(state, &group, name)?.is_some() {
+        return Ok(Reply::Int(0));
+    }
+    stream.deliver(state, &mut group, name, state.now_ms(), &[])?;
+    Ok(Reply::Int(1))
+}
+
+fn delete_consumer(
+    stream: &mut Stream,
+    mut group: Group,
+    name: &Bytes,
+    state: &State<'_>,
+) -> Result<Reply, Stop> {
+    let Some(consumer) = stream.consumer(state, &group, name)? else {
+        return Ok(Reply::Int(0));
+    };
+    let pending = consumer.pending_len();
+    stream.remove_consumer(state, &mut group, consumer)?;
+    Ok(elements::count(pending))
+}

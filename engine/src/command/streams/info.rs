@@ -1,0 +1,169 @@
+//! XINFO.
+
+use super::super::args::is;
+use super::super::number::parse_integer;
+use super::super::state::Stop;
+use super::super::{Reply, State, elements};
+use super::trim::BLOCK_ENTRIES;
+use super::{Subcall, entry_reply, id_reply, open_existing};
+use crate::collection::stream::{Consumer, Group, Pending};
+use crate::collection::{Collection, End, Stream};
+
+/// The most entries, and pending entries of each list, that FULL shows without a COUNT.
+const DEFAULT_COUNT: u64 = 10;
+
+type Field = (&'static str, Reply);
+
+pub(in crate::command) fn xinfo(call: Subcall<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let stream = &*open_existing(call.key, state)?;
+    let info = Info { stream, state };
+    match (call.name, call.arguments) {
+        ("consumers", [group]) => info.consumers(&call.group(stream, group, state)?),
+        ("groups", []) => info.groups(),
+        ("stream", []) => info.summary(),
+        ("stream", [full]) if is(full, "full") => info.full(DEFAULT_COUNT),
+        ("stream", [full, option, count]) if is(full, "full") && is(option, "count") => {
+            info.full(match parse_integer(count).ok_or(Reply::NOT_AN_INTEGER)? {
+                0 => u64::MAX,
+                count => u64::try_from(count).unwrap_or(DEFAULT_COUNT),
+            })
+        }
+        _ => Ok(call.syntax_error()),
+    }
+}
+
+struct Info<'a, 's> {
+    stream: &'a Stream,
+    state: &'a State<'s>,
+}
+
+impl Info<'_, '_> {
+    fn consumers(&self, group: &Group) -> Result<Reply, Stop> {
+        self.each_consumer(group, |consumer| {
+            let idle_ms = self.state.now_ms().saturating_sub(consumer.seen_ms);
+            Ok(map([
+                ("name", Reply::Bulk(consumer.name.clone())),
+                ("pending", elements::count(consumer.pending_len())),
+                ("idle", elements::count(idle_ms)),
+            ]))
+        })
+    }
+
+    fn groups(&self) -> Result<Reply, Stop> {
+        self.each_group(|group| {
+            let sizes = [
+                ("name", Reply::Bulk(group.name.clone())),
+                ("consumers", elements::count(group.consumers_len())),
+                ("pending", elements::count(group.pending_len())),
+            ];
+            Ok(map(sizes.into_iter().chain(self.position(group))))
+        })
+    }
+
+    fn summary(&self) -> Result<Reply, Stop> {
+        let mut fields = self.counters();
+        fields.push(("groups", elements::count(self.stream.groups_len())));
+        for (name, end) in [("first-entry", End::Front), ("last-entry", End::Back)] {
+            let entry = self.stream.edge(self.state, end)?;
+            fields.push((name, entry.map_or(Reply::Null, entry_reply)));
+        }
+        Ok(map(fields))
+    }
+
+    fn full(&self, count: u64) -> Result<Reply, Stop> {
+        let entries = self.stream.range(self.state, 0..count)?;
+        let entries = Reply::Array(entries.into_iter().map(entry_reply).collect());
+        let groups = self.each_group(|group| self.full_group(group, count))?;
+        let mut fields = self.counters();
+        fields.extend([("entries", entries), ("groups", groups)]);
+        Ok(map(fields))
+    }
+
+    fn full_group(&self, group: &Group, count: u64) -> Result<Reply, Stop> {
+        let consumers = self.each_consumer(group, |consumer| {
+            Ok(map([
+                ("name", Reply::Bulk(consumer.name.clone())),
+                ("seen-time", elements::count(consumer.seen_ms)),
+                ("pel-count", elements::count(consumer.pending_len())),
+                ("pending", self.pending(group, Some(consumer), count)?),
+            ]))
+        })?;
+        let mut fields = vec![("name", Reply::Bulk(group.name.clone()))];
+        fields.extend(self.position(group));
+        fields.extend([
+            ("pel-count", elements::count(group.pending_len())),
+            ("pending", self.pending(group, None, count)?),
+            ("consumers", consumers),
+        ]);
+        Ok(map(fields))
+    }
+
+    fn pending(&self, group: &Group, owner: Option<&Consumer>, count: u64) -> Result<Reply, Stop> {
+        let row = |Pending { delivery, consumer }| {
+            let mut row = vec![id_reply(delivery.id)];
+            row.extend(owner.is_none().then_some(Reply::Bulk(consumer)));
+            row.extend([
+                elements::count(delivery.time_ms),
+                Reply::Int(delivery.count),
+            ]);
+            Reply::Array(row)
+        };
+        let pending = self
+            .stream
+            .pending_range(self.state, group, owner, 0..count)?;
+        Ok(Reply::Array(pending.into_iter().map(row).collect()))
+    }
+
+    fn counters(&self) -> Vec<Field> {
+        let counters = self.stream.counters();
+        // There is no radix tree. Clients expect its fields, so they get an estimate of Redis's.
+        let blocks = self.stream.len().div_ceil(BLOCK_ENTRIES);
+        vec![
+            ("length", elements::count(self.stream.len())),
+            ("radix-tree-keys", elements::count(blocks)),
+            ("radix-tree-nodes", elements::count(blocks + 1)),
+            ("last-generated-id", id_reply(counters.last_id)),
+            ("max-deleted-entry-id", id_reply(counters.max_deleted_id)),
+            ("entries-added", Reply::Int(counters.entries_added)),
+            ("recorded-first-entry-id", id_reply(self.stream.first_id())),
+        ]
+    }
+
+    fn position(&self, group: &Group) -> [Field; 3] {
+        let if_known = |count: Option<i64>| count.map_or(Reply::Null, Reply::Int);
+        [
+            ("last-delivered-id", id_reply(group.position.last_id)),
+            ("entries-read", if_known(group.position.entries_read)),
+            ("lag", if_known(self.stream.lag(group.position))),
+        ]
+    }
+
+    fn each_group(&self, describe: impl Fn(&Group) -> Result<Reply, Stop>) -> Result<Reply, Stop> {
+        let groups = self.stream.groups(self.state, 0..u64::MAX)?;
+        groups
+            .iter()
+            .map(describe)
+            .collect::<Result<_, _>>()
+            .map(Reply::Array)
+    }
+
+    fn each_consumer(
+        &self,
+        group: &Group,
+        describe: impl Fn(&Consumer) -> Result<Reply, Stop>,
+    ) -> Result<Reply, Stop> {
+        let consumers = self.stream.consumers(self.state, group, 0..u64::MAX)?;
+        consumers
+            .iter()
+            .map(describe)
+            .collect::<Result<_, _>>()
+            .map(Reply::Array)
+    }
+}
+
+fn map(fields: impl IntoIterator<Item = Field>) -> Reply {
+    let pairs = fields
+        .into_iter()
+        .map(|(name, value)| (Reply::fixed(name), value));
+    Reply::Map(pairs.collect())
+}

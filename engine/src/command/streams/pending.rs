@@ -1,0 +1,139 @@
+//! XACK and XPENDING.
+
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+
+use super::super::args::{Args, is};
+use super::super::number::parse_integer;
+use super::super::state::Stop;
+use super::super::{Reply, State, elements};
+use super::{first, id_reply, ids, open_group};
+use crate::collection::Stream;
+use crate::collection::stream::{Delivery, Group, Id, Pending};
+
+pub(in crate::command) fn read_xack<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, &'a Bytes, &'a [Bytes]), Reply> {
+    Ok((args.word(), args.word(), args.words()))
+}
+
+pub(in crate::command) fn xack(
+    (key, group, ids): (&Bytes, &Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let mut stream = state.open::<Stream>(key)?;
+    let Some(mut group) = stream.group(state, group)? else {
+        return Ok(Reply::Int(0));
+    };
+    let acknowledged = stream.acknowledge(state, &mut group, &ids::all_exact(ids)?)?;
+    state.save_as(stream, &[])?;
+    Ok(elements::count(acknowledged))
+}
+
+/// Which entries the extended form of XPENDING lists.
+pub(in crate::command) struct Filter<'a> {
+    min_idle_ms: i64,
+    ids: RangeInclusive<Id>,
+    count: u64,
+    consumer: Option<&'a Bytes>,
+}
+
+pub(in crate::command) fn read_xpending<'a>(
+    args: &mut Args<'a>,
+) -> Result<(&'a Bytes, &'a Bytes, Option<Filter<'a>>), Reply> {
+    let (key, group) = (args.word(), args.word());
+    let integer = |word: &[u8]| parse_integer(word).ok_or(Reply::NOT_AN_INTEGER);
+    let (min_idle_ms, words) = match args.words() {
+        [] => return Ok((key, group, None)),
+        words if !(3..=6).contains(&words.len()) => return Err(Reply::SYNTAX),
+        [option, idle, rest @ ..] if is(option, "idle") => (integer(idle)?, rest),
+        words => (0, words),
+    };
+    let [low, high, count, rest @ ..] = words else {
+        return Err(Reply::SYNTAX);
+    };
+    let filter = Filter {
+        min_idle_ms,
+        count: u64::try_from(integer(count)?).unwrap_or(0),
+        ids: ids::interval(low, high)?,
+        consumer: rest.first(),
+    };
+    Ok((key, group, Some(filter)))
+}
+
+pub(in crate::command) fn xpending(
+    (key, group, filter): (&Bytes, &Bytes, Option<Filter<'_>>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (stream, group) = open_group(key, group, "", state)?;
+    Ok(Reply::Array(match filter {
+        None => summary(&stream, &group, state)?,
+        Some(filter) => list(&stream, &group, filter, state)?,
+    }))
+}
+
+fn summary(stream: &Stream, group: &Group, state: &State<'_>) -> Result<Vec<Reply>, Stop> {
+    let len = group.pending_len();
+    if len == 0 {
+        return Ok(vec![
+            Reply::Int(0),
+            Reply::Null,
+            Reply::Null,
+            Reply::NullArray,
+        ]);
+    }
+    let mut reply = vec![elements::count(len)];
+    for ranks in [0..1, len - 1..len] {
+        let edge = stream.pending_range(state, group, None, ranks)?;
+        reply.extend(edge.iter().map(|pending| id_reply(pending.delivery.id)));
+    }
+    let mut owners = stream.consumers(state, group, 0..group.consumers_len())?;
+    owners.retain(|consumer| consumer.pending_len() > 0);
+    let owners = owners.into_iter().map(|owner| {
+        let count = Reply::text(owner.pending_len().to_string());
+        Reply::Array(vec![Reply::Bulk(owner.name), count])
+    });
+    reply.push(Reply::Array(owners.collect()));
+    Ok(reply)
+}
+
+fn list(
+    stream: &Stream,
+    group: &Group,
+    filter: Filter<'_>,
+    state: &State<'_>,
+) -> Result<Vec<Reply>, Stop> {
+    let owner = match filter.consumer {
+        Some(name) => Some(stream.consumer(state, group, name)?.unwrap_or_default()),
+        None => None,
+    };
+    let mut left = stream.pending_ranks(state, group, owner.as_ref(), filter.ids)?;
+    let (mut rows, mut page_len) = (Vec::new(), filter.count);
+    let is_full = |rows: &[Reply]| rows.len() as u64 >= filter.count;
+    while !left.is_empty() && !is_full(&rows) {
+        let page = first(left.clone(), page_len);
+        left.start = page.end;
+        // A page that is not in memory restarts the command. Doubling keeps the total work linear.
+        page_len = page_len.saturating_mul(2);
+        for Pending { delivery, consumer } in
+            stream.pending_range(state, group, owner.as_ref(), page)?
+        {
+            let idle_ms = idle_ms(&delivery, state);
+            if idle_ms >= filter.min_idle_ms && !is_full(&rows) {
+                rows.push(Reply::Array(vec![
+                    id_reply(delivery.id),
+                    Reply::Bulk(consumer),
+                    Reply::Int(idle_ms),
+                    Reply::Int(delivery.count),
+                ]));
+            }
+        }
+    }
+    Ok(rows)
+}
+
+/// The time since a delivery.
+pub(super) fn idle_ms(delivery: &Delivery, state: &State<'_>) -> i64 {
+    i64::try_from(state.now_ms().saturating_sub(delivery.time_ms)).unwrap_or(i64::MAX)
+}
