@@ -187,7 +187,7 @@ pub(super) fn assert_encodes(command: &Command) {
     assert_eq!(decoded, *command, "does not survive its encoding");
 }
 
-pub(super) fn show(reply: &Reply) -> String {
+pub(crate) fn show(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) => format!("+{text}"),
         Reply::Error(text) => format!("-{text}"),
