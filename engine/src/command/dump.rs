@@ -8,14 +8,25 @@ use super::state::Stop;
 use super::words::{fixed, number};
 use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::Result;
-use crate::archive::rdb::{NotRestored, dump_value, read_dump};
+use crate::archive::rdb::{
+    DUMP_VERSION, Dumped, NotRestored, Piece, Strings, dump_string, read_dump, sealed,
+};
+use crate::collection::{
+    Collection, Context, Dump, End, Hash, List, NoNodes, Set, SortedSet, Stored, Stream,
+};
+use crate::halt::Halt;
+use crate::record::VALUE_BYTES_MAX;
+
+const TOO_LARGE: Reply = Reply::error(
+    "ERR the value has more than 512 MiB: move it by trilith backup and trilith import",
+);
 
 /// The arguments of RESTORE.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restore {
     /// The key.
     pub key: Bytes,
-    /// Its value, as the store has it.
+    /// A string as it is; a collection as DUMP has returned it.
     pub value: Bytes,
     /// What kind of value it is.
     pub of: Type,
@@ -39,7 +50,10 @@ impl Restore {
             Expiry::Clear | Expiry::Keep => (0, false),
         };
         out.extend([self.key.clone(), number(ttl_ms)]);
-        out.push(dump_value(&self.value).into());
+        out.push(match self.of {
+            Type::String => dump_string(&self.value).into(),
+            _ => self.value.clone(),
+        });
         out.extend(self.replace.then(|| fixed("REPLACE")));
         out.extend(is_absolute.then(|| fixed("ABSTTL")));
     }
@@ -81,25 +95,36 @@ pub(super) fn parse_restore(args: &mut Args<'_>) -> Result<Command, Reply> {
         ttl_ms if is_absolute => Expiry::Set(Deadline::At(ttl_ms)),
         ttl_ms => Expiry::Set(Deadline::In(ttl_ms)),
     };
-    let value = read_dump(&dumped).map_err(not_restored)?.into();
+    let (of, value) = checked(&dumped).map_err(not_restored)?;
     Ok(Command::Restore(Box::new(Restore {
         key,
         value,
-        of: Type::String,
+        of,
         expiry,
         replace,
     })))
 }
 
+/// The type of a payload and what [`Restore`] keeps of it, if all of it can be decoded.
+fn checked(dumped: &Bytes) -> Result<(Type, Bytes), NotRestored> {
+    let mut pieces = match read_dump(dumped)? {
+        Dumped::String(value) => return Ok((Type::String, value)),
+        Dumped::Collection(pieces) => pieces,
+    };
+    // Only a stream may be empty, and it has a piece for its counters.
+    let of = match pieces.next_piece()?.ok_or(NotRestored::Nonsense)? {
+        Piece::List(_) => Type::List,
+        Piece::Set(_) => Type::Set,
+        Piece::SortedSet(_) => Type::SortedSet,
+        Piece::Hash(_) => Type::Hash,
+        Piece::Stream(_) => Type::Stream,
+    };
+    while pieces.next_piece()?.is_some() {}
+    Ok((of, dumped.clone()))
+}
+
 fn not_restored(why: NotRestored) -> Reply {
-    match why {
-        NotRestored::Damaged => Reply::error("ERR DUMP payload version or checksum are wrong"),
-        NotRestored::Nonsense => Reply::error("ERR Bad data format"),
-        NotRestored::Other(kind) => Reply::Error(
-            format!("ERR Bad data format: a value of type {kind}, and only strings are held")
-                .into(),
-        ),
-    }
+    Reply::Error(format!("ERR {why}").into())
 }
 
 /// The key of a RESTORE with a wrong time to live or value and without REPLACE: if the key exists, that error comes
@@ -117,17 +142,40 @@ pub fn restored_key(words: &[Bytes]) -> Option<Bytes> {
     }
     let key = key.clone();
     *ttl = Bytes::from_static(b"0");
-    *value = dump_value(b"").into();
+    *value = dump_string(b"").into();
     parse_restore(&mut Args::new("restore", &mut words[1..]))
         .is_ok()
         .then_some(key)
 }
 
 pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let value = state.get(&key)?;
-    Ok(value.map_or(Reply::Null, |value| {
-        Reply::Bulk(dump_value(&value.bytes).into())
-    }))
+    let Some(Value {
+        bytes,
+        of,
+        is_large,
+        ..
+    }) = state.get(&key)?
+    else {
+        return Ok(Reply::Null);
+    };
+    if of == Type::String {
+        return Ok(Reply::Bulk(dump_string(&bytes).into()));
+    }
+    let context = Context {
+        home: state.home(&key),
+        ..Context::default()
+    };
+    let mut dump = Dump::open(of, context, Stored { bytes, is_large })?;
+    if dump.bytes() > VALUE_BYTES_MAX as u64 {
+        return Ok(TOO_LARGE);
+    }
+    if is_large {
+        dump.prefetch(state)?;
+    }
+    let (mut out, mut strings) = (vec![dump.value_type()], Strings::new(true));
+    dump.put_head(&mut out);
+    while dump.put_page(state, &mut strings, &mut out)? {}
+    Ok(Reply::Bulk(sealed(out, DUMP_VERSION).into()))
 }
 
 pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -138,27 +186,103 @@ pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply,
         Expiry::Set(deadline) => deadline.resolve(state.now_ms()),
         Expiry::Clear | Expiry::Keep => Some(0),
     };
-    match deadline_ms {
-        Some(deadline_ms) => {
-            let value = Value {
-                bytes: restore.value.clone(),
-                of: restore.of,
-                is_large: false,
-                deadline_ms,
-            };
-            state.put(&restore.key, value)?;
-        }
-        None => state.delete(&restore.key)?,
+    let Some(deadline_ms) = deadline_ms else {
+        state.delete(&restore.key)?;
+        return Ok(Reply::OK);
+    };
+    match restore.of {
+        Type::String => state.put(
+            &restore.key,
+            Value::string(restore.value.clone(), deadline_ms),
+        )?,
+        Type::List => rebuild(restore, deadline_ms, state, add_to_list)?,
+        Type::Set => rebuild(restore, deadline_ms, state, add_to_set)?,
+        Type::SortedSet => rebuild(restore, deadline_ms, state, add_to_sorted_set)?,
+        Type::Hash => rebuild(restore, deadline_ms, state, add_to_hash)?,
+        Type::Stream => rebuild(restore, deadline_ms, state, add_to_stream)?,
     }
     Ok(Reply::OK)
+}
+
+/// Makes a collection of a payload's pieces. `add` returns false for a piece of another type, or with an element that
+/// is there already.
+fn rebuild<C: Collection>(
+    restore: &Restore,
+    deadline_ms: u64,
+    state: &mut State<'_>,
+    add: fn(&mut C, Piece) -> Result<bool, Halt>,
+) -> Result<(), Stop> {
+    let nonsense = || not_restored(NotRestored::Nonsense).into();
+    let Ok(Dumped::Collection(mut pieces)) = read_dump(&restore.value) else {
+        return Err(nonsense());
+    };
+    let mut collection = state.create::<C>(&restore.key);
+    collection.expire_at(deadline_ms);
+    while let Some(piece) = pieces.next_piece().map_err(not_restored)? {
+        // Saving refuses what is too large; this keeps a compressed payload from taking all memory before.
+        if collection.bytes() > VALUE_BYTES_MAX as u64 {
+            return Err(TOO_LARGE.into());
+        }
+        if !add(&mut collection, piece)? {
+            return Err(nonsense());
+        }
+    }
+    state.save(collection)
+}
+
+fn add_to_list(list: &mut List, piece: Piece) -> Result<bool, Halt> {
+    let Piece::List(elements) = piece else {
+        return Ok(false);
+    };
+    all(&elements, |element| {
+        list.push(&NoNodes, End::Back, element).map(|()| true)
+    })
+}
+
+fn add_to_set(set: &mut Set, piece: Piece) -> Result<bool, Halt> {
+    let Piece::Set(members) = piece else {
+        return Ok(false);
+    };
+    all(&members, |member| set.insert(&NoNodes, member))
+}
+
+fn add_to_sorted_set(set: &mut SortedSet, piece: Piece) -> Result<bool, Halt> {
+    let Piece::SortedSet(members) = piece else {
+        return Ok(false);
+    };
+    all(&members, |(member, score)| {
+        Ok(set.insert(&NoNodes, member, *score)?.is_none())
+    })
+}
+
+fn add_to_hash(hash: &mut Hash, piece: Piece) -> Result<bool, Halt> {
+    let Piece::Hash(fields) = piece else {
+        return Ok(false);
+    };
+    all(&fields, |(field, value)| {
+        hash.insert(&NoNodes, field, value)
+    })
+}
+
+fn add_to_stream(stream: &mut Stream, piece: Piece) -> Result<bool, Halt> {
+    let Piece::Stream(piece) = piece else {
+        return Ok(false);
+    };
+    stream.restore(&NoNodes, piece).map(|()| true)
+}
+
+/// Adds elements until `add` returns false.
+fn all<T>(elements: &[T], mut add: impl FnMut(&T) -> Result<bool, Halt>) -> Result<bool, Halt> {
+    elements
+        .iter()
+        .try_fold(true, |so_far, element| Ok(so_far && add(element)?))
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::testing::{Store, words};
-    use super::super::{Parsed, apply, table};
+    use super::super::{Parsed, table};
     use super::*;
-    use crate::archive::rdb::sealed;
 
     fn run(store: &mut Store, words: &[&[u8]]) -> Reply {
         let mut words: Vec<_> = words
@@ -166,7 +290,7 @@ mod tests {
             .map(|word| Bytes::copy_from_slice(word))
             .collect();
         match table::parse(&mut words) {
-            Ok(Parsed::Store(command)) => apply(&command, store).unwrap(),
+            Ok(Parsed::Store(command)) => store.apply(&command),
             Ok(other) => panic!("{other:?}"),
             Err(reply) => reply,
         }
@@ -242,18 +366,53 @@ mod tests {
     }
 
     #[test]
-    fn a_value_of_another_type_is_refused_by_name() {
+    fn what_is_not_held_is_refused_by_name_and_changes_nothing() {
         let mut store = Store::at(1_000_000);
-        // Type 22 is a hash in Valkey, and 24 is unknown there.
-        for (number, version, said) in [(1, 10, "list"), (22, 80, "hash"), (24, 80, "")] {
-            let payload = sealed(vec![number, 1, 1, b'a'], version);
-            let reply = run(&mut store, &[b"RESTORE", b"k", b"0", &payload]);
-            let Reply::Error(reply) = reply else {
-                panic!("{reply:?}");
-            };
-            assert!(reply.starts_with("ERR Bad data format"), "{reply}");
-            assert!(reply.contains(said), "{reply}");
-            assert_eq!(reply.contains("of type"), !said.is_empty(), "{reply}");
+        store.run("SET k before");
+        for (value, version, said) in [
+            (
+                &b"\x1c\x01\x01a"[..],
+                14,
+                ": values of type array are not held",
+            ),
+            (
+                b"\x16\x01\x01f\x01vdeadline",
+                80,
+                ": deadlines of fields and members are not held",
+            ),
+            // A type that Valkey does not have; no elements; too few; too many; one twice.
+            (b"\x18\x01\x01a", 80, ""),
+            (b"\x01\x00", 10, ""),
+            (b"\x01\x02\x01a", 10, ""),
+            (b"\x01\x01\x01a\x01b", 10, ""),
+            (b"\x02\x02\x01a\x01a", 10, ""),
+        ] {
+            let payload = sealed(value.to_vec(), version);
+            let reply = run(&mut store, &[b"RESTORE", b"k", b"0", &payload, b"REPLACE"]);
+            assert_eq!(
+                reply,
+                Reply::Error(format!("ERR Bad data format{said}").into())
+            );
         }
+        assert_eq!(store.run("GET k"), "$before");
+    }
+
+    #[test]
+    fn a_restored_collection_replaces_the_key_in_the_aof_too() {
+        let mut store = Store::at(1_000_000);
+        store.run("RPUSH from a 7; RPUSH to b");
+        let Reply::Bulk(dumped) = run(&mut store, &[b"DUMP", b"from"]) else {
+            panic!("no dump");
+        };
+        run(
+            &mut store,
+            &[b"RESTORE", b"to", b"700", &dumped, b"REPLACE"],
+        );
+        assert_eq!(
+            store.journal(),
+            "DEL to; RPUSH to a 7; PEXPIREAT to 1000700"
+        );
+        assert_eq!(store.events(), "g restore to");
+        assert_eq!(store.run("LRANGE to 0 -1; PTTL to"), "[[$a $7] :700]");
     }
 }

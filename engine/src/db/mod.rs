@@ -53,7 +53,8 @@ use std::time::Duration;
 use bytes::Bytes;
 
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
-pub use archive::{Began, Busy};
+pub use archive::{Began, Busy, RdbPart};
+pub(crate) use archive::{KeyWalk, RdbItems};
 pub use batch::Batch;
 pub use changes::Changes;
 pub use entry::{Content, Entry};

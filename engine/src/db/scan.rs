@@ -160,6 +160,15 @@ impl<S: Storage, R: Runtime, M: Machine> Scan<S, R, M> {
         Ok(Some((key, value, deadline_ms)))
     }
 
+    /// The key and the value that were returned last.
+    pub(crate) fn current(&self) -> (&[u8], &[u8]) {
+        let record = self.visible.record();
+        match record.kind.is_separated() {
+            true => (record.key, &self.fetched),
+            false => (record.key, record.value),
+        }
+    }
+
     /// When the record that was returned last expires, in milliseconds since the Unix epoch; 0 for never.
     pub(crate) fn deadline_ms(&self) -> u64 {
         self.visible.record().deadline_ms

@@ -1,14 +1,15 @@
 //! Exports a node's keys as a snapshot that Redis reads.
 
+use std::sync::Arc;
+
 use super::report::Progress;
 use crate::archive::rdb::{self, Sizes, Written};
-use crate::command::{InternalKeyKind, KEYS_PREFIX_BYTES, internal_key_kind};
-use crate::db::Range;
+use crate::db::{KeyWalk, Pin, Range, RdbItems, RdbPart};
 use crate::ring::store::RangeStore;
 use crate::{MaybeSend, Result, Runtime, Storage};
 
-/// Keys between two reports of progress.
-const TELL_EVERY: u64 = 4096;
+/// Bytes between two reports of progress.
+const PART_BYTES: usize = 256 << 10;
 
 /// The result of an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,36 +40,27 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     };
     let seconds = (now_ms / 1000).to_string();
     let aux: [(&str, &[u8]); 1] = [("ctime", seconds.as_bytes())];
-    let mut scan = store.db().snapshot().scan(Range::all())?;
+    let core = store.db().core();
+    let walk = KeyWalk::new(Arc::clone(core), Pin::unexpired(core), Range::all());
+    let mut items = RdbItems::new(walk, options, now_ms);
     let mut writer = rdb::Writer::create(to, name, options, &aux, sizes).await?;
-    let (mut told, mut expired) = (Progress::default(), 0);
+    let (mut told, mut part) = (Progress::default(), RdbPart::default());
     loop {
-        let (place, value) = match scan.next().await {
-            Ok(Some(pair)) => pair,
-            Ok(None) => break,
+        match items.next(&mut part, PART_BYTES).await {
+            Ok(true) => writer.items(&part.bytes, part.keys).await?,
+            Ok(false) => break,
             Err(error) => {
                 writer.abandon().await?;
                 return Err(error);
             }
-        };
-        if internal_key_kind(place) != Some(InternalKeyKind::Key) {
-            continue;
         }
-        let (place, value) = (place.to_vec(), bytes::Bytes::copy_from_slice(value));
-        let deadline_ms = scan.deadline_ms();
-        if deadline_ms != 0 && deadline_ms <= now_ms {
-            expired += 1;
-            continue;
-        }
-        writer
-            .entry(&place[KEYS_PREFIX_BYTES..], &value, deadline_ms)
-            .await?;
-        told.items += 1;
-        if told.items.is_multiple_of(TELL_EVERY) {
-            told.bytes = writer.bytes();
-            progress(told);
-        }
+        told.items += part.keys;
+        told.bytes = writer.bytes();
+        progress(told);
     }
     let written = writer.finish().await?;
-    Ok(Exported { written, expired })
+    Ok(Exported {
+        written,
+        expired: items.expired,
+    })
 }

@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::interpret::Interpreter;
-use super::others::Other;
+use super::interpret::{Databases, Hold, Interpreter, Key};
 use super::ranges::Ranges;
 use super::report::{FileReport, Loaded, Progress, Report, Torn};
 use super::sink::Sink;
-use crate::archive::aof::{Item, Line, Positions, Reader, Scan, Scanner};
+use super::survey::{ELEMENT_DEADLINES, look_at_rdb};
+use crate::archive::aof::{Command, Item, Line, Positions, Reader, Scan, Scanner};
 use crate::archive::{POSITIONS_FIELD, rdb};
 use crate::storage::{self, Object};
 use crate::{MaybeSend, Result};
@@ -40,6 +40,7 @@ pub async fn load_rdb<R: storage::Reader, K: Sink>(
     progress: impl FnMut(Progress) + MaybeSend,
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, reader.len(), progress);
+    loader.interpreter.hold = Hold::Nothing;
     loader.rdb(reader, object).await?;
     loader.finish().await
 }
@@ -58,13 +59,16 @@ pub async fn load_aof<R: storage::Reader, K: Sink>(
 ) -> Result<Report> {
     let mut loader = Loader::new(options, sink, 2 * reader.len(), progress);
     let mut start = 0;
-    loader.interpreter.holds_back = true;
     if begins_with_rdb(&reader).await? {
-        start = loader.rdb(reader.clone(), object.clone()).await?;
+        let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
+        start = snapshot.whole.map_or(0, |whole| whole.end);
     }
     let scanned = Reader::new(reader.clone(), object.clone()).from(start);
     let scan = Scanner::new(scanned).until(options.to).run(|_| {}).await?;
-    loader.interpreter.holds_back = !scan.positions.is_complete();
+    loader.foresee(&[&scan]);
+    if start > 0 {
+        loader.rdb(reader.clone(), object.clone()).await?;
+    }
     loader.aof(reader, object, start, &scan).await?;
     loader.finish().await
 }
@@ -102,11 +106,33 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         }
     }
 
-    /// Whether a command about this key is wanted. FLUSHALL has no key; it is not wanted if only some ranges are
-    /// loaded, as reading begins after it.
-    fn wants(&self, key: Option<&Bytes>) -> bool {
-        let is_wanted = |only: &Ranges| key.is_some_and(|key| only.has(key));
-        self.only.as_ref().is_none_or(is_wanted)
+    /// Prepares for the files of commands that will be loaded, before anything is.
+    pub(super) fn foresee(&mut self, scans: &[&Scan]) {
+        self.interpreter.databases = Databases::before(scans.iter().copied());
+        // Only Trilith writes positions.
+        if scans.iter().any(|scan| !scan.positions.is_complete()) {
+            self.interpreter.hold = Hold::Everything;
+        }
+    }
+
+    /// Whether a command is wanted. Only Trilith's own logs are loaded in part, where a command's keys are of one
+    /// range. FLUSHALL is not wanted then, as reading begins after it.
+    fn wants(&self, command: &Command) -> bool {
+        self.only.as_ref().is_none_or(|only| {
+            let key = command.args.get(if command.is("xgroup") { 2 } else { 1 });
+            command.is("select") || key.is_some_and(|key| only.has(key))
+        })
+    }
+
+    /// The key of a snapshot's item at `offset`, if it is wanted and can be held.
+    fn admit(&mut self, offset: u64, name: &[u8]) -> Result<Option<Key>> {
+        if self.only.as_ref().is_some_and(|only| !only.has(name)) {
+            return Ok(None);
+        }
+        self.count(offset);
+        self.interpreter.offset = offset;
+        let key = self.interpreter.key(Bytes::copy_from_slice(name));
+        Ok(self.interpreter.admits(&key)?.then_some(key))
     }
 
     /// Counts an item that was read, up to this offset.
@@ -127,59 +153,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         self.interpreter.begin(object.clone());
         let (bytes, first) = (reader.len(), self.told.items);
         let mut rdb = rdb::Reader::open(reader, object.clone()).await?;
-        let mut seconds = None;
-        loop {
-            let at = rdb.offset();
-            let Some(item) = rdb.next().await? else { break };
-            match item {
-                rdb::Item::Aux { name, value } => {
-                    if name == b"ctime" {
-                        seconds = std::str::from_utf8(value)
-                            .ok()
-                            .and_then(|text| text.parse().ok());
-                    } else if name == POSITIONS_FIELD.as_bytes() {
-                        self.report.reached = Positions::parse(value);
-                    }
-                }
-                rdb::Item::Entry {
-                    offset,
-                    database,
-                    key,
-                    value,
-                    deadline_ms,
-                } => {
-                    let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-                    if !self.wants(Some(&key)) {
-                        continue;
-                    }
-                    self.interpreter
-                        .entry(offset, database, key, value, deadline_ms)
-                        .await?;
-                    self.count(at);
-                }
-                rdb::Item::Unsupported {
-                    offset,
-                    database,
-                    key,
-                    kind,
-                } => {
-                    if database == 0 && self.interpreter.holds_back {
-                        self.interpreter.remember(key, Other::COLLECTION);
-                    }
-                    let why = format!("key {}", String::from_utf8_lossy(key).escape_debug());
-                    let what = format!("type {kind}");
-                    self.interpreter.unsupported(offset, &what, &why)?;
-                }
-                // These are not keys.
-                rdb::Item::Functions { .. } => self.interpreter.pass_over("library of functions"),
-                rdb::Item::Module { name, .. } => {
-                    let what = format!("data of module {}", String::from_utf8_lossy(&name));
-                    self.interpreter.pass_over(&what);
-                }
-                rdb::Item::Other { what, .. } => self.interpreter.pass_over(what),
-                rdb::Item::Select(_) | rdb::Item::Sizes(_) => {}
-            }
-        }
+        let seconds = self.rdb_items(&mut rdb).await?;
         let (end, checked) = rdb
             .ending()
             .map_or((bytes, false), |end| (end.offset, end.checked));
@@ -196,6 +170,101 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             cut: None,
         });
         Ok(end)
+    }
+
+    /// Loads all items of a snapshot. Returns the second in which it was made, if it says so.
+    async fn rdb_items<R: storage::Reader>(
+        &mut self,
+        rdb: &mut rdb::Reader<R>,
+    ) -> Result<Option<u64>> {
+        let mut seconds = None;
+        while let Some(item) = rdb.next().await? {
+            match item {
+                rdb::Item::Aux {
+                    name: b"ctime",
+                    value,
+                } => {
+                    seconds = std::str::from_utf8(value)
+                        .ok()
+                        .and_then(|text| text.parse().ok());
+                }
+                rdb::Item::Aux { name, value } if name == POSITIONS_FIELD.as_bytes() => {
+                    self.report.reached = Positions::parse(value);
+                }
+                rdb::Item::Select(database) => self.interpreter.databases.select(database),
+                rdb::Item::Entry {
+                    offset,
+                    key,
+                    value,
+                    deadline_ms,
+                    ..
+                } => {
+                    if let Some(key) = self.admit(offset, key)? {
+                        self.interpreter
+                            .put(key, Bytes::copy_from_slice(value), deadline_ms)
+                            .await?;
+                    }
+                }
+                rdb::Item::Collection {
+                    offset,
+                    key,
+                    deadline_ms,
+                    ..
+                } => {
+                    if let Some(key) = self.admit(offset, key)? {
+                        self.collection(&key, deadline_ms, rdb).await?;
+                    }
+                }
+                other => self.skip(&other)?,
+            }
+        }
+        Ok(seconds)
+    }
+
+    /// Loads the collection that `rdb` has just returned.
+    async fn collection<R: storage::Reader>(
+        &mut self,
+        key: &Key,
+        deadline_ms: u64,
+        rdb: &mut rdb::Reader<R>,
+    ) -> Result<()> {
+        let interpreter = &mut self.interpreter;
+        if !interpreter.begin_collection(key, deadline_ms).await? {
+            return Ok(());
+        }
+        let mut pieces = rdb.pieces();
+        while let Some(piece) = pieces.next().await? {
+            interpreter.add_piece(key, &piece).await?;
+        }
+        if pieces.has_deadlines() {
+            interpreter.unsupported(ELEMENT_DEADLINES, &key.to_string())?;
+        }
+        interpreter.set_deadline(key, deadline_ms).await
+    }
+
+    /// Counts an item that is not loaded, or refuses it.
+    fn skip(&mut self, item: &rdb::Item<'_>) -> Result<()> {
+        let interpreter = &mut self.interpreter;
+        match *item {
+            rdb::Item::Unsupported {
+                offset, key, kind, ..
+            } => {
+                interpreter.offset = offset;
+                let key = interpreter.key(Bytes::copy_from_slice(key));
+                interpreter.unsupported(&format!("type {kind}"), &key.to_string())?;
+                interpreter.mark_unknown(&key);
+            }
+            rdb::Item::Functions { .. } => interpreter.pass_over("library of functions"),
+            rdb::Item::Module { name, .. } => {
+                interpreter.pass_over(&format!(
+                    "data of module {}",
+                    String::from_utf8_lossy(&name)
+                ));
+            }
+            rdb::Item::Other { what, .. } => interpreter.pass_over(what),
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Loads commands from `start` on, as far as they are complete and wanted.
@@ -215,7 +284,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
             match item {
                 Item::Command(command) => {
                     let offset = command.offset;
-                    if !self.wants(command.args.get(1)) {
+                    if !self.wants(&command) {
                         continue;
                     }
                     self.interpreter.command(command).await?;

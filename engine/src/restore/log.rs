@@ -6,7 +6,7 @@ use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::standing::Standing;
 use super::survey::{Found, Survey, Surveyed, look};
-use crate::archive::aof::{Chain, Covered, File, Manifest};
+use crate::archive::aof::{Chain, Covered, File, Manifest, Scan};
 use crate::storage::{Object, Reader as _};
 use crate::{Error, ErrorKind, MaybeSend, Result, Storage};
 
@@ -181,7 +181,11 @@ impl<S: Storage> Log<S> {
         let of_bytes = of_bytes.map(|surveyed| surveyed.bytes).sum();
         let mut loader = Loader::new(options, sink, of_bytes, progress);
         loader.report.covered = survey.covered();
-        loader.interpreter.holds_back = chain.increments.iter().any(|file| !is_ours(survey, file));
+        let scans: Vec<&Scan> = chain
+            .files()
+            .filter_map(|file| scan_of(survey, file))
+            .collect();
+        loader.foresee(&scans);
         for file in chain.files() {
             let object = self.object(file);
             let reader = self.storage.open(object.clone()).await?;
@@ -260,13 +264,15 @@ impl<S: Storage> Log<S> {
     }
 }
 
-/// Whether Trilith wrote the file: the effect of its commands does not depend on the state.
-fn is_ours(survey: &Survey, file: &File) -> bool {
-    let Some(Ok(found)) = survey.of(&file.name).map(|surveyed| &surveyed.found) else {
-        return false;
-    };
-    let scan = found.commands.as_ref();
-    scan.is_some_and(|scan| scan.positions.is_complete())
+/// The scan of a file's commands, if it has any.
+fn scan_of<'a>(survey: &'a Survey, file: &File) -> Option<&'a Scan> {
+    survey
+        .of(&file.name)?
+        .found
+        .as_ref()
+        .ok()?
+        .commands
+        .as_ref()
 }
 
 fn not_covered(to: Option<u64>, covered: &[Covered]) -> Error {

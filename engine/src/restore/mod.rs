@@ -16,8 +16,6 @@ mod load;
 mod log;
 mod mend;
 mod node;
-mod others;
-mod passed_over;
 mod ranges;
 mod recovery;
 mod report;

@@ -3,6 +3,7 @@
 use super::load::begins_with_rdb;
 use crate::archive::aof::{Chain, Covered, File, Positions, Reader, Scan, Scanner};
 use crate::archive::{POSITIONS_FIELD, rdb};
+use crate::command::DATABASES;
 use crate::sorted::SortedMap;
 use crate::storage::{self, Object};
 use crate::{Error, Result};
@@ -23,9 +24,9 @@ pub struct SnapshotFound {
 /// What a snapshot has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotCounts {
-    /// Strings.
+    /// Keys of the types that Trilith holds, in all databases.
     pub keys: u64,
-    /// Strings that expire.
+    /// Those that expire.
     pub keys_with_deadline: u64,
     /// Unsupported values, by type.
     pub unsupported: SortedMap<String, u64>,
@@ -33,6 +34,41 @@ pub struct SnapshotCounts {
     pub checked: bool,
     /// The offset where it ends.
     pub end: u64,
+}
+
+/// How a key is reported whose fields or members expire by themselves.
+pub(super) const ELEMENT_DEADLINES: &str = "deadlines of a key's elements";
+
+impl SnapshotCounts {
+    fn add(&mut self, item: &rdb::Item<'_>) {
+        match *item {
+            rdb::Item::Entry {
+                database,
+                deadline_ms,
+                ..
+            }
+            | rdb::Item::Collection {
+                database,
+                deadline_ms,
+                ..
+            } => {
+                self.keys += 1;
+                self.keys_with_deadline += u64::from(deadline_ms != 0);
+                if database >= u64::from(DATABASES) {
+                    self.add_unsupported(format!("database {database}"));
+                }
+            }
+            rdb::Item::Unsupported { kind, .. } => self.add_unsupported(kind.to_string()),
+            rdb::Item::Functions { .. } => self.add_unsupported("functions"),
+            rdb::Item::Module { .. } => self.add_unsupported("module data"),
+            rdb::Item::Other { what, .. } => self.add_unsupported(what),
+            rdb::Item::Aux { .. } | rdb::Item::Select(_) | rdb::Item::Sizes(_) => {}
+        }
+    }
+
+    fn add_unsupported(&mut self, what: impl Into<String>) {
+        *self.unsupported.entry(what.into()).or_default() += 1;
+    }
 }
 
 /// The contents of a file, in short.
@@ -228,29 +264,13 @@ pub(super) async fn look_at_rdb<R: storage::Reader>(
                 continue;
             }
             _ if !whole => return Ok(found),
-            rdb::Item::Entry { deadline_ms, .. } => {
-                counts.keys += 1;
-                counts.keys_with_deadline += u64::from(deadline_ms != 0);
-            }
-            rdb::Item::Unsupported { kind, .. } => {
-                *counts.unsupported.entry(kind.to_string()).or_default() += 1;
-            }
-            rdb::Item::Functions { .. } => {
-                *counts
-                    .unsupported
-                    .entry("functions".to_owned())
-                    .or_default() += 1;
-            }
-            rdb::Item::Module { .. } => {
-                *counts
-                    .unsupported
-                    .entry("module data".to_owned())
-                    .or_default() += 1;
-            }
-            rdb::Item::Other { what, .. } => {
-                *counts.unsupported.entry(what.to_owned()).or_default() += 1;
-            }
-            rdb::Item::Select(_) | rdb::Item::Sizes(_) => {}
+            other => counts.add(&other),
+        }
+        // Decoded, so that damage is found where there is no checksum.
+        let mut pieces = rdb.pieces();
+        while pieces.next().await?.is_some() {}
+        if pieces.has_deadlines() {
+            counts.add_unsupported(ELEMENT_DEADLINES);
         }
     }
     if let Some(ending) = rdb.ending() {

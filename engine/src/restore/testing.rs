@@ -8,7 +8,7 @@ use super::log::{Depth, Log};
 use super::{Options, Report, Sink};
 use crate::archive::aof::{Manifest, names};
 use crate::command::testing::Store;
-use crate::command::{Command, Reply, Value, apply};
+use crate::command::{Command, Reply, Type, is_alive};
 use crate::storage::{MemoryStorage, Object, Storage, Writer};
 use crate::{Error, Result};
 
@@ -23,18 +23,22 @@ pub(super) struct MapSink {
 
 impl MapSink {
     pub(super) fn at(now_ms: u64) -> Self {
-        let keys = BTreeMap::new();
         Self {
-            store: Store { now_ms, keys },
+            store: Store::at(now_ms),
             commands: 0,
         }
     }
 
-    /// The keys that have not expired.
+    /// The strings of database 0 that have not expired.
     pub(super) fn pairs(&self) -> Pairs {
-        let alive = |value: &Value| value.deadline_ms == 0 || value.deadline_ms > self.store.now_ms;
-        let keys = self.store.keys.iter().filter(|(_, value)| alive(value));
-        keys.map(|(key, value)| (key.clone(), (value.bytes.to_vec(), value.deadline_ms)))
+        let mut keys = self.store.keyspace.keys();
+        keys.retain(|(database, _), value| {
+            *database == 0
+                && value.of == Type::String
+                && is_alive(value.deadline_ms, self.store.now_ms)
+        });
+        keys.into_iter()
+            .map(|((_, key), value)| (key.to_vec(), (value.bytes.to_vec(), value.deadline_ms)))
             .collect()
     }
 }
@@ -44,7 +48,7 @@ impl Sink for MapSink {
         let mut replies = Vec::new();
         self.commands += batch.len();
         for command in batch {
-            replies.push(apply(&command, &mut self.store).await?);
+            replies.push(self.store.apply(&command));
         }
         Ok(replies)
     }
@@ -95,6 +99,18 @@ pub(super) fn load_file(
     skip_unsupported: bool,
     now_ms: u64,
 ) -> Result<(Pairs, Report)> {
+    let mut sink = MapSink::at(now_ms);
+    let report = load_into(&mut sink, bytes, skip_unsupported)?;
+    Ok((sink.pairs(), report))
+}
+
+/// Loads one file of commands at the sink's time.
+pub(super) fn load_into(
+    sink: &mut MapSink,
+    bytes: &[u8],
+    skip_unsupported: bool,
+) -> Result<Report> {
+    let now_ms = sink.store.now_ms;
     let storage = MemoryStorage::new();
     let object = Object::Archive("file.aof".into());
     store(&storage, object.clone(), bytes);
@@ -105,9 +121,7 @@ pub(super) fn load_file(
             now_ms,
             skip_unsupported,
         };
-        let mut sink = MapSink::at(now_ms);
-        let report = super::load_aof(reader, object, options, &mut sink, |_| {}).await?;
-        Ok((sink.pairs(), report))
+        super::load_aof(reader, object, options, sink, |_| {}).await
     })
 }
 

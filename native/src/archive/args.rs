@@ -131,7 +131,7 @@ pub enum Take {
 /// How files are loaded, wherever they go.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoadingArgs {
-    /// Pass over what Trilith does not hold, such as lists, and count it.
+    /// Pass over what Trilith does not hold, such as modules' values, and count it.
     #[arg(long)]
     pub skip_unsupported: bool,
 
@@ -166,7 +166,7 @@ pub struct ImportArgs {
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
 
-    /// Let a FLUSHALL in the source remove what the server holds.
+    /// Let a FLUSHALL or FLUSHDB in the source remove what the server holds.
     #[arg(long, conflicts_with = "into")]
     pub allow_flush: bool,
 

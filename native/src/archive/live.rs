@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use trilith::archive::aof::encode;
-use trilith::command::{Command, Reply};
+use trilith::command::{Command, DATABASES, Reply};
 use trilith::restore::Sink;
 use trilith::{Error, ErrorKind, Result};
 
@@ -24,21 +24,29 @@ pub struct Live {
     /// How far the input has been read.
     at: usize,
     may_flush: bool,
+    /// How many databases the server lets a client use.
+    databases: u8,
 }
 
 impl Live {
-    /// Connects to the server at `address`. FLUSHALL is sent only if the server is empty, or if `may_flush`.
+    /// Connects to the server at `address`. FLUSHALL and FLUSHDB are sent only if it is empty, or if `may_flush`.
     pub fn connect(address: &str, may_flush: bool) -> io::Result<Self> {
-        let mut live = Self {
+        let mut live = Self::open(address)?;
+        live.may_flush = may_flush;
+        // A cluster of which some node cannot be asked is not taken to be empty.
+        live.may_flush |= live.own_keys()? == 0 && live.keys().is_ok_and(|keys| keys == 0);
+        Ok(live)
+    }
+
+    fn open(address: &str) -> io::Result<Self> {
+        Ok(Self {
             address: address.to_owned(),
             stream: Link::connect(address, CONNECT_LIMIT, ANSWER_LIMIT)?,
             input: Vec::new(),
             at: 0,
-            may_flush,
-        };
-        // A cluster of which some node cannot be asked is not taken to be empty.
-        live.may_flush |= live.own_keys()? == 0 && live.keys().is_ok_and(|keys| keys == 0);
-        Ok(live)
+            may_flush: false,
+            databases: 1,
+        })
     }
 
     /// The server's address.
@@ -58,35 +66,76 @@ impl Live {
             .map_or_else(|_| Vec::new(), |status| status.heard());
         let mut keys = self.own_keys()?;
         for other in others {
-            keys += Self {
-                stream: Link::connect(&other, CONNECT_LIMIT, ANSWER_LIMIT)?,
-                address: other,
-                input: Vec::new(),
-                at: 0,
-                may_flush: false,
-            }
-            .own_keys()?;
+            keys += Self::open(&other)?.own_keys()?;
         }
         Ok(keys)
     }
 
-    /// How many this very node knows of.
+    /// How many this very node knows of, in all databases. Also finds out how many of those it has.
     pub fn own_keys(&mut self) -> io::Result<u64> {
-        match self.ask(&[Command::DbSize])?.pop() {
-            Some(Reply::Int(keys)) => Ok(keys.try_into().unwrap_or(0)),
-            other => Err(io::Error::other(format!(
-                "it answered DBSIZE with {other:?}"
-            ))),
+        let mut keys = 0;
+        for database in 0..DATABASES {
+            match self.ask(&[Command::DbSize.in_database(database)])?.pop() {
+                Some(Reply::Int(more)) => keys += more.try_into().unwrap_or(0),
+                Some(Reply::Error(_)) if database > 0 => break,
+                other => {
+                    return Err(io::Error::other(format!(
+                        "it answered DBSIZE with {other:?}"
+                    )));
+                }
+            }
+            self.databases = database + 1;
+        }
+        Ok(keys)
+    }
+
+    /// The reply to each command, or the error of the SELECT before it. The connection is left in database 0.
+    fn ask(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
+        let runs = batch.chunk_by(|one, other| one.unwrapped().0 == other.unwrapped().0);
+        let runs: Vec<_> = runs.map(|run| (run[0].unwrapped().0, run)).collect();
+        let mut request = Vec::new();
+        for &(database, run) in &runs {
+            encode::in_database(&mut request, database, |request| {
+                for command in run {
+                    encode::command(request, &command.unwrapped().1.words());
+                }
+            });
+        }
+        self.stream.write_all(&request)?;
+        let mut replies = Vec::with_capacity(batch.len());
+        for (database, run) in runs {
+            let refusal = self.refusal_of_select(database)?;
+            for _ in run {
+                let reply = self.reply()?;
+                replies.push(refusal.clone().unwrap_or(reply));
+            }
+            self.refusal_of_select(database)?;
+        }
+        Ok(replies)
+    }
+
+    /// Reads the reply to a SELECT that stands before or behind commands in `database`, and returns it if it is an error.
+    fn refusal_of_select(&mut self, database: u8) -> io::Result<Option<Reply>> {
+        match database {
+            0 => Ok(None),
+            _ => Ok(Some(self.reply()?).filter(Reply::is_error)),
         }
     }
 
-    fn ask(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
-        let mut request = Vec::new();
-        for command in batch {
-            encode::command(&mut request, &command.words());
+    /// Why a command must not be sent, if it must not.
+    fn objection(&self, command: &Command) -> Option<String> {
+        match command.unwrapped() {
+            // Behind a SELECT that fails it would run in database 0.
+            (database, _) if database >= self.databases => Some(format!(
+                "the source uses database {database}, which the server does not have"
+            )),
+            (_, Command::Clear | Command::ClearDatabase) if !self.may_flush => Some(
+                "the source has a FLUSHALL or a FLUSHDB, and the server is not empty: \
+                 give --allow-flush to let it remove what the server holds"
+                    .to_owned(),
+            ),
+            _ => None,
         }
-        self.stream.write_all(&request)?;
-        batch.iter().map(|_| self.reply()).collect()
     }
 
     fn reply(&mut self) -> io::Result<Reply> {
@@ -114,8 +163,7 @@ impl Live {
 
 impl Sink for Live {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        if !self.may_flush && batch.contains(&Command::Clear) {
-            let why = "the source has a FLUSHALL, and the server is not empty: give --allow-flush to let it remove what the server holds";
+        if let Some(why) = batch.iter().find_map(|command| self.objection(command)) {
             return Err(Error::new(ErrorKind::Invalid, DOING, why));
         }
         self.ask(&batch).map_err(|error| {

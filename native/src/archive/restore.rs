@@ -188,6 +188,11 @@ pub fn failed(source: &Source, error: &Error) -> Problem {
         }
         ErrorKind::Newer => "Use a newer Trilith, or write the file in an older version".to_owned(),
         ErrorKind::Full => "Free some space and try again".to_owned(),
+        ErrorKind::Failed if error.to_string().contains("CROSSSLOT") => {
+            "A cluster takes no command on keys of several slots: import a snapshot instead, \
+             which trilith import --into and trilith export make of this log"
+                .to_owned()
+        }
         _ => "See what is said above, and try again".to_owned(),
     };
     Problem::failed(format!("{path}: {error}."), remedy)

@@ -120,7 +120,7 @@ fn moment() -> String {
 
 /// Waits until no archive lacks what has come and gone with whole ranges. By itself a node rewrites its own only once a
 /// minute, and copies may go while it does.
-fn await_archives(cluster: &Cluster) -> io::Result<()> {
+pub fn await_archives(cluster: &Cluster) -> io::Result<()> {
     for node in cluster.running() {
         let mut client = cluster.connect(node)?;
         await_some("an archive without a gap", LIMIT, || {

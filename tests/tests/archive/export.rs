@@ -104,7 +104,7 @@ fn a_snapshot_of_redis_is_imported() -> io::Result<()> {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
-    let redis = RedisServer::start(root.path(), &[""; 0])?;
+    let redis = RedisServer::start(root.path(), &["--databases", "17"])?;
     let mut client = redis.connect()?;
     let mut random = Random::new(41);
     let pairs = random_pairs(&mut random, 3000);
@@ -114,13 +114,14 @@ fn a_snapshot_of_redis_is_imported() -> io::Result<()> {
             client.call(&[&b"PEXPIREAT"[..], key, deadline_ms.to_string().as_bytes()])?;
         }
     }
+    client.call(&["SELECT", "16"])?;
     client.call(&["LPUSH", "a list", "1"])?;
     client.call(&["SAVE"])?;
     stop(&redis)?;
     let (rdb, into) = (root.path().join("dump.rdb"), root.path().join("into"));
     let said = fails(&["import", text(&rdb), "--into", text(&into)]);
     assert!(
-        said.contains("type list") && said.contains("a list"),
+        said.contains("database 16") && said.contains("at offset"),
         "{said}"
     );
     let json = succeeds(&[
@@ -132,7 +133,7 @@ fn a_snapshot_of_redis_is_imported() -> io::Result<()> {
         "--json",
     ]);
     let report: serde_json::Value = serde_json::from_str(&json)?;
-    assert_eq!(report["skipped"], serde_json::json!({ "type list": 1 }));
+    assert_eq!(report["skipped"], serde_json::json!({ "database 16": 1 }));
     assert_eq!(report["keys"], 3000);
     assert_same(&served(&into)?, &pairs);
     Ok(())

@@ -162,19 +162,17 @@ fn a_file_of_commands_that_begins_with_a_snapshot_is_imported() -> io::Result<()
 }
 
 #[test]
-fn other_types_are_an_error_that_names_them_or_are_passed_over_and_counted() -> io::Result<()> {
+fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() -> io::Result<()> {
     if version().is_none() {
         return Ok(());
     }
     let root = tempfile::tempdir()?;
-    let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--appendfsync", "no"])?;
+    let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--databases", "32"])?;
     let mut client = redis.connect()?;
     client.call(&["SET", "a", "1"])?;
-    client.call(&["HSET", "hash", "field", "value"])?;
-    client.call(&["RPUSH", "list", "one", "two"])?;
-    client.call(&["EXPIRE", "list", "5000"])?;
+    client.call(&["FUNCTION", "FLUSH"])?;
     client.call(&["APPEND", "a", "2"])?;
-    client.call(&["SELECT", "3"])?;
+    client.call(&["SELECT", "30"])?;
     client.call(&["SET", "elsewhere", "1"])?;
     client.call(&["SELECT", "0"])?;
     client.call(&["APPEND", "a", "3"])?;
@@ -183,7 +181,7 @@ fn other_types_are_an_error_that_names_them_or_are_passed_over_and_counted() -> 
     let into = root.path().join("trilith");
     let said = fails(&["import", text(root.path()), "--into", text(&into)]);
     assert!(
-        said.contains("command HSET") && said.contains("at offset"),
+        said.contains("command FUNCTION") && said.contains("at offset"),
         "{said}"
     );
     assert!(said.contains("--skip-unsupported"), "{said}");
@@ -197,103 +195,8 @@ fn other_types_are_an_error_that_names_them_or_are_passed_over_and_counted() -> 
         "--json",
     ]);
     let report: serde_json::Value = serde_json::from_str(&json)?;
-    let skipped = serde_json::json!({ "command HSET": 1, "command RPUSH": 1, "database 3": 1 });
+    let skipped = serde_json::json!({ "command FUNCTION": 1, "database 30": 1 });
     assert_eq!(report["skipped"], skipped, "{json}");
     assert_same(&served(&into)?, &expected);
-    Ok(())
-}
-
-/// Does what clients do with few keys and all types, so that one is often in the way of another.
-fn work_with_all_types(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {
-    const COMMANDS: [&str; 42] = [
-        "SET K v",
-        "SET K v NX",
-        "SET K w XX",
-        "SETNX K v",
-        "SETEX K 5000 v",
-        "GETSET K v",
-        "GETDEL K",
-        "APPEND K v",
-        "SETRANGE K 2 v",
-        "SETBIT K 9 1",
-        "BITOP OR K K L",
-        "MSETNX K v L v",
-        "MSET K v L v",
-        "DEL K",
-        "EXPIRE K 5000",
-        "PERSIST K",
-        "RENAME K L",
-        "RENAMENX K L",
-        "COPY K L",
-        "COPY K L REPLACE",
-        "COPY K L DB 1 REPLACE",
-        "MOVE K 1",
-        "SADD K a b",
-        "SADD K a",
-        "SREM K a b",
-        "SPOP K",
-        "SMOVE K L a",
-        "SUNIONSTORE K K L",
-        "SINTERSTORE K K L",
-        "RPUSH K a",
-        "LPOP K",
-        "RPOPLPUSH K L",
-        "SORT K ALPHA STORE L",
-        "HSET K f v",
-        "HDEL K f",
-        "ZADD K 1 a",
-        "ZREM K a",
-        "ZUNIONSTORE K 1 L",
-        "XADD K * f v",
-        "SWAPDB 1 2",
-        "SELECT 1",
-        "SELECT 0",
-    ];
-    for _ in 0..rounds {
-        let key = |random: &mut Random| format!("key:{}", random.below(12));
-        let (from, to) = (key(random), key(random));
-        let command = COMMANDS[random.below(COMMANDS.len() as u64) as usize];
-        let words = command.split(' ').map(|word| match word {
-            "K" => from.clone(),
-            "L" => to.clone(),
-            word => word.to_owned(),
-        });
-        // Many are refused: that is the point.
-        let words: Vec<String> = words.collect();
-        client.call(&words)?;
-    }
-    client.call(&["SELECT", "0"])?;
-    Ok(())
-}
-
-#[test]
-fn of_a_log_with_all_types_the_strings_are_left_that_redis_has() -> io::Result<()> {
-    if version().is_none() {
-        return Ok(());
-    }
-    for seed in 0..6 {
-        let root = tempfile::tempdir()?;
-        let from = root.path().join("redis");
-        std::fs::create_dir_all(&from)?;
-        let redis = RedisServer::start(&from, &["--appendonly", "yes", "--appendfsync", "no"])?;
-        let mut client = redis.connect()?;
-        let mut random = Random::new(seed);
-        work_with_all_types(&mut client, &mut random, 2000)?;
-        if seed % 2 == 0 {
-            await_rewrite(&mut client)?;
-            work_with_all_types(&mut client, &mut random, 2000)?;
-        }
-        let expected = all_of(&mut client)?;
-        stop(&redis)?;
-        let into = root.path().join("trilith");
-        succeeds(&[
-            "import",
-            text(&from),
-            "--into",
-            text(&into),
-            "--skip-unsupported",
-        ]);
-        assert_same(&served(&into)?, &expected);
-    }
     Ok(())
 }

@@ -15,3 +15,4 @@ mod recovery;
 mod seconds;
 mod to_redis;
 mod tools;
+mod types;

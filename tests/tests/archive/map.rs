@@ -1,13 +1,10 @@
 //! A keyspace in a map, and loading into it.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
 
-use bytes::Bytes;
 use trilith::archive::aof::names;
-use trilith::command::{Command, Meta, Reply, State, Value, apply};
-use trilith::db::Halt;
+use trilith::command::{Command, Reply, Volatile};
 use trilith::restore::{Depth, Log, Options, Report, Sink};
 use trilith::sim::TestRuntime;
 use trilith::{MemoryStorage, Object, Result, Storage, Writer};
@@ -16,56 +13,19 @@ use crate::keys::Pairs;
 
 /// Keys at a moment at which nothing has expired.
 #[derive(Default)]
-pub struct Map(BTreeMap<Vec<u8>, Value>);
+pub struct Map(Volatile);
 
 impl Map {
     fn pairs(self) -> Pairs {
-        let pair =
-            |(key, value): (Vec<u8>, Value)| (key, (value.bytes.to_vec(), value.deadline_ms));
-        self.0.into_iter().map(pair).collect()
+        let keys = self.0.keys().into_iter();
+        keys.map(|((_, key), value)| (key.to_vec(), (value.bytes.to_vec(), value.deadline_ms)))
+            .collect()
     }
 }
 
 impl Sink for Map {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
-        let mut replies = Vec::new();
-        for command in batch {
-            replies.push(apply(&command, self).expect("a map has every key in memory"));
-        }
-        Ok(replies)
-    }
-}
-
-impl State for Map {
-    fn now_ms(&self) -> u64 {
-        0
-    }
-
-    fn seed(&self) -> u64 {
-        0
-    }
-
-    fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
-        Ok(self.0.get(key).cloned())
-    }
-
-    fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        Ok(self.0.get(key).map(Value::meta))
-    }
-
-    fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
-        self.0.insert(key.to_vec(), value);
-        Ok(())
-    }
-
-    fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
-        self.0.remove(key);
-        Ok(())
-    }
-
-    fn clear(&mut self) -> Result<(), Halt> {
-        self.0.clear();
-        Ok(())
+        Ok(batch.iter().map(|command| self.0.run(command, 0)).collect())
     }
 }
 

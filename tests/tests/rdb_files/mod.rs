@@ -174,7 +174,13 @@ impl Content {
             } => {
                 self.elsewhere.insert((database, key.into()), value.into());
             }
-            Item::Unsupported {
+            Item::Collection {
+                database,
+                key,
+                kind,
+                ..
+            }
+            | Item::Unsupported {
                 database,
                 key,
                 kind,

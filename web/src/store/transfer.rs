@@ -175,7 +175,7 @@ async fn load(storage: &WebStorage, db: Option<&WebDb>) -> Result<(u64, u64)> {
                     }
                 }
             }
-            Item::Unsupported { .. } => skipped += 1,
+            Item::Collection { .. } | Item::Unsupported { .. } => skipped += 1,
             _ => {}
         }
     }

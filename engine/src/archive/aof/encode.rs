@@ -42,6 +42,17 @@ pub fn flush_all(out: &mut Vec<u8>) {
     out.extend_from_slice(b"*1\r\n$8\r\nFLUSHALL\r\n");
 }
 
+/// Appends the commands that `write` appends, between a SELECT of `database` and one of 0, unless it is 0.
+#[inline]
+pub fn in_database(out: &mut Vec<u8>, database: u8, write: impl FnOnce(&mut Vec<u8>)) {
+    if database == 0 {
+        return write(out);
+    }
+    command(out, &["SELECT", itoa::Buffer::new().format(database)]);
+    write(out);
+    command(out, &["SELECT", "0"]);
+}
+
 /// Appends any command of these words.
 pub fn command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
     let mut digits = [0; number::DIGITS];

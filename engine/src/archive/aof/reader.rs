@@ -38,6 +38,16 @@ impl Command {
     pub fn is(&self, name: &str) -> bool {
         self.args[0].eq_ignore_ascii_case(name.as_bytes())
     }
+
+    /// Its arguments, if its name is `name` and they are `N` numbers.
+    pub fn numbers<const N: usize>(&self, name: &str) -> Option<[u64; N]> {
+        let words = self.args.get(1..).filter(|_| self.is(name))?;
+        let numbers: Option<Vec<u64>> = words
+            .iter()
+            .map(|word| super::number::parse(word))
+            .collect();
+        numbers?.try_into().ok()
+    }
 }
 
 /// An item of a file.

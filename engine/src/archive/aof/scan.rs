@@ -42,6 +42,8 @@ pub struct Scan {
     pub reached: Positions,
     /// The end of the last FLUSHALL before the cut: nothing of what comes before it is left.
     pub emptied: Option<u64>,
+    /// The offset of each SWAPDB, and its databases.
+    pub swaps: Vec<(u64, [u64; 2])>,
 }
 
 impl Scan {
@@ -97,6 +99,9 @@ impl<R: storage::Reader> Scanner<R> {
                 self.found.commands += 1;
                 if self.found.cut.is_none() && command.is("flushall") {
                     self.found.emptied = Some(self.reader.offset());
+                }
+                if let Some(databases) = command.numbers("swapdb") {
+                    self.found.swaps.push((command.offset, databases));
                 }
                 Some(Some(command))
             }

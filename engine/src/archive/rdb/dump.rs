@@ -1,21 +1,26 @@
 //! A single value as DUMP returns it and RESTORE takes it: as in a file, with the version and a checksum behind it.
 
-use super::encode::{Encoder, STRING};
-use super::kind::layout_of;
+use std::fmt;
+
+use bytes::Bytes;
+
+use super::decode::{Decoder, Templates};
+use super::encode::{Strings, value_type};
+use super::kind::{Layout, layout_of, module_name};
 use super::scan::Scan;
 use super::version::dialect_of;
-use super::{CHECKSUM_BYTES, ValueKind};
+use super::{CHECKSUM_BYTES, Piece, ValueKind};
 use crate::archive::crc64;
 
 /// The version that Redis 7.0 writes behind a value; those since read it.
-const VERSION: u16 = 10;
+pub(crate) const DUMP_VERSION: u16 = 10;
 const VERSION_BYTES: usize = 2;
 
 /// A string as DUMP returns it.
-pub(crate) fn dump_value(value: &[u8]) -> Vec<u8> {
-    let mut out = vec![STRING];
-    Encoder::of_strings().string(&mut out, value);
-    sealed(out, VERSION)
+pub(crate) fn dump_string(value: &[u8]) -> Vec<u8> {
+    let mut out = vec![value_type::STRING];
+    Strings::new(true).put(&mut out, value);
+    sealed(out, DUMP_VERSION)
 }
 
 /// A value with its type before it, as DUMP returns it in a version of the format.
@@ -33,12 +38,35 @@ pub(crate) enum NotRestored {
     Damaged,
     /// It is not a value.
     Nonsense,
-    /// It is a value, but not a string.
+    /// It is of a type that Trilith does not hold.
     Other(ValueKind),
+    /// Its elements have deadlines of their own.
+    Deadlines,
 }
 
-/// The string that was dumped.
-pub(crate) fn read_dump(dumped: &[u8]) -> Result<Vec<u8>, NotRestored> {
+impl fmt::Display for NotRestored {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Damaged => f.write_str("DUMP payload version or checksum are wrong"),
+            Self::Nonsense => f.write_str("Bad data format"),
+            Self::Other(kind) => write!(f, "Bad data format: values of type {kind} are not held"),
+            Self::Deadlines => {
+                f.write_str("Bad data format: deadlines of fields and members are not held")
+            }
+        }
+    }
+}
+
+/// A value that was dumped.
+pub(crate) enum Dumped<'a> {
+    /// A string.
+    String(Bytes),
+    /// A collection, which is checked as its pieces are read.
+    Collection(DumpedPieces<'a>),
+}
+
+/// Checks a payload's version and checksum, and begins to read it.
+pub(crate) fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
     let parts = dumped.split_last_chunk::<CHECKSUM_BYTES>();
     let parts = parts.and_then(|(rest, checksum)| {
         let (value, version) = rest.split_last_chunk::<VERSION_BYTES>()?;
@@ -47,18 +75,46 @@ pub(crate) fn read_dump(dumped: &[u8]) -> Result<Vec<u8>, NotRestored> {
         is_sound.then_some((value, dialect))
     });
     let (value, dialect) = parts.ok_or(NotRestored::Damaged)?;
-    match value.first() {
-        Some(&number) if number != STRING => Err(layout_of(number, dialect)
-            .map_or(NotRestored::Nonsense, |(kind, _)| NotRestored::Other(kind))),
-        _ => read_string(value).ok_or(NotRestored::Nonsense),
+    let (&number, value) = value.split_first().ok_or(NotRestored::Nonsense)?;
+    let mut scan = Scan::new(value, value.len() as u64);
+    if number == value_type::STRING {
+        let string = scan.string().ok().filter(|_| scan.is_at_end());
+        return string.map(Dumped::String).ok_or(NotRestored::Nonsense);
+    }
+    match layout_of(number, dialect).ok_or(NotRestored::Nonsense)? {
+        (kind, layout) if kind.is_held() => {
+            let decoder = Decoder::new(kind, layout);
+            Ok(Dumped::Collection(DumpedPieces { scan, decoder }))
+        }
+        (_, Layout::Module) => {
+            let module = scan.number().map_err(|_| NotRestored::Nonsense)?;
+            Err(NotRestored::Other(ValueKind::Module(module_name(module))))
+        }
+        (kind, _) => Err(NotRestored::Other(kind)),
     }
 }
 
-fn read_string(value: &[u8]) -> Option<Vec<u8>> {
-    let bytes = value.strip_prefix(&[STRING])?;
-    let mut scan = Scan::new(bytes, bytes.len() as u64);
-    let text = scan.text().ok().filter(|_| scan.at() == bytes.len())?;
-    let mut unpacked = Vec::new();
-    text.unpack(bytes, &mut unpacked).ok()?;
-    Some(text.bytes(bytes, &unpacked).to_vec())
+/// The pieces of a dumped collection.
+pub(crate) struct DumpedPieces<'a> {
+    scan: Scan<'a>,
+    decoder: Decoder,
+}
+
+impl DumpedPieces<'_> {
+    /// The next piece; `None` after the last.
+    pub(crate) fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
+        while !self.decoder.is_done() {
+            let step = self.decoder.step(&mut self.scan, &Templates::new());
+            if let Some(piece) = step.map_err(|_| NotRestored::Nonsense)? {
+                return Ok(Some(piece));
+            }
+        }
+        if self.decoder.has_deadlines() {
+            return Err(NotRestored::Deadlines);
+        }
+        self.scan
+            .is_at_end()
+            .then_some(None)
+            .ok_or(NotRestored::Nonsense)
+    }
 }

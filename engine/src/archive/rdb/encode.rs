@@ -5,8 +5,16 @@ use crate::archive::crc64;
 use crate::archive::lzf::Compressor;
 use crate::{Error, ErrorKind, Result};
 
-/// The type of a value that is a string.
-pub(super) const STRING: u8 = 0;
+/// The numbers of the types that are written. Only streams are packed, so that a value is written element by element.
+pub(crate) mod value_type {
+    pub(crate) const STRING: u8 = 0;
+    pub(crate) const LIST: u8 = 1;
+    pub(crate) const SET: u8 = 2;
+    pub(crate) const HASH: u8 = 4;
+    pub(crate) const SORTED_SET: u8 = 5;
+    pub(crate) const STREAM: u8 = 19;
+}
+
 /// Shorter strings are not compressed.
 const COMPRESSED_MIN: usize = 21;
 /// The longest number of 32 bits, with its sign.
@@ -49,9 +57,7 @@ impl Default for EncodeOptions {
 /// ```
 pub struct Encoder {
     version: u16,
-    compressor: Option<Compressor>,
-    /// A buffer for the compressed string.
-    compressed: Vec<u8>,
+    strings: Strings,
     /// Over everything so far.
     crc: u64,
 }
@@ -73,21 +79,11 @@ impl Encoder {
                 detail,
             ));
         }
-        Ok(Self::of(version, compress))
-    }
-
-    /// An encoder of single strings.
-    pub(super) fn of_strings() -> Self {
-        Self::of(*VERSIONS_WRITTEN.start(), true)
-    }
-
-    fn of(version: u16, compress: bool) -> Self {
-        Self {
+        Ok(Self {
             version,
-            compressor: compress.then(Compressor::default),
-            compressed: Vec::new(),
+            strings: Strings::new(compress),
             crc: 0,
-        }
+        })
     }
 
     /// Appends the part before the keys. `aux` are fields with information about the file; readers ignore those that
@@ -98,10 +94,10 @@ impl Encoder {
         out.extend_from_slice(format!("{:04}", self.version).as_bytes());
         for (name, value) in aux {
             out.push(opcode::AUX);
-            self.string(out, name.as_bytes());
-            self.string(out, value);
+            self.strings.put(out, name.as_bytes());
+            self.strings.put(out, value);
         }
-        out.extend_from_slice(&[opcode::SELECT, 0]);
+        put_select(out, 0);
         out.push(opcode::SIZES);
         put_length(out, sizes.keys);
         put_length(out, sizes.keys_with_deadline);
@@ -112,16 +108,16 @@ impl Encoder {
     /// for duplicates: each key is to be given once.
     pub fn entry(&mut self, out: &mut Vec<u8>, key: &[u8], value: &[u8], deadline_ms: u64) {
         let begin = out.len();
-        if deadline_ms != 0 {
-            // Readers take it as signed.
-            let deadline_ms = deadline_ms.min(i64::MAX as u64);
-            out.push(opcode::DEADLINE_MS);
-            out.extend_from_slice(&deadline_ms.to_le_bytes());
-        }
-        out.push(STRING);
-        self.string(out, key);
-        self.string(out, value);
+        self.strings
+            .put_key(out, value_type::STRING, key, deadline_ms);
+        self.strings.put(out, value);
         self.crc = crc64::update(self.crc, &out[begin..]);
+    }
+
+    /// Appends the next bytes of items that were encoded elsewhere.
+    pub fn items(&mut self, out: &mut Vec<u8>, items: &[u8]) {
+        out.extend_from_slice(items);
+        self.crc = crc64::update(self.crc, items);
     }
 
     /// Appends the end and the checksum over everything that this encoder made.
@@ -130,24 +126,55 @@ impl Encoder {
         self.crc = crc64::update(self.crc, &[opcode::END]);
         out.extend_from_slice(&self.crc.to_le_bytes());
     }
+}
 
-    /// Appends one string. The caller updates the checksum.
-    pub(super) fn string(&mut self, out: &mut Vec<u8>, bytes: &[u8]) {
+/// Encodes strings in their shortest form.
+pub(crate) struct Strings {
+    compress: bool,
+    /// Made for the first string that is long enough.
+    compressor: Option<Compressor>,
+    /// A buffer for the compressed string.
+    compressed: Vec<u8>,
+}
+
+impl Strings {
+    pub(crate) fn new(compress: bool) -> Self {
+        Self {
+            compress,
+            compressor: None,
+            compressed: Vec::new(),
+        }
+    }
+
+    /// Appends what stands before a value: the deadline unless it is 0, the [type](value_type) and the key.
+    pub(crate) fn put_key(&mut self, out: &mut Vec<u8>, of: u8, key: &[u8], deadline_ms: u64) {
+        if deadline_ms != 0 {
+            // Readers take it as signed.
+            let deadline_ms = deadline_ms.min(i64::MAX as u64);
+            out.push(opcode::DEADLINE_MS);
+            out.extend_from_slice(&deadline_ms.to_le_bytes());
+        }
+        out.push(of);
+        self.put(out, key);
+    }
+
+    /// Appends one string.
+    pub(crate) fn put(&mut self, out: &mut Vec<u8>, bytes: &[u8]) {
         if let Some(number) = canonical_number(bytes) {
             put_number(out, number);
-        } else if !self.string_compressed(out, bytes) {
-            put_length(out, bytes.len() as u64);
-            out.extend_from_slice(bytes);
+        } else if !self.put_compressed(out, bytes) {
+            put_string(out, bytes);
         }
     }
 
     /// Appends the string compressed, if that is wanted and saves something.
-    fn string_compressed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
-        let Some(compressor) = &mut self.compressor else {
+    fn put_compressed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
+        if !self.compress || bytes.len() < COMPRESSED_MIN {
             return false;
-        };
+        }
+        let compressor = self.compressor.get_or_insert_default();
         self.compressed.clear();
-        if bytes.len() < COMPRESSED_MIN || !compressor.compress(bytes, &mut self.compressed) {
+        if !compressor.compress(bytes, &mut self.compressed) {
             return false;
         }
         out.push(length::LZF);
@@ -159,7 +186,20 @@ impl Encoder {
     }
 }
 
-fn put_length(out: &mut Vec<u8>, len: u64) {
+/// Appends that the keys that follow are in `database`.
+pub(crate) fn put_select(out: &mut Vec<u8>, database: u8) {
+    out.push(opcode::SELECT);
+    put_length(out, database.into());
+}
+
+/// Appends a string as it is.
+pub(crate) fn put_string(out: &mut Vec<u8>, bytes: &[u8]) {
+    put_length(out, bytes.len() as u64);
+    out.extend_from_slice(bytes);
+}
+
+/// Appends a length, a count or a number.
+pub(crate) fn put_length(out: &mut Vec<u8>, len: u64) {
     match len {
         0..64 => out.push(length::BITS_6 << 6 | len as u8),
         64..16_384 => {

@@ -24,13 +24,26 @@ async fn read_in<R: storage::Reader>(reader: R, read_bytes: usize) -> Result<u64
     let mut keys = 0;
     let mut last = 0;
     while let Some(item) = file.next().await? {
-        if let Item::Entry { offset, .. } | Item::Unsupported { offset, .. } = item {
+        if let Item::Entry { offset, .. }
+        | Item::Collection { offset, .. }
+        | Item::Unsupported { offset, .. } = item
+        {
             assert!(last < offset, "offsets go forward");
             last = offset;
             keys += 1;
         }
+        // Collections are decoded and skipped in turn.
+        if keys % 2 == 1 {
+            let mut pieces = file.pieces();
+            while let Some(piece) = pieces.next().await? {
+                piece.commands(&"key".into());
+            }
+        }
         assert!(file.offset() <= len, "nothing is read behind the end");
     }
-    assert!(file.ending().is_some(), "who says that it ended, says how");
+    assert!(
+        file.ending().is_some(),
+        "a file that has ended has an ending"
+    );
     Ok(keys)
 }

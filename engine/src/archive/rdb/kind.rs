@@ -1,10 +1,11 @@
-//! The types of values that only Redis has, and the layout of each as far as it is needed to skip them.
+//! The types of values other than strings, and how each is laid out in a file.
 
 use std::fmt;
 
+use super::packed::Packing::{self, Intset, Listpack, Ziplist, Zipmap};
 use super::version::Dialect;
 
-/// A type of value that Trilith does not hold. Displayed by the name that Redis's TYPE answers.
+/// The type of a value that is no string. Displayed by the name that Redis's TYPE answers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ValueKind {
     /// A list.
@@ -27,6 +28,16 @@ pub enum ValueKind {
     Module([u8; 9]),
 }
 
+impl ValueKind {
+    /// Whether Trilith holds values of this type.
+    pub(super) fn is_held(self) -> bool {
+        matches!(
+            self,
+            Self::List | Self::Set | Self::SortedSet | Self::Hash | Self::Stream
+        )
+    }
+}
+
 impl fmt::Display for ValueKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -46,16 +57,20 @@ impl fmt::Display for ValueKind {
 /// What follows the key of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// One string that holds everything: ziplist, listpack, intset, zipmap.
-    Packed,
-    /// Eight bytes (the earliest deadline), then one string.
-    PackedWithDeadlines,
+    /// One string.
+    Text,
+    /// One string that holds all elements.
+    Packed(Packing),
+    /// A listpack with a deadline behind each element; eight bytes (the earliest deadline) before it if so.
+    PackedWithDeadlines { earliest_first: bool },
+    /// A listpack with the number of a template, and a value for each of its fields.
+    PackedByTemplate,
     /// A number, then one string.
     Numbered,
     /// A count, and so many times this many strings.
     Strings(u64),
-    /// So many strings.
-    Texts(u64),
+    /// A count, and so many ziplists.
+    Ziplists,
     /// A count, and so many times a string and a number as text.
     ScoresAsText,
     /// A count, and so many times a string and eight bytes.
@@ -70,8 +85,9 @@ pub(super) enum Layout {
     FieldsAndDeadlines,
     /// A count, and so many times a string and a hash.
     Hashes,
-    /// The number of a template, and a string for each of its fields.
-    ByTemplate,
+    /// The number of a template, and a string for each of its fields. The reader takes the number, and fills
+    /// these in.
+    ByTemplate { template: u64, fields: u64 },
     /// A sparse array.
     Array,
     /// A stream, as the first to the fifth version of that type has it.
@@ -88,6 +104,17 @@ pub(super) enum Layout {
     SlotImport,
 }
 
+impl Layout {
+    /// Whether the earliest deadline of an element stands first, in eight bytes.
+    pub(super) fn begins_with_deadline(self) -> bool {
+        match self {
+            Self::PackedWithDeadlines { earliest_first }
+            | Self::FieldsWithDeadlines { earliest_first } => earliest_first,
+            other => other == Self::MembersWithDeadlines,
+        }
+    }
+}
+
 /// The type with this number in the file; `None` if no known version has it. Type 0, strings, is not among them; nor is
 /// 6, the first format of modules ([`SEALED`]).
 pub(super) fn layout_of(number: u8, dialect: Dialect) -> Option<(ValueKind, Layout)> {
@@ -100,14 +127,18 @@ pub(super) fn layout_of(number: u8, dialect: Dialect) -> Option<(ValueKind, Layo
         4 => (Hash, Strings(2)),
         5 => (SortedSet, Scores),
         7 => (ValueKind::Module([0; 9]), Module),
-        9 | 13 | 16 => (Hash, Packed),
-        10 => (List, Packed),
-        11 | 20 => (Set, Packed),
-        12 | 17 => (SortedSet, Packed),
-        14 => (List, Strings(1)),
+        9 => (Hash, Packed(Zipmap)),
+        10 => (List, Packed(Ziplist)),
+        11 => (Set, Packed(Intset)),
+        12 => (SortedSet, Packed(Ziplist)),
+        13 => (Hash, Packed(Ziplist)),
+        14 => (List, Layout::Ziplists),
         15 => (ValueKind::Stream, Stream(1)),
+        16 => (Hash, Packed(Listpack)),
+        17 => (SortedSet, Packed(Listpack)),
         18 => (List, Nodes),
         19 => (ValueKind::Stream, Stream(2)),
+        20 => (Set, Packed(Listpack)),
         21 => (ValueKind::Stream, Stream(3)),
         _ => {
             return match dialect {
@@ -120,21 +151,28 @@ pub(super) fn layout_of(number: u8, dialect: Dialect) -> Option<(ValueKind, Layo
 
 /// The types that Redis has had since version 12. Hashes of the types 29 and 31 are in no file, only in DUMP's replies.
 fn layout_of_redis(number: u8) -> Option<(ValueKind, Layout)> {
-    use Layout::{FieldsWithDeadlines, Packed, PackedWithDeadlines, Stream};
+    use Layout::{FieldsWithDeadlines, PackedWithDeadlines, Stream};
     use ValueKind::{Hash, Set};
     let fields = |earliest_first| FieldsWithDeadlines { earliest_first };
+    let packed = |earliest_first| PackedWithDeadlines { earliest_first };
     Some(match number {
         22 => (Hash, fields(false)),
-        23 => (Hash, Packed),
+        23 => (Hash, packed(false)),
         24 => (Hash, fields(true)),
-        25 => (Hash, PackedWithDeadlines),
+        25 => (Hash, packed(true)),
         26 => (ValueKind::Stream, Stream(4)),
         27 => (ValueKind::Stream, Stream(5)),
         28 => (ValueKind::Array, Layout::Array),
-        30 => (Hash, Packed),
-        32 => (Hash, Layout::ByTemplate),
+        30 => (Hash, Layout::PackedByTemplate),
+        32 => (
+            Hash,
+            Layout::ByTemplate {
+                template: 0,
+                fields: 0,
+            },
+        ),
         33 => (ValueKind::Bitmap, Layout::Numbered),
-        34 => (Set, PackedWithDeadlines),
+        34 => (Set, packed(true)),
         35 => (Set, Layout::MembersWithDeadlines),
         _ => return None,
     })

@@ -1,8 +1,8 @@
 //! RDB, Redis's snapshot file: written as version 9 to 11, read from version 1 to 17, and as Valkey 9 writes it.
 //!
-//! A written file holds strings and their deadlines, in database 0. A file to be read may hold anything that Redis
-//! wrote: strings are returned, values of other types are named and skipped ([`Item::Unsupported`]). docs/archive.md
-//! describes the format as it is written.
+//! A file to be read may hold anything that Redis wrote: strings are returned whole, collections in [pieces](Piece),
+//! and values of other types are named and skipped ([`Item::Unsupported`]). docs/archive.md describes the format as it
+//! is written.
 //!
 //! ```
 //! # futures_lite::future::block_on(async {
@@ -26,28 +26,33 @@
 //! # Ok::<(), trilith::Error>(()) }).unwrap();
 //! ```
 
+mod decode;
 mod dump;
 mod encode;
 #[doc(hidden)]
 pub mod fuzz;
 mod item;
 mod kind;
+pub(crate) mod listpack;
+mod packed;
+mod piece;
 mod read;
 mod scan;
 mod skip;
+pub mod stream;
 #[cfg(test)]
 mod tests;
 mod version;
 mod window;
 mod write;
 
-#[cfg(test)]
-pub(crate) use dump::sealed;
-pub(crate) use dump::{NotRestored, dump_value, read_dump};
+pub(crate) use dump::{DUMP_VERSION, Dumped, NotRestored, dump_string, read_dump, sealed};
 pub use encode::{EncodeOptions, Encoder};
+pub(crate) use encode::{Strings, put_length, put_select, put_string, value_type};
 pub use item::{Ending, Item};
 pub use kind::ValueKind;
-pub use read::Reader;
+pub use piece::Piece;
+pub use read::{Pieces, Reader};
 pub use version::is_rdb;
 pub use write::{Writer, Written};
 

@@ -1,5 +1,7 @@
 //! Parses the front of a file's bytes without copying them.
 
+use bytes::Bytes;
+
 use super::length;
 use crate::archive::lzf;
 use crate::record::VALUE_BYTES_MAX;
@@ -58,6 +60,11 @@ impl<'a> Scan<'a> {
     /// The present offset.
     pub(super) fn at(&self) -> usize {
         self.at
+    }
+
+    /// Whether all bytes have been read.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.at == self.bytes.len()
     }
 
     #[inline]
@@ -121,6 +128,23 @@ impl<'a> Scan<'a> {
             Length::Number(bytes) => self.number_text(bytes),
             Length::Compressed => self.compressed_text(),
         }
+    }
+
+    /// A string, unpacked into memory of its own.
+    pub(super) fn string(&mut self) -> Result<Bytes, Stop> {
+        let text = self.text()?;
+        if let Text::Plain { from, len } = text {
+            return Ok(Bytes::copy_from_slice(&self.bytes[from..from + len]));
+        }
+        let mut unpacked = Vec::new();
+        text.unpack(self.bytes, &mut unpacked)?;
+        Ok(unpacked.into())
+    }
+
+    /// The next `len` bytes as they are.
+    pub(super) fn raw(&mut self, len: u64) -> Result<&'a [u8], Stop> {
+        let len = self.stretch(len)?;
+        Ok(&self.bytes[self.at - len..self.at])
     }
 
     #[cold]

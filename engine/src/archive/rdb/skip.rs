@@ -1,4 +1,4 @@
-//! Skips values of types that Trilith does not hold: by their structure, without keeping any of it.
+//! Skips a value by its structure, without keeping any of it: one that Trilith does not hold, or that is not wanted.
 
 use super::CHECKSUM_BYTES;
 use super::kind::Layout;
@@ -17,17 +17,19 @@ const META_NAME_BYTES: u64 = 4;
 
 /// Skips the value behind a key.
 pub(super) async fn value<R: Reader>(window: &mut Window<R>, layout: Layout) -> Result<()> {
+    if layout.begins_with_deadline() {
+        window.skip(WORD_BYTES).await?;
+    }
     match layout {
-        Layout::Packed => text(window).await,
-        Layout::PackedWithDeadlines => {
-            window.skip(WORD_BYTES).await?;
-            text(window).await
-        }
+        Layout::Text
+        | Layout::Packed(_)
+        | Layout::PackedWithDeadlines { .. }
+        | Layout::PackedByTemplate => text(window).await,
         Layout::Numbered => {
             numbers(window, 1).await?;
             text(window).await
         }
-        Layout::Texts(count) => texts(window, count).await,
+        Layout::ByTemplate { fields, .. } => texts(window, fields).await,
         Layout::Stream(version) => stream(window, version).await,
         Layout::Module => module(window).await,
         Layout::Array => array(window).await,
@@ -56,22 +58,15 @@ pub(super) async fn value<R: Reader>(window: &mut Window<R>, layout: Layout) -> 
             numbers(window, 2).await?;
             module(window).await
         }
-        Layout::MembersWithDeadlines
-        | Layout::FieldsWithDeadlines {
-            earliest_first: true,
-        } => {
-            window.skip(WORD_BYTES).await?;
-            counted(window, layout).await
-        }
         Layout::Strings(_)
+        | Layout::Ziplists
+        | Layout::MembersWithDeadlines
         | Layout::ScoresAsText
         | Layout::Scores
         | Layout::Nodes
         | Layout::FieldsAndDeadlines
         | Layout::Hashes
         | Layout::FieldsWithDeadlines { .. } => counted(window, layout).await,
-        // The reader knows the template, and reads its strings.
-        Layout::ByTemplate => Err(window.corrupt("a hash without its template")),
     }
 }
 
@@ -80,6 +75,7 @@ async fn counted<R: Reader>(window: &mut Window<R>, layout: Layout) -> Result<()
     for _ in 0..number(window).await? {
         match layout {
             Layout::Strings(count) => texts(window, count).await?,
+            Layout::Ziplists => text(window).await?,
             Layout::Scores => {
                 text(window).await?;
                 window.skip(WORD_BYTES).await?;
@@ -237,9 +233,9 @@ async fn number<R: Reader>(window: &mut Window<R>) -> Result<u64> {
 }
 
 /// Takes the result of `read`, once its bytes are in memory.
-async fn taken<R: Reader, T>(
+pub(super) async fn taken<R: Reader, T>(
     window: &mut Window<R>,
-    read: fn(&mut Scan<'_>) -> Result<T, Stop>,
+    mut read: impl FnMut(&mut Scan<'_>) -> Result<T, Stop>,
 ) -> Result<T> {
     loop {
         let mut scan = Scan::new(window.rest(), window.left());

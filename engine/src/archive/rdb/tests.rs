@@ -1,5 +1,6 @@
 //! The codec's output and input, byte by byte, and the files it refuses.
 
+mod collections;
 mod other_servers;
 mod other_types;
 mod refusals;
@@ -51,15 +52,22 @@ struct Content {
     ending: Ending,
 }
 
+async fn open(
+    bytes: &[u8],
+    read_bytes: usize,
+) -> Result<Reader<<MemoryStorage as Storage>::Reader>> {
+    let storage = MemoryStorage::new();
+    let mut writer = storage.create(dump()).await?;
+    let len = writer.append(bytes)?;
+    writer.settle(len, Durability::Written).await?;
+    let window = Window::new(storage.open(dump()).await?, dump(), read_bytes);
+    Reader::begin(window).await
+}
+
 /// Reads a file in pieces of this many bytes.
 fn read_in(bytes: &[u8], read_bytes: usize) -> Result<Content> {
     block_on(async {
-        let storage = MemoryStorage::new();
-        let mut writer = storage.create(dump()).await?;
-        let len = writer.append(bytes)?;
-        writer.settle(len, Durability::Written).await?;
-        let window = Window::new(storage.open(dump()).await?, dump(), read_bytes);
-        let mut file = Reader::begin(window).await?;
+        let mut file = open(bytes, read_bytes).await?;
         let (mut items, mut entries) = (Vec::new(), Vec::new());
         loop {
             match file.next().await {

@@ -65,7 +65,17 @@ impl<S: Storage> Writer<S> {
     pub async fn entry(&mut self, key: &[u8], value: &[u8], deadline_ms: u64) -> Result<()> {
         self.encoder
             .entry(&mut self.buffer, key, value, deadline_ms);
-        self.keys += 1;
+        self.note_added(1).await
+    }
+
+    /// Adds the next bytes of items that were encoded elsewhere, in which so many `keys` begin.
+    pub async fn items(&mut self, items: &[u8], keys: u64) -> Result<()> {
+        self.encoder.items(&mut self.buffer, items);
+        self.note_added(keys).await
+    }
+
+    async fn note_added(&mut self, keys: u64) -> Result<()> {
+        self.keys += keys;
         if self.buffer.len() < PIECE_BYTES {
             return Ok(());
         }

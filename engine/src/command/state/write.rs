@@ -163,14 +163,8 @@ impl State<'_> {
             return;
         }
         self.changes.part(home.range, home.database);
-        let out = &mut self.changes.journal;
-        if home.database == 0 {
-            return commands(out);
-        }
         // Every run of commands ends in database 0, so that the AOF can be cut, and ranges picked from it, anywhere.
-        encode::command(out, &["SELECT", itoa::Buffer::new().format(home.database)]);
-        commands(out);
-        encode::command(out, &["SELECT", "0"]);
+        encode::in_database(&mut self.changes.journal, home.database, commands);
     }
 }
 

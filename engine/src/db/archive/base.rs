@@ -7,17 +7,18 @@ use std::time::Duration;
 use super::super::core::{Core, ending};
 use super::super::machine::{Counts, Machine};
 use super::super::repair::ROOM_LEAST_BYTES;
-use super::super::scan::{Range, Scan};
+use super::super::scan::Range;
 use super::super::snapshot::Pin;
 use super::job::Kind;
+use super::{KeyWalk, RdbItems, RdbPart};
 use crate::archive::aof::names;
 use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written};
 use crate::archive::{Batch, POSITIONS_FIELD, draft_of};
 use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
 
-/// Keys that are written between two checks of the time.
-const KEYS_AT_ONCE: u64 = 256;
+/// Bytes that are written between two checks of the time.
+const PART_BYTES: usize = 32 << 10;
 /// While clients write, a file is written for so long at a time,
 const SLICE: Duration = Duration::from_millis(2);
 /// followed by a pause of so many times as long: a snapshot is not urgent, and where processors are few, clients wait
@@ -136,21 +137,18 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let mut writer =
             Writer::create(storage, name, EncodeOptions::default(), &aux, sizes).await?;
         let core = self.myself.upgrade().ok_or_else(ending)?;
-        let mut scan = Scan::new(&core, start.pin.clone(), Range::all())?;
-        let mut keys = 0_u64;
+        let walk = KeyWalk::new(core, start.pin.clone(), Range::all());
+        // With expired keys: commands behind a base may be about them.
+        let mut items = RdbItems::new(walk, EncodeOptions::default(), 0);
+        let (mut part, mut keys) = (RdbPart::default(), 0);
         let mut slice = self.begin_slice();
-        while let Some((place, value, deadline_ms)) = scan.next_until().await? {
-            if let Some((_, key)) = self.machine.key_of(place) {
-                writer.entry(key, value, deadline_ms).await?;
-                keys += 1;
-            }
-            if keys.is_multiple_of(KEYS_AT_ONCE) {
-                self.archive.jobs.lock().note_keys(kind, keys, sizes.keys);
-                self.check_going_on()?;
-                self.pause_after(&mut slice).await;
-            }
+        while items.next(&mut part, PART_BYTES).await? {
+            writer.items(&part.bytes, part.keys).await?;
+            keys += part.keys;
+            self.archive.jobs.lock().note_keys(kind, keys, sizes.keys);
+            self.check_going_on()?;
+            self.pause_after(&mut slice).await;
         }
-        drop(scan);
         writer.finish().await
     }
 
@@ -181,15 +179,15 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
     }
 
-    /// The moment at which the AOF begins anew. `None` while the present files have entries that are not applied yet:
-    /// without those they cannot be replaced. The caller holds the right to apply.
+    /// The moment at which the AOF begins anew. `None` while the present files have entries that are not applied yet,
+    /// or lack one that is: it would be missing behind the base, or be repeated. The caller holds the right to apply.
     fn cut(&self, is_on: bool) -> Result<Option<Start<S, R, M>>> {
         let feed = &self.archive.feed;
         let start = self.start()?;
         if !is_on {
             let at = start.at.iter().map(|(&range, &index)| (range, index));
             feed.begin(at, start.time_ms);
-        } else if feed.is_ahead_of(&start.at) {
+        } else if feed.is_ahead_of(&start.at) || feed.any_held() {
             return Ok(None);
         } else {
             feed.cut();
@@ -205,6 +203,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let breaks = archive.standing.lock().breaks;
         let is_on = archive.feed.is_on();
         let start = loop {
+            self.await_clears().await;
             if let Some(start) = self
                 .between_entries(move |applying| applying.core.cut(is_on))
                 .await?

@@ -1,112 +1,121 @@
-//! Finds out which keys a range had when all of them were removed at once.
+//! Finds out which keys a range had when all of them, or all of a database, were removed at once.
 //!
-//! FLUSHALL is an entry in each range, and none of them says which keys it removes. If the store has no key left when
-//! all of these have been applied, one FLUSHALL is archived; that is so where all ranges are here and no other client
-//! writes meanwhile. If something else comes in between, or a moment has passed, each key gets a DEL of its own, from a
-//! snapshot that was taken before. Only writes of the same range wait for that.
+//! FLUSHALL and FLUSHDB are an entry in each range, and none of them says which keys it removes. If the store has no
+//! key left when all of these have been applied, one FLUSHALL is archived; that is so where all ranges are here and no
+//! other client writes meanwhile. Otherwise each key gets a DEL of its own, from a snapshot that was taken before, and
+//! the entry's other commands follow those. Only writes of the same range wait for that.
 
-use bytes::Bytes;
+use std::sync::atomic::Ordering::SeqCst;
 
-use super::super::core::Core;
+use super::super::changes::Changes;
+use super::super::core::{Core, ending};
 use super::super::machine::Machine;
-use super::super::scan::{Range, Scan};
+use super::super::scan::Range;
 use super::super::snapshot::Pin;
+use super::KeyWalk;
 use super::task::WRITE_BYTES;
+use crate::archive::aof::encode;
 use crate::archive::{Appender, Batch};
+use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 
 /// Keys that are archived at a time.
 const KEYS_AT_ONCE: usize = 256;
 
-/// A range as it was before its keys were removed.
+/// The clears whose keys are yet to be archived, by range.
+pub(super) type Clears<S, R, M> = SortedMap<u32, Clear<S, R, M>>;
+
+/// A range as it was before an entry removed its keys.
 pub(super) struct Clear<S: Storage, R: Runtime, M: Machine> {
     pin: Pin<S, R, M>,
-    range: Range,
+    /// The entry's index.
+    index: u64,
+    /// The internal keys that it removed.
+    spans: Vec<Range>,
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Clear<S, R, M> {
-    pub(super) fn pin(core: &Core<S, R, M>, range: u32) -> Option<Self> {
-        let span = M::span(range);
-        let range = Range {
-            start: Some(span.start),
-            end: span.end,
-            reverse: false,
-        };
-        let core = core.myself.upgrade()?;
-        let pin = Pin::unexpired(&core);
-        Some(Self { pin, range })
+    /// Pins the state before the `changes` of the entry `index`.
+    pub(super) fn pin(core: &Core<S, R, M>, index: u64, changes: &Changes) -> Option<Self> {
+        let spans = changes
+            .cleared()
+            .map(|(start, end)| Range::between(start, end));
+        let pin = Pin::unexpired(&core.myself.upgrade()?);
+        Some(Self {
+            pin,
+            index,
+            spans: spans.collect(),
+        })
     }
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
+    /// Has the ranges that are held resolved, and waits for that.
+    pub(super) async fn await_clears(&self) {
+        let archive = &self.archive;
+        let is_resolved = || {
+            if !archive.feed.any_held() {
+                return Some(());
+            }
+            archive.must_resolve.store(true, SeqCst);
+            archive.wake();
+            None
+        };
+        self.changed.wait(is_resolved).await;
+    }
+
     /// Archives a DEL for the keys of all ranges that are held.
     pub(super) async fn resolve_clears(
         &self,
         appender: &mut Appender<S>,
         batch: &mut Batch,
     ) -> Result<()> {
-        loop {
-            let first = {
-                let clears = self.archive.clears.lock();
-                clears
-                    .iter()
-                    .next()
-                    .map(|(&range, clear)| (range, clear.pin.clone(), clear.range.clone()))
-            };
-            let Some((range, pin, bounds)) = first else {
-                return Ok(());
-            };
-            let mut told = Told::default();
-            let mut scan = self.scan_pinned(pin, bounds)?;
-            loop {
-                let more = self.tell_keys(range, &mut scan, &mut told).await?;
-                if self.archive.feed.waiting() >= WRITE_BYTES {
-                    self.write_out(appender, batch).await?;
+        while let Some((range, clear)) = self.take_clear() {
+            for span in &clear.spans {
+                let core = self.myself.upgrade().ok_or_else(ending)?;
+                let mut walk = KeyWalk::new(core, clear.pin.clone(), span.clone());
+                while self.delete_some(range, clear.index, &mut walk).await? {
+                    if self.archive.feed.waiting() >= WRITE_BYTES {
+                        self.write_out(appender, batch).await?;
+                    }
+                    self.runtime.breathe().await;
                 }
-                if !more {
-                    break;
-                }
-                self.runtime.breathe().await;
             }
-            self.archive.clears.lock().remove(&range);
-            self.archive.feed.release(range);
+            self.archive.feed.release(range, clear.index);
             self.changed.notify();
         }
+        Ok(())
     }
 
-    fn scan_pinned(&self, pin: Pin<S, R, M>, bounds: Range) -> Result<Scan<S, R, M>> {
-        let core = self
-            .myself
-            .upgrade()
-            .ok_or_else(super::super::core::ending)?;
-        Scan::new(&core, pin, bounds)
+    fn take_clear(&self) -> Option<(u32, Clear<S, R, M>)> {
+        let mut clears = self.archive.clears.lock();
+        let range = *clears.keys().next()?;
+        Some((range, clears.remove(&range)?))
     }
 
-    /// Archives a DEL for some keys; false when these were the last.
-    async fn tell_keys(
+    /// Archives a DEL for the next keys that the entry `index` has removed; false if there were none.
+    async fn delete_some(
         &self,
         range: u32,
-        scan: &mut Scan<S, R, M>,
-        told: &mut Told,
+        index: u64,
+        walk: &mut KeyWalk<S, R, M>,
     ) -> Result<bool> {
-        told.keys.clear();
-        let mut more = true;
-        while told.keys.len() < KEYS_AT_ONCE {
-            let Some((place, _)) = scan.next().await? else {
-                more = false;
-                break;
-            };
-            if let Some((_, key)) = self.machine.key_of(place) {
-                told.keys.push(Bytes::copy_from_slice(key));
-            }
+        let mut keys = Vec::new();
+        while keys.len() < KEYS_AT_ONCE
+            && let Some(record) = walk.next().await?
+        {
+            keys.push((record.home.database, record.key.to_vec()));
         }
-        let keys = told.keys.iter().map(|key| &key[..]);
-        Ok(self.archive.feed.delete(range, keys) && more)
+        let mut commands = Vec::new();
+        for run in keys.chunk_by(|one, other| one.0 == other.0) {
+            encode::in_database(&mut commands, run[0].0, |out| {
+                run.iter().for_each(|(_, key)| encode::del(out, key));
+            });
+        }
+        Ok(!keys.is_empty()
+            && self
+                .archive
+                .feed
+                .delete(range, index, &commands, keys.len() as u64))
     }
-}
-
-/// A batch of keys.
-#[derive(Default)]
-struct Told {
-    keys: Vec<Bytes>,
 }

@@ -11,7 +11,9 @@
 
 mod base;
 mod clear;
+mod items;
 mod job;
+mod keys;
 mod open;
 mod save;
 mod stats;
@@ -26,11 +28,13 @@ use parking_lot::Mutex;
 use super::machine::Machine;
 use crate::archive::{Appender, ArchiveOptions, Feed, SavePoint};
 use crate::signal::Signal;
-use crate::sorted::SortedMap;
 use crate::turns::Lock;
 use crate::{Error, Runtime, Storage};
 
+pub(crate) use items::RdbItems;
+pub use items::RdbPart;
 pub use job::{Began, Busy};
+pub(crate) use keys::KeyWalk;
 pub(super) use open::Reach;
 
 /// The effects that wait to be written may take this part of the store's memory: one in so many bytes.
@@ -44,7 +48,7 @@ pub(crate) struct Archive<S: Storage, R: Runtime, M: Machine> {
     pub(super) feed: Feed,
     appender: Lock<Option<Appender<S>>>,
     /// Ranges whose keys are being found out.
-    clears: Mutex<SortedMap<u32, clear::Clear<S, R, M>>>,
+    clears: Mutex<clear::Clears<S, R, M>>,
     /// They are to be found out now.
     must_resolve: AtomicBool,
     /// All of the first so many entries of the feed are synced.

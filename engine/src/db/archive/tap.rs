@@ -59,9 +59,8 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     pub(in crate::db) fn archive_clear(&self, range: u32, entry: &Entry, changes: &Changes) {
         let feed = &self.archive.feed;
         if self.ranges.counts(&[range]).keys > 0
-            && changes.cleared().next().is_some()
-            && let Some(clear) = Clear::pin(self, range)
-            && feed.hold(range, entry.index, entry.time_ms)
+            && let Some(clear) = Clear::pin(self, entry.index, changes)
+            && feed.hold(range, entry.index, entry.time_ms, &changes.journal)
         {
             self.archive.clears.lock().insert(range, clear);
         }
@@ -79,7 +78,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
     }
 
-    /// Called after an entry that has removed all keys of its range.
+    /// Called after an entry that has removed keys without naming them.
     pub(in crate::db) fn archive_cleared(&self) {
         let keys = self.ranges.table.lock().counts().keys;
         if keys == 0 && self.archive.feed.any_held() {

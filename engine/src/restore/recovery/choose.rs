@@ -154,6 +154,15 @@ fn since_dump(
         ..snapshot_alone(dump)
     };
     choice.append(&since, Some(first), files);
+    for step in &mut choice.steps {
+        let Some(commands) = &step.commands else {
+            continue;
+        };
+        if commands.overlap.is_ambiguous {
+            return None;
+        }
+        step.start = step.start.max(commands.overlap.covered);
+    }
     // Otherwise some keys would return to older values than the snapshot's.
     let goes_beyond = choice.at.as_ref().is_some_and(|at| at.have_all_of(dumped));
     goes_beyond.then_some(choice)

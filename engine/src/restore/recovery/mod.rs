@@ -6,15 +6,17 @@
 //! read and checked before anything is loaded: the loaded state is always one that the node has had, as a whole.
 
 mod choose;
+mod overlap;
 mod sound;
 
+use super::interpret::Hold;
 use super::load::{Loader, Options, begins_with_rdb};
 use super::log::Log;
 use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::survey::{SnapshotFound, look_at_rdb};
 use crate::archive::DUMP;
-use crate::archive::aof::{File, names};
+use crate::archive::aof::{File, Positions, names};
 use crate::sorted::SortedMap;
 use crate::storage::{Object, Reader as _};
 use crate::{Error, ErrorKind, MaybeSend, Result, Storage};
@@ -42,18 +44,11 @@ struct Looked {
     snapshot: Option<SnapshotFound>,
     /// Its commands.
     commands: Option<Sound>,
+    /// The offset of the first command to load.
+    start: u64,
 }
 
 impl Looked {
-    /// The offset of its first command.
-    fn start(&self) -> u64 {
-        let whole = self
-            .snapshot
-            .as_ref()
-            .and_then(|found| found.whole.as_ref());
-        whole.map_or(0, |whole| whole.end)
-    }
-
     /// Why it is not loaded to its end, and from which offset.
     fn stopped(&self) -> Option<PassedOver> {
         let commands = self.commands.as_ref()?;
@@ -98,6 +93,7 @@ impl<S: Storage> Recovery<S> {
             progress,
             told: Progress::default(),
             before: 0,
+            dumped: None,
             passed_over: Vec::new(),
         };
         let log = match Log::open(storage.clone(), names::manifest()).await {
@@ -109,6 +105,10 @@ impl<S: Storage> Recovery<S> {
         };
         let dump = Object::Archive(DUMP.into());
         looking.measure(log.as_ref(), &dump).await?;
+        let dump = looking.file(dump, None).await?;
+        looking.dumped = dump
+            .as_ref()
+            .and_then(|dump| dump.snapshot.as_ref()?.at.clone());
         let mut files = SortedMap::new();
         for file in log.iter().flat_map(|log| log.manifest().files()) {
             let object = names::in_folder(&file.name);
@@ -116,7 +116,6 @@ impl<S: Storage> Recovery<S> {
                 files.insert(file.name.clone(), looked);
             }
         }
-        let dump = looking.file(dump, None).await?;
         let mut passed_over = looking.passed_over;
         let manifest = log.as_ref().map(Log::manifest);
         let Some(mut choice) = choose::choose(manifest, &files, dump.as_ref()) else {
@@ -174,14 +173,16 @@ impl<S: Storage> Recovery<S> {
         let mut loader = Loader::new(options, sink, of_bytes, progress);
         let mut commands = steps.iter().filter_map(|step| step.commands.as_ref());
         // The effect of another program's commands may depend on the state.
-        loader.interpreter.holds_back = commands.any(|commands| commands.at.is_none());
+        if commands.any(|commands| commands.at.is_none()) {
+            loader.interpreter.hold = Hold::Everything;
+        }
         for step in steps {
             let reader = self.storage.open(step.object.clone()).await?;
             if step.snapshot.is_some() {
                 loader.rdb(reader.clone(), step.object.clone()).await?;
             }
             if let Some(commands) = &step.commands {
-                let (object, start) = (step.object.clone(), step.start());
+                let (object, start) = (step.object.clone(), step.start);
                 loader.aof(reader, object, start, &commands.scan()).await?;
             }
         }
@@ -196,6 +197,8 @@ struct Looking<'a, S, P> {
     told: Progress,
     /// Bytes of the files before this one.
     before: u64,
+    /// The positions of the snapshot.
+    dumped: Option<Positions>,
     passed_over: Vec<PassedOver>,
 }
 
@@ -271,16 +274,20 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
             bytes: reader.len(),
             snapshot: None,
             commands: None,
+            start: 0,
         };
         if is_rdb || begins_with_rdb(&reader).await? {
-            looked.snapshot = Some(look_at_rdb(reader.clone(), object.clone(), true).await?);
+            let snapshot = look_at_rdb(reader.clone(), object.clone(), true).await?;
+            looked.start = snapshot.whole.as_ref().map_or(0, |whole| whole.end);
+            looked.snapshot = Some(snapshot);
         }
         if !is_rdb {
             let tell = |offset| {
                 self.told.bytes = self.before + offset;
                 (self.progress)(self.told);
             };
-            looked.commands = Some(sound::look(reader, object, looked.start(), tell).await?);
+            looked.commands =
+                Some(sound::look(reader, object, looked.start, self.dumped.as_ref(), tell).await?);
         }
         Ok(looked)
     }

@@ -1,6 +1,7 @@
 //! How much of a file of commands is reliable: up to its last correct checksum, if it has any, and otherwise as far as
 //! it parses as commands.
 
+use super::overlap::Overlap;
 use crate::archive::aof::{Ending, Item, Line, Positions, Reader, Scan, Tear, checksum};
 use crate::storage::{self, Object};
 use crate::{Error, ErrorKind, Result};
@@ -32,6 +33,8 @@ pub(super) struct Sound {
     pub begins: Option<Positions>,
     /// The entries up to which it is complete, if it says so.
     pub at: Option<Positions>,
+    /// What the snapshot has of it.
+    pub overlap: Overlap,
     /// Why the file does not end there, if it does not.
     pub stop: Option<Stop>,
 }
@@ -61,9 +64,26 @@ struct Seen {
     begins: Option<Positions>,
     at: Positions,
     has_commands: bool,
+    overlap: Overlap,
+    /// Whether the last item was a line of positions, which the next may continue.
+    is_within_mark: bool,
 }
 
 impl Seen {
+    /// Compares the file up to an item with a snapshot of the positions `dumped`.
+    fn compare(&mut self, item: &Item, dumped: &Positions) {
+        let (offset, is_mark) = match item {
+            Item::Command(command) => (command.offset, false),
+            Item::Annotation { offset, line, .. } => (*offset, *line == Line::Positions),
+        };
+        if std::mem::replace(&mut self.is_within_mark, is_mark) && !is_mark {
+            self.overlap.mark(offset, &self.at, dumped);
+        }
+        if let Item::Command(command) = item {
+            self.overlap.command(command);
+        }
+    }
+
     fn line(&mut self, text: &[u8], line: Line) {
         match line {
             Line::Timestamp(second) => {
@@ -86,6 +106,7 @@ impl Seen {
             times: self.times,
             begins: self.begins,
             at: Some(self.at).filter(Positions::is_complete),
+            overlap: self.overlap,
             stop,
         }
     }
@@ -153,7 +174,7 @@ impl Looking {
     }
 }
 
-/// Reads a file of commands from `start` on.
+/// Reads a file of commands from `start` on. `dumped` are the positions of the snapshot, if there is one.
 ///
 /// # Errors
 /// Those of storage; a fault of the file itself is a part of the result.
@@ -161,6 +182,7 @@ pub(super) async fn look<R: storage::Reader>(
     reader: R,
     object: Object,
     start: u64,
+    dumped: Option<&Positions>,
     mut progress: impl FnMut(u64),
 ) -> Result<Sound> {
     let mut commands = Reader::new(reader.clone(), object.clone()).from(start);
@@ -176,7 +198,11 @@ pub(super) async fn look<R: storage::Reader>(
             told = commands.offset();
             progress(told);
         }
-        let (offset, text) = match commands.next().await {
+        let item = commands.next().await;
+        if let (Ok(Some(item)), Some(dumped)) = (&item, dumped) {
+            looking.seen.compare(item, dumped);
+        }
+        let (offset, text) = match item {
             Ok(Some(Item::Command(_))) => {
                 looking.seen.has_commands = true;
                 continue;

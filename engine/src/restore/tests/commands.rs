@@ -211,15 +211,15 @@ fn relative_times_count_from_when_they_were_written() {
 #[test]
 fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
     for line in [
-        "HSET h f v",
-        "RPUSH l a",
+        "JSON.SET j . 1",
+        "HPEXPIREAT h 99 FIELDS 1 f",
         "SETRANGE k",
         "SET k v FOO",
-        "SELECT 3",
+        "MOVE a 16",
         "SELECT x",
         "PUBLISH c m",
         "PING",
-        "SWAPDB 0 1",
+        "SWAPDB 0 x",
     ] {
         let before = file(&named(&["SET a 1"]));
         let bytes = [before.clone(), file(&[line.to_owned()])].concat();
@@ -236,10 +236,10 @@ fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
 fn what_is_not_held_here_can_be_passed_over_and_is_counted() {
     let lines = named(&[
         "SET a 1",
-        "HSET h f v",
-        "hset h f w",
-        "SADD s 1",
-        "SELECT 2",
+        "JSON.SET h . 1",
+        "json.set h . 2",
+        "BF.ADD s 1",
+        "SELECT 16",
         "SET a 2",
         "DEL a",
         "SELECT 0",
@@ -250,7 +250,12 @@ fn what_is_not_held_here_can_be_passed_over_and_is_counted() {
     let (found, report) = load_file(&file(&lines), true, NOW_MS).unwrap();
     assert_eq!(found, pairs(&[("a", "10", 0)]));
     let skipped: Vec<(String, u64)> = report.skipped().into_iter().collect();
-    let expected = [("command HSET", 2), ("command SADD", 1), ("database 2", 2)];
+    let expected = [
+        ("command BF.ADD", 1),
+        ("command JSON.SET", 2),
+        ("command on a key that was skipped", 1),
+        ("database 16", 2),
+    ];
     assert_eq!(
         skipped,
         expected.map(|(what, count)| (what.to_owned(), count))

@@ -6,3 +6,4 @@ mod recovery;
 mod seconds;
 mod standing;
 mod tails;
+mod types;

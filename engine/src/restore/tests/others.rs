@@ -1,4 +1,4 @@
-//! Skipped commands: what is left of the strings that they were about, and of those that later commands write.
+//! What is left of strings beside keys of other types, and after commands that are skipped.
 
 use crate::archive::aof::encode;
 use crate::archive::rdb::{EncodeOptions, Encoder, Sizes};
@@ -39,8 +39,19 @@ fn nothing_is_left_of_a_string_that_went_or_changed_unseen() {
         (&["SET a 1", "SET b 2", "EVAL code 1 a b"], &["b=2"]),
         (&["SET a 1", "SET a 2 IFEQ 1"], &[]),
         (&["SET a 1", "SET b 2", "MSETEX 1 a 7 EX 9"], &["b=2"]),
-        (&["SET a 1", "SELECT 2", "COPY c a DB 0 REPLACE"], &[]),
-        (&["SET h HYLL.", "PFADD h x"], &[]),
+        (&["SET a 1", "SELECT 20", "COPY c a DB 0 REPLACE"], &[]),
+        (&["SET a 1", "MOVE a 20"], &[]),
+        (&["SET a 1", "EVAL code 1 a", "APPEND a 2"], &[]),
+        (
+            &["SET a 1", "EVAL code 1 a", "RENAME a b", "INCR a", "INCR b"],
+            &["a=1"],
+        ),
+        (
+            &["MSET a 1 b 2 c 3", "EVAL code 1 a", "BITOP OR b a c"],
+            &["c=3"],
+        ),
+        (&["EVAL code 1 a", "SET a 1 XX", "APPEND a 2"], &["a=12"]),
+        (&["EVAL code 1 a", "FLUSHDB", "APPEND a 2"], &["a=2"]),
         (&["SET h text", "PFADD h x"], &["h=text"]),
     ] {
         assert_eq!(left(&log(lines)), expected, "{lines:?}");
@@ -65,9 +76,11 @@ fn a_key_that_holds_something_else_is_taken() {
         (&["SADD s x", "SET t 1", "RENAME s t", "SETNX t 2"], &[]),
         (&["SADD s x", "RENAME s t", "SETNX s 2"], &["s=2"]),
         (&["SADD s x", "FLUSHALL", "SETNX s 5"], &["s=5"]),
-        (&["PFADD h x", "SETNX h 5"], &[]),
         (&["PFADD h x", "GETSET h 5"], &["h=5"]),
-        (&["SELECT 2", "MOVE a 0", "SELECT 0", "SETNX a 5"], &[]),
+        (
+            &["SELECT 2", "SADD a x", "MOVE a 0", "SELECT 0", "SETNX a 5"],
+            &[],
+        ),
         // It was a string, so SADD failed.
         (&["SET a 1", "SADD a x", "APPEND a 2"], &["a=12"]),
     ] {

@@ -1,11 +1,15 @@
 //! A range's keys at one index, read from the first to the last while further entries are applied: the content of a
 //! backup.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{RangeStore, span_of};
-use crate::command::{Commands, KEYS_PREFIX_BYTES, keys_of};
-use crate::db::{Applied, Pin, Range, Scan, Standing};
+use crate::archive::rdb::EncodeOptions;
+use crate::command::{Commands, is_alive};
+use crate::db::{Applied, KeyWalk, Pin, Range, RdbItems, RdbPart, Standing};
+use crate::record::ValueType;
 use crate::ring::ids::{LogId, RangeId};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -18,7 +22,7 @@ pub struct Position {
     pub time_ms: u64,
 }
 
-/// A key as it is backed up.
+/// A string of database 0, as it is backed up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BackedUp {
     /// The key.
@@ -33,11 +37,8 @@ pub struct BackedUp {
 pub struct RangeBackup<S: Storage, R: Runtime> {
     store: RangeStore<S, R>,
     range: RangeId,
-    pin: Pin<S, R, Commands>,
     standing: Standing,
-    /// Where the next part begins; `None` after the last.
-    next: Option<Bytes>,
-    end: Bytes,
+    items: Box<RdbItems<S, R, Commands>>,
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -47,11 +48,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// `Invalid` if the range is not here, or has no keys.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         span_of(range)?;
-        let no_keys = || Error::new(ErrorKind::Invalid, "backing a range up", "it has no keys");
-        let (start, end) = keys_of(crate::collection::Home {
-            range: u16::try_from(range).map_err(|_| no_keys())?,
-            database: 0,
-        });
+        let prefix = u16::try_from(range).map_err(|_| refused("it has no keys"))?;
         let core = self.db().core();
         core.await_counts().await?;
         // Nothing is applied while this is held, so the state matches the index.
@@ -59,13 +56,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let standing = core.ranges.standing(range)?;
         let pin = Pin::unexpired(core);
         drop(applying);
+        let walk = KeyWalk::new(Arc::clone(core), pin, Range::prefix(&prefix.to_be_bytes()));
+        let items = RdbItems::new(walk, EncodeOptions::default(), standing.applied.time_ms);
         Ok(RangeBackup {
             store: self.clone(),
             range,
-            pin,
             standing,
-            next: Some(Bytes::copy_from_slice(&start)),
-            end: Bytes::copy_from_slice(&end),
+            items: Box::new(items),
         })
     }
 }
@@ -89,57 +86,60 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         (count(counts.keys), count(counts.with_deadline))
     }
 
-    /// The next keys in order: about `bytes_most`, and at least one; none after the last. Those that had expired by the
+    /// The next items of an RDB file, of about `bytes`; an empty part after the last. Keys that had expired by the
     /// log's time are left out.
     ///
     /// # Errors
-    /// `Invalid` once the replica has gone or was replaced; those of storage, damage included.
-    pub async fn next(&mut self, bytes_most: usize) -> Result<Vec<BackedUp>> {
-        let mut part = Vec::new();
-        let Some(start) = self.next.take() else {
-            return Ok(part);
-        };
-        let bounds = Range {
-            start: Some(start.clone()),
-            end: Some(self.end.clone()),
-            reverse: false,
-        };
-        // If reading fails, this part is read again.
-        self.next = Some(start);
-        let now_ms = self.standing.applied.time_ms;
-        let mut scan = Scan::new(self.store.db().core(), self.pin.clone(), bounds)?;
-        let (mut bytes, mut next) = (0, None);
-        while let Some((place, value)) = scan.next().await? {
-            if !part.is_empty() && bytes + place.len() + value.len() > bytes_most {
-                next = Some(Bytes::copy_from_slice(place));
-                break;
-            }
-            let key = Bytes::copy_from_slice(&place[KEYS_PREFIX_BYTES..]);
-            let value = Bytes::copy_from_slice(value);
-            let deadline_ms = scan.deadline_ms();
-            if deadline_ms == 0 || deadline_ms > now_ms {
-                bytes += key.len() + value.len();
-                part.push(BackedUp {
-                    key,
-                    value,
-                    deadline_ms,
-                });
-            }
-        }
-        let generation = self
-            .store
-            .db()
-            .core()
-            .ranges
-            .standing(self.range)?
-            .generation;
-        if generation != self.standing.generation {
-            let detail = "the copy was replaced meanwhile";
-            return Err(Error::new(ErrorKind::Invalid, "backing a range up", detail));
-        }
-        self.next = next;
+    /// `Invalid` once the replica has gone or was replaced; those of storage, damage included. The backup cannot be
+    /// read on then.
+    pub async fn next_rdb(&mut self, bytes: usize) -> Result<RdbPart> {
+        let mut part = RdbPart::default();
+        self.items.next(&mut part, bytes).await?;
+        self.end_part()?;
         Ok(part)
     }
+
+    /// The same as keys and values, for programs that know only strings in database 0.
+    ///
+    /// # Errors
+    /// `Invalid` at any other key, and those of [`Self::next_rdb`].
+    pub async fn next(&mut self, mut bytes: usize) -> Result<Vec<BackedUp>> {
+        let mut part = Vec::new();
+        while (bytes > 0 || part.is_empty())
+            && let Some(record) = self.items.walk.next().await?
+        {
+            if !is_alive(record.deadline_ms, self.standing.applied.time_ms) {
+                continue;
+            }
+            if record.of != ValueType::BYTES || record.home.database != 0 {
+                return Err(refused(
+                    "it has more than strings in database 0, which takes a newer trilith backup",
+                ));
+            }
+            bytes = bytes.saturating_sub(record.key.len() + record.value.len());
+            part.push(BackedUp {
+                key: Bytes::copy_from_slice(record.key),
+                value: Bytes::copy_from_slice(record.value),
+                deadline_ms: record.deadline_ms,
+            });
+        }
+        self.end_part()?;
+        Ok(part)
+    }
+
+    /// Prepares for a long wait, and checks that the part was read from the replica that was pinned.
+    fn end_part(&mut self) -> Result<()> {
+        self.items.walk.pause();
+        let now = self.store.db().core().ranges.standing(self.range)?;
+        match now.generation == self.standing.generation {
+            true => Ok(()),
+            false => Err(refused("the copy was replaced meanwhile")),
+        }
+    }
+}
+
+fn refused(detail: &'static str) -> Error {
+    Error::new(ErrorKind::Invalid, "backing a range up", detail)
 }
 
 fn position(applied: Applied) -> Position {

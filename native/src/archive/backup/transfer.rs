@@ -36,6 +36,9 @@ pub struct Head {
     pub changed: Changed,
     keys: u64,
     keys_with_deadline: u64,
+    /// Whether the node answers RING BACKUP RDB. Those that hold only strings do not.
+    #[serde(default)]
+    rdb: bool,
 }
 
 impl Head {
@@ -130,30 +133,28 @@ async fn write_file(
     let storage = Folder::new(folder.join(RANGES));
     let writer = Writer::create(storage, name, EncodeOptions::default(), &aux, sizes);
     let mut writer = writer.await.map_err(here)?;
+    let request = ["RING", "BACKUP", if head.rdb { "RDB" } else { "NEXT" }];
     loop {
-        let reply = client.ask(&["RING", "BACKUP", "NEXT"]);
-        let reply = reply.map_err(|error| silent(&error))?;
+        let reply = client.ask(&request).map_err(|error| silent(&error))?;
         let Reply::Array(words) = &reply else {
             return Err(refused(&reply));
         };
         if words.is_empty() {
             return writer.finish().await.map_err(here);
         }
-        let (entries, rest) = words.as_chunks::<3>();
-        if !rest.is_empty() {
-            return Err(refused(&Reply::Null));
-        }
-        for entry in entries {
-            let [
-                Reply::Bulk(key),
-                Reply::Bulk(value),
-                Reply::Int(deadline_ms),
-            ] = entry
-            else {
-                return Err(refused(&Reply::Null));
+        for entry in words.chunks(3) {
+            let written = match entry {
+                [Reply::Int(keys), Reply::Bulk(items)] => {
+                    writer.items(items, keys.unsigned_abs()).await
+                }
+                [
+                    Reply::Bulk(key),
+                    Reply::Bulk(value),
+                    Reply::Int(deadline_ms),
+                ] => writer.entry(key, value, deadline_ms.unsigned_abs()).await,
+                _ => return Err(refused(&Reply::Null)),
             };
-            let deadline_ms = deadline_ms.unsigned_abs();
-            writer.entry(key, value, deadline_ms).await.map_err(here)?;
+            written.map_err(here)?;
         }
     }
 }

@@ -109,6 +109,8 @@ struct Head {
     changed: Changed,
     keys: u64,
     keys_with_deadline: u64,
+    /// Tells a client that RDB is answered, which older nodes do not know.
+    rdb: bool,
 }
 
 /// The last entry that changed the keys.
@@ -141,20 +143,51 @@ impl OpenBackup {
             },
             keys,
             keys_with_deadline,
+            rdb: true,
         };
         // Numbers under names: nothing in it can fail.
         Reply::text(serde_json::to_string(&head).unwrap_or_default())
     }
 
-    /// The next keys, with their values and deadlines; an empty list behind the last.
-    async fn part(&mut self, bytes_per_second: u64) -> Result<(Reply, bool)> {
+    /// The number of keys that begin in the next items of an RDB file, and those bytes.
+    async fn rdb_words(&mut self) -> Result<Vec<Reply>> {
+        let part = self.backup.next_rdb(PART_BYTES).await?;
+        Ok(match part.bytes.is_empty() {
+            true => Vec::new(),
+            false => vec![
+                Reply::Int(part.keys.cast_signed()),
+                Reply::Bulk(part.bytes.into()),
+            ],
+        })
+    }
+
+    /// The next keys, each with its value and its deadline.
+    async fn string_words(&mut self) -> Result<Vec<Reply>> {
+        let part = self.backup.next(PART_BYTES).await?;
+        let words = part.into_iter().flat_map(|entry| {
+            let deadline_ms = i64::try_from(entry.deadline_ms).unwrap_or(i64::MAX);
+            [
+                Reply::Bulk(entry.key),
+                Reply::Bulk(entry.value),
+                Reply::Int(deadline_ms),
+            ]
+        });
+        Ok(words.collect())
+    }
+
+    /// The next part, and whether it is the empty list behind the last.
+    async fn part(&mut self, as_rdb: bool, bytes_per_second: u64) -> Result<(Reply, bool)> {
         let may_begin = *self.next.lock();
         sleep_until(may_begin).await;
-        let part = self.backup.next(PART_BYTES).await?;
-        let bytes: usize = part
-            .iter()
-            .map(|entry| entry.key.len() + entry.value.len())
-            .sum();
+        let words = match as_rdb {
+            true => self.rdb_words().await?,
+            false => self.string_words().await?,
+        };
+        let len = |word: &Reply| match word {
+            Reply::Bulk(bytes) => bytes.len(),
+            _ => 0,
+        };
+        let bytes: usize = words.iter().map(len).sum();
         let takes_ms = (bytes as u64).saturating_mul(1000) / bytes_per_second.max(1);
         let takes = Duration::from_millis(takes_ms).min(WAIT_MOST);
         {
@@ -163,14 +196,7 @@ impl OpenBackup {
             *next = ((*next).max(now) + takes).min(now + WAIT_MOST);
         }
         self.until = Instant::now() + self.idle;
-        let is_last = part.is_empty();
-        let mut words = Vec::with_capacity(3 * part.len());
-        for entry in part {
-            let deadline_ms = i64::try_from(entry.deadline_ms).unwrap_or(i64::MAX);
-            words.push(Reply::Bulk(entry.key));
-            words.push(Reply::Bulk(entry.value));
-            words.push(Reply::Int(deadline_ms));
-        }
+        let is_last = words.is_empty();
         Ok((Reply::Array(words), is_last))
     }
 }
@@ -195,7 +221,7 @@ pub async fn answer(
                 )),
             }
         }
-        [word] if word.eq_ignore_ascii_case(b"next") => {
+        [word] if word.eq_ignore_ascii_case(b"next") || word.eq_ignore_ascii_case(b"rdb") => {
             let view = cluster.view();
             let moving = view.map.as_ref().map(|map| map.moving);
             let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
@@ -204,7 +230,7 @@ pub async fn answer(
                     "this connection reads no range: begin with RING BACKUP OPEN range, and ask for more within a minute",
                 );
             };
-            let part = open.part(rate).await;
+            let part = open.part(word.eq_ignore_ascii_case(b"rdb"), rate).await;
             match part {
                 Ok((reply, false)) => reply,
                 Ok((reply, true)) => {

@@ -1,4 +1,4 @@
-//! Values of types that only Redis has are named and skipped, whatever is in them.
+//! Values that are no strings are named, and skipped unless their pieces are asked for, whatever is in them.
 
 use super::*;
 use crate::ErrorKind;

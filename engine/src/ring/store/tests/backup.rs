@@ -132,3 +132,27 @@ fn a_backup_of_a_copy_that_goes_meanwhile_fails() {
     let meta = process.do_(process.store.backup(META)).err();
     assert_eq!(meta.map(|error| error.kind()), Some(ErrorKind::Invalid));
 }
+
+#[test]
+fn a_large_list_is_read_in_parts_as_it_was_and_never_taken_for_a_string() {
+    let process = Process::with(&[2]);
+    for index in 1..=20 {
+        let mut words = vec!["RPUSH".into(), key(2, 1)];
+        words.resize(252, "element".into());
+        let Ok(crate::command::Parsed::Store(push)) = crate::command::parse(&mut words) else {
+            panic!("no command");
+        };
+        process.commit(2, &[command(1, index, &push)]);
+    }
+    let refused = process.do_(backup(&process, 2).next(1)).unwrap_err();
+    assert_eq!(refused.kind(), ErrorKind::Invalid);
+    let mut pinned = backup(&process, 2);
+    assert_eq!(process.do_(pinned.next_rdb(1)).unwrap().keys, 1);
+    process.commit(2, &[command(1, 21, &Command::Clear)]);
+    process.flush();
+    process.do_(process.store.db().compact()).unwrap();
+    let parts = std::iter::repeat_with(|| process.do_(pinned.next_rdb(1)).unwrap().bytes);
+    let parts: Vec<Vec<u8>> = parts.take_while(|part| !part.is_empty()).collect();
+    assert!(parts.len() >= 4, "{} parts", parts.len());
+    assert!(parts.concat() == b"\x07element".repeat(5000));
+}

@@ -4,6 +4,7 @@
 
 mod crash;
 mod files;
+mod lists;
 mod live;
 mod saves;
 mod trouble;

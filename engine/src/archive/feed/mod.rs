@@ -7,8 +7,8 @@
 //! For each range the feed knows up to which entry everything has been added. An entry at or below that is not added
 //! again: after a restart the log replays some entries that the files have.
 //!
-//! A range whose keys are all removed at once is *held*: which keys they were is found out later, and until then
-//! nothing else of the range is added.
+//! A range whose keys are removed at once is *held*: which keys they were is found out later, and until then nothing
+//! else of the range is added. After a crash those DELs may be added again; no other command ever is.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
@@ -91,6 +91,10 @@ struct Place {
 struct Held {
     /// Entries before the one that removes the keys.
     before: u64,
+    /// The index of that entry.
+    clear_index: u64,
+    /// Its commands, which follow the DELs.
+    journal: Vec<u8>,
     /// The range's newest entry.
     index: u64,
 }
@@ -171,18 +175,15 @@ impl Feed {
         if !self.is_on() || !state.enter(range, index, time_ms) {
             return 0;
         }
-        if !journal.is_empty() {
-            state.stamp();
-            state.bytes.extend_from_slice(journal);
-        }
+        state.push(journal);
         state.reach(range, index);
         self.changes.fetch_add(changes, Relaxed);
         self.note(&state)
     }
 
-    /// Holds a range, all keys of which its entry `index` removes; [`Self::delete`] and [`Self::release`] add which
-    /// they were. False if that entry was added before.
-    pub fn hold(&self, range: u32, index: u64, time_ms: u64) -> bool {
+    /// Holds a range whose entry `index` removes keys without naming them, and then does what `journal` says.
+    /// [`Self::delete`] adds which they were. False if that entry was added before.
+    pub fn hold(&self, range: u32, index: u64, time_ms: u64, journal: &[u8]) -> bool {
         let mut state = self.state.lock();
         if !self.is_on() || state.place(range).index >= index {
             return false;
@@ -190,8 +191,13 @@ impl Feed {
         state.time_ms = state.time_ms.max(time_ms);
         let before = state.entries;
         state.entries += 1;
-        let held = state.held.entry(range).or_insert(Held { before, index });
-        held.index = held.index.max(index);
+        let held = Held {
+            before,
+            clear_index: index,
+            journal: journal.to_vec(),
+            index,
+        };
+        state.held.insert(range, held);
         self.note(&state);
         true
     }
@@ -201,28 +207,39 @@ impl Feed {
         self.any_held() && self.state.lock().held.contains_key(&range)
     }
 
-    /// Adds that keys of a held range were removed. False if it is not held any more.
-    pub fn delete<'a>(&self, range: u32, keys: impl Iterator<Item = &'a [u8]>) -> bool {
+    /// Adds the DELs of so many `keys` that the entry `index` has removed. False if its range is not held for it any
+    /// more.
+    pub fn delete(&self, range: u32, index: u64, commands: &[u8], keys: u64) -> bool {
         let mut state = self.state.lock();
-        if !state.held.contains_key(&range) {
+        if !state.is_held_for(range, index) {
             return false;
         }
-        state.stamp();
-        let mut changes = 0;
-        for key in keys {
-            encode::del(&mut state.bytes, key);
-            changes += 1;
-        }
-        self.changes.fetch_add(changes, Relaxed);
+        state.push(commands);
+        self.changes.fetch_add(keys, Relaxed);
         self.note(&state);
         true
     }
 
-    /// Releases a held range, after all its removed keys have been added.
-    pub fn release(&self, range: u32) {
+    /// Releases a range, after all keys that its entry `index` has removed have been added.
+    pub fn release(&self, range: u32, index: u64) {
         let mut state = self.state.lock();
-        if let Some(held) = state.held.remove(&range) {
+        if state.is_held_for(range, index)
+            && let Some(held) = state.held.remove(&range)
+        {
+            state.push(&held.journal);
             state.reach(range, held.index);
+        }
+        self.note(&state);
+    }
+
+    /// Adds the positions of all ranges, so that a reader can go on from a snapshot of this moment.
+    pub fn mark(&self) {
+        let mut state = self.state.lock();
+        if !state.touched.is_empty() {
+            state.mark();
+            // Ends the mark: the next one may follow without a command in between.
+            let time_s = state.stamped_s;
+            encode::timestamp(&mut state.bytes, time_s);
         }
         self.note(&state);
     }
@@ -330,6 +347,20 @@ impl State {
         true
     }
 
+    fn is_held_for(&self, range: u32, index: u64) -> bool {
+        self.held
+            .get(&range)
+            .is_some_and(|held| held.clear_index == index)
+    }
+
+    #[inline]
+    fn push(&mut self, commands: &[u8]) {
+        if !commands.is_empty() {
+            self.stamp();
+            self.bytes.extend_from_slice(commands);
+        }
+    }
+
     fn reach(&mut self, range: u32, index: u64) {
         let place = self.place(range);
         place.index = index;
@@ -380,135 +411,4 @@ impl State {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn set(key: &str) -> Vec<u8> {
-        let mut out = Vec::new();
-        encode::set(&mut out, key.as_bytes(), b"v", 0);
-        out
-    }
-
-    fn begun() -> Feed {
-        let feed = Feed::default();
-        feed.begin([(1, 5), (2, 0)], 1_000);
-        feed
-    }
-
-    fn taken(feed: &Feed) -> (String, Vec<(u32, u64)>, u64) {
-        let mut batch = Batch::default();
-        feed.take(&mut batch);
-        let text = String::from_utf8(batch.bytes).unwrap();
-        (text.replace("\r\n", " "), batch.at, batch.entries)
-    }
-
-    #[test]
-    fn what_a_file_has_is_not_added_again() {
-        let feed = begun();
-        for (index, key) in [(4, "a"), (5, "b"), (6, "c"), (6, "d")] {
-            feed.add(1, index, 1_500, set(key));
-        }
-        let (text, at, entries) = taken(&feed);
-        assert_eq!(text, "*3 $3 SET $1 c $1 v ");
-        assert_eq!((at, entries), (vec![(1, 6)], 1));
-        assert_eq!(taken(&feed), (String::new(), vec![], 1));
-    }
-
-    #[test]
-    fn a_time_is_told_once_and_never_goes_back() {
-        let feed = begun();
-        for (index, time_ms) in [(1, 1_999), (2, 2_000), (3, 1_000), (4, 2_999), (5, 4_000)] {
-            feed.add(2, index, time_ms, &set("k"), 1);
-        }
-        let (text, ..) = taken(&feed);
-        let times: Vec<&str> = text
-            .split(' ')
-            .filter(|word| word.starts_with("#TS"))
-            .collect();
-        assert_eq!(times, ["#TS:2", "#TS:4"]);
-    }
-
-    #[test]
-    fn a_second_ends_with_how_far_each_range_has_come() {
-        let feed = begun();
-        for (range, index, time_ms) in [(2, 1, 1_500), (1, 6, 1_999), (1, 7, 2_000), (2, 2, 2_001)]
-        {
-            feed.add(range, index, time_ms, &set("k"), 1);
-        }
-        feed.gap(3_000, Some([2].into()));
-        let (text, ..) = taken(&feed);
-        let marks: Vec<&str> = text
-            .split(' ')
-            .filter(|word| word.starts_with('#'))
-            .collect();
-        // The entry that brings the new second does not belong to the old one.
-        let marked = ["#AT:2=1,1=6", "#TS:2", "#AT:2=2,1=7", "#GAP:3", "#GAPOF:2"];
-        assert_eq!(marks, marked);
-    }
-
-    #[test]
-    fn an_entry_without_effects_moves_the_position_and_nothing_else() {
-        let feed = begun();
-        assert_eq!(feed.add(2, 1, 9_000, &[], 0), 0);
-        assert_eq!(taken(&feed), (String::new(), vec![(2, 1)], 1));
-    }
-
-    #[test]
-    fn what_is_held_counts_as_added_only_when_it_is_told() {
-        let feed = begun();
-        assert!(!feed.hold(1, 5, 1_000), "the files have it");
-        feed.add(2, 1, 1_000, &set("before"), 1);
-        assert!(feed.hold(1, 6, 1_000));
-        feed.add(2, 2, 1_000, &set("after"), 1);
-        feed.add(1, 7, 1_000, &[], 0);
-        let (_, at, entries) = taken(&feed);
-        assert_eq!((at, entries), (vec![(2, 2)], 1));
-        assert!(feed.delete(1, [&b"k"[..]].into_iter()));
-        feed.release(1);
-        assert!(!feed.any_held() && !feed.delete(1, &[], 0));
-        let (text, at, entries) = taken(&feed);
-        assert_eq!(text, "*2 $3 DEL $1 k ");
-        assert_eq!((at, entries), (vec![(1, 7)], 3));
-    }
-
-    #[test]
-    fn a_store_without_keys_releases_all_by_one_command() {
-        let feed = begun();
-        feed.hold(1, 6, 1_000);
-        feed.hold(2, 1, 1_000);
-        feed.clear();
-        let (text, mut at, entries) = taken(&feed);
-        at.sort();
-        assert_eq!(text, "*1 $8 FLUSHALL ");
-        assert_eq!((at, entries), (vec![(1, 6), (2, 1)], 2));
-    }
-
-    #[test]
-    fn what_comes_behind_a_cut_is_another_batch() {
-        let feed = begun();
-        feed.add(1, 6, 1_000, &set("before"), 1);
-        feed.cut();
-        feed.add(1, 7, 1_000, &set("behind"), 1);
-        let mut batch = Batch::default();
-        assert!(feed.take(&mut batch) && batch.ends_file);
-        assert_eq!(batch.at, [(1, 6)]);
-        assert!(feed.take(&mut batch) && !batch.ends_file);
-        assert_eq!(batch.at, [(1, 7)]);
-        // A cut is reported even where nothing is before it.
-        feed.cut();
-        assert!(feed.take(&mut batch) && batch.ends_file);
-        assert!(!feed.take(&mut batch));
-    }
-
-    #[test]
-    fn nothing_is_taken_while_it_is_off() {
-        let feed = Feed::default();
-        assert_eq!(feed.add(1, 1, 1_000, &set("k"), 1), 0);
-        let feed = begun();
-        feed.add(1, 6, 1_000, &set("k"), 1);
-        feed.stop();
-        feed.add(1, 7, 1_000, &set("k"), 1);
-        assert_eq!(taken(&feed).0, "");
-        assert_eq!((feed.entries(), feed.waiting()), (1, 0));
-    }
-}
+mod tests;

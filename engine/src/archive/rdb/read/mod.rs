@@ -1,12 +1,16 @@
 //! Reads an RDB file, with bounded memory.
 
+mod pieces;
+
+pub use pieces::Pieces;
+
+use super::decode::{NO_TEMPLATE, Templates};
 use super::item::{Ending, Item};
 use super::kind::{self, Layout};
 use super::scan::{Scan, Stop, Text};
 use super::version::{Dialect, Unread, read_header};
 use super::window::{READ_BYTES, Window};
 use super::{CHECKSUM_BYTES, HEADER_BYTES, Sizes, VERSION_CHECKED, ValueKind, opcode, skip};
-use crate::sorted::SortedMap;
 use crate::storage::{self, Object};
 use crate::{Error, ErrorKind, Result};
 
@@ -30,8 +34,11 @@ pub struct Reader<R> {
     began: Option<u64>,
     /// The layout of a value that is to be skipped before the next item.
     pending: Option<Layout>,
-    /// The number of fields of hashes that share their names, by the template's number.
-    templates: SortedMap<u64, u64>,
+    /// The type of that value, if it is a collection.
+    collection: Option<ValueKind>,
+    /// A collection has been read in part.
+    is_within_value: bool,
+    templates: Templates,
     key: Vec<u8>,
     value: Vec<u8>,
     ending: Option<Ending>,
@@ -51,7 +58,7 @@ enum What {
     Select,
     Sizes(Sizes),
     Entry { key: Text, value: Text },
-    Unsupported { key: Text, kind: ValueKind },
+    Value { key: Text, kind: ValueKind },
     Functions,
     Module([u8; 9]),
     Other(&'static str),
@@ -90,7 +97,9 @@ impl<R: storage::Reader> Reader<R> {
             deadline_ms: 0,
             began: None,
             pending: None,
-            templates: SortedMap::new(),
+            collection: None,
+            is_within_value: false,
+            templates: Templates::new(),
             key: Vec::new(),
             value: Vec::new(),
             ending: None,
@@ -135,6 +144,12 @@ impl<R: storage::Reader> Reader<R> {
         if self.ending.is_some() {
             return Ok(None);
         }
+        if self.is_within_value {
+            return Err(self
+                .window
+                .error(ErrorKind::Invalid, "a collection was not read to its end"));
+        }
+        self.collection = None;
         // Releases the memory of a long string.
         self.value.shrink_to(SCRATCH_BYTES);
         if let Some(layout) = self.pending.take() {
@@ -168,12 +183,7 @@ impl<R: storage::Reader> Reader<R> {
                         deadline_ms: std::mem::take(&mut self.deadline_ms),
                     }));
                 }
-                Step::On => {
-                    self.began.get_or_insert(offset);
-                    if let Some(layout) = self.pending.take() {
-                        skip::value(&mut self.window, layout).await?;
-                    }
-                }
+                Step::On => _ = self.began.get_or_insert(offset),
                 Step::End => {
                     self.end().await?;
                     return Ok(None);
@@ -249,7 +259,7 @@ impl<R: storage::Reader> Reader<R> {
                 Step::On
             }
             opcode::FUNCTIONS => {
-                self.pending = Some(Layout::Packed);
+                self.pending = Some(Layout::Text);
                 Step::Item(What::Functions)
             }
             opcode::OLD_FUNCTIONS => {
@@ -268,7 +278,7 @@ impl<R: storage::Reader> Reader<R> {
         Ok((step, scan.at()))
     }
 
-    /// Parses items that only one of the servers has, and values of other types.
+    /// Parses items that only one of the servers has, and the keys of values that are no strings.
     fn step_of(&mut self, number: u8) -> Result<(Step, usize), Stop> {
         let bytes = self.window.rest();
         let mut scan = Scan::new(bytes, self.window.left());
@@ -277,8 +287,9 @@ impl<R: storage::Reader> Reader<R> {
             (Dialect::Redis, opcode::KEPT) => Step::On,
             (Dialect::Redis, opcode::TEMPLATE) => {
                 let (template, fields) = (scan.number()?, scan.number()?);
-                self.templates.insert(template, fields);
-                self.pending = Some(Layout::Texts(fields));
+                let fields = (0..fields).map(|_| scan.string());
+                self.templates
+                    .insert(template, fields.collect::<Result<_, _>>()?);
                 Step::On
             }
             (Dialect::Redis, opcode::KEY_META) => {
@@ -297,13 +308,13 @@ impl<R: storage::Reader> Reader<R> {
                 if layout == Layout::Module {
                     kind = ValueKind::Module(kind::module_name(scan.number()?));
                 }
-                if layout == Layout::ByTemplate
-                    && let Some(fields) = self.templates.get(&scan.number()?)
-                {
-                    layout = Layout::Texts(*fields);
+                if let Layout::ByTemplate { template, fields } = &mut layout {
+                    *template = scan.number()?;
+                    *fields = self.templates.get(template).ok_or(NO_TEMPLATE)?.len() as u64;
                 }
                 self.pending = Some(layout);
-                Step::Item(What::Unsupported { key, kind })
+                self.collection = kind.is_held().then_some(kind);
+                Step::Item(What::Value { key, kind })
             }
         };
         Ok((step, scan.at()))
@@ -328,7 +339,14 @@ impl<R: storage::Reader> Reader<R> {
             },
             What::Select => Item::Select(database),
             What::Sizes(sizes) => Item::Sizes(sizes),
-            What::Unsupported { key, kind } => Item::Unsupported {
+            What::Value { key, kind } if kind.is_held() => Item::Collection {
+                offset,
+                database,
+                key: key.bytes(bytes, &self.key),
+                deadline_ms: found.deadline_ms,
+                kind,
+            },
+            What::Value { key, kind } => Item::Unsupported {
                 offset,
                 database,
                 key: key.bytes(bytes, &self.key),

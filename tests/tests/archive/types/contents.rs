@@ -1,0 +1,111 @@
+//! Everything that a server holds, in a form in which Trilith and Redis can be compared.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use trilith_tests::{Client, Reply};
+
+/// Lines that describe each key, by database and name.
+pub type Contents = BTreeMap<(u8, String), Vec<String>>;
+
+fn show(reply: &Reply) -> String {
+    match reply {
+        Reply::Simple(text) => text.clone(),
+        Reply::Error(text) => panic!("{text}"),
+        Reply::Integer(number) => number.to_string(),
+        Reply::Bulk(bytes) => bytes.escape_ascii().to_string(),
+        Reply::Nil => "nil".to_owned(),
+        Reply::Array(items) => items.iter().map(show).collect::<Vec<_>>().join(" "),
+    }
+}
+
+/// The reply to a line, with one string for each item.
+fn ask(client: &mut Client, line: &str) -> io::Result<Vec<String>> {
+    Ok(match client.call(&line.split(' ').collect::<Vec<_>>())? {
+        Reply::Array(items) => items.iter().map(show).collect(),
+        other => vec![show(&other)],
+    })
+}
+
+/// Groups of `width` items, in order.
+fn sorted(items: &[String], width: usize) -> Vec<String> {
+    let mut groups: Vec<String> = items.chunks(width).map(|group| group.join(" ")).collect();
+    groups.sort();
+    groups
+}
+
+/// Reads all databases of a server; of a cluster's node, the keys that it leads.
+pub fn contents(client: &mut Client) -> io::Result<Contents> {
+    // The workload's shortest deadlines pass.
+    std::thread::sleep(std::time::Duration::from_millis(5));
+    let mut all = Contents::new();
+    for database in (0..16).rev() {
+        ask(client, &format!("SELECT {database}"))?;
+        for key in ask(client, "KEYS *")? {
+            let mut lines = ask(client, &format!("TYPE {key}"))?;
+            lines.extend(value(client, &lines[0], &key)?);
+            lines.extend(ask(client, &format!("PEXPIRETIME {key}"))?);
+            all.insert((database, key), lines);
+        }
+    }
+    Ok(all)
+}
+
+fn value(client: &mut Client, of: &str, key: &str) -> io::Result<Vec<String>> {
+    match of {
+        "string" if key.starts_with("{v}") => ask(client, &format!("PFCOUNT {key} {key}")),
+        "string" => ask(client, &format!("GET {key}")),
+        "list" => ask(client, &format!("LRANGE {key} 0 -1")),
+        "set" => Ok(sorted(&ask(client, &format!("SMEMBERS {key}"))?, 1)),
+        "hash" => Ok(sorted(&ask(client, &format!("HGETALL {key}"))?, 2)),
+        "zset" => ask(client, &format!("ZRANGE {key} 0 -1 WITHSCORES")),
+        _ => stream(client, key),
+    }
+}
+
+/// Leaves out idle times, and pending entries that were deleted: no command of Redis makes those.
+fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
+    let mut lines = ask(client, &format!("XRANGE {key} - +"))?;
+    let first_word = |line: &String| line.split(' ').next().unwrap_or_default().to_owned();
+    let ids: Vec<String> = lines.iter().map(first_word).collect();
+    let facts = sorted(&ask(client, &format!("XINFO STREAM {key}"))?, 2);
+    lines.extend(
+        facts
+            .into_iter()
+            .filter(|fact| !fact.starts_with("radix-tree")),
+    );
+    for group in ask(client, &format!("XINFO GROUPS {key}"))? {
+        let words: Vec<&str> = group.split(' ').collect();
+        lines.push([&words[..4], &words[6..]].concat().join(" "));
+        for pending in ask(client, &format!("XPENDING {key} {} - + 9999", words[1]))? {
+            if ids.contains(&first_word(&pending)) {
+                let words: Vec<&str> = pending.split(' ').collect();
+                lines.push(format!("{} of {}, {} times", words[0], words[1], words[3]));
+            }
+        }
+    }
+    Ok(lines)
+}
+
+/// Fails at the first difference, which it names with `what`.
+#[track_caller]
+pub fn assert_same(found: &Contents, expected: &Contents, what: &str) {
+    for key in expected.keys().chain(found.keys()) {
+        let (Some(found), Some(expected)) = (found.get(key), expected.get(key)) else {
+            panic!(
+                "{what}: {key:?} is {:?} instead of {:?}",
+                found.get(key),
+                expected.get(key)
+            );
+        };
+        for line in 0..found.len().max(expected.len()) {
+            assert_eq!(
+                found.get(line),
+                expected.get(line),
+                "{what}: line {line} of {key:?}, a {}",
+                expected[0]
+            );
+        }
+    }
+    assert!(expected.len() > 10, "{what}: too little to compare");
+}

@@ -1,0 +1,120 @@
+//! Random writes of every type on few keys, so that one is often in the way of another.
+
+use std::io;
+
+use trilith::random::Random;
+use trilith_tests::{Client, Reply};
+
+/// Commands, with `;` between those that belong together. A word that begins with `$` stands for something random: a
+/// key that is mostly of a type (`$list`), any key (`$key`), an element (`$e`), a small number (`$n`), a database.
+#[rustfmt::skip]
+const WRITES: &[&str] = &[
+    "SET $string $e", "SET $key $e NX", "SETEX $string 900 $e", "APPEND $string $e", "GETDEL $string",
+    "MSETNX $string $e $key $e", "BITOP OR $string $string $string", "GETSET $string $e", "SETBIT $string $n 1",
+    "DEL $key", "EXPIRE $key 900", "EXPIRE $key 90000", "EXPIRE $key 1000 GT", "PERSIST $key", "PEXPIRE $key 1",
+    "RENAME $key $key", "RENAMENX $key $key", "COPY $key $key", "COPY $key $key DB $db REPLACE", "MOVE $key $db",
+    "SELECT $db", "SELECT 0",
+    "RPUSH $list $e $e $e $e", "LPUSH $list $e $e $e", "RPUSHX $list $e", "LPOP $list", "RPOP $list $n",
+    "LSET $list $n $e", "LINSERT $list BEFORE $n $e", "LREM $list -1 $n", "LTRIM $list 1 -2",
+    "RPOPLPUSH $list $list", "LMOVE $list $list LEFT RIGHT", "LMPOP 2 $list $list RIGHT COUNT 2",
+    "MULTI;BLPOP $list 0;BLMOVE $list $list LEFT LEFT 0;BZPOPMIN $zset 0;EXEC", "SORT $set ALPHA STORE $list",
+    "SADD $set $e $e $e", "SADD $set $n $n", "SREM $set $n", "SPOP $set", "SPOP $set 2", "SMOVE $set $set $n",
+    "SUNIONSTORE $set $set $set", "SINTERSTORE $key $set $set", "SDIFFSTORE $set $set $set",
+    "HSET $hash $e $e $n $e", "HSETNX $hash $n $e", "HMSET $hash $e $n", "HDEL $hash $n", "HINCRBY $hash $n $n",
+    "HINCRBYFLOAT $hash $n 0.25",
+    "ZADD $zset $n $e 0.1 $e -inf $e", "ZADD $zset GT CH 1e300 $n $n $e", "ZINCRBY $zset 0.3 $n", "ZREM $zset $n",
+    "ZPOPMAX $zset", "ZMPOP 1 $zset MIN", "ZREMRANGEBYRANK $zset 1 1", "ZREMRANGEBYSCORE $zset (1 2",
+    "ZUNIONSTORE $zset 2 $zset $set WEIGHTS 1 3", "ZDIFFSTORE $zset 2 $zset $zset", "ZRANGESTORE $zset $zset 0 9",
+    "GEOADD {g}places $n $n $e", "GEOSEARCHSTORE {g}near {g}places FROMLONLAT 1 1 BYRADIUS 300 km",
+    "PFADD {v}visitors $e $e", "PFMERGE {v}all {v}visitors",
+    "XADD $stream * $e $e", "XADD $stream * a $n b $e", "XADD $stream MAXLEN ~ 20 LIMIT 500 * a $n",
+    "XTRIM $stream MAXLEN 9", "XTRIM $stream MINID ~ 5 LIMIT 1000", "XGROUP CREATE $stream readers 0 MKSTREAM",
+    "XGROUP CREATE $stream $n $", "XGROUP DESTROY $stream $n", "XGROUP CREATECONSUMER $stream readers $n",
+    "XREADGROUP GROUP readers $n COUNT 2 STREAMS $stream >", "XAUTOCLAIM $stream readers $n 0 0 COUNT 1",
+    "XGROUP DELCONSUMER $stream readers $n", "XREADGROUP GROUP $n $n NOACK STREAMS $stream >",
+    "XADD $stream 7-* a 1;XADD $stream 7-* a 2;XDEL $stream 7-0;XACK $stream readers 7-1",
+];
+
+/// These undo much, so they are rare. Trilith refuses SWAPDB.
+const RARE: &[&str] = &[
+    "SELECT 1;FLUSHDB",
+    "SWAPDB $db $db",
+    "MULTI;SELECT 0;RPUSH $list $e;SELECT 1;RPUSH $list $e;FLUSHDB;RPUSH $list $e;SELECT 0;RPUSH $list $e;EXEC",
+];
+
+const TYPES: [&str; 6] = ["string", "list", "set", "hash", "zset", "stream"];
+
+fn word(template: &str, random: &mut Random) -> Vec<u8> {
+    match template.strip_prefix('$') {
+        None | Some("") => template.into(),
+        Some("n") => random.below(6).to_string().into(),
+        Some("db") => ["0", "1", "15"][random.index(3)].into(),
+        Some("e") => element(random),
+        Some("key") => word(&format!("${}", TYPES[random.index(TYPES.len())]), random),
+        // Some share a slot.
+        Some(of) => format!("{{{}}}{of}:{}", random.below(3), random.below(2)).into(),
+    }
+}
+
+fn element(random: &mut Random) -> Vec<u8> {
+    match random.below(40) {
+        0 => b"long ".repeat(random.index(1200)),
+        1..10 => (random.next().cast_signed() >> random.below(64))
+            .to_string()
+            .into(),
+        10..20 => random.below(6).to_string().into(),
+        _ => (0..random.below(12))
+            .map(|_| 1 + random.below(255) as u8)
+            .collect(),
+    }
+}
+
+/// Sends so many random writes, of which many are refused, and ends in database 0.
+pub fn write(client: &mut Client, random: &mut Random, count: usize) -> io::Result<()> {
+    let mut commands = Vec::new();
+    for _ in 0..count {
+        let templates = if random.below(150) == 0 { RARE } else { WRITES };
+        for template in templates[random.index(templates.len())].split(';') {
+            commands.push(
+                template
+                    .split(' ')
+                    .map(|template| word(template, random))
+                    .collect(),
+            );
+        }
+    }
+    for some in commands.chunks(200) {
+        client.pipeline(some)?;
+    }
+    client.call(&["SELECT", "0"]).map(drop)
+}
+
+/// Writes a collection of each type that takes several pages and pieces, in database 7.
+pub fn write_large(client: &mut Client) -> io::Result<()> {
+    let mut lines = vec!["SELECT 7".to_owned()];
+    for from in (0..2500).step_by(100) {
+        let words: String = (from..from + 100)
+            .map(|n| format!(" {n} element:{n}"))
+            .collect();
+        lines.extend(
+            ["RPUSH", "SADD", "HSET", "ZADD"].map(|name| format!("{name} large:{name}{words}")),
+        );
+    }
+    lines.extend((1..1300).map(|n| format!("XADD large:XADD {n}-1 number {n}")));
+    let rest = [
+        "XGROUP CREATE large:XADD readers 0",
+        "XREADGROUP GROUP readers one COUNT 1100 STREAMS large:XADD >",
+        "XDEL large:XADD 1200-1",
+        "EXPIRE large:RPUSH 900",
+        "SELECT 0",
+    ];
+    let lines = lines.iter().map(String::as_str).chain(rest);
+    for reply in client.pipeline(
+        &lines
+            .map(|line| line.split(' ').collect())
+            .collect::<Vec<_>>(),
+    )? {
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+    Ok(())
+}
