@@ -190,7 +190,7 @@ pub struct ExportArgs {
     #[arg(long, value_name = "FILE.rdb|DIR")]
     pub to: PathBuf,
 
-    /// The version of the RDB format: Redis 5 and 6 read 9, Redis 7.0 also 10, Redis 7.2 also 11.
+    /// The version of the RDB format: Redis 5 and 6 read 9 (without streams), Redis 7.0 also 10, Redis 7.2 also 11.
     #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = clap::value_parser!(u16).range(9..=11))]
     pub rdb_version: u16,
 
