@@ -166,9 +166,8 @@ mod tests {
     use super::super::positions::TWO_KEYS;
     use super::super::spec::{Group, ROW};
     use super::super::testing::{Store, show, words};
-    use super::super::{Command, Parsed, apply, events};
+    use super::super::{Command, Parsed, events};
     use super::*;
-    use crate::db::Change;
 
     /// A command for these tests only: everything about it is here.
     static EXCHANGE: Spec = Spec {
@@ -206,22 +205,21 @@ mod tests {
         };
         let mut store = Store::at(1_000_000);
         store.run("MSET a 1 b 2");
-        assert_eq!(show(&apply(&command, &mut store).unwrap()), ":1");
+        let (reply, changes) = store
+            .keyspace
+            .run_within(&command, store.now_ms, usize::MAX);
+        assert_eq!(show(&reply), ":1");
         assert_eq!(store.run("MGET a b"), "[$2 $1]");
         assert!(command.is_write());
         assert_eq!(command.keys().collect::<Vec<_>>(), ["a", "b"]);
         assert_eq!(command.words(), ["EXCHANGE", "a", "b"]);
         assert_eq!(EXCHANGE.categories(), ["keyspace", "write", "fast"]);
         assert!(EXCHANGE.key_uses()[0].writes);
-        let mut told = Vec::new();
-        let mut changes = [Some(0), None].into_iter().map(|deadline_ms| Change {
-            key: b"a",
-            deadline_ms,
-        });
-        events::tell(Some(&command), &mut changes, &mut |event| {
-            told.push((event.class, event.name));
-        });
-        assert_eq!(told, [('g', "exchanged"), ('g', "del")]);
+        let told: Vec<_> = events::decode(&changes.events)
+            .filter_map(|(_, event)| event)
+            .map(|event| (event.class, event.name))
+            .collect();
+        assert_eq!(told, [('g', "exchanged"); 2]);
         assert_eq!(
             EXCHANGE.parse(&mut words("EXCHANGE a a")),
             Err(Reply::error("ERR exchanging a key with itself"))

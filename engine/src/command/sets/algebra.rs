@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::collection::{Collection, Nodes, Set};
 use crate::command::args::{Args, is};
 use crate::command::elements::{NO_KEYS, bulks, count};
-use crate::command::{Reply, State, Stop};
+use crate::command::{Reply, State, Stop, parse_integer};
 use crate::halt::Halt;
 
 pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
@@ -105,7 +105,10 @@ fn difference(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop>
 
 fn union(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
     let sets = open(keys, state)?;
-    Ok(members_of(&sets, state)?.into_iter().collect())
+    let mut members = Vec::from_iter(members_of(&sets, state)?);
+    // Redis answers a small union of integers in numeric order.
+    members.sort_by_cached_key(|member| parse_integer(member));
+    Ok(members)
 }
 
 /// The set of each key. The arity guarantees at least one.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use crate::collection::Hash;
 use crate::command::state::string;
 use crate::command::{KEY_BYTES_MAX, Reply, State, Stop};
-use crate::halt::Halt;
+use crate::halt::{Cold, Halt};
 
 #[derive(Clone, Copy)]
 pub(super) enum Pattern<'a> {
@@ -64,21 +64,24 @@ pub(super) fn look_up(
     elements: &[Bytes],
     state: &mut State<'_>,
 ) -> Result<Vec<Option<Bytes>>, Stop> {
-    let (mut values, mut is_cold) = (Vec::with_capacity(elements.len()), false);
+    let (mut values, mut cold_keys) = (Vec::with_capacity(elements.len()), Vec::new());
     for element in elements {
         for pattern in patterns {
             match pattern.value(element, state) {
                 Ok(value) => values.push(value),
                 Err(Stop::Reply(reply)) if reply == Reply::WRONG_TYPE => values.push(None),
                 // Going on lets the host load all cold keys at once, instead of restarting the command for each.
-                Err(Stop::Halt(Halt::Cold)) => is_cold = true,
+                Err(Stop::Halt(Halt::Cold(cold))) => cold_keys.extend(cold.keys),
                 Err(stop) => return Err(stop),
             }
         }
     }
-    if is_cold {
-        Err(Halt::Cold.into())
-    } else {
-        Ok(values)
+    if cold_keys.is_empty() {
+        return Ok(values);
     }
+    let cold = Cold {
+        keys: cold_keys,
+        with_value: true,
+    };
+    Err(Halt::Cold(cold).into())
 }
