@@ -1,0 +1,103 @@
+//! PFADD, PFCOUNT and PFMERGE: estimates of the number of distinct elements.
+//!
+//! A sketch is a string in Redis's format, so it can be moved between the two servers with GET and SET. PFCOUNT is a
+//! plain read: unlike Redis it does not write its estimate into the string's header.
+
+mod estimate;
+mod sketch;
+mod sparse;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use super::state::{Stop, string};
+use super::{Reply, State, Value};
+use sketch::Sketch;
+
+/// The bits of an element's hash that choose its register.
+const INDEX_BITS: u32 = 14;
+const REGISTERS: usize = 1 << INDEX_BITS;
+const REGISTER_BITS: usize = 6;
+
+/// The registers of a sketch, a byte each.
+type Registers = [u8; REGISTERS];
+
+const CORRUPT: Reply = Reply::error("INVALIDOBJ Corrupted HLL object detected");
+
+pub(super) fn pfadd(
+    (key, elements): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let old = string(key, state)?;
+    let mut sketch = open(old.as_ref())?;
+    let mut is_changed = old.is_none();
+    for element in elements {
+        let (index, rank) = estimate::observe(element);
+        is_changed |= sketch.raise(index, rank)?;
+    }
+    if is_changed {
+        state.put(key, successor(old.as_ref(), sketch))?;
+    }
+    Ok(Reply::Int(is_changed.into()))
+}
+
+pub(super) fn pfcount(
+    (key, others): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let value = string(key, state)?;
+    let sketch = open(value.as_ref())?;
+    if let ([], Some(count)) = (others, sketch.cached_count()) {
+        return Ok(Reply::Int(count));
+    }
+    let (registers, _) = union(&sketch, others, state)?;
+    Ok(Reply::Int(estimate::count(&registers)))
+}
+
+pub(super) fn pfmerge(
+    (key, sources): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let old = string(key, state)?;
+    let mut sketch = open(old.as_ref())?;
+    let (registers, is_dense) = union(&sketch, sources, state)?;
+    if is_dense {
+        sketch.set_dense(&registers);
+    } else {
+        for (index, &rank) in registers.iter().enumerate() {
+            if rank > 0 {
+                sketch.raise(index, rank)?;
+            }
+        }
+    }
+    state.put(key, successor(old.as_ref(), sketch))?;
+    Ok(Reply::OK)
+}
+
+fn open(value: Option<&Value>) -> Result<Sketch<'_>, Reply> {
+    value.map_or(Ok(Sketch::EMPTY), |value| Sketch::open(&value.bytes))
+}
+
+/// The value that replaces `old` and keeps its deadline.
+fn successor(old: Option<&Value>, sketch: Sketch<'_>) -> Value {
+    Value::string(sketch.finish(), old.map_or(0, |old| old.deadline_ms))
+}
+
+/// The maximum of each register over several sketches, and whether one of them is dense.
+fn union(
+    first: &Sketch<'_>,
+    others: &[Bytes],
+    state: &mut State<'_>,
+) -> Result<(Registers, bool), Stop> {
+    let mut registers = [0; REGISTERS];
+    first.merge_into(&mut registers)?;
+    let mut is_dense = first.is_dense();
+    for key in others {
+        let value = string(key, state)?;
+        let sketch = open(value.as_ref())?;
+        sketch.merge_into(&mut registers)?;
+        is_dense |= sketch.is_dense();
+    }
+    Ok((registers, is_dense))
+}

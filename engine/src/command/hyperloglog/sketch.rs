@@ -1,0 +1,122 @@
+//! A sketch as a string.
+//!
+//! ```text
+//! "HYLL" · form (0 dense, 1 sparse) · 3 unused bytes · cached count (i64 LE, negative if stale) · registers
+//! ```
+//!
+//! Dense registers have six bits each, lowest bit first. Any client can write the string, so none of it is trusted.
+
+use std::borrow::Cow;
+
+use super::sparse::{self, Raised};
+use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
+use crate::command::Reply;
+
+pub(super) const HEADER_BYTES: usize = 16;
+const FORM_AT: usize = 4;
+const DENSE: u8 = 0;
+const SPARSE: u8 = 1;
+const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
+
+/// A string with a valid header. It is copied only when it changes.
+pub(super) struct Sketch<'a>(Cow<'a, [u8]>);
+
+impl<'a> Sketch<'a> {
+    /// The sparse form with one run of zeros.
+    pub(super) const EMPTY: Self = Self(Cow::Borrowed(b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\0\x7f\xff"));
+
+    pub(super) fn open(bytes: &'a [u8]) -> Result<Self, Reply> {
+        match (bytes.strip_prefix(b"HYLL"), bytes.len()) {
+            (Some([DENSE, ..]), DENSE_BYTES) | (Some([SPARSE, ..]), HEADER_BYTES..) => {
+                Ok(Self(Cow::Borrowed(bytes)))
+            }
+            _ => Err(Reply::error(
+                "WRONGTYPE Key is not a valid HyperLogLog string value.",
+            )),
+        }
+    }
+
+    pub(super) fn is_dense(&self) -> bool {
+        self.0[FORM_AT] == DENSE
+    }
+
+    /// The estimate that Redis has left in the header, unless it is stale.
+    pub(super) fn cached_count(&self) -> Option<i64> {
+        let count = i64::from_le_bytes(*self.0[..HEADER_BYTES].last_chunk()?);
+        (count >= 0).then_some(count)
+    }
+
+    /// Raises a register to `rank`. Returns whether it was lower.
+    pub(super) fn raise(&mut self, index: usize, rank: u8) -> Result<bool, Reply> {
+        if !self.is_dense() {
+            match sparse::raise(&mut self.0, index, rank).ok_or(CORRUPT)? {
+                Raised::No => return Ok(false),
+                Raised::Yes => return Ok(true),
+                Raised::NeedsDense => {
+                    let mut registers = [0; REGISTERS];
+                    self.merge_into(&mut registers)?;
+                    self.set_dense(&registers);
+                }
+            }
+        }
+        let mut ranks = unpack(self.groups()[index / 4]);
+        let is_lower = ranks[index % 4] < rank;
+        if is_lower {
+            ranks[index % 4] = rank;
+            self.0.to_mut()[HEADER_BYTES..].as_chunks_mut().0[index / 4] = pack(ranks);
+        }
+        Ok(is_lower)
+    }
+
+    /// Raises each of `registers` to this sketch's.
+    pub(super) fn merge_into(&self, registers: &mut Registers) -> Result<(), Reply> {
+        if !self.is_dense() {
+            return sparse::merge_into(&self.0, registers).ok_or(CORRUPT);
+        }
+        for (registers, &group) in registers
+            .as_chunks_mut::<4>()
+            .0
+            .iter_mut()
+            .zip(self.groups())
+        {
+            for (register, rank) in registers.iter_mut().zip(unpack(group)) {
+                *register = rank.max(*register);
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the registers, in the dense form.
+    pub(super) fn set_dense(&mut self, registers: &Registers) {
+        let mut bytes = Vec::with_capacity(DENSE_BYTES);
+        bytes.extend_from_slice(&self.0[..HEADER_BYTES]);
+        bytes[FORM_AT] = DENSE;
+        bytes.extend(registers.as_chunks().0.iter().copied().flat_map(pack));
+        self.0 = Cow::Owned(bytes);
+    }
+
+    /// The string after a change: its cached count is stale.
+    pub(super) fn finish(self) -> Vec<u8> {
+        let mut bytes = self.0.into_owned();
+        bytes[HEADER_BYTES - 1] |= 0x80;
+        bytes
+    }
+
+    /// The dense registers, four in three bytes.
+    fn groups(&self) -> &[[u8; 3]] {
+        self.0[HEADER_BYTES..].as_chunks().0
+    }
+}
+
+fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {
+    [
+        a & 0x3f,
+        a >> 6 | (b & 0x0f) << 2,
+        b >> 4 | (c & 0x03) << 4,
+        c >> 2,
+    ]
+}
+
+fn pack([a, b, c, d]: [u8; 4]) -> [u8; 3] {
+    [a | b << 6, b >> 2 | c << 4, c >> 4 | d << 2]
+}

@@ -1,0 +1,89 @@
+//! Commands that find members by name, at random or by a cursor.
+
+use bytes::Bytes;
+
+use super::{elements_reply, flat, score_reply};
+use crate::collection::{Collection, Picks, SortedSet};
+use crate::command::args::Args;
+use crate::command::elements::{Sample, Scan, count};
+use crate::command::{Reply, State, Stop};
+use crate::double;
+
+pub fn zcard(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    Ok(count(state.open::<SortedSet>(key)?.len()))
+}
+
+pub fn zscore((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(key)?;
+    Ok(set.score(state, member)?.map_or(Reply::Null, score_reply))
+}
+
+pub fn zmscore((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    map_scores(key, members, state, |score| {
+        score.map_or(Reply::Null, score_reply)
+    })
+}
+
+/// A list with one reply for each member's score.
+pub fn map_scores(
+    key: &Bytes,
+    members: &[Bytes],
+    state: &mut State<'_>,
+    reply: fn(Option<f64>) -> Reply,
+) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(key)?;
+    set.prefetch(state, members)?;
+    let replies = members
+        .iter()
+        .map(|member| set.score(state, member).map(reply));
+    Ok(Reply::Array(replies.collect::<Result<_, _>>()?))
+}
+
+pub fn zrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(key)?;
+    Ok(set.rank(state, member)?.map_or(Reply::Null, count))
+}
+
+pub fn zrevrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(key)?;
+    let rank = set.rank(state, member)?;
+    Ok(rank.map_or(Reply::Null, |rank| count(set.len() - 1 - rank)))
+}
+
+pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut set = state.open::<SortedSet>(key)?;
+    set.prefetch_writes(state, members.iter().map(|member| (member, None)))?;
+    let mut removed = 0;
+    for member in members {
+        removed += u64::from(set.remove(state, member)?);
+    }
+    state.save(set)?;
+    Ok(count(removed))
+}
+
+pub fn read_zrandmember<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<Sample>), Reply> {
+    Ok((args.word(), Sample::read(args, Some("withscores"))?))
+}
+
+pub fn zrandmember(
+    (key, sample): (&Bytes, Option<Sample>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(key)?;
+    let mut random = state.random().fork();
+    let Some(sample) = sample else {
+        let picked = set.random(state, &mut random, 1, Picks::Repeating)?;
+        return Ok(flat(picked, false).pop().unwrap_or(Reply::Null));
+    };
+    let picked = set.random(state, &mut random, sample.count(&*set)?, sample.picks)?;
+    Ok(elements_reply(picked, sample.with_values))
+}
+
+pub fn zscan(scan: Scan<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(scan.key)?;
+    let (cursor, found) = set.scan(state, scan.cursor, scan.count(&*set)?)?;
+    let found = found
+        .into_iter()
+        .map(|(member, score)| (member, Some(double::text(score))));
+    Ok(scan.reply(cursor, found))
+}

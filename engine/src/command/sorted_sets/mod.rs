@@ -1,0 +1,72 @@
+//! The commands on sorted sets.
+
+pub(super) mod add;
+pub(super) mod algebra;
+mod input;
+mod interval;
+pub(super) mod members;
+pub(super) mod pop;
+pub(super) mod range;
+#[cfg(test)]
+mod tests;
+
+use bytes::Bytes;
+
+use super::elements::count;
+use super::floats::NOT_A_FLOAT;
+use super::{Reply, State, Stop};
+use crate::collection::{Collection, SortedSet};
+use crate::double;
+
+/// A member with its score.
+type Element = (Bytes, f64);
+
+pub(super) fn read_score(word: &[u8]) -> Result<f64, Reply> {
+    double::parse(word).ok_or(NOT_A_FLOAT)
+}
+
+fn score_reply(score: f64) -> Reply {
+    Reply::Double(double::text(score))
+}
+
+fn pair((member, score): Element) -> [Reply; 2] {
+    [Reply::Bulk(member), score_reply(score)]
+}
+
+/// The members, each followed by its score if that is wanted.
+fn flat(elements: Vec<Element>, with_scores: bool) -> Vec<Reply> {
+    match with_scores {
+        true => elements.into_iter().flat_map(pair).collect(),
+        false => elements
+            .into_iter()
+            .map(|(member, _)| Reply::Bulk(member))
+            .collect(),
+    }
+}
+
+fn elements_reply(elements: Vec<Element>, with_scores: bool) -> Reply {
+    match with_scores {
+        true => Reply::Pairs(
+            elements
+                .into_iter()
+                .map(|element| pair(element).into())
+                .collect(),
+        ),
+        false => Reply::Array(flat(elements, false)),
+    }
+}
+
+/// Replaces whatever `key` has by a sorted set, and answers its size.
+pub(super) fn store(
+    key: &Bytes,
+    elements: Vec<Element>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let mut set = state.create::<SortedSet>(key);
+    for (member, score) in elements {
+        set.insert(state, &member, score)?;
+    }
+    let len = set.len();
+    state.save(set)?;
+    Ok(count(len))
+}
