@@ -35,6 +35,8 @@ impl RedisServer {
             .args(["--dir".as_ref(), directory.as_os_str()])
             .args(["--save", ""])
             .args(arguments.iter().map(AsRef::as_ref))
+            // SORT ALPHA compares by the locale.
+            .env("LC_ALL", "C")
             .stdin(Stdio::null())
             .stdout(output.try_clone()?)
             .stderr(output)

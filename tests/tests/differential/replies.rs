@@ -1,77 +1,113 @@
-//! Replies as bytes, and which of them may differ from Redis's.
+//! Replies of either protocol, and connections that read them.
 
-use std::io::{self, BufRead, BufReader, Read};
-use std::net::TcpStream;
+use std::fmt;
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::str::FromStr;
+use std::time::Duration;
 
-/// Reads replies of either protocol, each as the bytes that it is.
-pub struct Frames(BufReader<TcpStream>);
+use trilith_tests::client::encode;
 
-impl Frames {
-    pub fn new(stream: TcpStream) -> Self {
-        Self(BufReader::new(stream))
-    }
+/// One reply. Two are equal only if their bytes are.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Frame {
+    /// Its first byte; 0 for the missing string of RESP2, which must not equal the string "-1".
+    pub kind: u8,
+    /// The bytes of a string; otherwise the rest of the first line.
+    pub text: Vec<u8>,
+    /// The elements of a list, or the keys and values of a map in turn.
+    pub items: Vec<Frame>,
+}
 
-    /// The next reply, whole.
-    pub fn read(&mut self) -> io::Result<Vec<u8>> {
-        let mut frame = Vec::new();
-        let mut open = 1;
-        while open > 0 {
-            let start = frame.len();
-            if self.0.read_until(b'\n', &mut frame)? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
+impl Frame {
+    fn read(from: &mut impl BufRead) -> io::Result<Self> {
+        let (mut kind, mut text, mut items) = (0, Vec::new(), Vec::new());
+        from.read_exact(std::slice::from_mut(&mut kind))?;
+        from.read_until(b'\n', &mut text)?;
+        let len: Option<usize> = str::from_utf8(text.trim_ascii_end())
+            .ok()
+            .and_then(|len| len.parse().ok());
+        match (kind, len) {
+            (b'$', None) => kind = 0,
+            (b'$' | b'=', Some(len)) => {
+                text.resize(len + 2, 0);
+                from.read_exact(&mut text)?;
             }
-            let text = String::from_utf8_lossy(&frame[start + 1..]);
-            let len = text.trim_end().parse::<i64>().unwrap_or(0);
-            open -= 1;
-            match frame[start] {
-                b'$' | b'=' if len >= 0 => {
-                    let body = (&mut self.0).take(len as u64 + 2);
-                    io::copy(&mut { body }, &mut frame)?;
+            (b'*' | b'~' | b'>' | b'%', Some(len)) => {
+                for _ in 0..if kind == b'%' { 2 * len } else { len } {
+                    items.push(Self::read(from)?);
                 }
-                b'*' | b'~' | b'>' => open += len.max(0),
-                b'%' => open += 2 * len,
-                _ => {}
             }
+            _ => {}
         }
-        Ok(frame)
+        assert!(text.ends_with(b"\r\n"), "{}", text.escape_ascii());
+        text.truncate(text.len() - 2);
+        Ok(Self { kind, text, items })
+    }
+
+    pub fn is_error(&self) -> bool {
+        self.kind == b'-'
+    }
+
+    /// The value of an integer reply.
+    pub fn number(&self) -> Option<i64> {
+        self.parse().filter(|_| self.kind == b':')
+    }
+
+    pub fn parse<T: FromStr>(&self) -> Option<T> {
+        str::from_utf8(&self.text).ok()?.parse().ok()
     }
 }
 
-fn number(frame: &[u8]) -> Option<i64> {
-    let text = std::str::from_utf8(frame.strip_prefix(b":")?).ok()?;
-    text.trim_end().parse().ok()
+impl fmt::Display for Frame {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{}{:.120}",
+            self.kind.escape_ascii(),
+            self.text.escape_ascii().to_string()
+        )?;
+        self.items.iter().try_for_each(|item| write!(f, " {item}"))
+    }
 }
 
-/// The strings of a list in their order, and everything else in it.
-fn sorted(frame: &[u8]) -> Vec<Vec<u8>> {
-    let mut lines: Vec<Vec<u8>> = frame.split(|&byte| byte == b'\n').map(Into::into).collect();
-    lines.sort();
-    lines
+pub struct Connection {
+    writer: TcpStream,
+    reader: BufReader<TcpStream>,
 }
 
-/// Whether a value that DUMP gives is compressed.
-fn is_compressed(frame: &[u8]) -> bool {
-    const STRING_COMPRESSED: [u8; 2] = [0, 0xc3];
-    let value = frame.splitn(2, |&byte| byte == b'\n').nth(1);
-    value.is_some_and(|value| value.starts_with(&STRING_COMPRESSED))
-}
+impl Connection {
+    pub fn open(address: SocketAddr) -> Self {
+        let writer = TcpStream::connect(address).unwrap();
+        writer.set_nodelay(true).unwrap();
+        writer
+            .set_read_timeout(Some(Duration::from_secs(30)))
+            .unwrap();
+        writer
+            .set_write_timeout(Some(Duration::from_secs(30)))
+            .unwrap();
+        let reader = BufReader::new(writer.try_clone().unwrap());
+        Self { writer, reader }
+    }
 
-/// Whether two replies may differ as they do. `theirs` is Redis's.
-pub fn may_differ(words: &[Vec<u8>], theirs: &[u8], ours: &[u8]) -> bool {
-    let name = words[0].to_ascii_lowercase();
-    match name.as_slice() {
-        // A time to live began when the command came, which each server saw on its own clock.
-        b"ttl" | b"pttl" | b"expiretime" | b"pexpiretime" => {
-            let apart = number(theirs).zip(number(ours));
-            apart.is_some_and(|(theirs, ours)| theirs > 0 && (theirs - ours).abs() < 5_000)
-        }
-        // Keys come in no order that is promised.
-        b"keys" | b"scan" => sorted(theirs) == sorted(ours),
-        b"randomkey" => theirs.starts_with(b"$") == ours.starts_with(b"$") && theirs[1] != b'-',
-        // Words that are wrong are refused whatever there is; Redis looks for the key first.
-        b"bitcount" | b"bitpos" | b"getex" | b"restore" => ours.starts_with(b"-"),
-        // What is compressed is not compressed alike; RESTORE takes either.
-        b"dump" => is_compressed(theirs) || is_compressed(ours),
-        _ => false,
+    /// Runs a command that has to succeed.
+    pub fn call(&mut self, words: &[&str]) {
+        self.writer.write_all(&encode(words)).unwrap();
+        let reply = self.read();
+        assert!(!reply.is_error(), "{words:?}: {reply}");
+    }
+
+    pub fn read(&mut self) -> Frame {
+        Frame::read(&mut self.reader).unwrap()
+    }
+
+    /// Sends `count` commands while it reads their replies. Returns fewer if the connection breaks.
+    pub fn pipeline(&mut self, commands: &[u8], count: usize) -> Vec<Frame> {
+        std::thread::scope(|scope| {
+            scope.spawn(|| self.writer.write_all(commands));
+            (0..count)
+                .map_while(|_| Frame::read(&mut self.reader).ok())
+                .collect()
+        })
     }
 }

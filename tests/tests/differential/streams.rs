@@ -2,9 +2,6 @@
 
 use super::replies::Frame;
 
-/// An idle time that only an entry claimed with an early TIME has.
-const LONG_IDLE_MS: i64 = 100_000_000;
-
 #[rustfmt::skip]
 pub const TEMPLATES: &[(usize, &str)] = &[
     (26, "XADD $stream #serial~-~#0..1 <$member $value>"),
@@ -41,27 +38,6 @@ pub const RULES: &[(&str, &str)] = &[
     ("consumer", "(alice|bob|\"\")"),
     ("idle", "(0|0|-1|100000000)"),
 ];
-
-/// Whether a corrupted command has an effect that depends on the clock, or on how Redis overflows a counter.
-pub fn is_unpredictable(words: &[Vec<u8>]) -> bool {
-    let number = |word: &Vec<u8>| str::from_utf8(word).ok()?.parse::<i64>().ok();
-    let is_short = |at| {
-        words
-            .get(at)
-            .and_then(number)
-            .is_some_and(|ms| (1..LONG_IDLE_MS).contains(&ms))
-    };
-    let overflows = words
-        .iter()
-        .filter_map(number)
-        .any(|count| count > i64::MAX / 2);
-    match &words[0].to_ascii_uppercase()[..] {
-        b"XCLAIM" | b"XAUTOCLAIM" => is_short(4) || overflows,
-        b"XPENDING" => is_short(4) && words[3].eq_ignore_ascii_case(b"IDLE"),
-        b"XGROUP" | b"XSETID" => overflows,
-        _ => false,
-    }
-}
 
 /// Whether two replies differ only in times, and in the size of Redis's radix tree.
 pub fn may_differ(words: &[Vec<u8>], theirs: &Frame, ours: &Frame) -> bool {

@@ -1,0 +1,84 @@
+//! Templates for hashes, sets, lists and SORT.
+//!
+//! A random pick follows a listing of its collection, against which it is checked. A blocking pop follows a push, or
+//! is in a transaction, so it never waits.
+
+#[rustfmt::skip]
+pub const RULES: &[(&str, &str)] = &[
+    // One call sees everything: cursors are not Redis's.
+    ("scan", "(0|0|0|0|x) COUNT (100000|100000|100000|0) [MATCH (*|m*|?|*1)] ([]|[]|[]|[TYPE set|MATCH])"),
+    ("picks", "#-5..5|#-5..5|#-40..40|1000|(x|-9223372036854775808)"),
+    ("side", "LEFT|RIGHT|left|right"),
+    ("timeout", r#"0|1|0.5|100|(-1|x|""|1e3)"#),
+    ("lists", "1 $list|2 $list $list|3 $list $list $list|#-1..3 $list"),
+    ("numbers", "numbers~$suffix"),
+    ("sort_options", "[LIMIT (#0..3|#-3..30) #-1..12] [ASC|DESC] [<GET (#|weight*|object*-\\>field|string*|none)>]"),
+];
+
+#[rustfmt::skip]
+pub const HASHES: &[(usize, &str)] = &[
+    (16, "(HSET|HSET|HMSET) $hash <$member ($value|$member)>"),
+    (2, "HSET $hash <<<<$member $value>>>>"),
+    (4, "HSETNX $hash $member $value"),
+    (12, "(HGET|HEXISTS|HSTRLEN) $hash $member"),
+    (4, "HMGET $hash <$member>"),
+    (8, "(HGETALL|HKEYS|HVALS|HLEN) $hash"),
+    (12, "HDEL $hash (<$member>|<<$member>>)"),
+    (5, "HINCRBY $hash $member $index"),
+    (5, "HINCRBYFLOAT $hash $member $fraction"),
+    (3, "HGETALL @hash ; HRANDFIELD @hash ([$picks]|$picks (WITHVALUES|WITHVALUES [x]|x))"),
+    (2, "HSCAN $hash $scan ;"),
+    (2, "DEL $hash"),
+];
+
+#[rustfmt::skip]
+pub const SETS: &[(usize, &str)] = &[
+    (20, "SADD $set (<$member>|<#0..9>)"),
+    (3, "SADD $set <<<<$member>>>>"),
+    (10, "SREM $set (<$member>|<<$member>>)"),
+    (7, "(SCARD|SMEMBERS) $set"),
+    (4, "SISMEMBER $set $member"),
+    (4, "SMISMEMBER $set <$member>"),
+    (7, "SMOVE $set $set $member"),
+    (7, "(SINTER|SUNION|SDIFF) <$set>"),
+    (5, "(SINTERSTORE|SUNIONSTORE|SDIFFSTORE) $set <$set>"),
+    (4, "SINTERCARD (1 $set|2 $set $set|3 $set $set $set|#-1..3 $set) [LIMIT $count]"),
+    (3, "SMEMBERS @set ; SRANDMEMBER @set ([$picks]|$picks [[x]])"),
+    (3, "COPY $set popped ; SMEMBERS popped ; SPOP popped [$count [[x]]] ; SCARD popped ; DEL popped"),
+    (2, "SSCAN $set $scan ;"),
+    (1, "DEL $set"),
+];
+
+#[rustfmt::skip]
+pub const LISTS: &[(usize, &str)] = &[
+    (18, "(LPUSH|RPUSH)~[[X]] $list <$member>"),
+    (3, "(LPUSH|RPUSH) $list <<<<$member>>>>"),
+    (8, "(LPOP|RPOP) $list [$count]"),
+    (3, "LLEN $list"),
+    (5, "LINDEX $list $index"),
+    (5, "LSET $list $index $member"),
+    (9, "LRANGE $list (0 -1|$index $index)"),
+    (3, "LTRIM $list (#0..3 #-4..-1|$index $index)"),
+    (6, "LINSERT $list (BEFORE|after) $member $member"),
+    (6, "LREM $list $index $member"),
+    (6, "LPOS $list $member [RANK (#-3..3|x|100)] [COUNT $count] [MAXLEN $count]"),
+    (7, "LMOVE $list $list $side $side|RPOPLPUSH $list $list"),
+    (4, "LMPOP $lists $side [COUNT $count]"),
+    (4, "RPUSH @list $member ; ((BLPOP|BRPOP) [$list] @list [$list] $timeout|BRPOPLPUSH @list $list $timeout
+         |BLMOVE @list $list $side $side $timeout|BLMPOP $timeout 2 $list @list $side [COUNT $count])"),
+    (2, "MULTI ; ((BLPOP|BRPOP) <$list> $timeout|BRPOPLPUSH $list $list $timeout
+         |BLMOVE $list $list $side ($side|x) $timeout|BLMPOP $timeout $lists $side [COUNT $count]) ; EXEC"),
+    (2, "DEL $list"),
+];
+
+/// No order is promised for a set that is not sorted, nor for equal weights with ALPHA.
+#[rustfmt::skip]
+pub const SORT: &[(usize, &str)] = &[
+    (8, "(RPUSH numbers~[{slot}]~0|SADD numbers1) <#0..12|#0..12|#-9..99~[.5|e1]>|ZADD numbers{slot}1 <#0..5 #0..12> ;"),
+    (6, "(SET weight~#0..12|HSET object~#0..12 field) #-9..9 ;"),
+    (8, "(SORT|SORT_RO) $numbers [ALPHA|BY (weight*|object*-\\>field)] $sort_options [[STORE $list]] ;"),
+    (2, "SORT (numbers0|numbers{slot}1) BY nosort $sort_options [STORE $list]"),
+    (1, "SORT numbers1 BY nosort $sort_options STORE $list ;"),
+    (3, "SORT $key $sort_options [ALPHA STORE sorted] ; LRANGE sorted 0 -1"),
+    (1, "DEL $numbers"),
+];
