@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{Call, KeyRange, Restore, Transaction};
+use super::{Call, KeyRange, Restore, SharedScript, Transaction};
 
 /// A request to the store. Commands about the connection are [`super::Session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -107,7 +107,9 @@ pub enum Command {
     Watch(Vec<Bytes>),
     /// EXEC: commands that take effect atomically.
     Exec(Box<Transaction>),
-    /// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
+    /// EVAL, FCALL: a program of the host. Its effects are logged, never the command.
+Script(SharedScript),
+/// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
     Scan(ScanArgs),
     /// KEYS: every key that matches a pattern. Answered by the store.
     Keys(Bytes),
@@ -245,11 +247,11 @@ impl Command {
         })
     }
 
-    /// The command on a database. That of a transaction's commands is their own.
+    /// The command on a database. The commands of a transaction or a script name their own.
     #[must_use]
     #[inline]
     pub fn in_database(self, database: u8) -> Self {
-        if database == 0 || matches!(self, Self::Exec(_) | Self::In { .. }) {
+        if database == 0 || matches!(self, Self::Exec(_) | Self::Script(_) | Self::In { .. }) {
             return self;
         }
         Self::In {
@@ -283,7 +285,8 @@ impl Command {
             | Self::IncrBy { key, .. }
             | Self::Persist(key)
             | Self::Ttl { key, .. } => (std::slice::from_ref(key), 1),
-            Self::Call(call) => call.keys(),
+            Self::Script(script) => (script.0.keys(), 1),
+Self::Call(call) => call.keys(),
             Self::Set(set) => (std::slice::from_ref(&set.key), 1),
             Self::Expire(expire) => (std::slice::from_ref(&expire.key), 1),
             Self::Restore(restore) => (std::slice::from_ref(&restore.key), 1),
@@ -324,7 +327,7 @@ impl Command {
             | Self::Expire(_)
             | Self::Persist(_)
             | Self::Clear
-            | Self::ClearDatabase => true,
+            | Self::ClearDatabase | Self::Script(_) => true,
             Self::Call(call) => call.is_write(),
             Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
             Self::Get(_)
@@ -358,7 +361,10 @@ impl Command {
         self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)
     }
 
-    /// Whether it may touch keys of any range, besides those that it names.
+    /// Whether it scans keys, which waits for the disk.
+pub(crate) fn scans(&self) -> bool { self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize) }
+
+/// Whether it may touch keys of any range, besides those that it names.
     pub(crate) fn touches_any_range(&self) -> bool {
         match self.unwrapped().1 {
             Self::Call(call) => call.reads_unnamed_keys(),

@@ -30,7 +30,7 @@ const END: u8 = 4;
 pub(crate) fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
     let changes = state.changes();
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
-    for (key, action) in changes.writes() {
+    for (key, action) in changes.last_writes() {
         let payload = payloads.entry(Commands::range_of(key));
         put_write(payload.or_insert_with(|| vec![EFFECTS]), key, action);
     }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::events::{self, Watcher};
 use super::keyspace::{census_key, span_of, split_key};
 use super::payload::{Payload, malformed};
-use super::{Census, Reply, Scope, State, apply, effects};
+use super::{Census, Reply, Scope, State, apply, effects, read_set};
 use crate::db::{Applicable, Changes, Counts, Machine, RangeSpan, Records};
 use crate::halt::Halt;
 use crate::slot::RANGE_COUNT;
@@ -151,7 +151,8 @@ impl Machine for Commands {
             }
             Payload::Command(_, Some(bounds)) => scope.bounds = bounds,
             Payload::Expire(..) | Payload::Sweep(_) => {}
-            Payload::Effects(effects) => {
+            Payload::Effects(read_set, effects) => {
+if !read_set::holds(read_set, below, entry.time_ms)? { return Ok((Reply::Null, Tally::default())); }
                 self.plain.lock().remove(&range);
                 let tally = effects::read(range, entry.payload(), effects, changes);
                 return Ok((Reply::OK, tally.ok_or_else(malformed)?));
@@ -257,7 +258,7 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
                 removed += 1;
             }
         }
-        Payload::Effects(_) => {}
+        Payload::Effects(..) => {}
     }
     Ok(Reply::Int(removed))
 }

@@ -7,6 +7,7 @@
 //!           5 · database u8 · expired*                keys of another database to be removed
 //!           6 · sweep*                                nodes to be removed
 //!           7 · effects                               a range's part of an atomic cross-range batch
+//!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
 //! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
@@ -26,6 +27,7 @@ const BOUNDED_COMMAND: u8 = 4;
 const EXPIRE_IN: u8 = 5;
 const SWEEP: u8 = 6;
 pub(super) const EFFECTS: u8 = 7;
+const CONDITIONAL: u8 = 8;
 
 /// How much a command may write, and in what shape. An entry states them, so that all replicas decide alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +64,8 @@ pub(super) enum Payload<'a> {
     /// A database, and deadlines with their keys.
     Expire(u8, Vec<(u64, &'a [u8])>),
     Sweep(Vec<Sweep>),
-    Effects(&'a [u8]),
+    /// A read set, and effects.
+Effects(&'a [u8], &'a [u8]),
 }
 
 impl<'a> Payload<'a> {
@@ -91,7 +94,8 @@ impl<'a> Payload<'a> {
             EXPIRE => Self::Expire(0, read_all(from, expired)?),
             EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
             SWEEP => Self::Sweep(read_all(from, read_sweep)?),
-            EFFECTS => Self::Effects(from.rest()),
+            EFFECTS => Self::Effects(&[], from.rest()),
+CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
             _ => return None,
         })
     }
@@ -169,6 +173,14 @@ pub(crate) fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Byte
     payload.into()
 }
 
+/// Makes a payload of effects depend on a read set.
+pub(crate) fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
+let mut payload = vec![CONDITIONAL];
+put_bytes(&mut payload, read_set);
+payload.extend_from_slice(effects.and_then(|effects| effects.strip_prefix(&[EFFECTS])).unwrap_or_default());
+payload.into()
+}
+
 /// The payload that removes expired keys.
 pub(crate) fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
     let mut payload = match database {
@@ -226,7 +238,7 @@ mod tests {
         #[test]
         fn any_bytes_are_read_or_refused(kind in 0_u8..9, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
-            if let Ok(Payload::Effects(bytes)) = Payload::decode(&payload) {
+            if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
                 let _read = effects::read(0, &payload, bytes, &mut Changes::default());
             }
         }

@@ -121,6 +121,8 @@ impl From<&Error> for Reply {
     }
 }
 
+impl From<Error> for Reply { fn from(error: Error) -> Self { Self::from(&error) } }
+
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Protocol {

@@ -79,7 +79,7 @@ pub(super) fn watch(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop
 }
 
 /// Whether the watched keys have not changed.
-fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> Result<bool, Halt> {
+pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> Result<bool, Halt> {
     for Watched {
         database,
         key,

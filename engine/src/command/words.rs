@@ -67,7 +67,8 @@ impl Command {
             },
             Self::Copy { .. } => "COPY",
             Self::Restore(_) => "RESTORE",
-            Self::Watch(_) => "WATCH",
+            Self::Script(_) => "EVAL",
+Self::Watch(_) => "WATCH",
             Self::Exec(_) => "MULTI",
             Self::RandomKey => "RANDOMKEY",
             Self::ScanRange(_) => "SCANRANGE",
@@ -87,7 +88,10 @@ impl Command {
             Self::Get(key) | Self::StrLen(key) | Self::Persist(key) | Self::Keys(key) => {
                 out.push(key.clone());
             }
-            Self::Set(set) => add_set(out, set),
+            Self::Script(script) => {
+// Its own words say which of the commands for scripts it is.
+out.pop(); out.extend(script.0.words()); }
+Self::Set(set) => add_set(out, set),
             Self::SetNx { key, value }
             | Self::GetSet { key, value }
             | Self::Append { key, value } => out.extend([key.clone(), value.clone()]),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::State;
 use crate::collection::Home;
 use crate::command::keyspace::{census_key, deadlines_of, keys_of, nodes_of, split_key};
-use crate::command::{Census, Reply, events, pattern};
+use crate::command::{Census, Command, Reply, events, pattern};
 use crate::db::{Action, Counts};
 use crate::halt::Halt;
 
@@ -67,8 +67,15 @@ impl State<'_> {
         keys.sum()
     }
 
-    /// The reply of KEYS, if `before` were its keys before anything was written.
-    pub(crate) fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Reply, Halt> {
+    /// The reply of a scan, given its reply before anything was written. Only KEYS has to see the writes.
+pub(crate) fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
+match (command.unwrapped(), before) {
+((database, Command::Keys(glob)), Reply::Array(before)) => { self.select(database); self.matching(glob, &before) }
+(_, reply) => Ok(reply),
+} }
+
+/// The reply of KEYS, if `before` were its keys before anything was written.
+    fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Reply, Halt> {
         let before = before.iter().filter_map(|key| match key {
             Reply::Bulk(key) => Some(key.clone()),
             _ => None,

@@ -11,19 +11,20 @@ use bytes::Bytes;
 
 use super::execute::{CROSSSLOT, NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
+use super::local::Standing;
 use super::options::Transport;
 use super::view::Consistency;
 use crate::command::{Command, Reply, Scope, State, apply, effect_payloads, exec};
 use crate::halt::Halt;
 use crate::ring::ids::RangeId;
 use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
-use crate::sorted::SortedSet;
-use crate::{Result, Runtime, Storage};
+use crate::sorted::{SortedMap, SortedSet};
+use crate::{MaybeSend, Result, Runtime, Storage};
 
 /// How often a command is tried before it blocks other writes.
 const TRIES: u32 = 4;
 /// How long to wait until the ranges are under exclusive ownership.
-const REST_MS: u64 = 5;
+pub(super) const REST_MS: u64 = 5;
 
 /// The most bytes that are logged atomically.
 const BYTES_MAX: usize = 512 << 20;
@@ -35,6 +36,13 @@ pub(super) const TOO_LARGE: Reply = Reply::error(
 const NO_PATTERNS: Reply = Reply::error(
     "ERR BY and GET options of SORT denied in Cluster mode: the keys that they name may be on other nodes",
 );
+
+/// What has become of an atomic batch.
+pub(super) enum Logged {
+Applied,
+/// Nothing was logged, as one of its ranges was written to meanwhile.
+Overtaken,
+}
 
 /// Whether this many bytes are too many to be logged atomically.
 pub(super) fn is_too_large(bytes: usize) -> bool {
@@ -97,14 +105,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 let _passes = self.gate.read().await;
                 self.try_atomic(command, &ranges).await
             } else {
-                let _turn = self.gatekeepers.wait().await;
-                let _shuts = self.gate.write().await;
+                let _closed = self.close_gate().await;
                 self.try_atomic(command, &ranges).await
             };
             match tried {
-                Ok(Some(reply)) => return reply,
+                Ok(Some(reply)) | Err(reply) => return reply,
                 Ok(None) => tries += 1,
-                Err(error) => return Reply::from(&error),
+                
             }
             if self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some() {
                 self.counters.refused.add(1);
@@ -123,54 +130,64 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         self: &Arc<Self>,
         command: &Command,
         ranges: &SortedSet<RangeId>,
-    ) -> Result<Option<Reply>> {
+    ) -> Result<Option<Reply>, Reply> {
         if command.is_write()
             && let Some(error) = self.store.trouble()
         {
-            return Err(error);
+            return Err(error.into());
         }
-        let Some(standing) = self.local.standing(ranges) else {
-            return Ok(None);
-        };
-        if let Some(ticket) = standing.ticket {
-            self.store.finish_local(ticket).await?;
-        }
-        let now_ms = self.runtime.wall_ms().max(standing.time_ms);
-        let scope = Scope {
-            bounds: self.store.bounds(),
-            journals: true,
-            ..Scope::at(now_ms, self.runtime.seed())
-        };
-        let scans = self.scans_of(command).await;
+        let Some((standing, now_ms)) = self.await_standing(ranges.iter().copied()).await? else { return Ok(None); };
+let scope = self.scope_of_overlay(now_ms);
+let scans = self.scans_of(command).await;
         let run = |state: &mut State<'_>| {
             let reply = run_with_scans(command, &scans, state)?;
             Ok((reply, state.reads, effect_payloads(state)))
         };
         let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
-        if !payloads.is_empty() {
-            let bytes = payloads.values().map(Bytes::len).sum();
-            if is_too_large(bytes) {
-                return Ok(Some(TOO_LARGE));
-            }
-            self.store.admit(bytes).await?;
-            let Some(ticket) = self.append_atomic(&standing, payloads)? else {
-                return Ok(None);
-            };
-            if !self.is_finished(ticket).await {
-                self.counters.unknown.add(1);
-                return Ok(Some(UNKNOWN));
-            }
-        }
-        self.counters.note_reads(reads.hits, reads.misses);
-        Ok(Some(reply))
-    }
+        if let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await? { return Ok(None); }
+self.counters.note_reads(reads.hits, reads.misses);
+Ok(Some(reply))
+}
 
-    /// The replies to those commands of a transaction that scan keys, as they are before it.
+/// Waits for the writes that are under way, and holds others until the result is dropped.
+pub(super) async fn close_gate(&self) -> impl MaybeSend {
+let turn = self.gatekeepers.wait().await;
+(self.gate.write().await, turn)
+}
+
+/// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
+/// ownership.
+pub(super) async fn await_standing(&self, ranges: impl ExactSizeIterator<Item = RangeId>) -> Result<Option<(Standing, u64)>> {
+let Some(standing) = self.local.standing(ranges) else { return Ok(None); };
+if let Some(ticket) = standing.ticket { self.store.finish_local(ticket).await?; }
+let now_ms = self.runtime.wall_ms().max(standing.time_ms);
+Ok(Some((standing, now_ms)))
+}
+
+pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
+Scope { bounds: self.store.bounds(),
+// The AOF may be on where and when the effects are applied.
+journals: true, ..Scope::at(now_ms, self.runtime.seed()) }
+}
+
+/// Logs payloads atomically, and waits until they are applied. `gate` is dropped as soon as their order is fixed.
+pub(super) async fn log_atomic(self: &Arc<Self>, standing: &Standing, payloads: SortedMap<RangeId, Bytes>, gate: impl MaybeSend) -> Result<Logged, Reply> {
+if payloads.is_empty() { return Ok(Logged::Applied); }
+let bytes = payloads.values().map(Bytes::len).sum();
+if is_too_large(bytes) { return Err(TOO_LARGE); }
+self.store.admit(bytes).await?;
+let Some(ticket) = self.append_atomic(standing, payloads)? else { return Ok(Logged::Overtaken); };
+drop(gate);
+if !self.is_finished(ticket).await { self.counters.unknown.add(1); return Err(UNKNOWN); }
+Ok(Logged::Applied)
+}
+
+/// The replies to those commands of a transaction that scan keys, as they are before it.
     async fn scans_of(self: &Arc<Self>, command: &Command) -> Vec<Reply> {
         let mut replies = Vec::new();
         if let Command::Exec(transaction) = command {
             for command in transaction.commands() {
-                if scans(command) {
+                if command.scans() {
                     replies.push(self.execute_whole(command, Consistency::default()).await);
                 }
             }
@@ -179,11 +196,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 }
 
-fn scans(command: &Command) -> bool {
-    command.is_for_store() && !matches!(command.unwrapped().1, Command::DbSize)
-}
-
-/// Runs a command. Of the scans in a transaction only KEYS has to see the writes before it.
+/// Runs a command, given the replies of its scans.
 fn run_with_scans(
     command: &Command,
     scanned: &[Reply],
@@ -194,14 +207,4 @@ fn run_with_scans(
     };
     let mut scanned = scanned.iter();
     exec(transaction, state, &mut |command, state| {
-        let before = if scans(command) { scanned.next() } else { None };
-        match (command.unwrapped(), before) {
-            ((database, Command::Keys(glob)), Some(Reply::Array(before))) => {
-                state.select(database);
-                state.matching(glob, before)
-            }
-            (_, Some(reply)) => Ok(reply.clone()),
-            (_, None) => apply(command, state),
-        }
-    })
-}
+        match command.scans().then(|| scanned.next()).flatten() { Some(before) => state.scanned(command, before.clone()), None => apply(command, state) } }) }

@@ -17,6 +17,7 @@ use super::map::Known;
 use super::options::{DriverOptions, Transport};
 use super::others::Heard;
 use super::read::Remote;
+use super::scripts::Scripts;
 use super::shard::{Outbox, Shard};
 use super::view::View;
 use crate::command::Cursors;
@@ -48,7 +49,8 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     pub(super) local: LocalPath,
     /// Reads forwarded to other nodes.
     pub(super) remote: Mutex<Remote>,
-    pub(super) cursors: Mutex<Cursors>,
+    pub(super) scripts: Scripts,
+pub(super) cursors: Mutex<Cursors>,
     /// Clients of blocking commands.
     pub(super) waiters: Arc<Waiters>,
     /// Writes share it; an atomic batch that keeps failing because of other writes takes it exclusively.
@@ -98,7 +100,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             known: Mutex::default(),
             heard: Mutex::default(),
             local: LocalPath::default(),
-            cursors: Mutex::default(),
+            scripts: Scripts::default(),cursors: Mutex::default(),
             waiters: Arc::new(Waiters::new()),
             gate: async_lock::RwLock::default(),
             gatekeepers: Turns::default(),

@@ -31,7 +31,7 @@ use crate::ring::ids::{LogId, RangeId};
 use crate::ring::range::Ownership;
 use crate::ring::store::{LocalEntry, LocalReplies, Ticket};
 use crate::slot::RANGE_COUNT;
-use crate::sorted::{SortedMap, SortedSet};
+use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 
 /// See the module.
@@ -164,14 +164,14 @@ impl LocalPath {
     }
 
     /// The last entries of these ranges, if all are under exclusive ownership.
-    pub(super) fn standing(&self, ranges: &SortedSet<RangeId>) -> Option<Standing> {
+    pub(super) fn standing(&self, ranges: impl ExactSizeIterator<Item = RangeId>) -> Option<Standing> {
         let table = self.table.lock();
         let mut standing = Standing {
             last: Vec::with_capacity(ranges.len()),
             time_ms: 0,
             ticket: None,
         };
-        for &range in ranges {
+        for range in ranges {
             let owned = table.get(range as usize)?.as_ref()?;
             standing.last.push((range, owned.ownership.last()));
             standing.time_ms = standing.time_ms.max(owned.ownership.last_time_ms());

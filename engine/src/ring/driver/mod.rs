@@ -30,6 +30,7 @@ mod others;
 mod read;
 mod requests;
 mod scatter;
+mod scripts;
 mod shard;
 mod tick;
 mod view;

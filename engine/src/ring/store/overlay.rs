@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::RangeStore;
 use crate::command::{Commands, Long, NextPage, Paged, Pager, Pages, Reply, Scope, State};
-use crate::db::{Brief, Changes, Lookups, Pin};
+use crate::db::{Brief, Changes, Lookups, Pin, Records};
 use crate::halt::Halt;
 use crate::{Result, Runtime, Storage};
 
@@ -41,8 +41,12 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         scope: &Scope,
         mut work: impl FnMut(&mut State<'_>) -> Result<T, Halt>,
     ) -> Result<T> {
-        loop {
-            let halt = match self.run_now(scope, &mut work) {
+        self.run_on_records(|records| work(&mut State::new(records, &mut Changes::default(), scope.clone()))).await
+}
+
+/// The same for work that makes its own state.
+pub(crate) async fn run_on_records<T>(&mut self, mut work: impl FnMut(&dyn Records) -> Result<T, Halt>) -> Result<T> {
+loop { let halt = match work(&self.below) {
                 Ok(done) => return Ok(done),
                 Err(halt) => halt,
             };
