@@ -72,7 +72,8 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         | Command::ScanRange(_)
         | Command::RandomKey
         | Command::Keys(_)
-        | Command::In { .. } | Command::Script(_)
+        | Command::In { .. }
+        | Command::Script(_)
         | Command::Explain { .. } => Ok(Reply::error("ERR this command cannot be part of another")),
     }
 }

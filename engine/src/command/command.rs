@@ -108,8 +108,8 @@ pub enum Command {
     /// EXEC: commands that take effect atomically.
     Exec(Box<Transaction>),
     /// EVAL, FCALL: a program of the host. Its effects are logged, never the command.
-Script(SharedScript),
-/// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
+    Script(SharedScript),
+    /// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
     Scan(ScanArgs),
     /// KEYS: every key that matches a pattern. Answered by the store.
     Keys(Bytes),
@@ -286,7 +286,7 @@ impl Command {
             | Self::Persist(key)
             | Self::Ttl { key, .. } => (std::slice::from_ref(key), 1),
             Self::Script(script) => (script.0.keys(), 1),
-Self::Call(call) => call.keys(),
+            Self::Call(call) => call.keys(),
             Self::Set(set) => (std::slice::from_ref(&set.key), 1),
             Self::Expire(expire) => (std::slice::from_ref(&expire.key), 1),
             Self::Restore(restore) => (std::slice::from_ref(&restore.key), 1),
@@ -327,7 +327,8 @@ Self::Call(call) => call.keys(),
             | Self::Expire(_)
             | Self::Persist(_)
             | Self::Clear
-            | Self::ClearDatabase | Self::Script(_) => true,
+            | Self::ClearDatabase
+            | Self::Script(_) => true,
             Self::Call(call) => call.is_write(),
             Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
             Self::Get(_)
@@ -362,9 +363,11 @@ Self::Call(call) => call.keys(),
     }
 
     /// Whether it scans keys, which waits for the disk.
-pub(crate) fn scans(&self) -> bool { self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize) }
+    pub(crate) fn scans(&self) -> bool {
+        self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize)
+    }
 
-/// Whether it may touch keys of any range, besides those that it names.
+    /// Whether it may touch keys of any range, besides those that it names.
     pub(crate) fn touches_any_range(&self) -> bool {
         match self.unwrapped().1 {
             Self::Call(call) => call.reads_unnamed_keys(),

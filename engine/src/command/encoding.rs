@@ -181,7 +181,9 @@ impl Command {
             | Self::Rename { .. }
             | Self::Copy { .. }
             | Self::Restore(_)
-            | Self::RandomKey | Self::Script(_) | Self::ScanRange(_) => put_list(out, operation::WORDS, &self.words()),
+            | Self::RandomKey
+            | Self::Script(_)
+            | Self::ScanRange(_) => put_list(out, operation::WORDS, &self.words()),
         }
     }
 

@@ -137,7 +137,9 @@ pub(super) fn nodes_of(home: Home) -> Bounds {
 }
 
 /// Whether an internal key is that of a node.
-pub(super) fn is_node(place: &[u8]) -> bool { place.get(2).is_some_and(|&kind| kind >= NODES) }
+pub(super) fn is_node(place: &[u8]) -> bool {
+    place.get(2).is_some_and(|&kind| kind >= NODES)
+}
 
 /// Bounds of a range's notes of garbage.
 pub(crate) fn garbage_of(range: u16) -> Bounds {

@@ -152,7 +152,9 @@ impl Machine for Commands {
             Payload::Command(_, Some(bounds)) => scope.bounds = bounds,
             Payload::Expire(..) | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
-if !read_set::holds(read_set, below, entry.time_ms)? { return Ok((Reply::Null, Tally::default())); }
+                if !read_set::holds(read_set, below, entry.time_ms)? {
+                    return Ok((Reply::Null, Tally::default()));
+                }
                 self.plain.lock().remove(&range);
                 let tally = effects::read(range, entry.payload(), effects, changes);
                 return Ok((Reply::OK, tally.ok_or_else(malformed)?));

@@ -65,7 +65,7 @@ pub(super) enum Payload<'a> {
     Expire(u8, Vec<(u64, &'a [u8])>),
     Sweep(Vec<Sweep>),
     /// A read set, and effects.
-Effects(&'a [u8], &'a [u8]),
+    Effects(&'a [u8], &'a [u8]),
 }
 
 impl<'a> Payload<'a> {
@@ -95,7 +95,7 @@ impl<'a> Payload<'a> {
             EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
             SWEEP => Self::Sweep(read_all(from, read_sweep)?),
             EFFECTS => Self::Effects(&[], from.rest()),
-CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
+            CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
             _ => return None,
         })
     }
@@ -175,10 +175,14 @@ pub(crate) fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Byte
 
 /// Makes a payload of effects depend on a read set.
 pub(crate) fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
-let mut payload = vec![CONDITIONAL];
-put_bytes(&mut payload, read_set);
-payload.extend_from_slice(effects.and_then(|effects| effects.strip_prefix(&[EFFECTS])).unwrap_or_default());
-payload.into()
+    let mut payload = vec![CONDITIONAL];
+    put_bytes(&mut payload, read_set);
+    payload.extend_from_slice(
+        effects
+            .and_then(|effects| effects.strip_prefix(&[EFFECTS]))
+            .unwrap_or_default(),
+    );
+    payload.into()
 }
 
 /// The payload that removes expired keys.

@@ -44,7 +44,11 @@ fn mark_of_meta(found: Option<Meta>, now_ms: u64) -> u128 {
 
 impl<'a> ReadSet<'a> {
     pub(crate) fn new(below: &'a dyn Records, now_ms: u64) -> Self {
-        Self { below, now_ms, marks: RefCell::default() }
+        Self {
+            below,
+            now_ms,
+            marks: RefCell::default(),
+        }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -62,7 +66,11 @@ impl<'a> ReadSet<'a> {
 pub(super) fn holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Halt> {
     let mut from = Decoder::new(read_set);
     while !from.is_empty() {
-        let ((key, with_value), before) = from.bytes().zip(from.u8()).zip(from.u128()).ok_or_else(malformed)?;
+        let ((key, with_value), before) = from
+            .bytes()
+            .zip(from.u8())
+            .zip(from.u128())
+            .ok_or_else(malformed)?;
         let now = match with_value {
             0 => mark_of_meta(records.meta(key)?, now_ms),
             _ => mark_of_value(records.get(key)?.as_ref(), now_ms),
@@ -88,7 +96,10 @@ impl Records for ReadSet<'_> {
     fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
         let found = self.below.meta(key)?;
         let mark = mark_of_meta(found, self.now_ms);
-        self.marks.borrow_mut().entry(key.into()).or_insert((false, mark));
+        self.marks
+            .borrow_mut()
+            .entry(key.into())
+            .or_insert((false, mark));
         Ok(found)
     }
 

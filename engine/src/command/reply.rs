@@ -121,7 +121,11 @@ impl From<&Error> for Reply {
     }
 }
 
-impl From<Error> for Reply { fn from(error: Error) -> Self { Self::from(&error) } }
+impl From<Error> for Reply {
+    fn from(error: Error) -> Self {
+        Self::from(&error)
+    }
+}
 
 /// The protocol of a connection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -109,8 +109,18 @@ pub struct Calls<'a, 'b> {
 }
 
 impl<'a, 'b> Calls<'a, 'b> {
-    pub(crate) fn new(state: &'a mut State<'b>, is_all: bool, scanner: Option<Scanner<'a>>) -> Self {
-        Self { state, is_all, slot: None, scanner, footprint: (0, 0) }
+    pub(crate) fn new(
+        state: &'a mut State<'b>,
+        is_all: bool,
+        scanner: Option<Scanner<'a>>,
+    ) -> Self {
+        Self {
+            state,
+            is_all,
+            slot: None,
+            scanner,
+            footprint: (0, 0),
+        }
     }
 
     /// The time, in milliseconds since the Unix epoch. It stands still while a script runs.
@@ -129,7 +139,11 @@ impl<'a, 'b> Calls<'a, 'b> {
     /// The script has to end at once, and return this.
     pub fn call(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         let is_elsewhere = |key: &Bytes| Some(slot_of(key)) != self.slot;
-        if !self.is_all && (command.is_about_all() || command.touches_any_range() || command.keys().any(is_elsewhere)) {
+        if !self.is_all
+            && (command.is_about_all()
+                || command.touches_any_range()
+                || command.keys().any(is_elsewhere))
+        {
             return Ok(OTHER_SLOT);
         }
         if command.is_about_all() {
@@ -144,8 +158,12 @@ impl<'a, 'b> Calls<'a, 'b> {
         // Scripts that share an entry stay far from its bound, so that none fails for the sake of another.
         let most = self.state.scope.bounds.entry_bytes;
         match self.may_take_long() {
-            false if self.footprint.1 > most / 4 || self.state.is_refused(&reply) => Err(Interrupt::Slow),
-            true if self.footprint.1 > most || self.state.is_refused(&reply) => Err(Interrupt::Abort(self.state.too_large())),
+            false if self.footprint.1 > most / 4 || self.state.is_refused(&reply) => {
+                Err(Interrupt::Slow)
+            }
+            true if self.footprint.1 > most || self.state.is_refused(&reply) => {
+                Err(Interrupt::Abort(self.state.too_large()))
+            }
             _ => Ok(reply),
         }
     }
@@ -171,7 +189,10 @@ impl<'a, 'b> Calls<'a, 'b> {
         match command {
             Command::Script(script) => script.0.run(self),
             Command::Exec(transaction) if is_unchanged(transaction, self.state)? => {
-                let replies = transaction.commands().iter().map(|command| self.step(command));
+                let replies = transaction
+                    .commands()
+                    .iter()
+                    .map(|command| self.step(command));
                 replies.collect::<Result<_, _>>().map(Reply::Array)
             }
             Command::Exec(_) => Ok(Reply::NullArray),

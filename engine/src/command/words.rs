@@ -68,7 +68,7 @@ impl Command {
             Self::Copy { .. } => "COPY",
             Self::Restore(_) => "RESTORE",
             Self::Script(_) => "EVAL",
-Self::Watch(_) => "WATCH",
+            Self::Watch(_) => "WATCH",
             Self::Exec(_) => "MULTI",
             Self::RandomKey => "RANDOMKEY",
             Self::ScanRange(_) => "SCANRANGE",
@@ -89,9 +89,11 @@ Self::Watch(_) => "WATCH",
                 out.push(key.clone());
             }
             Self::Script(script) => {
-// Its own words say which of the commands for scripts it is.
-out.pop(); out.extend(script.0.words()); }
-Self::Set(set) => add_set(out, set),
+                // Its own words say which of the commands for scripts it is.
+                out.pop();
+                out.extend(script.0.words());
+            }
+            Self::Set(set) => add_set(out, set),
             Self::SetNx { key, value }
             | Self::GetSet { key, value }
             | Self::Append { key, value } => out.extend([key.clone(), value.clone()]),

@@ -95,17 +95,27 @@ impl Changes {
     }
 
     /// The same without those that a later one has replaced.
-pub(crate) fn last_writes(&self) -> impl Iterator<Item = (&[u8], &Action)> {
-let counts = |(number, (key, action)): &(usize, (&[u8], &Action))| matches!(action, Action::DeleteUpto(_)) || self.last_write(key) == Some(*number);
-self.writes().enumerate().filter(counts).map(|(_, write)| write)
-}
+    pub(crate) fn last_writes(&self) -> impl Iterator<Item = (&[u8], &Action)> {
+        let counts = |(number, (key, action)): &(usize, (&[u8], &Action))| {
+            matches!(action, Action::DeleteUpto(_)) || self.last_write(key) == Some(*number)
+        };
+        self.writes()
+            .enumerate()
+            .filter(counts)
+            .map(|(_, write)| write)
+    }
 
-/// The lengths of the keys and values of the writes from this one on.
-pub(crate) fn lengths_from(&self, first: usize) -> impl Iterator<Item = (usize, usize)> {
-self.writes[first..].iter().map(|write| match &write.action { Action::Put(value, _) => (write.key.len(), value.len()), _ => (write.key.len(), 0) })
-}
+    /// The lengths of the keys and values of the writes from this one on.
+    pub(crate) fn lengths_from(&self, first: usize) -> impl Iterator<Item = (usize, usize)> {
+        self.writes[first..]
+            .iter()
+            .map(|write| match &write.action {
+                Action::Put(value, _) => (write.key.len(), value.len()),
+                _ => (write.key.len(), 0),
+            })
+    }
 
-pub(crate) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.writes.is_empty()
     }
 
@@ -133,12 +143,15 @@ pub(crate) fn is_empty(&self) -> bool {
         if self.writes.is_empty() {
             return None;
         }
-        Some(match &self.writes[self.last_write(key)?].action { Action::Put(value, meta) => Some((value, *meta)), Action::Delete | Action::DeleteUpto(_) => None })
-}
+        Some(match &self.writes[self.last_write(key)?].action {
+            Action::Put(value, meta) => Some((value, *meta)),
+            Action::Delete | Action::DeleteUpto(_) => None,
+        })
+    }
 
-/// The number of the last write that concerns `key`.
-fn last_write(&self, key: &[u8]) -> Option<usize> {
-let concerns = |&number: &usize| match &self.writes[number].action {
+    /// The number of the last write that concerns `key`.
+    fn last_write(&self, key: &[u8]) -> Option<usize> {
+        let concerns = |&number: &usize| match &self.writes[number].action {
             Action::DeleteUpto(end) => self.key(number) <= key && key < &end[..],
             _ => self.key(number) == key,
         };
@@ -146,10 +159,11 @@ let concerns = |&number: &usize| match &self.writes[number].action {
             (0..self.writes.len()).rfind(concerns)
         } else {
             let named = self.index.find(hash_key(key), concerns).copied();
-            named.max(self.range_deletes.iter().copied().rfind(concerns)) }
+            named.max(self.range_deletes.iter().copied().rfind(concerns))
         }
+    }
 
-/// Adds a write that no later look-up has to see.
+    /// Adds a write that no later look-up has to see.
     #[inline]
     pub(crate) fn push(&mut self, key: &[u8], action: Action) {
         if let Action::DeleteUpto(_) = action {
@@ -261,7 +275,11 @@ let concerns = |&number: &usize| match &self.writes[number].action {
         if let Some(first) = self.writes.get(to.writes) {
             self.keys.truncate(first.key.start);
             self.writes.truncate(to.writes);
-            self.index.clear(); if self.writes.len() >= MANY { self.index_last(); } self.range_deletes.retain(|&number| number < to.writes);
+            self.index.clear();
+            if self.writes.len() >= MANY {
+                self.index_last();
+            }
+            self.range_deletes.retain(|&number| number < to.writes);
             self.blind.retain(|&number| number < to.writes);
         }
         self.journal.truncate(to.journal);

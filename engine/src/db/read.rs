@@ -589,9 +589,17 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         match found.at {
             ValueAt::Inline(value) => Some(value),
             ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
-                large_in_memtable(&self.tree.view.borrow(), &reference) }
-// An error shows again when the value is fetched.
-ValueAt::Separated(reference) => self.tree.view.borrow().values.get(&reference.file)?.get_now(&reference)?.ok(),
+                large_in_memtable(&self.tree.view.borrow(), &reference)
+            }
+            // An error shows again when the value is fetched.
+            ValueAt::Separated(reference) => self
+                .tree
+                .view
+                .borrow()
+                .values
+                .get(&reference.file)?
+                .get_now(&reference)?
+                .ok(),
         }
     }
 

@@ -14,7 +14,7 @@ impl Memory {
     /// for the key already, if a newer one may have come and gone since, if the key is not read often enough to evict
     /// another for it, or if another thread is filling.
     ///
-    /// Only [`Kind::PUT`] and [`Kind::PutSeparated`] are taken.
+    /// Only [`Kind::Put`] and [`Kind::PutSeparated`] are taken.
     pub fn fill(&self, hash: u64, record: &Record<'_>, read_seq: u64) -> bool {
         let filled = self.try_fill(hash, record, read_seq).is_some();
         let counter = if filled {

@@ -232,16 +232,21 @@ impl State<'_> {
             "ERR this command would write more than {} KiB at once, and wrote nothing: do it in parts, or raise maxmemory",
             self.scope.bounds.entry_bytes >> 10
         );
-        Reply::Error(text.into()) }
+        Reply::Error(text.into())
+    }
 
-/// Whether a command was refused for writing too much.
-pub(in crate::command) fn is_refused(&self, reply: &Reply) -> bool { reply.is_error() && *reply == self.too_large() }
+    /// Whether a command was refused for writing too much.
+    pub(in crate::command) fn is_refused(&self, reply: &Reply) -> bool {
+        reply.is_error() && *reply == self.too_large()
+    }
 
-/// The number of all writes and what they take in memory, given the same of the first ones.
-pub(in crate::command) fn footprint(&self, first: (usize, usize)) -> (usize, usize) {
-let lengths = self.changes.lengths_from(first.0);
-lengths.fold(first, |(writes, bytes), (key, value)| (writes + 1, bytes + key + value + RECORD_BYTES))
-}
+    /// The number of all writes and what they take in memory, given the same of the first ones.
+    pub(in crate::command) fn footprint(&self, first: (usize, usize)) -> (usize, usize) {
+        let lengths = self.changes.lengths_from(first.0);
+        lengths.fold(first, |(writes, bytes), (key, value)| {
+            (writes + 1, bytes + key + value + RECORD_BYTES)
+        })
+    }
 
     /// Sets `to` to a copy of a value, which `from` has or has just had.
     pub(in crate::command) fn put_copy(

@@ -68,13 +68,17 @@ impl State<'_> {
     }
 
     /// The reply of a scan, given its reply before anything was written. Only KEYS has to see the writes.
-pub(crate) fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
-match (command.unwrapped(), before) {
-((database, Command::Keys(glob)), Reply::Array(before)) => { self.select(database); self.matching(glob, &before) }
-(_, reply) => Ok(reply),
-} }
+    pub(crate) fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
+        match (command.unwrapped(), before) {
+            ((database, Command::Keys(glob)), Reply::Array(before)) => {
+                self.select(database);
+                self.matching(glob, &before)
+            }
+            (_, reply) => Ok(reply),
+        }
+    }
 
-/// The reply of KEYS, if `before` were its keys before anything was written.
+    /// The reply of KEYS, if `before` were its keys before anything was written.
     fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Reply, Halt> {
         let before = before.iter().filter_map(|key| match key {
             Reply::Bulk(key) => Some(key.clone()),

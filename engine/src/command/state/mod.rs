@@ -6,6 +6,8 @@
 
 mod collections;
 mod databases;
+#[cfg(test)]
+mod tests;
 mod upkeep;
 mod value;
 mod write;

@@ -139,10 +139,11 @@ fn any_record() -> impl Strategy<Value = Owned> {
     )
         .prop_map(|(key, seq, kind, deadline_ms, mut value, word)| {
             let seq = seq >> (word % 50);
-            let kind = [Kind::PUT, Kind::Delete, Kind::PutSeparated][kind as usize];
+            let of = crate::record::ValueType::new((word % 16) as u8).unwrap();
+            let kind = [Kind::Put(of), Kind::Delete, Kind::PutSeparated(of)][kind as usize];
             match kind {
                 Kind::Delete => value.clear(),
-                Kind::PutSeparated => {
+                Kind::PutSeparated(_) => {
                     value.clear();
                     let (file, offset) = (word % 3, word % 1000);
                     ValueRef {
@@ -153,7 +154,7 @@ fn any_record() -> impl Strategy<Value = Owned> {
                     }
                     .encode(&mut value);
                 }
-                Kind::PUT => {}
+                Kind::Put(_) => {}
             }
             Owned {
                 key,
@@ -410,7 +411,7 @@ fn properties_tell_what_the_table_holds() {
     }
     .encode(&mut value);
     records.push(Owned {
-        kind: Kind::PutSeparated,
+        kind: Kind::PutSeparated(Default::default()),
         ..put("z", 90, &value)
     });
     records.push(Owned {
@@ -503,7 +504,7 @@ fn what_exceeds_the_limits_is_refused() {
         put("a", crate::record::SEQ_MAX + 1, ""),
         put("a", 1, huge),
         Owned {
-            kind: Kind::PutSeparated,
+            kind: Kind::PutSeparated(Default::default()),
             ..put("a", 1, "no reference")
         },
     ];

@@ -22,7 +22,11 @@ fn hot_keys_are_those_that_were_read_and_have_their_values_with_them() {
     let mut set = memory.chunk_set();
     for i in 0..3000_u64 {
         let key = i.to_be_bytes();
-        let kind = [Kind::PUT, Kind::Delete, Kind::PutSeparated][(i % 3) as usize];
+        let kind = [
+            Kind::PUT,
+            Kind::Delete,
+            Kind::PutSeparated(Default::default()),
+        ][(i % 3) as usize];
         let record = Record {
             kind,
             ..put(&key, i, &[7; 9])

@@ -39,9 +39,9 @@ const NO_PATTERNS: Reply = Reply::error(
 
 /// What has become of an atomic batch.
 pub(super) enum Logged {
-Applied,
-/// Nothing was logged, as one of its ranges was written to meanwhile.
-Overtaken,
+    Applied,
+    /// Nothing was logged, as one of its ranges was written to meanwhile.
+    Overtaken,
 }
 
 /// Whether this many bytes are too many to be logged atomically.
@@ -111,7 +111,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             match tried {
                 Ok(Some(reply)) | Err(reply) => return reply,
                 Ok(None) => tries += 1,
-                
             }
             if self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some() {
                 self.counters.refused.add(1);
@@ -136,53 +135,81 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         {
             return Err(error.into());
         }
-        let Some((standing, now_ms)) = self.await_standing(ranges.iter().copied()).await? else { return Ok(None); };
-let scope = self.scope_of_overlay(now_ms);
-let scans = self.scans_of(command).await;
+        let Some((standing, now_ms)) = self.await_standing(ranges.iter().copied()).await? else {
+            return Ok(None);
+        };
+        let scope = self.scope_of_overlay(now_ms);
+        let scans = self.scans_of(command).await;
         let run = |state: &mut State<'_>| {
             let reply = run_with_scans(command, &scans, state)?;
             Ok((reply, state.reads, effect_payloads(state)))
         };
         let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
-        if let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await? { return Ok(None); }
-self.counters.note_reads(reads.hits, reads.misses);
-Ok(Some(reply))
-}
+        if let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await? {
+            return Ok(None);
+        }
+        self.counters.note_reads(reads.hits, reads.misses);
+        Ok(Some(reply))
+    }
 
-/// Waits for the writes that are under way, and holds others until the result is dropped.
-pub(super) async fn close_gate(&self) -> impl MaybeSend {
-let turn = self.gatekeepers.wait().await;
-(self.gate.write().await, turn)
-}
+    /// Waits for the writes that are under way, and holds others until the result is dropped.
+    pub(super) async fn close_gate(&self) -> impl MaybeSend {
+        let turn = self.gatekeepers.wait().await;
+        (self.gate.write().await, turn)
+    }
 
-/// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
-/// ownership.
-pub(super) async fn await_standing(&self, ranges: impl ExactSizeIterator<Item = RangeId>) -> Result<Option<(Standing, u64)>> {
-let Some(standing) = self.local.standing(ranges) else { return Ok(None); };
-if let Some(ticket) = standing.ticket { self.store.finish_local(ticket).await?; }
-let now_ms = self.runtime.wall_ms().max(standing.time_ms);
-Ok(Some((standing, now_ms)))
-}
+    /// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
+    /// ownership.
+    pub(super) async fn await_standing(
+        &self,
+        ranges: impl ExactSizeIterator<Item = RangeId>,
+    ) -> Result<Option<(Standing, u64)>> {
+        let Some(standing) = self.local.standing(ranges) else {
+            return Ok(None);
+        };
+        if let Some(ticket) = standing.ticket {
+            self.store.finish_local(ticket).await?;
+        }
+        let now_ms = self.runtime.wall_ms().max(standing.time_ms);
+        Ok(Some((standing, now_ms)))
+    }
 
-pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
-Scope { bounds: self.store.bounds(),
-// The AOF may be on where and when the effects are applied.
-journals: true, ..Scope::at(now_ms, self.runtime.seed()) }
-}
+    pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
+        Scope {
+            bounds: self.store.bounds(),
+            // The AOF may be on where and when the effects are applied.
+            journals: true,
+            ..Scope::at(now_ms, self.runtime.seed())
+        }
+    }
 
-/// Logs payloads atomically, and waits until they are applied. `gate` is dropped as soon as their order is fixed.
-pub(super) async fn log_atomic(self: &Arc<Self>, standing: &Standing, payloads: SortedMap<RangeId, Bytes>, gate: impl MaybeSend) -> Result<Logged, Reply> {
-if payloads.is_empty() { return Ok(Logged::Applied); }
-let bytes = payloads.values().map(Bytes::len).sum();
-if is_too_large(bytes) { return Err(TOO_LARGE); }
-self.store.admit(bytes).await?;
-let Some(ticket) = self.append_atomic(standing, payloads)? else { return Ok(Logged::Overtaken); };
-drop(gate);
-if !self.is_finished(ticket).await { self.counters.unknown.add(1); return Err(UNKNOWN); }
-Ok(Logged::Applied)
-}
+    /// Logs payloads atomically, and waits until they are applied. `gate` is dropped as soon as their order is fixed.
+    pub(super) async fn log_atomic(
+        self: &Arc<Self>,
+        standing: &Standing,
+        payloads: SortedMap<RangeId, Bytes>,
+        gate: impl MaybeSend,
+    ) -> Result<Logged, Reply> {
+        if payloads.is_empty() {
+            return Ok(Logged::Applied);
+        }
+        let bytes = payloads.values().map(Bytes::len).sum();
+        if is_too_large(bytes) {
+            return Err(TOO_LARGE);
+        }
+        self.store.admit(bytes).await?;
+        let Some(ticket) = self.append_atomic(standing, payloads)? else {
+            return Ok(Logged::Overtaken);
+        };
+        drop(gate);
+        if !self.is_finished(ticket).await {
+            self.counters.unknown.add(1);
+            return Err(UNKNOWN);
+        }
+        Ok(Logged::Applied)
+    }
 
-/// The replies to those commands of a transaction that scan keys, as they are before it.
+    /// The replies to those commands of a transaction that scan keys, as they are before it.
     async fn scans_of(self: &Arc<Self>, command: &Command) -> Vec<Reply> {
         let mut replies = Vec::new();
         if let Command::Exec(transaction) = command {
@@ -206,5 +233,12 @@ fn run_with_scans(
         return apply(command, state);
     };
     let mut scanned = scanned.iter();
-    exec(transaction, state, &mut |command, state| {
-        match command.scans().then(|| scanned.next()).flatten() { Some(before) => state.scanned(command, before.clone()), None => apply(command, state) } }) }
+    exec(transaction, state, &mut |command, state| match command
+        .scans()
+        .then(|| scanned.next())
+        .flatten()
+    {
+        Some(before) => state.scanned(command, before.clone()),
+        None => apply(command, state),
+    })
+}

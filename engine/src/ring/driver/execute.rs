@@ -52,25 +52,27 @@ pub(super) const NOT_UPGRADED: Reply = Reply::error(
 /// How a command is run.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
-/// As an operation on its range, or one for each of its slots.
-ByRange,
-/// On all ranges that are led here.
-Whole,
-/// As an atomic cross-range batch.
-Atomic,
-Script,
+    /// As an operation on its range, or one for each of its slots.
+    ByRange,
+    /// On all ranges that are led here.
+    Whole,
+    /// As an atomic cross-range batch.
+    Atomic,
+    Script,
 }
 
 impl Way {
-#[inline]
-fn of(command: &Command, is_all: bool) -> Self {
-match command {
-Command::Get(_) | Command::Set(_) => Self::ByRange,
-_ if command.first_script().is_some() => Self::Script,
-_ if command.is_about_all() => Self::Whole,
-_ if is_atomic(command, is_all) => Self::Atomic,
-_ => Self::ByRange,
-} } }
+    #[inline]
+    fn of(command: &Command, is_all: bool) -> Self {
+        match command {
+            Command::Get(_) | Command::Set(_) => Self::ByRange,
+            _ if command.first_script().is_some() => Self::Script,
+            _ if command.is_about_all() => Self::Whole,
+            _ if is_atomic(command, is_all) => Self::Atomic,
+            _ => Self::ByRange,
+        }
+    }
+}
 
 /// What to do with an operation next.
 enum Verdict<'a> {
@@ -120,56 +122,85 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return vec![has_stopped(&error); batch.len()];
         }
         let is_all = self.is_all();
-let way = |command: &Command| Way::of(command, is_all);
-let mut replies = Vec::with_capacity(batch.len());
-// A run of commands that go one way finishes before the next one starts.
-while let rest @ [first, ..] = &batch[replies.len()..] {
-let first_way = way(first);
-let alike = || &rest[..=rest[1..].iter().take_while(|next| way(next) == first_way).count()];
-match first_way {
-Way::ByRange => self.execute_by_range(alike(), how, is_all, &mut replies).await,
-Way::Script => replies.extend(Box::pin(self.execute_scripts(alike(), how)).await),
-Way::Whole => replies.push(Box::pin(self.execute_whole(first, how)).await),
-Way::Atomic => replies.push(Box::pin(self.execute_atomic(first, how)).await),
-} }
-replies
-}
+        let way = |command: &Command| Way::of(command, is_all);
+        let mut replies = Vec::with_capacity(batch.len());
+        // A run of commands that go one way finishes before the next one starts.
+        while let rest @ [first, ..] = &batch[replies.len()..] {
+            let first_way = way(first);
+            let alike = || {
+                &rest[..=rest[1..]
+                    .iter()
+                    .take_while(|next| way(next) == first_way)
+                    .count()]
+            };
+            match first_way {
+                Way::ByRange => {
+                    self.execute_by_range(alike(), how, is_all, &mut replies)
+                        .await
+                }
+                Way::Script => replies.extend(Box::pin(self.execute_scripts(alike(), how)).await),
+                Way::Whole => replies.push(Box::pin(self.execute_whole(first, how)).await),
+                Way::Atomic => replies.push(Box::pin(self.execute_atomic(first, how)).await),
+            }
+        }
+        replies
+    }
 
-/// Runs commands as operations on ranges, and appends their replies to `out`.
-async fn execute_by_range(self: &Arc<Self>, commands: &[Command], how: Consistency, is_all: bool, out: &mut Vec<Reply>) {
-let bounds = self.bounds();
-let numbered = || commands.iter().enumerate();
-let all_scattered: Vec<Scattered> = numbered().filter_map(|(place, command)| Scattered::of(place, command)).collect();
-let mut scattered = all_scattered.iter().peekable();
-// The replies of parts follow those of whole commands.
-let mut replies: Vec<Option<Reply>> = vec![None; commands.len()];
-let mut ops = Vec::with_capacity(commands.len());
-for (place, command) in numbered() {
-let Some(scattered) = scattered.next_if(|scattered| scattered.place == place) else {
-self.open(place, command, bounds, &mut ops, &mut replies);
-continue;
-};
-let first = ops.len();
-for part in &scattered.parts {
-replies.push(None);
-self.open(replies.len() - 1, &part.command, bounds, &mut ops, &mut replies);
-}
-if is_all && is_too_large(ops[first..].iter().map(|op| op.payload.len()).sum()) {
-ops.drain(first..).for_each(|op| replies[op.place] = Some(TOO_LARGE));
-}
-// Each part but the last is linked to the next one.
-ops[first..].iter_mut().rev().skip(1).for_each(|op| op.goes_on = is_all);
-}
-self.run_ops(ops, how, &mut replies).await;
-let mut replies = replies.into_iter().map(|reply| reply.unwrap_or(UNKNOWN));
-let first = out.len();
-out.extend(replies.by_ref().take(commands.len()));
-for scattered in &all_scattered {
-let parts = replies.by_ref().take(scattered.parts.len()).collect();
-out[first + scattered.place] = scattered.gather(&commands[scattered.place], parts);
-} }
+    /// Runs commands as operations on ranges, and appends their replies to `out`.
+    async fn execute_by_range(
+        self: &Arc<Self>,
+        commands: &[Command],
+        how: Consistency,
+        is_all: bool,
+        out: &mut Vec<Reply>,
+    ) {
+        let bounds = self.bounds();
+        let numbered = || commands.iter().enumerate();
+        let all_scattered: Vec<Scattered> = numbered()
+            .filter_map(|(place, command)| Scattered::of(place, command))
+            .collect();
+        let mut scattered = all_scattered.iter().peekable();
+        // The replies of parts follow those of whole commands.
+        let mut replies: Vec<Option<Reply>> = vec![None; commands.len()];
+        let mut ops = Vec::with_capacity(commands.len());
+        for (place, command) in numbered() {
+            let Some(scattered) = scattered.next_if(|scattered| scattered.place == place) else {
+                self.open(place, command, bounds, &mut ops, &mut replies);
+                continue;
+            };
+            let first = ops.len();
+            for part in &scattered.parts {
+                replies.push(None);
+                self.open(
+                    replies.len() - 1,
+                    &part.command,
+                    bounds,
+                    &mut ops,
+                    &mut replies,
+                );
+            }
+            if is_all && is_too_large(ops[first..].iter().map(|op| op.payload.len()).sum()) {
+                ops.drain(first..)
+                    .for_each(|op| replies[op.place] = Some(TOO_LARGE));
+            }
+            // Each part but the last is linked to the next one.
+            ops[first..]
+                .iter_mut()
+                .rev()
+                .skip(1)
+                .for_each(|op| op.goes_on = is_all);
+        }
+        self.run_ops(ops, how, &mut replies).await;
+        let mut replies = replies.into_iter().map(|reply| reply.unwrap_or(UNKNOWN));
+        let first = out.len();
+        out.extend(replies.by_ref().take(commands.len()));
+        for scattered in &all_scattered {
+            let parts = replies.by_ref().take(scattered.parts.len()).collect();
+            out[first + scattered.place] = scattered.gather(&commands[scattered.place], parts);
+        }
+    }
 
-/// Adds a command to the operations, or answers at once why it cannot run.
+    /// Adds a command to the operations, or answers at once why it cannot run.
     fn open<'a>(
         &self,
         place: usize,
@@ -237,9 +268,13 @@ out[first + scattered.place] = scattered.gather(&commands[scattered.place], part
         let Some(_held) = self.hold(bytes, began_ms).await else {
             return ops.iter().for_each(|op| replies[op.place] = Some(TOO_BUSY));
         };
-        let is_held = |op: &Op<'_>| op.kind == Kind::Write && op.command.is_some() && self.scripts.hold(op.range);
-while ops.iter().any(is_held) && self.now_ms() < began_ms + QUORUM_PATIENCE_MS { self.sleep_ms(1).await; }
-self.prepare(&mut ops, replies).await;
+        let is_held = |op: &Op<'_>| {
+            op.kind == Kind::Write && op.command.is_some() && self.scripts.hold(op.range)
+        };
+        while ops.iter().any(is_held) && self.now_ms() < began_ms + QUORUM_PATIENCE_MS {
+            self.sleep_ms(1).await;
+        }
+        self.prepare(&mut ops, replies).await;
         let mut backoff_ms = 2;
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops);

@@ -50,7 +50,7 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     /// Reads forwarded to other nodes.
     pub(super) remote: Mutex<Remote>,
     pub(super) scripts: Scripts,
-pub(super) cursors: Mutex<Cursors>,
+    pub(super) cursors: Mutex<Cursors>,
     /// Clients of blocking commands.
     pub(super) waiters: Arc<Waiters>,
     /// Writes share it; an atomic batch that keeps failing because of other writes takes it exclusively.
@@ -100,7 +100,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             known: Mutex::default(),
             heard: Mutex::default(),
             local: LocalPath::default(),
-            scripts: Scripts::default(),cursors: Mutex::default(),
+            scripts: Scripts::default(),
+            cursors: Mutex::default(),
             waiters: Arc::new(Waiters::new()),
             gate: async_lock::RwLock::default(),
             gatekeepers: Turns::default(),

@@ -164,7 +164,10 @@ impl LocalPath {
     }
 
     /// The last entries of these ranges, if all are under exclusive ownership.
-    pub(super) fn standing(&self, ranges: impl ExactSizeIterator<Item = RangeId>) -> Option<Standing> {
+    pub(super) fn standing(
+        &self,
+        ranges: impl ExactSizeIterator<Item = RangeId>,
+    ) -> Option<Standing> {
         let table = self.table.lock();
         let mut standing = Standing {
             last: Vec::with_capacity(ranges.len()),

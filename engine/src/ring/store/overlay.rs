@@ -41,12 +41,23 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         scope: &Scope,
         mut work: impl FnMut(&mut State<'_>) -> Result<T, Halt>,
     ) -> Result<T> {
-        self.run_on_records(|records| work(&mut State::new(records, &mut Changes::default(), scope.clone()))).await
-}
+        self.run_on_records(|records| {
+            work(&mut State::new(
+                records,
+                &mut Changes::default(),
+                scope.clone(),
+            ))
+        })
+        .await
+    }
 
-/// The same for work that makes its own state.
-pub(crate) async fn run_on_records<T>(&mut self, mut work: impl FnMut(&dyn Records) -> Result<T, Halt>) -> Result<T> {
-loop { let halt = match work(&self.below) {
+    /// The same for work that makes its own state.
+    pub(crate) async fn run_on_records<T>(
+        &mut self,
+        mut work: impl FnMut(&dyn Records) -> Result<T, Halt>,
+    ) -> Result<T> {
+        loop {
+            let halt = match work(&self.below) {
                 Ok(done) => return Ok(done),
                 Err(halt) => halt,
             };

@@ -17,7 +17,10 @@ use super::super::inner::Inner;
 use super::super::options::Transport;
 use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
-use crate::command::{Calls, Command, Interrupt, ReadSet, Reply, Scanner, Scope, State, conditional_payload, effect_payloads};
+use crate::command::{
+    Calls, Command, Interrupt, ReadSet, Reply, Scanner, Scope, State, conditional_payload,
+    effect_payloads,
+};
 use crate::db::{Changes, Records};
 use crate::halt::Halt;
 use crate::ring::effect::{Outcome, ReadLevel};
@@ -63,19 +66,28 @@ impl Drop for Hold<'_> {
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// Runs jobs, and leaves each its progress.
     pub(super) async fn run_jobs(self: &Arc<Self>, reach: Reach, jobs: &[Arc<Job>], is_slow: bool) {
-        let batch = Batch { reach, jobs, is_slow };
+        let batch = Batch {
+            reach,
+            jobs,
+            is_slow,
+        };
         let mut retries_until_ms = None;
         let ended = loop {
             let is_retry = retries_until_ms.is_some();
             let tried = match reach {
                 Reach::All => self.try_locally(batch, is_retry).await,
                 Reach::Range(range) => self.try_in_range(batch, range, is_retry).await,
-                Reach::Nothing => self.run_batch(batch, self.runtime.wall_ms()).await.map(|(progress, _)| Some(progress)),
+                Reach::Nothing => self
+                    .run_batch(batch, self.runtime.wall_ms())
+                    .await
+                    .map(|(progress, _)| Some(progress)),
             };
             let until_ms = *retries_until_ms.get_or_insert(self.now_ms() + PATIENCE_MS);
             match tried.transpose() {
                 Some(ended) => break ended,
-                None if self.now_ms() >= until_ms || self.trouble().is_some() => break Err(NO_LEADER),
+                None if self.now_ms() >= until_ms || self.trouble().is_some() => {
+                    break Err(NO_LEADER);
+                }
                 // Another node has joined.
                 None if reach == Reach::All && !self.is_all() => break Err(NO_LEADER),
                 None if is_retry => self.sleep_ms(self.runtime.seed() % REST_MS).await,
@@ -89,7 +101,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// `None` if a range was written to meanwhile, or is not under exclusive ownership.
-    async fn try_locally(self: &Arc<Self>, batch: Batch<'_>, is_retry: bool) -> Result<Option<Vec<Progress>>, Reply> {
+    async fn try_locally(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+        is_retry: bool,
+    ) -> Result<Option<Vec<Progress>>, Reply> {
         let mut gate = None;
         if is_retry || !batch.is_slow {
             gate = Some(self.close_gate().await);
@@ -108,31 +124,65 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// While the store takes no writes, scripts that only read are still answered.
-    async fn try_read_only(self: &Arc<Self>, batch: Batch<'_>) -> Result<Option<Vec<Progress>>, Reply> {
-        let Some(error) = self.store.trouble() else { return Ok(None); };
+    async fn try_read_only(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+    ) -> Result<Option<Vec<Progress>>, Reply> {
+        let Some(error) = self.store.trouble() else {
+            return Ok(None);
+        };
         let (progress, payloads) = self.run_batch(batch, self.runtime.wall_ms()).await?;
-        if payloads.is_empty() { Ok(Some(progress)) } else { Err(error.into()) }
+        if payloads.is_empty() {
+            Ok(Some(progress))
+        } else {
+            Err(error.into())
+        }
     }
 
     /// `None` if something that the scripts have read has changed, or this node's replica is not up to date.
-    async fn try_in_range(self: &Arc<Self>, batch: Batch<'_>, range: RangeId, is_retry: bool) -> Result<Option<Vec<Progress>>, Reply> {
+    async fn try_in_range(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+        range: RangeId,
+        is_retry: bool,
+    ) -> Result<Option<Vec<Progress>>, Reply> {
         if !self.is_here(range) {
             return Err(NO_LEADER);
         }
         let queue = self.scripts.queue(batch.reach).filter(|_| is_retry);
-        let _turn = match queue.filter(|_| batch.is_slow) { Some(queue) => Some(queue.turns.wait().await), None => None };
+        let _turn = match queue.filter(|_| batch.is_slow) {
+            Some(queue) => Some(queue.turns.wait().await),
+            None => None,
+        };
         let _hold = queue.map(|queue| Hold::new(&queue.holds));
         if is_retry {
             // An entry without an effect: once it is applied, so are the writes that were under way.
-            self.log_in_range(range, conditional_payload(&[], None), 0).await.map_err(|_| NO_LEADER)?;
+            self.log_in_range(range, conditional_payload(&[], None), 0)
+                .await
+                .map_err(|_| NO_LEADER)?;
         }
         if !self.leads(range) {
             let level = ReadLevel::Strong { at_least: 0 };
-            let read = |request| NodeInput::Read { request, range, level };
-            let Outcome::Read { .. } = self.ask_one(range, Outcome::NotLeader(None), read).await else { return Ok(None); };
+            let read = |request| NodeInput::Read {
+                request,
+                range,
+                level,
+            };
+            let Outcome::Read { .. } = self.ask_one(range, Outcome::NotLeader(None), read).await
+            else {
+                return Ok(None);
+            };
         }
-        let (applied, _) = self.store.db().core().ranges.applied(range).map_err(|_| NO_LEADER)?;
-        let (progress, mut payloads) = self.run_batch(batch, self.runtime.wall_ms().max(applied.time_ms)).await?;
+        let (applied, _) = self
+            .store
+            .db()
+            .core()
+            .ranges
+            .applied(range)
+            .map_err(|_| NO_LEADER)?;
+        let (progress, mut payloads) = self
+            .run_batch(batch, self.runtime.wall_ms().max(applied.time_ms))
+            .await?;
         let replicas = batch.jobs.iter().map(|job| job.how.w).max().unwrap_or(0);
         let holds = match payloads.remove(&range) {
             Some(payload) => self.log_in_range(range, payload, replicas).await?,
@@ -142,9 +192,21 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Returns whether the entry's read set held.
-    async fn log_in_range(self: &Arc<Self>, range: RangeId, payload: Bytes, w: u8) -> Result<bool, Reply> {
-        let (how, mut replies) = (Consistency { w, ..Consistency::default() }, [None]);
-        self.run_ops(vec![Op::own(range, payload)], how, &mut replies).await;
+    async fn log_in_range(
+        self: &Arc<Self>,
+        range: RangeId,
+        payload: Bytes,
+        w: u8,
+    ) -> Result<bool, Reply> {
+        let (how, mut replies) = (
+            Consistency {
+                w,
+                ..Consistency::default()
+            },
+            [None],
+        );
+        self.run_ops(vec![Op::own(range, payload)], how, &mut replies)
+            .await;
         match replies[0].take().unwrap_or(UNKNOWN) {
             reply if reply.is_error() => Err(reply),
             reply => Ok(reply == Reply::OK),
@@ -162,7 +224,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 return Ok(self.run_scripts(batch, records, &scope, may_halt)?.0);
             };
             let records = ReadSet::new(records, now_ms);
-            let ((progress, mut payloads), any_counts) = self.run_scripts(batch, &records, &scope, may_halt)?;
+            let ((progress, mut payloads), any_counts) =
+                self.run_scripts(batch, &records, &scope, may_halt)?;
             let read_set = records.encode();
             if any_counts && !read_set.is_empty() {
                 // Also where nothing is written: only the log confirms that what was read is the newest.
@@ -175,8 +238,17 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Also returns whether any script has run to its end.
-    fn run_scripts(self: &Arc<Self>, batch: Batch<'_>, records: &dyn Records, scope: &Scope, may_halt: bool) -> Result<(Ran, bool), Halt> {
-        let host = batch.jobs.first().and_then(|job| job.commands.first()?.first_script());
+    fn run_scripts(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+        records: &dyn Records,
+        scope: &Scope,
+        may_halt: bool,
+    ) -> Result<(Ran, bool), Halt> {
+        let host = batch
+            .jobs
+            .first()
+            .and_then(|job| job.commands.first()?.first_script());
         let scan = |command: &Command| {
             let scan = pin!(self.execute_whole(command, Consistency::default()));
             host.map_or(Reply::Null, |host| host.block_on(scan))
@@ -205,7 +277,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             }
             all.push(progress);
         }
-        self.counters.note_reads(state.reads.hits, state.reads.misses);
+        self.counters
+            .note_reads(state.reads.hits, state.reads.misses);
         Ok(((all, effect_payloads(&state)), any_ended))
     }
 }

@@ -64,7 +64,9 @@ struct Progress {
 
 impl Default for Scripts {
     fn default() -> Self {
-        Self { queues: (0..=RANGE_COUNT).map(|_| Queue::default()).collect() }
+        Self {
+            queues: (0..=RANGE_COUNT).map(|_| Queue::default()).collect(),
+        }
     }
 }
 
@@ -79,22 +81,33 @@ impl Scripts {
 
     /// Whether writes to a range have to wait for scripts that others' writes have made void.
     pub(super) fn hold(&self, range: RangeId) -> bool {
-        self.queue(Reach::Range(range)).is_some_and(|queue| queue.holds.load(Relaxed) > 0)
+        self.queue(Reach::Range(range))
+            .is_some_and(|queue| queue.holds.load(Relaxed) > 0)
     }
 }
 
 impl Job {
     fn new(commands: Vec<Command>, how: Consistency) -> Arc<Self> {
-        Arc::new(Self { commands, how, progress: Mutex::default() })
+        Arc::new(Self {
+            commands,
+            how,
+            progress: Mutex::default(),
+        })
     }
 
     /// Without any, the task that took the job was dropped on the way.
     fn take_progress(&self) -> Progress {
-        self.progress.lock().take().unwrap_or_else(|| self.fail(&UNKNOWN))
+        self.progress
+            .lock()
+            .take()
+            .unwrap_or_else(|| self.fail(&UNKNOWN))
     }
 
     fn fail(&self, reply: &Reply) -> Progress {
-        Progress { replies: vec![reply.clone(); self.commands.len()], is_slow: false }
+        Progress {
+            replies: vec![reply.clone(); self.commands.len()],
+            is_slow: false,
+        }
     }
 }
 
@@ -111,7 +124,11 @@ impl Drop for Ends {
 
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// Answers scripts, and transactions with scripts, in their order.
-    pub(super) async fn execute_scripts(self: &Arc<Self>, commands: &[Command], how: Consistency) -> Vec<Reply> {
+    pub(super) async fn execute_scripts(
+        self: &Arc<Self>,
+        commands: &[Command],
+        how: Consistency,
+    ) -> Vec<Reply> {
         let mut replies = Vec::with_capacity(commands.len());
         while let [first, others @ ..] = &commands[replies.len()..] {
             let is_all = self.is_all() && how.w <= 1;
@@ -122,7 +139,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                     continue;
                 }
             };
-            let alike = others.iter().take_while(|other| is_all || self.reach_of(other, is_all) == Ok(reach));
+            let alike = others
+                .iter()
+                .take_while(|other| is_all || self.reach_of(other, is_all) == Ok(reach));
             let job = Job::new(std::iter::once(first).chain(alike).cloned().collect(), how);
             let progress = self.run_in_turn(reach, job).await;
             replies.extend(progress.replies);
@@ -163,10 +182,17 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         job.take_progress()
     }
 
-    async fn run_slow(self: &Arc<Self>, reach: Reach, command: &Command, how: Consistency) -> Reply {
+    async fn run_slow(
+        self: &Arc<Self>,
+        reach: Reach,
+        command: &Command,
+        how: Consistency,
+    ) -> Reply {
         let (job, end) = (Job::new(vec![command.clone()], how), Arc::default());
         let (this, jobs, ends) = (Arc::clone(self), [Arc::clone(&job)], Ends(Arc::clone(&end)));
-        let Some(script) = command.first_script() else { return UNKNOWN; };
+        let Some(script) = command.first_script() else {
+            return UNKNOWN;
+        };
         script.spawn(Box::pin(async move {
             this.run_jobs(reach, &jobs, true).await;
             drop(ends);
