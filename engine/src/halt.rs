@@ -1,0 +1,34 @@
+//! Why a command stopped before its end.
+//!
+//! Commands never wait. A record that only the disk has halts the command: its host loads the record and runs the
+//! command again from the start.
+
+use bytes::Bytes;
+
+use crate::Error;
+
+/// Why something could not run to its end.
+#[derive(Debug)]
+pub enum Halt {
+    /// This has to be loaded first.
+    Cold(Cold),
+    /// Keys that were written without a look-up have to be counted first.
+    Uncounted,
+    /// The store cannot go on.
+    Failed(Error),
+}
+
+impl From<Error> for Halt {
+    fn from(error: Error) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// Records that are not in memory.
+#[derive(Debug)]
+pub struct Cold {
+    /// Their internal keys.
+    pub(crate) keys: Vec<Bytes>,
+    /// Whether their values are wanted, even if those are separated.
+    pub(crate) with_value: bool,
+}
