@@ -5,8 +5,8 @@ use crate::{MaybeSend, Result};
 
 /// Takes commands in the order in which they took effect.
 ///
-/// Deadlines are points in time, and no effect depends on the time at which a command is carried out. Each command is to
-/// be carried out once: an RPUSH that is repeated adds its elements again.
+/// Deadlines are points in time, and no effect depends on the time at which a command is carried out. Each command is
+/// to be carried out once: an RPUSH that is repeated adds its elements again.
 pub trait Sink: MaybeSend {
     /// Runs commands in order and answers each.
     ///

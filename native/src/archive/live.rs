@@ -114,7 +114,7 @@ impl Live {
         Ok(replies)
     }
 
-    /// Reads the reply to a SELECT that stands before or behind commands in `database`, and returns it if it is an error.
+    /// Reads the reply to a SELECT before or behind commands in `database`, and returns it if it is an error.
     fn refusal_of_select(&mut self, database: u8) -> io::Result<Option<Reply>> {
         match database {
             0 => Ok(None),
