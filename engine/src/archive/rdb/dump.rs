@@ -8,7 +8,7 @@ use super::decode::{Decoder, Templates};
 use super::encode::{Strings, value_type};
 use super::kind::{Layout, layout_of, module_name};
 use super::scan::Scan;
-use super::version::dialect_of;
+use super::version::{Dialect, dialect_of};
 use super::{CHECKSUM_BYTES, Piece, ValueKind};
 use crate::archive::crc64;
 
@@ -33,7 +33,7 @@ pub(crate) fn sealed(mut value: Vec<u8>, version: u16) -> Vec<u8> {
 
 /// Why a dumped value cannot be restored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NotRestored {
+pub enum NotRestored {
     /// Its version is not known, or its checksum is wrong.
     Damaged,
     /// It is not a value.
@@ -58,15 +58,15 @@ impl fmt::Display for NotRestored {
 }
 
 /// A value that was dumped.
-pub(crate) enum Dumped<'a> {
+pub enum Dumped<'a> {
     /// A string.
     String(Bytes),
     /// A collection, which is checked as its pieces are read.
     Collection(DumpedPieces<'a>),
 }
 
-/// Checks a payload's version and checksum, and begins to read it.
-pub(crate) fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
+/// The content of a payload whose version and checksum are right.
+pub(super) fn unsealed(dumped: &[u8]) -> Result<(&[u8], Dialect), NotRestored> {
     let parts = dumped.split_last_chunk::<CHECKSUM_BYTES>();
     let parts = parts.and_then(|(rest, checksum)| {
         let (value, version) = rest.split_last_chunk::<VERSION_BYTES>()?;
@@ -74,7 +74,15 @@ pub(crate) fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
         let is_sound = crc64::update(0, rest) == u64::from_le_bytes(*checksum);
         is_sound.then_some((value, dialect))
     });
-    let (value, dialect) = parts.ok_or(NotRestored::Damaged)?;
+    parts.ok_or(NotRestored::Damaged)
+}
+
+/// Begins to read the payload of a DUMP.
+///
+/// # Errors
+/// Why it cannot be restored, as far as its beginning tells.
+pub fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
+    let (value, dialect) = unsealed(dumped)?;
     let (&number, value) = value.split_first().ok_or(NotRestored::Nonsense)?;
     let mut scan = Scan::new(value, value.len() as u64);
     if number == value_type::STRING {
@@ -95,14 +103,17 @@ pub(crate) fn read_dump(dumped: &[u8]) -> Result<Dumped<'_>, NotRestored> {
 }
 
 /// The pieces of a dumped collection.
-pub(crate) struct DumpedPieces<'a> {
+pub struct DumpedPieces<'a> {
     scan: Scan<'a>,
     decoder: Decoder,
 }
 
 impl DumpedPieces<'_> {
     /// The next piece; `None` after the last.
-    pub(crate) fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
+    ///
+    /// # Errors
+    /// `Nonsense`; and after the last piece `Deadlines`, if the pieces lack any.
+    pub fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
         while !self.decoder.is_done() {
             let step = self.decoder.step(&mut self.scan, &Templates::new());
             if let Some(piece) = step.map_err(|_| NotRestored::Nonsense)? {
