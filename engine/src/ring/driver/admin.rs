@@ -13,7 +13,7 @@ use crate::command::Reply;
 use crate::ring::effect::{Input, Outcome, Refusal};
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::membership::Member;
-use crate::ring::meta::{Proposal, encode_proposal};
+use crate::ring::meta::{OLDEST_SEMANTICS, Proposal, encode_proposal};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::range::Range;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
@@ -165,6 +165,12 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Has the meta range's leader change the map. Returns whether this node has heard of the new map in time.
     pub(super) async fn propose_and_hear(self: &Arc<Self>, proposal: &Proposal) -> Result<bool> {
+        if matches!(proposal, Proposal::Libraries(_)) && self.semantics() == OLDEST_SEMANTICS {
+            return Err(failed(
+                ErrorKind::Failed,
+                "functions are refused until every member is upgraded",
+            ));
+        }
         let began_ms = self.now_ms();
         loop {
             if let Some(error) = self.trouble() {

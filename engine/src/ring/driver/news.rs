@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Waits briefly for the map that a proposal has led to, so that the caller sees the result on this node. A change
-    /// of users also waits for every reachable node, so that none of them goes back to the old users afterwards.
+    /// of users or libraries also waits for every reachable node, so that none goes back to the old ones afterwards.
     /// Returns whether this node has the map.
     pub(super) async fn await_news(&self, proposal: &Proposal, version: u64) -> bool {
         let until_ms = self.now_ms() + NEWS_MS;
@@ -72,7 +72,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 *node == self.id || view.silent.contains(node) || heard.version(*node) >= version
             })
         };
-        let is_for_all = matches!(proposal, Proposal::Users(changes) if !changes.is_empty());
+        let is_for_all = matches!(proposal, Proposal::Users(changes) if !changes.is_empty())
+            || matches!(proposal, Proposal::Libraries(_));
         while !(is_known() && (!is_for_all || is_known_to_all()))
             && self.now_ms() < until_ms
             && self.trouble().is_none()

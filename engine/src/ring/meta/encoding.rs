@@ -5,12 +5,13 @@
 //! has:
 //!
 //! ```text
-//! oldest semantics                   version | members | table | quorum | moving | removed | users
-//! later ones      0 | semantics u8 | version | members | table | quorum | moving | removed | users
+//! oldest semantics   version | members | table | quorum | moving | removed | users
+//! later ones         0 | semantics u8 | libraries | the same
 //! ```
 
 use std::fmt;
 
+use bytes::Bytes;
 use serde::de::{Error, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -24,7 +25,7 @@ use crate::sorted::{SortedMap, SortedSet};
 const MARKER: u64 = 0;
 
 /// The fields of the longer layout.
-const FIELDS_MAX: usize = 9;
+const FIELDS_MAX: usize = 10;
 
 /// The map in formats that name their fields.
 #[derive(Serialize, Deserialize)]
@@ -40,6 +41,8 @@ struct Named {
     users: SortedMap<String, String>,
     #[serde(default = "oldest_semantics")]
     semantics: u8,
+    #[serde(default)]
+    libraries: SortedMap<String, Bytes>,
 }
 
 fn oldest_semantics() -> u8 {
@@ -60,12 +63,13 @@ impl Serialize for Map {
             removed,
             users,
             semantics,
+            libraries,
         } = self;
         let fields = (version, members, table, quorum, moving, removed, users);
-        if *semantics == OLDEST_SEMANTICS && *version != MARKER {
+        if *semantics == OLDEST_SEMANTICS && libraries.is_empty() && *version != MARKER {
             fields.serialize(serializer)
         } else {
-            (MARKER, semantics, fields).serialize(serializer)
+            (MARKER, semantics, libraries, fields).serialize(serializer)
         }
     }
 }
@@ -91,9 +95,9 @@ impl<'de> Visitor<'de> for Positional {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Map, A::Error> {
         let fields = &mut fields;
-        let (semantics, version) = match next(fields)? {
-            MARKER => (next(fields)?, next(fields)?),
-            version => (OLDEST_SEMANTICS, version),
+        let (semantics, libraries, version) = match next(fields)? {
+            MARKER => (next(fields)?, next(fields)?, next(fields)?),
+            version => (OLDEST_SEMANTICS, SortedMap::new(), version),
         };
         Ok(Map {
             version,
@@ -104,6 +108,7 @@ impl<'de> Visitor<'de> for Positional {
             removed: next(fields)?,
             users: next(fields)?,
             semantics,
+            libraries,
         })
     }
 }
@@ -130,6 +135,6 @@ mod tests {
         };
         let oldest = encoded(OLDEST_SEMANTICS);
         assert!(oldest.starts_with(b"\x01\x01\x01\x061:6379"));
-        assert_eq!(encoded(3), [&[0, 3], &oldest[..]].concat());
+        assert_eq!(encoded(3), [&[0, 3, 0], &oldest[..]].concat());
     }
 }

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::command::SEMANTICS;
@@ -50,6 +51,8 @@ pub struct Map {
     pub users: SortedMap<String, String>,
     /// The [`SEMANTICS`] of commands that every member knows. It never decreases.
     pub semantics: u8,
+    /// The code of libraries of functions, by name. The ring does not read it.
+    pub libraries: SortedMap<String, Bytes>,
 }
 
 /// What the map says of a node.
@@ -116,17 +119,46 @@ pub enum Proposal {
         /// The nodes that know them.
         known_by: Vec<NodeId>,
     },
+    /// New code for libraries: all of these or none. Nodes of the oldest semantics cannot read this.
+    Libraries(Vec<LibraryChange>),
 }
 
 /// New rules for a user.
+pub type UserChange = Replacement<String>;
+
+/// New code for a library of functions.
+pub type LibraryChange = Replacement<Bytes>;
+
+/// A new value for something that the map has by name.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UserChange {
-    /// The user's name.
+pub struct Replacement<T> {
+    /// The name.
     pub name: String,
-    /// The rules when the change was prepared: if they have changed since, the change is refused.
-    pub before: Option<String>,
-    /// The new rules; `None` removes the user.
-    pub after: Option<String>,
+    /// The value when the change was prepared: if it has changed since, the change is refused.
+    pub before: Option<T>,
+    /// The new value; `None` removes the name.
+    pub after: Option<T>,
+}
+
+/// Makes all of the changes, or none.
+fn replace<T: Clone + PartialEq>(
+    values: &mut SortedMap<String, T>,
+    changes: &[Replacement<T>],
+) -> Result<(), Refused> {
+    let is_timely = |change: &Replacement<T>| {
+        let present = values.get(&change.name);
+        present == change.before.as_ref() || present == change.after.as_ref()
+    };
+    if !changes.iter().all(is_timely) {
+        return Err(Refused::Changed);
+    }
+    for Replacement { name, after, .. } in changes {
+        match after {
+            Some(value) => values.insert(name.clone(), value.clone()),
+            None => values.remove(name),
+        };
+    }
+    Ok(())
 }
 
 impl Proposal {
@@ -155,7 +187,7 @@ pub enum Refused {
     #[error("it was removed, and can only come back as a new node")]
     Removed,
     /// Another change came first.
-    #[error("the user was changed meanwhile")]
+    #[error("the user or library was changed meanwhile")]
     Changed,
     /// A node has joined since the proposal was made.
     #[error("a member may run an older version")]
@@ -180,6 +212,7 @@ impl Map {
             removed: SortedSet::new(),
             users: SortedMap::new(),
             semantics: SEMANTICS,
+            libraries: SortedMap::new(),
         }
     }
 
@@ -222,21 +255,8 @@ impl Map {
             }
             Proposal::Quorum(quorum) => self.quorum = *quorum,
             Proposal::Moving(moving) => self.moving = *moving,
-            Proposal::Users(changes) => {
-                let is_timely = |change: &UserChange| {
-                    let present = self.users.get(&change.name);
-                    present == change.before.as_ref() || present == change.after.as_ref()
-                };
-                if !changes.iter().all(is_timely) {
-                    return Err(Refused::Changed);
-                }
-                for UserChange { name, after, .. } in changes {
-                    match after {
-                        Some(rules) => self.users.insert(name.clone(), rules.clone()),
-                        None => self.users.remove(name),
-                    };
-                }
-            }
+            Proposal::Users(changes) => replace(&mut self.users, changes)?,
+            Proposal::Libraries(changes) => replace(&mut self.libraries, changes)?,
         }
         self.table = place(
             &self.table,

@@ -9,5 +9,8 @@ mod map;
 pub mod mover;
 mod state;
 
-pub use map::{Address, Map, MemberInfo, Moving, OLDEST_SEMANTICS, Proposal, Refused, UserChange};
+pub use map::{
+    Address, LibraryChange, Map, MemberInfo, Moving, OLDEST_SEMANTICS, Proposal, Refused,
+    Replacement, UserChange,
+};
 pub use state::{apply_entry, decode_map, encode_map, encode_proposal};
