@@ -17,8 +17,8 @@ pub(super) enum Input {
 impl Input {
     pub(super) fn open(key: &Bytes, state: &mut State<'_>) -> Result<Self, Stop> {
         Ok(match state.meta(key)?.map(|meta| meta.of) {
-            Some(Type::Set) => Self::Plain(state.open(key)?.into_inner()),
-            _ => Self::Sorted(state.open(key)?.into_inner()),
+            Some(Type::Set) => Self::Plain(state.open::<Set>(key)?.into_inner()),
+            _ => Self::Sorted(state.open::<SortedSet>(key)?.into_inner()),
         })
     }
 
