@@ -5,7 +5,7 @@
 use bytes::Bytes;
 
 /// The significant digits that are written: enough for every double to read back exactly.
-const DIGITS: i32 = 17;
+const DIGITS: u8 = 17;
 /// Whole numbers below this are written without an exponent.
 const WHOLE_MAX: f64 = 1e17;
 /// The exponent of the lowest bit of the smallest doubles.
@@ -118,14 +118,14 @@ pub fn text(number: f64) -> Bytes {
     if let Some(whole) = whole(number) {
         return Bytes::copy_from_slice(itoa::Buffer::new().format(whole).as_bytes());
     }
-    fraction(number).into()
+    with_digits(number, DIGITS).into()
 }
 
 /// Appends a number with up to 17 significant digits, or `inf` or `-inf`.
 pub fn format(out: &mut Vec<u8>, number: f64) {
     match whole(number) {
         Some(whole) => out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes()),
-        None => out.extend_from_slice(fraction(number).as_bytes()),
+        None => out.extend_from_slice(with_digits(number, DIGITS).as_bytes()),
     }
 }
 
@@ -135,15 +135,18 @@ fn whole(number: f64) -> Option<i64> {
     (number.abs() < WHOLE_MAX && (whole as f64).to_bits() == number.to_bits()).then_some(whole)
 }
 
-/// `%.17g` in general.
-fn fraction(number: f64) -> String {
-    let mut text = format!("{number:.*e}", DIGITS as usize - 1);
+/// A number rounded to so many significant digits, as C's `%g` writes it.
+pub fn with_digits(number: f64, digits: u8) -> String {
+    let mut text = format!("{number:.*e}", usize::from(digits.max(1) - 1));
     let Some(mark) = text.rfind('e') else {
         return text;
     };
     let exponent: i32 = text[mark + 1..].parse().unwrap_or(0);
     text.truncate(mark);
-    let is_plain = (-4..DIGITS).contains(&exponent);
+    if digits <= 1 {
+        text.push('.');
+    }
+    let is_plain = (-4..digits.into()).contains(&exponent);
     if is_plain {
         let (first, places) = (
             usize::from(number.is_sign_negative()),
