@@ -16,7 +16,7 @@ use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
 use crate::lsm::cursor::{Cursor, Position};
 use crate::lsm::levels::Edit;
 use crate::lsm::manifest::RangeRecord;
-use crate::lsm::memtable::Memtable;
+use crate::lsm::memtable::{Memtable, RunCursor};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{SEQ_MAX, hash_key};
 use crate::storage::Durability;
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             front = self.tree.frozen.lock().front().cloned();
             frozen = front.as_ref().unwrap_or(frozen);
         }
-        let edit = self.write_level0(&frozen.memtable).await?;
+        let edit = self.write_level0(frozen).await?;
         let added = edit.added();
         let dropped = match self.finish_flush(frozen, edit).await {
             Ok(dropped) => dropped,
@@ -147,7 +147,8 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .await
     }
 
-    async fn write_level0(&self, memtable: &Arc<Memtable>) -> Result<Edit> {
+    async fn write_level0(&self, frozen: &Frozen) -> Result<Edit> {
+        let memtable = &frozen.memtable;
         let own = RangeDeletes::clone(&memtable.range_deletes());
         let rules = Rules {
             snapshots: self.snapshot_seqs(),
@@ -156,10 +157,13 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             zero: false,
             deletes: own.clone(),
         };
+        // Later snapshots see only the newest version that the memtable has of each key.
+        let within = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
+        let cursor = memtable.sort(within.copied().max().unwrap_or(0));
         let kept = KeptDeletes::new(Retain::new(rules.clone()), own, None);
         let mut outputs = Outputs::new(self, 0, LargeValues::Memtable(Arc::clone(memtable)), kept);
         match self
-            .flush_into(memtable, Retain::new(rules), &mut outputs)
+            .flush_into(cursor, Retain::new(rules), &mut outputs)
             .await
         {
             Ok(()) => outputs.finish().await,
@@ -172,11 +176,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     async fn flush_into(
         &self,
-        memtable: &Arc<Memtable>,
+        mut cursor: RunCursor,
         mut retain: Retain,
         outputs: &mut Outputs<'_, S, R, M>,
     ) -> Result<()> {
-        let mut cursor = memtable.sort();
         let mut position = cursor.seek(None)?;
         while position == Position::Record {
             let record = cursor.record();

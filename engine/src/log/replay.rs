@@ -81,7 +81,12 @@ pub(crate) async fn is_unbegun<R: Reader>(reader: &R, segment: u64, store: u128)
         return Ok(false);
     }
     let behind = bytes.get(HEADER_BYTES..).unwrap_or_default();
-    Ok(behind.iter().all(|&byte| byte == 0))
+    Ok(is_blank(behind))
+}
+
+/// Without an early exit, so that it is vectorised: a segment may end in many megabytes of zeroes.
+fn is_blank(bytes: &[u8]) -> bool {
+    bytes.iter().fold(0, |bits, byte| bits | byte) == 0
 }
 
 /// Reads the records of one segment.
@@ -267,7 +272,7 @@ impl<R: Reader> SegmentReader<R> {
         while offset < self.reader.len() {
             let len = READ_BYTES.min(self.reader.len() - offset);
             let bytes = self.reader.read_at(offset, len as u32).await?;
-            if bytes.iter().any(|&byte| byte != 0) {
+            if !is_blank(&bytes) {
                 return Ok(false);
             }
             offset += len;

@@ -1,9 +1,13 @@
 //! The memtable: records that are in the log but in no table yet.
 //!
 //! Records lie in the arena, where the hash table finds them by key: a write adds no other index. They are sorted only
-//! when a reader needs them in order. The addresses of new records collect in a tail; a scan (or the flush) sorts the
-//! tail into a run and merges runs of like size, so that a store which is only written to sorts once, in the
-//! background, and one which is scanned while it is written pays a few comparisons a write.
+//! when a reader needs them in order. The addresses of new records collect in a tail; a scan sorts the tail into a run
+//! and merges runs of like size, so that a store which is scanned while it is written pays a few comparisons a write.
+//! The flush sorts a run of its own, without the versions that were overwritten.
+
+mod sort;
+#[cfg(test)]
+mod tests;
 
 use std::cmp::{Ordering, Reverse};
 use std::sync::Arc;
@@ -17,6 +21,7 @@ use super::range_deletes::RangeDeletes;
 use crate::Result;
 use crate::memory::{Addr, Chunks};
 use crate::record::{RangeDelete, Record};
+use sort::{AHEAD, Entry, digit_of, sort};
 
 /// A run is merged into its elder when the elder is not this many times larger.
 const RUN_RATIO: usize = 4;
@@ -38,13 +43,6 @@ pub(crate) struct Memtable {
     range_deletes: RwLock<Arc<RangeDeletes>>,
     bytes: AtomicUsize,
     entries: AtomicU64,
-}
-
-/// A sorted address; the first bytes of the key save most comparisons from reading the record.
-#[derive(Clone, Copy)]
-struct Entry {
-    prefix: u64,
-    addr: Addr,
 }
 
 const TAIL_BLOCK: usize = 4096;
@@ -120,8 +118,7 @@ impl Memtable {
 
     /// The newest version of `key` that a reader at `seq_max` sees, ignoring range deletes.
     pub(crate) fn get(&self, key: &[u8], seq_max: u64) -> Option<Record<'_>> {
-        let prefix = prefix_of(key);
-        let sought = (prefix, key, Reverse(seq_max));
+        let sought = (digit_of(key), key, Reverse(seq_max));
         self.sorted()
             .iter()
             .filter_map(|run| {
@@ -145,16 +142,20 @@ impl Memtable {
             .collect()
     }
 
-    /// Sorts the whole memtable into one run. For the flush, when nothing is written any more.
-    pub(crate) fn sort(self: &Arc<Self>) -> RunCursor {
-        let mut runs = self.runs.lock();
-        self.take_tail(&mut runs);
-        while runs.len() > 1 {
-            self.merge_last_two(&mut runs);
+    /// Sorts the memtable for the flush, when nothing is written any more. Leaves out the versions newer than
+    /// `held_seq` that another one in this memtable replaces.
+    pub(crate) fn sort(self: &Arc<Self>, held_seq: u64) -> RunCursor {
+        let mut run = Vec::new();
+        for (addr, record) in self.records(&self.addresses()) {
+            if record.seq <= held_seq || !self.chunks.is_superseded(addr) {
+                let digit = digit_of(record.key);
+                run.push(Entry { digit, addr });
+            }
         }
+        sort(&self.chunks, &mut run);
         RunCursor {
             memtable: Arc::clone(self),
-            run: runs.first().cloned().unwrap_or_else(|| Arc::from([])),
+            run: run.into(),
             direction: Direction::Forward,
             at: 0,
         }
@@ -162,14 +163,31 @@ impl Memtable {
 
     /// Visits every record whose value is separated, in no particular order.
     pub(crate) fn for_each_large(&self, mut visit: impl FnMut(Addr, Record<'_>)) {
-        for run in self.sorted() {
-            for entry in run.iter() {
-                let record = self.chunks.record(entry.addr);
-                if record.kind.is_separated() {
-                    visit(entry.addr, record);
-                }
+        for (addr, record) in self.records(&self.addresses()) {
+            if record.kind.is_separated() {
+                visit(addr, record);
             }
         }
+    }
+
+    /// The addresses of all records, in no particular order.
+    fn addresses(&self) -> Vec<Addr> {
+        let runs = self.runs.lock();
+        let mut all = self.tail.lock().concat();
+        for run in runs.iter() {
+            all.extend(run.iter().map(|entry| entry.addr));
+        }
+        all
+    }
+
+    /// The records at these addresses, their keys prefetched.
+    fn records(&self, addresses: &[Addr]) -> impl Iterator<Item = (Addr, Record<'_>)> {
+        addresses.iter().enumerate().map(|(at, &addr)| {
+            if let Some(&ahead) = addresses.get(at + AHEAD) {
+                self.chunks.prefetch_key(ahead);
+            }
+            (addr, self.chunks.record(addr))
+        })
     }
 
     /// Whether any value is separated.
@@ -194,15 +212,14 @@ impl Memtable {
         if tail.is_empty() {
             return;
         }
-        let mut run: Vec<Entry> = tail
-            .iter()
-            .flatten()
-            .map(|&addr| Entry {
-                prefix: prefix_of(self.chunks.record(addr).key),
-                addr,
-            })
-            .collect();
-        run.sort_unstable_by(|a, b| self.compare_entries(a, b));
+        let mut run = Vec::with_capacity(tail.iter().map(Vec::len).sum());
+        for block in &tail {
+            for (addr, record) in self.records(block) {
+                let digit = digit_of(record.key);
+                run.push(Entry { digit, addr });
+            }
+        }
+        sort(&self.chunks, &mut run);
         runs.push(run.into());
     }
 
@@ -227,26 +244,18 @@ impl Memtable {
     }
 
     fn compare_entries(&self, a: &Entry, b: &Entry) -> Ordering {
-        a.prefix.cmp(&b.prefix).then_with(|| {
+        a.digit.cmp(&b.digit).then_with(|| {
             let (a, b) = (self.chunks.record(a.addr), self.chunks.record(b.addr));
             a.position().cmp(&b.position())
         })
     }
 
-    fn compare(&self, entry: &Entry, (prefix, key, seq): (u64, &[u8], Reverse<u64>)) -> Ordering {
-        entry.prefix.cmp(&prefix).then_with(|| {
+    fn compare(&self, entry: &Entry, (digit, key, seq): (u64, &[u8], Reverse<u64>)) -> Ordering {
+        entry.digit.cmp(&digit).then_with(|| {
             let record = self.chunks.record(entry.addr);
             record.position().cmp(&(key, seq))
         })
     }
-}
-
-/// The first eight bytes of a key, so that prefixes order as keys do (ties are decided by the keys).
-fn prefix_of(key: &[u8]) -> u64 {
-    let mut bytes = [0; 8];
-    let len = key.len().min(8);
-    bytes[..len].copy_from_slice(&key[..len]);
-    u64::from_be_bytes(bytes)
 }
 
 /// A cursor over one sorted run. Never needs a refill.
@@ -272,7 +281,7 @@ impl Cursor for RunCursor {
     fn seek(&mut self, key: Option<&[u8]>) -> Result<Position> {
         // The first entry at or after the key: all its versions, the newest first, come from there.
         let bound = key.map(|key| {
-            let sought = (prefix_of(key), key, Reverse(u64::MAX));
+            let sought = (digit_of(key), key, Reverse(u64::MAX));
             self.run
                 .partition_point(|entry| self.memtable.compare(entry, sought) == Ordering::Less)
         });
@@ -284,10 +293,14 @@ impl Cursor for RunCursor {
     }
 
     fn step(&mut self) -> Result<Position> {
-        self.at = match self.direction {
-            Direction::Forward => self.at + 1,
-            Direction::Backward => self.at.wrapping_sub(1),
+        let (at, ahead) = match self.direction {
+            Direction::Forward => (self.at + 1, self.at + AHEAD),
+            Direction::Backward => (self.at.wrapping_sub(1), self.at.wrapping_sub(AHEAD)),
         };
+        self.at = at;
+        if let Some(ahead) = self.run.get(ahead) {
+            self.memtable.chunks.prefetch_record(ahead.addr);
+        }
         Ok(self.position())
     }
 

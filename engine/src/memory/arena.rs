@@ -6,14 +6,17 @@
 
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
 
-use super::layout::{Addr, Header, load_bytes, padded, store_bytes};
-use super::probe::ValueOut;
+use super::layout::{Addr, Header, SUPERSEDED, load_bytes, padded_rest, store_bytes};
+use super::probe::{ValueOut, prefetch};
 use super::region::Region;
 use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
 use crate::{Error, ErrorKind, Result};
 
 /// In [`Chunk::live`]: the chunk belongs to a memtable.
 const OWNED: u32 = 1 << 31;
+
+/// How far ahead of its writer a chunk is prefetched.
+const AHEAD_BYTES: usize = 2048;
 
 /// The state of one chunk besides its contents.
 pub(super) struct Chunk {
@@ -157,6 +160,11 @@ impl Arena {
     fn begin(&self, chunk: u32, words: usize) -> (Addr, &[AtomicU64]) {
         let used = self.chunks[chunk as usize].used.load(Ordering::Relaxed);
         let index = ((chunk as usize) << self.chunk_shift) + used;
+        // The next locked instruction waits for the stores into the record, so their lines must be cached by then.
+        let ahead = self.pointer(Addr::new(index)).wrapping_add(AHEAD_BYTES);
+        for offset in (0..AHEAD_BYTES.min(words * 8)).step_by(64) {
+            prefetch(ahead.wrapping_add(offset));
+        }
         // A reader of the record that lay here before, if it sees a new word, sees the new versions too.
         fence(Ordering::Release);
         (Addr::new(index), &self.words[index..index + words])
@@ -183,6 +191,15 @@ impl Arena {
     pub(super) fn unlink(&self, addr: Addr) {
         if self.chunk_of(addr).live.fetch_sub(1, Ordering::AcqRel) & OWNED != 0 {
             self.dirty.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// Marks the record at `old` if it is of the same memtable as its successor at `new`. Call it before
+    /// [`Self::unlink`], which allows the reuse of other chunks.
+    pub(super) fn supersede(&self, old: Addr, header: Header, new: Addr) {
+        let owner = |addr| self.chunk_of(addr).owner.load(Ordering::Relaxed);
+        if owner(old) == owner(new) {
+            self.words[old.index() + 1].store(header.lengths | SUPERSEDED, Ordering::Relaxed);
         }
     }
 
@@ -240,7 +257,7 @@ impl Arena {
             .iter()
             .zip(whole)
             .all(|(word, bytes)| word.load(Ordering::Relaxed) == u64::from_ne_bytes(*bytes));
-        equal && (rest.is_empty() || tail[0].load(Ordering::Relaxed) == padded(rest))
+        equal && (rest.is_empty() || tail[0].load(Ordering::Relaxed) == padded_rest(key))
     }
 
     /// Whether the record at `other`, which may change meanwhile, has the same key as the one at

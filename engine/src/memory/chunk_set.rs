@@ -9,13 +9,14 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
+use super::probe::prefetch;
 use super::{Addr, Memory};
 use crate::record::Record;
 
 /// Chunks that no memtable and no filler holds.
 pub(super) struct Lists {
     pub(super) free: Vec<u32>,
-    /// Oldest first.
+    /// In the order of eviction: those without a live record, then the oldest.
     pub(super) clean: VecDeque<u32>,
     /// Out of use: see `limit`.
     pub(super) given_up: Vec<u32>,
@@ -120,6 +121,27 @@ impl Chunks {
         unsafe { self.memory.arena.record(addr, self.owner) }
     }
 
+    /// Whether a newer version of the key at `addr` was written into this set, and published.
+    #[inline]
+    pub fn is_superseded(&self, addr: Addr) -> bool {
+        self.memory.arena.header(addr).is_superseded()
+    }
+
+    /// Prefetches the header of the record at `addr`, and a key of common length.
+    #[inline]
+    pub fn prefetch_key(&self, addr: Addr) {
+        let first = self.memory.arena.pointer(addr);
+        prefetch(first);
+        prefetch(first.wrapping_add(40));
+    }
+
+    /// Prefetches the record at `addr`, with a value of common length.
+    #[inline]
+    pub fn prefetch_record(&self, addr: Addr) {
+        prefetch(self.memory.arena.pointer(addr));
+        self.memory.prefetch_record(addr);
+    }
+
     /// Every record written so far, in the order of writing.
     pub fn records(&self) -> impl Iterator<Item = (Addr, Record<'_>)> {
         let taken = self.taken.lock().clone();
@@ -145,10 +167,14 @@ impl Drop for Chunks {
         let memory = &*self.memory;
         let mut lists = memory.lists.lock();
         for &chunk in self.taken.get_mut().iter() {
-            if memory.arena.disown(chunk) {
+            if !memory.arena.disown(chunk) {
+                lists.free.push(chunk);
+            } else if memory.arena.is_live(chunk) {
                 lists.clean.push_back(chunk);
             } else {
-                lists.free.push(chunk);
+                // Overwrites of a few hot keys must not evict everything else. Not free at once, as a sweep may be
+                // reading it.
+                lists.clean.push_front(chunk);
             }
         }
         memory.free.store(lists.free.len(), Ordering::Relaxed);

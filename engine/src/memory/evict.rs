@@ -86,7 +86,9 @@ impl Memory {
         } else {
             0
         };
-        let mut records = self.arena.walk(chunk);
+        // A superseded record lost its slot before its memtable released the chunk: its bucket needs no lock.
+        let records = self.arena.walk(chunk);
+        let mut records = records.filter(|(_, header)| !header.is_superseded());
         loop {
             filler.due.clear();
             for (addr, header) in records.by_ref().take(GROUP) {

@@ -32,6 +32,9 @@ impl Addr {
 }
 
 const HAS_DEADLINE: u64 = 1 << 48;
+/// A newer version of the key lies in the same memtable. The only bit that changes after a record is written.
+pub(super) const SUPERSEDED: u64 = 1 << 49;
+
 /// The first two words of a record, which say how long it is.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
@@ -79,6 +82,11 @@ impl Header {
     }
 
     #[inline]
+    pub(super) fn is_superseded(self) -> bool {
+        self.lengths & SUPERSEDED != 0
+    }
+
+    #[inline]
     pub(super) fn key_at(self) -> usize {
         2 + usize::from(self.has_deadline())
     }
@@ -95,21 +103,27 @@ impl Header {
     }
 }
 
-/// Up to eight bytes as a word, padded with zeroes. Words keep bytes in memory's order.
+/// The bytes behind the last whole word, one to seven, padded with zeroes. Words keep bytes in memory's order.
 #[inline]
-pub(super) fn padded(bytes: &[u8]) -> u64 {
-    let mut word = [0; 8];
-    word[..bytes.len()].copy_from_slice(bytes);
-    u64::from_ne_bytes(word)
+pub(super) fn padded_rest(bytes: &[u8]) -> u64 {
+    // No copy of a variable length: it would be a call, and reading its result back as a word stalls the processor.
+    let word = match bytes.last_chunk::<8>() {
+        Some(last) => u64::from_le_bytes(*last) >> (64 - 8 * (bytes.len() % 8)),
+        None => bytes
+            .iter()
+            .rfold(0, |word, &byte| word << 8 | u64::from(byte)),
+    };
+    word.to_le()
 }
 
+#[inline]
 pub(super) fn store_bytes(words: &[AtomicU64], bytes: &[u8]) {
     let (whole, rest) = bytes.as_chunks::<8>();
     for (word, bytes) in words.iter().zip(whole) {
         word.store(u64::from_ne_bytes(*bytes), Ordering::Relaxed);
     }
     if !rest.is_empty() {
-        words[whole.len()].store(padded(rest), Ordering::Relaxed);
+        words[whole.len()].store(padded_rest(bytes), Ordering::Relaxed);
     }
 }
 

@@ -211,6 +211,7 @@ impl Memory {
             kind: before.kind()?,
             deadline_ms: self.arena.deadline_ms(old, before),
         };
+        self.arena.supersede(old, before, addr);
         self.arena.unlink(old);
         Some(known)
     }

@@ -253,7 +253,7 @@ impl Memory {
     /// Prefetches the lines after a record's first, where a common value lies: their addresses would otherwise wait for
     /// its length.
     #[inline]
-    fn prefetch_record(&self, addr: Addr) {
+    pub(super) fn prefetch_record(&self, addr: Addr) {
         let first = self.arena.pointer(addr);
         prefetch(first.wrapping_add(64));
         prefetch(first.wrapping_add(128));
