@@ -1,6 +1,6 @@
 //! Reading requests out of a connection's buffer.
 //!
-//! A reader remembers where it stands, so no byte is looked at twice however the input is cut. The words
+//! A reader remembers where it stands, so its work is linear however the input is cut. The words
 //! of a request are slices of the buffer that it came in; only inline requests, which people type, are
 //! copied, because their quotes have to be undone.
 
@@ -11,7 +11,7 @@ use trilith::command::parse_integer;
 
 use super::foreign::Foreign;
 use super::inline::split_words;
-use super::line::line_end;
+use super::line::{line_end, short_head};
 
 /// A request may always have so many words; more of them count against its bytes.
 const WORDS_ALWAYS: usize = 1024 * 1024;
@@ -159,6 +159,17 @@ impl Requests {
         true
     }
 
+    /// The second word of each request that has two, such as the key of a GET.
+    pub fn sole_arguments(&self) -> impl Iterator<Item = &[u8]> {
+        let starts = std::iter::once(&0).chain(&self.ends);
+        starts
+            .zip(&self.ends)
+            .filter_map(|(&start, &end)| match self.spans[start..end] {
+                [_, word] if !word.copied => Some(&self.input[word.start..word.end]),
+                _ => None,
+            })
+    }
+
     /// How many were handed out.
     pub fn handed_out(&self) -> usize {
         self.next
@@ -179,6 +190,9 @@ impl RequestReader {
     /// complete or the input ends. An error stays: what came before it can still be taken.
     pub fn read(&mut self, input: &[u8], limit: usize) {
         while self.error.is_none() && self.ends.len() < limit {
+            if self.whole_request(input) {
+                continue;
+            }
             match self.step(input) {
                 Ok(true) => {}
                 Ok(false) => break,
@@ -218,7 +232,10 @@ impl RequestReader {
         } else {
             requests.input = input.split_to(complete).freeze();
         }
-        requests.copies = self.copies.split().freeze();
+        requests.copies = match self.copies.is_empty() {
+            true => Bytes::new(),
+            false => self.copies.split().freeze(),
+        };
     }
 
     /// How many requests are complete.
@@ -237,6 +254,40 @@ impl RequestReader {
             Some(len) => (self.at + len + 2).saturating_sub(have),
             None => 0,
         }
+    }
+
+    /// Reads a request in one go if it has all arrived and is of the usual form. False, and nothing changed, if not:
+    /// [`Self::step`] reads it then, and tells what is wrong with it.
+    fn whole_request(&mut self, input: &[u8]) -> bool {
+        if self.words_left > 0 || self.limits.is_stranger {
+            return false;
+        }
+        let Some((words @ 1.., mut at)) = short_head(input, self.at, b'*') else {
+            return false;
+        };
+        let before = self.spans.len();
+        for _ in 0..words {
+            match short_head(input, at, b'$') {
+                Some((len, start))
+                    if len <= self.limits.word_bytes && start + len + 2 <= input.len() =>
+                {
+                    let end = start + len;
+                    self.spans.push(Span {
+                        start,
+                        end,
+                        copied: false,
+                    });
+                    at = end + 2;
+                }
+                _ => {
+                    self.spans.truncate(before);
+                    return false;
+                }
+            }
+        }
+        self.at = at;
+        self.finish();
+        true
     }
 
     /// Reads one thing: a word, a head or an inline request. False if it has not all arrived.
