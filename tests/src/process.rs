@@ -26,16 +26,25 @@ fn status_bytes(pid: u32, field: &str) -> io::Result<u64> {
     kib.map(|kib| kib << 10).ok_or_else(|| untold(pid, field))
 }
 
-/// How long processors have worked for it, in the system too.
+/// How long processors have worked for it and for its children that have ended, in the system too.
 pub fn processor_time(pid: u32) -> io::Result<Duration> {
     let stat = read_to_string(format!("/proc/{pid}/stat"))?;
-    // The program's name, in parentheses, may have blanks in it. Behind it, the 12th and 13th are meant.
+    // The program's name, in parentheses, may have blanks in it. Behind it, the 12th to 15th are meant.
     let fields = stat.rsplit_once(") ").map_or("", |(_, fields)| fields);
-    let mut ticks = fields.split(' ').skip(11).map(str::parse::<u32>);
-    match (ticks.next(), ticks.next()) {
-        (Some(Ok(own)), Some(Ok(systems))) => Ok(TICK * (own + systems)),
-        _ => Err(untold(pid, "how long it has worked")),
-    }
+    let ticks = fields.split(' ').skip(11).take(4).map(str::parse::<u32>);
+    let ticks = ticks.sum::<Result<u32, _>>();
+    Ok(TICK * ticks.map_err(|_| untold(pid, "how long it has worked"))?)
+}
+
+/// Whether one of its threads runs, waits for a processor or the disk, or has a child.
+pub fn is_busy(pid: u32) -> io::Result<bool> {
+    let mut threads = read_dir(format!("/proc/{pid}/task"))?.flatten();
+    Ok(threads.any(|thread| {
+        // The thread may have ended meanwhile.
+        let read = |file| read_to_string(thread.path().join(file)).unwrap_or_default();
+        let is_at_work = |(_, fields): (&str, &str)| fields.starts_with(['R', 'D']);
+        read("stat").rsplit_once(") ").is_some_and(is_at_work) || !read("children").is_empty()
+    }))
 }
 
 /// How many descriptors it has open.
@@ -92,6 +101,7 @@ mod tests {
         let resident = resident_bytes(pid).unwrap();
         assert!(resident > 1 << 20 && most_resident_bytes(pid).unwrap() >= resident);
         assert!(descriptors(pid).unwrap() >= 3);
+        assert!(is_busy(pid).unwrap());
         let before = processor_time(pid).unwrap();
         while processor_time(pid).unwrap() == before {}
         assert!(allow_descriptors(64).unwrap() >= 64);

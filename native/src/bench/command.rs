@@ -15,7 +15,7 @@ use super::workload::Workload;
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BenchArgs {
-    /// What cannot be measured as a workload of one process.
+    /// What cannot be measured as a workload of an embedded store.
     #[command(subcommand)]
     pub apart: Option<Apart>,
 
@@ -51,11 +51,13 @@ pub struct BenchArgs {
     pub json: bool,
 }
 
-/// Measurements that start processes of their own.
+/// Measurements that need a node, or processes of their own.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Apart {
     /// Time the first reply after `kill -9` with the memtables full.
     Reopen(super::reopen::ReopenArgs),
+    /// Time LPUSH, LRANGE, RPOP, SADD, HSET, ZADD and ZPOPMIN on a node, without a network.
+    Collections(super::collections::CollectionsArgs),
 }
 
 /// The sizes of a measurement, shared with tests/peers.
@@ -156,8 +158,10 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
 
 /// Runs `trilith bench`.
 pub fn run(args: &BenchArgs, open: &Open<'_>) -> Result<(), String> {
-    if let Some(Apart::Reopen(args)) = &args.apart {
-        return super::reopen::run(args);
+    match &args.apart {
+        Some(Apart::Reopen(args)) => return super::reopen::run(args),
+        Some(Apart::Collections(args)) => return super::collections::run(args),
+        None => {}
     }
     let directory = Directory::choose(args)?;
     let result = Bench::new(args, open, &directory).and_then(|mut bench| bench.run());

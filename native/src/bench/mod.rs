@@ -4,6 +4,7 @@
 //! other stores. Nothing here may know which store it drives, and nothing may favour one: a target
 //! that cannot do something says so instead of doing something cheaper.
 
+pub mod collections;
 pub mod command;
 pub mod driver;
 mod gaps;

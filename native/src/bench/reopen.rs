@@ -282,7 +282,7 @@ fn options(args: &ReopenArgs) -> Options {
 }
 
 /// Those of a node that founds a cluster of its own, as a server does that is told nothing.
-fn node_options(store: Options) -> DriverOptions {
+pub(super) fn node_options(store: Options) -> DriverOptions {
     let start = Start::Found {
         quorum: Quorum::ALONE,
     };
@@ -431,6 +431,6 @@ fn wait_for_the_end() -> ! {
     }
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+pub(super) fn text(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

@@ -3,10 +3,23 @@
 use std::io;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+/// Bytes of the keys of its own tests.
+pub const KEY_BYTES: u64 = 16;
+
+/// The `keys` for commands on small collections: there are its cube of them, with up to so many elements.
+pub const SMALL: u64 = 20;
+
+pub const HSET: &str = "HSET hash:### # #";
+pub const HGET: &str = "HGET hash:### #";
+/// New sets for each run: adding a member that is there writes nothing.
+pub const SADD: &str = "SADD set@:### #";
+pub const ZADD: &str = "ZADD zset:### # #";
 
 /// What it is told.
 pub struct Benchmark {
-    /// Its tests, such as `set,get`.
+    /// Its tests, such as `set,get`; or a command, with `#` for a number below `keys` and `@` for that of the run.
     pub tests: &'static str,
     /// Requests of each test.
     pub requests: u64,
@@ -34,7 +47,6 @@ impl Benchmark {
         command
             .args(["-h", &address.ip().to_string()])
             .args(["-p", &address.port().to_string()])
-            .args(["-t", self.tests])
             .args(["-n", &self.requests.to_string()])
             .args(["-c", &self.clients.to_string()])
             .args(["-P", &self.pipeline.to_string()])
@@ -45,6 +57,7 @@ impl Benchmark {
         if in_cluster {
             command.arg("--cluster");
         }
+        command.args(self.test_arguments());
         let output = command.output()?;
         let out = String::from_utf8_lossy(&output.stdout);
         let measured: Vec<Measured> = out.lines().filter_map(read).collect();
@@ -53,9 +66,19 @@ impl Benchmark {
         }
         let error = String::from_utf8_lossy(&output.stderr);
         Err(io::Error::other(format!(
-            "redis-benchmark -t {}: {}\n{out}{error}",
+            "redis-benchmark, {}: {}\n{out}{error}",
             self.tests, output.status
         )))
+    }
+
+    fn test_arguments(&self) -> Vec<String> {
+        static RUNS: AtomicU64 = AtomicU64::new(0);
+        if !self.tests.contains(' ') {
+            return vec!["-t".into(), self.tests.into()];
+        }
+        let run = RUNS.fetch_add(1, Relaxed).to_string();
+        let line = self.tests.replace('#', "__rand_int__").replace('@', &run);
+        line.split(' ').map(String::from).collect()
     }
 
     /// Runs its only test on one server.
@@ -65,6 +88,11 @@ impl Benchmark {
             .pop()
             .ok_or_else(|| io::Error::other("redis-benchmark was given no test"))
     }
+}
+
+/// The name of a test's command.
+pub fn command_of(test: &str) -> String {
+    test.split(' ').next().unwrap_or(test).to_uppercase()
 }
 
 /// One of its lines: `"SET","123.45","avg","min","p50","p95","p99","max"`.

@@ -9,6 +9,7 @@ mod failover;
 mod figures;
 mod growth;
 mod options;
+mod peers;
 mod progress;
 mod quorum;
 mod redis;
@@ -47,6 +48,8 @@ enum What {
     Quorum(quorum::Options),
     /// What append-only files and snapshots cost, and how fast they are read, beside Redis
     Archive(archive::Options),
+    /// One node beside Redis, Valkey and Kvrocks: strings and collections, as tables in Markdown
+    Peers(peers::Options),
     /// Trilith and Redis under redis-benchmark, and with replicated writes
     Redis(redis::Options),
     /// One node beside one redis-server: speed, processor time, memory, and the aims
@@ -76,6 +79,7 @@ fn run(what: &What) -> io::Result<Outcome> {
         What::Growth(options) => growth::run(options),
         What::Quorum(options) => quorum::run(options),
         What::Archive(options) => archive::run(options),
+        What::Peers(options) => peers::run(options),
         What::Redis(options) => redis::run(options),
         What::Server(options) => server::run(options),
     }

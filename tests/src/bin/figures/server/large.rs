@@ -4,16 +4,13 @@ use std::io;
 
 use super::Options;
 use super::line::{Aim, Line, Unit};
-use crate::benchmark::Benchmark;
+use crate::benchmark::{Benchmark, KEY_BYTES};
 use crate::options::Appendfsync;
 use crate::progress::Progress;
 use crate::servers::Which;
 
 /// How many times the budget the data is.
 const TIMES: u64 = 5;
-
-/// Bytes of redis-benchmark's keys.
-const KEY_BYTES: u64 = 16;
 
 const P99_MOST_MS: f64 = 5.0;
 

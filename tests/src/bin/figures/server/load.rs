@@ -1,4 +1,4 @@
-//! redis-benchmark's SET and GET, on both servers by turns.
+//! redis-benchmark's SET and GET, and commands on small collections, on both servers by turns.
 
 use std::io;
 
@@ -6,7 +6,7 @@ use trilith_tests::process::processor_time;
 
 use super::Options;
 use super::line::{Aim, Line, Unit};
-use crate::benchmark::{Benchmark, Measured};
+use crate::benchmark::{Benchmark, HSET, Measured, SADD, SMALL, ZADD, command_of};
 use crate::options::Appendfsync;
 use crate::progress::Progress;
 use crate::servers::Which;
@@ -14,6 +14,7 @@ use crate::servers::Which;
 /// What is measured, and what is to be reached.
 struct Test {
     name: &'static str,
+    is_on_collections: bool,
     appendfsync: Appendfsync,
     pipeline: usize,
     /// Requests, for each that the options have.
@@ -26,6 +27,7 @@ struct Test {
 const fn single(name: &'static str) -> Test {
     Test {
         name,
+        is_on_collections: false,
         appendfsync: Appendfsync::Everysec,
         pipeline: 1,
         requests: 1.0,
@@ -46,12 +48,31 @@ const fn pipelined(name: &'static str) -> Test {
     }
 }
 
+const fn collection(name: &'static str, requests: f64) -> Test {
+    Test {
+        is_on_collections: true,
+        pipeline: 16,
+        requests,
+        p99: None,
+        processor: None,
+        ..single(name)
+    }
+}
+
 /// Those that sync alike lie side by side: one server runs them all.
-static TESTS: [Test; 5] = [
+static TESTS: [Test; 12] = [
     single("set"),
     single("get"),
     pipelined("set"),
     pipelined("get"),
+    collection("LPUSH list:### #", 0.4),
+    collection("LRANGE list:### 0 9", 0.4),
+    // Fewer pops than there are elements.
+    collection("RPOP list:###", 0.2),
+    collection(SADD, 0.4),
+    collection(HSET, 0.4),
+    collection(ZADD, 0.4),
+    collection("ZPOPMIN zset:###", 0.15),
     Test {
         appendfsync: Appendfsync::Always,
         requests: 0.2,
@@ -71,6 +92,8 @@ struct Found {
 
 /// Four lines a test.
 pub fn run(options: &Options, progress: &Progress) -> io::Result<Vec<Line>> {
+    let is_wanted = |test: &&Test| !(options.strings_only && test.is_on_collections);
+    let tests: Vec<&Test> = TESTS.iter().filter(is_wanted).collect();
     let mut rounds = Vec::new();
     for round in 0..options.rounds {
         let mut found = [Vec::new(), Vec::new()];
@@ -78,20 +101,20 @@ pub fn run(options: &Options, progress: &Progress) -> io::Result<Vec<Line>> {
             let server = (round + turn) % 2;
             let name = Which::NAMES[server];
             progress.say(format!("round {}: {name}", round + 1));
-            found[server] = measure(options, name)?;
+            found[server] = measure(options, &tests, name)?;
             progress.step();
         }
         rounds.push(found);
     }
-    let lines = TESTS.iter().enumerate();
+    let lines = tests.iter().enumerate();
     Ok(lines
         .flat_map(|(at, test)| test.lines(&rounds, at))
         .collect())
 }
 
-fn measure(options: &Options, name: &str) -> io::Result<Vec<Found>> {
+fn measure(options: &Options, tests: &[&Test], name: &str) -> io::Result<Vec<Found>> {
     let mut found = Vec::new();
-    for tests in TESTS.chunk_by(|a, b| a.appendfsync == b.appendfsync) {
+    for tests in tests.chunk_by(|a, b| a.appendfsync == b.appendfsync) {
         let directory = tempfile::tempdir()?;
         let server = Which::start(name, directory.path(), tests[0].appendfsync, &[])?;
         server.fill(options.keys, options.value_bytes)?;
@@ -111,7 +134,11 @@ impl Test {
             requests: (options.requests as f64 * self.requests) as u64,
             clients: options.clients,
             pipeline: self.pipeline,
-            keys: options.keys,
+            keys: if self.is_on_collections {
+                SMALL
+            } else {
+                options.keys
+            },
             value_bytes: options.value_bytes,
         };
         let before = processor_time(server.pid())?;
@@ -128,7 +155,7 @@ impl Test {
             Appendfsync::Always => ", each synced",
             _ => "",
         };
-        format!("{} -P {}{synced}", self.name.to_uppercase(), self.pipeline)
+        format!("{} -P {}{synced}", command_of(self.name), self.pipeline)
     }
 
     /// This test's lines; it is the one `at` this place.

@@ -39,6 +39,10 @@ pub struct Options {
     #[arg(long, default_value_t = 100)]
     value_bytes: usize,
 
+    /// Leave out the commands on collections
+    #[arg(long)]
+    strings_only: bool,
+
     /// Connections that say nothing
     #[arg(long, default_value_t = 10_000)]
     idle: u64,

@@ -1,0 +1,129 @@
+//! `trilith bench collections`: commands on lists, sets, hashes and sorted sets, run by a node in this process.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use hdrhistogram::Histogram;
+use trilith::Options;
+use trilith::command::{Command, Parsed, parse};
+use trilith::ring::driver::Consistency;
+
+use super::command::{empty, parse_bytes, scratch};
+use super::keys::mix;
+use super::reopen::{node_options, text};
+use super::report::bytes;
+use crate::archive::alone::{Node, open};
+use crate::block_on;
+
+/// A command's name, the prefix of its keys, and its other words for the element of a number.
+type Workload = (&'static str, &'static str, fn(u64) -> String);
+
+/// In an order in which each finds what it reads or removes.
+const WORKLOADS: [Workload; 7] = [
+    ("LPUSH", "list", |number| format!("{number:016}")),
+    ("LRANGE", "list", |_| "0 9".into()),
+    ("RPOP", "list", |_| String::new()),
+    ("SADD", "set", |number| format!("{number:016}")),
+    ("HSET", "hash", |number| {
+        format!("{number:016} {number:016}")
+    }),
+    ("ZADD", "zset", |number| {
+        format!("{} {number:016}", mix(number) >> 32)
+    }),
+    ("ZPOPMIN", "zset", |_| String::new()),
+];
+
+/// Time commands on collections.
+#[derive(Clone, Debug, clap::Args)]
+pub struct CollectionsArgs {
+    /// Collections of each type.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
+    pub keys: u32,
+
+    /// Elements that each grows to, of 16 bytes.
+    #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
+    pub elements: u32,
+
+    /// Commands in one batch.
+    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
+    pub pipeline: u16,
+
+    /// The memory budget.
+    #[arg(long, value_name = "BYTES", default_value = "512MiB", value_parser = parse_bytes)]
+    pub memory: u64,
+}
+
+/// Runs `trilith bench collections`.
+pub fn run(args: &CollectionsArgs) -> Result<(), String> {
+    let CollectionsArgs {
+        keys,
+        elements,
+        pipeline,
+        memory,
+    } = *args;
+    println!(
+        "{keys} collections of {elements} elements, batches of {pipeline}, memory {}",
+        bytes(memory)
+    );
+    println!("command     a second  batch p50 us  batch p99 us");
+    let path = scratch("collections");
+    empty(&path)?;
+    let measured = block_on(measure_all(args, &path));
+    measured.and(std::fs::remove_dir_all(&path).map_err(text))
+}
+
+async fn measure_all(args: &CollectionsArgs, path: &Path) -> Result<(), String> {
+    let options = Options {
+        memory_bytes: usize::try_from(args.memory).unwrap_or(usize::MAX),
+        ..Options::default()
+    };
+    let node = open(path, node_options(options)).await.map_err(text)?;
+    for workload in WORKLOADS {
+        measure(args, &node, workload).await?;
+    }
+    node.close().await.map_err(text)
+}
+
+/// Runs one command for each element, and prints its line. Making the commands is not timed.
+async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Result<(), String> {
+    let (name, prefix, words) = workload;
+    let keys = u64::from(args.keys);
+    let count = keys * u64::from(args.elements);
+    let mut latencies = Histogram::<u64>::new(3).map_err(text)?;
+    let mut total = Duration::ZERO;
+    for from in (0..count).step_by(args.pipeline.into()) {
+        let numbers = from..count.min(from + u64::from(args.pipeline));
+        let batch = numbers.map(|number| {
+            command(&format!(
+                "{name} {prefix}:{} {}",
+                number % keys,
+                words(number)
+            ))
+        });
+        let batch = batch.collect::<Result<_, _>>()?;
+        let start = Instant::now();
+        let replies = node.execute(batch, Consistency::default()).await;
+        let took = start.elapsed();
+        if let Some(error) = replies.iter().find(|reply| reply.is_error()) {
+            return Err(format!("{name}: {error:?}"));
+        }
+        total += took;
+        latencies.record(took.as_nanos() as u64).map_err(text)?;
+    }
+    let per_second = count as f64 / total.as_secs_f64();
+    let [p50, p99] = [0.5, 0.99].map(|quantile| latencies.value_at_quantile(quantile) as f64 / 1e3);
+    println!("{name:<8}{per_second:>12.0}{p50:>14.1}{p99:>14.1}");
+    Ok(())
+}
+
+fn command(line: &str) -> Result<Command, String> {
+    let words = line.split_whitespace();
+    let mut words: Vec<Bytes> = words
+        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+        .collect();
+    match parse(&mut words) {
+        Ok(Parsed::Store(command)) => Ok(command),
+        _ => Err(format!("not a command on keys: {line}")),
+    }
+}
