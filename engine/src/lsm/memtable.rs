@@ -73,14 +73,19 @@ impl Memtable {
             }
         }
         drop(tail);
-        self.bytes.fetch_add(record_bytes + ENTRY_BYTES, Relaxed);
-        self.entries.fetch_add(1, Relaxed);
+        self.count(record_bytes + ENTRY_BYTES, 1);
+    }
+
+    /// Only the applier writes, so the counters need no locked instructions.
+    fn count(&self, bytes: usize, entries: u64) {
+        self.bytes.store(self.bytes() + bytes, Relaxed);
+        self.entries.store(self.entries() + entries, Relaxed);
     }
 
     /// Keeps a large value and returns its place.
     pub(crate) fn push_large(&self, value: Bytes) -> u64 {
         let mut large = self.large.write();
-        self.bytes.fetch_add(value.len(), Relaxed);
+        self.count(value.len(), 0);
         large.push(value);
         large.len() as u64 - 1
     }
@@ -93,12 +98,11 @@ impl Memtable {
     /// Adds a range delete.
     pub(crate) fn push_range_delete(&self, range: RangeDelete) {
         let mut ranges = self.range_deletes.write();
-        self.bytes.fetch_add(
-            range.start.len() + range.end.as_ref().map_or(0, |end| end.len()) + 64,
-            Relaxed,
-        );
         Arc::make_mut(&mut *ranges).add(&range.start, range.end.as_deref(), range.seq);
-        self.entries.fetch_add(1, Relaxed);
+        self.count(
+            range.start.len() + range.end.as_ref().map_or(0, |end| end.len()) + 64,
+            1,
+        );
     }
 
     /// The range deletes so far.

@@ -83,6 +83,7 @@ impl Arena {
     }
 
     /// The words this record takes, or `None` if no chunk can hold it.
+    #[inline]
     pub(super) fn words_of(&self, record: &Record<'_>) -> Option<usize> {
         if record.key.len() > KEY_BYTES_MAX || record.seq > SEQ_MAX {
             return None;
@@ -94,6 +95,7 @@ impl Arena {
         (words <= self.chunk_words()).then_some(words)
     }
 
+    #[inline]
     fn chunk_of(&self, addr: Addr) -> &Chunk {
         &self.chunks[addr.index() >> self.chunk_shift]
     }
@@ -122,11 +124,13 @@ impl Arena {
     }
 
     /// Words left in a chunk.
+    #[inline]
     pub(super) fn room(&self, chunk: u32) -> usize {
         self.chunk_words() - self.used(chunk)
     }
 
     /// Words written to a chunk.
+    #[inline]
     pub(super) fn used(&self, chunk: u32) -> usize {
         self.chunks[chunk as usize].used.load(Ordering::Acquire)
     }
@@ -157,6 +161,7 @@ impl Arena {
         addr
     }
 
+    #[inline]
     fn begin(&self, chunk: u32, words: usize) -> (Addr, &[AtomicU64]) {
         let used = self.chunks[chunk as usize].used.load(Ordering::Relaxed);
         let index = ((chunk as usize) << self.chunk_shift) + used;
@@ -170,6 +175,7 @@ impl Arena {
         (Addr::new(index), &self.words[index..index + words])
     }
 
+    #[inline]
     fn finish(&self, chunk: u32, words: usize) {
         let chunk = &self.chunks[chunk as usize];
         let used = chunk.used.load(Ordering::Relaxed);
@@ -188,6 +194,7 @@ impl Arena {
 
     /// Records that the slot that pointed at `addr` does so no more. Call it with the bucket still locked: eviction
     /// locks the same bucket before the chunk is reused.
+    #[inline]
     pub(super) fn unlink(&self, addr: Addr) {
         if self.chunk_of(addr).live.fetch_sub(1, Ordering::AcqRel) & OWNED != 0 {
             self.dirty.fetch_sub(1, Ordering::Relaxed);
@@ -196,6 +203,7 @@ impl Arena {
 
     /// Marks the record at `old` if it is of the same memtable as its successor at `new`. Call it before
     /// [`Self::unlink`], which allows the reuse of other chunks.
+    #[inline]
     pub(super) fn supersede(&self, old: Addr, header: Header, new: Addr) {
         let owner = |addr| self.chunk_of(addr).owner.load(Ordering::Relaxed);
         if owner(old) == owner(new) {
@@ -262,6 +270,7 @@ impl Arena {
 
     /// Whether the record at `other`, which may change meanwhile, has the same key as the one at
     /// `addr`, which does not.
+    #[inline]
     pub(super) fn same_key(&self, addr: Addr, header: Header, other: Addr) -> bool {
         let theirs = self.header(other);
         if theirs.key_len() != header.key_len() {
@@ -314,6 +323,7 @@ impl Arena {
     ///
     /// # Safety
     /// The owner must keep the chunk for as long as the record is borrowed.
+    #[inline]
     pub(super) unsafe fn record(&self, addr: Addr, owner: u64) -> Record<'_> {
         let chunk = self.chunk_of(addr);
         let used = chunk.used.load(Ordering::Acquire);

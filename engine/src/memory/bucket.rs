@@ -167,6 +167,7 @@ impl Bucket {
     }
 
     /// Locks the keys homed here against other writers; readers wait or try again.
+    #[inline]
     pub(super) fn lock(&self) -> Locked<'_> {
         let mut patience = Patience::default();
         loop {

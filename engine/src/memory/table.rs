@@ -83,6 +83,7 @@ impl Table {
         }
     }
 
+    #[inline]
     pub(super) fn lock(&self, hash: u64) -> Home<'_> {
         let index = self.home(hash);
         Home {
@@ -99,6 +100,7 @@ impl Home<'_> {
     ///
     /// A slot of the same tag that belongs to another home may change meanwhile, and the bytes it leads to may come to
     /// look like this key's; a slot that has not changed after the check is no such.
+    #[inline]
     pub(super) fn find(&self, is_it: impl Fn(Addr) -> bool) -> Option<Found> {
         let all = self.table.buckets.len() - 1;
         let reach = self.locked.spill.reach().unwrap_or(all).min(all);
@@ -128,6 +130,7 @@ impl Home<'_> {
     }
 
     /// Points a slot elsewhere.
+    #[inline]
     pub(super) fn redirect(&self, found: Found, addr: Addr) {
         let slot = Slot::new(self.tag, addr);
         self.table.bucket(found.bucket).set(found.slot, Some(slot));

@@ -159,15 +159,14 @@ impl Requests {
         true
     }
 
-    /// The second word of each request that has two, such as the key of a GET.
-    pub fn sole_arguments(&self) -> impl Iterator<Item = &[u8]> {
-        let starts = std::iter::once(&0).chain(&self.ends);
-        starts
-            .zip(&self.ends)
-            .filter_map(|(&start, &end)| match self.spans[start..end] {
-                [_, word] if !word.copied => Some(&self.input[word.start..word.end]),
-                _ => None,
-            })
+    /// The second words of the next `count` requests: for most commands their key.
+    pub fn next_arguments(&self, count: usize) -> impl Iterator<Item = &[u8]> {
+        let starts = std::iter::once(&0).chain(&self.ends).skip(self.next);
+        let requests = starts.zip(&self.ends[self.next..]).take(count);
+        requests.filter_map(|(&start, &end)| match self.spans[start..end] {
+            [_, word, ..] if !word.copied => Some(&self.input[word.start..word.end]),
+            _ => None,
+        })
     }
 
     /// How many were handed out.

@@ -49,6 +49,11 @@ pub trait Backend: Clone + Send + Sync + 'static {
     /// nothing written, if not.
     fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool;
 
+    /// A hint that these keys are about to be read.
+    fn prefetch<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
+        let _ = (database, keys);
+    }
+
     /// Has the archive do something, or tell when it did, as Redis answers it.
     fn archive(&self, asked: Asked) -> impl Future<Output = Reply> + Send {
         let _ = asked;

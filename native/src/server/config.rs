@@ -124,7 +124,7 @@ pub struct Config {
     /// Memory for the hash table, memtables and caches together, such as 512mb or 4gb.
     #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_some_size, env = "TRILITH_MEMORY")]
     pub memory: u64,
-    /// Threads that serve clients and other nodes; 0 for as many as there are processors. Where several nodes share a
+    /// Threads that serve clients and other nodes; 0 for the processors' count minus one. Where several nodes share a
     /// machine, each does best with its share of them.
     #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1024), env = "TRILITH_THREADS")]
     pub threads: u16,
@@ -258,7 +258,8 @@ impl Config {
     /// How many threads serve clients and other nodes.
     pub fn thread_count(&self) -> usize {
         match self.threads {
-            0 => processors(),
+            // One is left to syncs, flushes and compactions.
+            0 => (processors() - 1).max(1),
             threads => threads.into(),
         }
     }
@@ -322,7 +323,10 @@ mod tests {
     fn a_node_has_as_many_threads_as_it_is_told_or_a_thread_for_each_processor() {
         let served = |threads| Cli::try_parse_from(["trilith", "--threads", threads]);
         assert_eq!(served("3").unwrap().serve.thread_count(), 3);
-        assert_eq!(served("0").unwrap().serve.thread_count(), processors());
+        assert_eq!(
+            served("0").unwrap().serve.thread_count(),
+            processors().max(2) - 1
+        );
         assert!(served("1025").is_err());
     }
 

@@ -37,6 +37,9 @@ pub use transaction::Multi;
 /// The most commands in a batch: others get their turn, and replies begin to flow.
 const BATCH_MAX: usize = 1024;
 
+/// How many keys of a pipeline of reads are prefetched together.
+const PREFETCH_KEYS: usize = 32;
+
 /// A value from this size on is sent from where it lies instead of being copied among the replies.
 const COPY_BYTES_MAX: usize = 64 * 1024;
 
@@ -148,6 +151,7 @@ impl<B: Backend> Connection<B> {
                     self.take(&mut words).await?;
                 }
                 self.note_slow(&requests);
+                self.prefetch(&requests);
             }
             if commands > 0 {
                 self.show_last(0, 0);
@@ -187,6 +191,17 @@ impl<B: Backend> Connection<B> {
             }
         }
         Ok(())
+    }
+
+    /// Prefetches the next keys of a pipeline whose commands are answered at once. The driver prefetches for batches.
+    fn prefetch(&self, requests: &Requests) {
+        if self.request.is_multiple_of(PREFETCH_KEYS) && requests.len() > 1 && self.slots.is_empty()
+        {
+            self.backend.prefetch(
+                self.client.database(),
+                requests.next_arguments(PREFETCH_KEYS),
+            );
+        }
     }
 
     /// Reads what has come, up to so many requests as it says.

@@ -33,6 +33,9 @@ use super::{standing, surroundings};
 use crate::bus::{Bus, BusConfig, LinkState, PORT_OFFSET, Published, Secret, Tls, without_any};
 use crate::{FileStorage, NativeRuntime};
 
+/// Hashing a longer key twice takes more time than its prefetch saves.
+const PREFETCHED_KEY_BYTES_MAX: usize = 256;
+
 type Node = Driver<FileStorage, NativeRuntime, Wire>;
 
 /// How long INFO waits for the counts of keys, which are not known for a while after a crash.
@@ -250,6 +253,14 @@ impl Backend for Member {
 
     fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
         self.driver.execute_now(command, how, out)
+    }
+
+    fn prefetch<'a>(&self, database: u8, keys: impl Iterator<Item = &'a [u8]>) {
+        // The second word of a command may be anything, such as a long script.
+        let keys = keys.filter(|key| key.len() <= PREFETCHED_KEY_BYTES_MAX);
+        self.driver
+            .store()
+            .prefetch(keys.map(|key| (database, key)));
     }
 
     async fn archive(&self, asked: Asked) -> Reply {

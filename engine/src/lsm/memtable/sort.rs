@@ -24,6 +24,7 @@ pub(super) struct Entry {
 }
 
 /// The first bytes of a key, followed by its length up to one more: digits that differ order as their keys do.
+#[inline]
 pub(super) fn digit_of(key: &[u8]) -> u64 {
     match key.first_chunk::<8>() {
         Some(bytes) => u64::from_be_bytes(*bytes) & !0xff | 8,

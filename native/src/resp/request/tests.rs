@@ -59,6 +59,20 @@ fn input_cut_anywhere_reads_the_same() {
 }
 
 #[test]
+fn odd_lengths_read_the_same_whole_and_byte_by_byte() {
+    let numbers = [
+        "", "0", "00", "01", "1", "+1", "-1", "1x", "999999", "1000000",
+    ];
+    for words in numbers {
+        for len in numbers {
+            let input = format!("*{words}\r\n${len}\r\na\r\n*1\r\n$1\r\nb\r\n");
+            let bytes: Vec<&[u8]> = input.as_bytes().chunks(1).collect();
+            assert_eq!(read(&[input.as_bytes()]), read(&bytes), "{input:?}");
+        }
+    }
+}
+
+#[test]
 fn a_limit_leaves_the_rest_for_later() {
     let mut reader = RequestReader::default();
     let mut input = BytesMut::from(&b"PING\r\nPING\r\nPING\r\n"[..]);

@@ -3,7 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 
-use super::clients::{self, Script};
+use super::clients::{self, Caller, Script};
 use super::report::Speed;
 use super::servers::{Kind, Setup};
 use super::{Options, large};
@@ -15,6 +15,10 @@ pub const PIPELINE: usize = 16;
 
 /// How many times the memory budget the strings of [`Section::Cold`] are.
 const COLD_TIMES: u64 = 10;
+
+/// A rate limiter's script, without a blank, and the command that runs it by its SHA-1.
+const SCRIPT: &str = "redis.call('INCR',KEYS[1]);redis.call('PEXPIRE',KEYS[1],600000);return(redis.call('PTTL',KEYS[1]))";
+const EVALSHA: &str = "EVALSHA d2bcd019d8272256e96ec4a36945f736ad2cac35 1 limit:###";
 
 #[derive(Clone, Copy, Debug, PartialEq, clap::ValueEnum)]
 pub enum Section {
@@ -28,6 +32,8 @@ pub enum Section {
     Cold,
     /// Small hashes, sets and sorted sets
     Small,
+    /// A script with three calls on one small key
+    Scripts,
     /// A large list, sorted set, hash and stream, beside Redis and Kvrocks
     Large,
     /// The same with little memory, beside Kvrocks
@@ -38,7 +44,10 @@ impl Section {
     pub fn is_for(self, server: Kind) -> bool {
         match server {
             Kind::Trilith | Kind::Kvrocks => true,
-            Kind::Baseline => !matches!(self, Self::Small | Self::Large | Self::LargeCold),
+            Kind::Baseline => !matches!(
+                self,
+                Self::Small | Self::Scripts | Self::Large | Self::LargeCold
+            ),
             Kind::Redis => !self.is_cold(),
             Kind::Valkey => !self.is_cold() && self != Self::Large,
         }
@@ -68,7 +77,7 @@ impl Section {
                 COLD_TIMES * (options.cold_memory_mib << 20)
                     / (KEY_BYTES + options.value_bytes as u64)
             }
-            Self::Small => SMALL,
+            Self::Small | Self::Scripts => SMALL,
             _ => options.keys,
         }
     }
@@ -76,6 +85,7 @@ impl Section {
     pub fn title(self, options: &Options) -> String {
         let data = match self {
             Self::Small => format!("{} collections of up to {SMALL} elements", SMALL.pow(3)),
+            Self::Scripts => format!("INCR, PEXPIRE and PTTL in a script, {} keys", SMALL.pow(3)),
             Self::Large | Self::LargeCold => large::describe(options),
             _ => format!(
                 "{} keys, values of {} bytes",
@@ -105,6 +115,9 @@ impl Section {
                 };
                 sets.run_one(address).map(drop)
             }
+            Self::Scripts => Caller::connect(address)?
+                .call([format!("SCRIPT LOAD {SCRIPT}")])
+                .map(drop),
             Self::Large | Self::LargeCold => large::fill(address, options),
             _ => clients::fill(address, "MSET", clients::AT_ONCE, self.keys(options), pair),
         }
@@ -115,6 +128,7 @@ impl Section {
             Self::Strings | Self::Cold => (&["set", "get"], &[1, PIPELINE]),
             Self::Synced => (&["set"], &[1]),
             Self::Small => (&[HSET, HGET, SADD, ZADD], &[1, PIPELINE]),
+            Self::Scripts => (&[EVALSHA], &[PIPELINE]),
             Self::Restart => return Vec::new(),
             Self::Large | Self::LargeCold => return large::workloads(options),
         };
