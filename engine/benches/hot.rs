@@ -185,7 +185,7 @@ fn publish(
     let record = Record {
         key,
         seq,
-        kind: Kind::Put,
+        kind: Kind::PUT,
         deadline_ms: 0,
         value,
     };

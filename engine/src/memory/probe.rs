@@ -37,6 +37,10 @@ pub enum Probe {
 pub trait ValueOut {
     /// The bytes that it holds.
     fn len(&self) -> usize;
+    /// Whether it holds none.
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
     /// Drops all but the first bytes.
     fn truncate(&mut self, len: usize);
     /// Appends `len` bytes, which lie in these words.

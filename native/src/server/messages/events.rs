@@ -102,7 +102,7 @@ impl Watcher for Notifier {
         }
         let most = shared.live.size(Setting::PubSubBufferLimit);
         let (name, key) = (
-            Bytes::from_static(event.name.as_bytes()),
+            Bytes::copy_from_slice(event.name.as_bytes()),
             Bytes::copy_from_slice(event.key),
         );
         if wanted.has('K') {
