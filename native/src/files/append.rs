@@ -202,7 +202,7 @@ impl AppendFile {
             return Err(self.cut_back(disk, from, &error));
         }
         self.written.store(end, Ordering::Release);
-        disk.growth.written(&self.file, end);
+        disk.growth.written(&self.file, end, self.group.synced());
         Ok(())
     }
 

@@ -12,6 +12,11 @@ const STEP_MAX: u64 = 64 * MIB;
 /// Elsewhere write-back starts each time so much has been written: the final sync is then no burst that
 /// the log's syncs have to wait behind.
 const WRITEBACK_EVERY: u64 = 8 * MIB;
+/// A log that was synced so often in its last window of bytes has the next window filled with zeroes. The first sync
+/// of a block that was only set aside has to record that the block is written: one sync then does so for all of them.
+const FREQUENT_SYNCS: u32 = 16;
+const WINDOW: u64 = 256 << 10;
+static ZEROES: [u8; 16 << 10] = [0; _];
 
 pub(super) struct Growth {
     is_log: bool,
@@ -21,6 +26,10 @@ pub(super) struct Growth {
     step: u64,
     /// Write-back was started up to here.
     kicked: u64,
+    window_end: u64,
+    /// Syncs seen in this window, and how far the last one reached.
+    syncs: u32,
+    synced: u64,
 }
 
 impl Growth {
@@ -31,6 +40,9 @@ impl Growth {
             allocated: len,
             step: STEP_MIN,
             kicked: len,
+            window_end: len + WINDOW,
+            syncs: 0,
+            synced: len,
         };
         growth.reserve(file, len + 1);
         growth
@@ -60,11 +72,32 @@ impl Growth {
         }
     }
 
-    /// Told of each write: the file holds `end` bytes.
-    pub(super) fn written(&mut self, file: &File, end: u64) {
+    /// Told of each write: the file holds `end` bytes, the first `synced` of them synced.
+    pub(super) fn written(&mut self, file: &File, end: u64, synced: u64) {
+        if self.can_reserve {
+            self.zero_ahead(file, end, synced);
+        }
         if !self.is_log && end - self.kicked >= WRITEBACK_EVERY {
             sys::start_writeback(file, self.kicked, end - self.kicked);
             self.kicked = end;
+        }
+    }
+
+    /// See [`FREQUENT_SYNCS`]. Writes only where the file reads as zeroes already.
+    fn zero_ahead(&mut self, file: &File, end: u64, synced: u64) {
+        self.syncs += u32::from(std::mem::replace(&mut self.synced, synced) != synced);
+        if end < self.window_end {
+            return;
+        }
+        self.window_end = self.allocated.min(end + WINDOW);
+        if std::mem::take(&mut self.syncs) < FREQUENT_SYNCS {
+            return;
+        }
+        for at in (end..self.window_end).step_by(ZEROES.len()) {
+            let len = ZEROES.len().min((self.window_end - at) as usize);
+            if let Err(error) = sys::write_all_at(file, &ZEROES[..len], at) {
+                return tracing::debug!(%error, "the log was not filled with zeroes");
+            }
         }
     }
 
@@ -72,5 +105,29 @@ impl Growth {
     pub(super) fn cut(&mut self, to: u64) {
         self.allocated = to;
         self.can_reserve = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_log_that_is_synced_often_keeps_its_bytes_and_ends_in_zeroes() {
+        let named = tempfile::NamedTempFile::new().unwrap();
+        let file = named.as_file();
+        let mut growth = Growth::new(file, 0, true);
+        let (record, mut end) = ([7; 3_001], 0);
+        while end < 2 * STEP_MIN {
+            let from = end;
+            end += record.len() as u64;
+            growth.reserve(file, end);
+            sys::write_all_at(file, &record, from).unwrap();
+            growth.written(file, end, from);
+            assert!(file.metadata().unwrap().len() <= growth.allocated().max(end));
+        }
+        let bytes = std::fs::read(named.path()).unwrap();
+        let (records, rest) = bytes.split_at(end as usize);
+        assert!(records.iter().all(|&byte| byte == 7) && rest.iter().all(|&byte| byte == 0));
     }
 }
