@@ -15,7 +15,7 @@ pub(crate) enum Dump {
     Set(Set, Pager),
     SortedSet(SortedSet, Range<u64>),
     Hash(Hash, Pager),
-    Stream(Stream, stream::Dump),
+    Stream(Stream, Box<stream::Dump>),
 }
 
 impl Dump {
@@ -35,7 +35,7 @@ impl Dump {
                 Self::SortedSet(set, left)
             }
             Type::Hash => Self::Hash(Hash::open(context, stored)?, Pager::default()),
-            Type::Stream => Self::Stream(Stream::open(context, stored)?, stream::Dump::default()),
+            Type::Stream => Self::Stream(Stream::open(context, stored)?, Box::default()),
         })
     }
 
