@@ -30,6 +30,7 @@ NORMAL=(
 LONG=(
   "release    1800 -                     cargo build --release -p trilith-server"
   "failover   1800 redis                 failover"
+  "upgrade    3600 -                     cargo test --release -p trilith-tests --test released -- --ignored"
   "fuzz      20000 -                     fuzz 600"
   "rules      1800 -                     cargo test --workspace --test ring_model"
   "rows       3600 -                     env TRILITH_LONG=1 cargo test --release -p trilith-tests --test sim"
