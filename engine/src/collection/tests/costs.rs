@@ -1,0 +1,106 @@
+//! What operations cost: bytes and records written, and halts. `--nocapture` shows the figures.
+
+use super::*;
+
+const LEN: u64 = 20_000;
+
+fn name(number: u64) -> Vec<u8> {
+    format!("element:{number:012}").into()
+}
+
+/// Checks the mean bytes and records that a command writes.
+fn assert_writes<C: Collection, T>(
+    what: &str,
+    key: &mut Key<C>,
+    (bytes_max, records_max): (usize, f64),
+    command: impl Fn(&mut C, &dyn Nodes, u64) -> Result<T, Halt>,
+) {
+    (key.written_bytes, key.written_records) = (0, 0);
+    for number in LEN..LEN + 2000 {
+        key.run(|handle, nodes| command(handle, nodes, number));
+    }
+    let (bytes, records) = (
+        key.written_bytes / 2000,
+        key.written_records as f64 / 2000.0,
+    );
+    println!("{what}: {bytes} bytes in {records:.2} records");
+    assert!(bytes <= bytes_max && records <= records_max, "{what}");
+}
+
+#[test]
+fn a_write_changes_few_bytes() {
+    let set = |hash: &mut Hash, n: &dyn Nodes, number| hash.insert(n, &name(number), b"value");
+    assert_writes(
+        "HSET",
+        &mut filled(Limits::default(), LEN, set),
+        (450, 2.3),
+        set,
+    );
+    let add = |set: &mut SortedSet, n: &dyn Nodes, number| {
+        set.insert(n, &name(number), Random::new(number).below(1 << 30) as f64)
+    };
+    assert_writes(
+        "ZADD",
+        &mut filled(Limits::default(), LEN, add),
+        (2000, 6.5),
+        add,
+    );
+}
+
+#[test]
+fn a_queue_stays_cheap_however_long_it_is_used() {
+    for (len, job_bytes, most) in [
+        (40, 100, (750, 2.0)),
+        (3000, 20, (500, 1.3)),
+        (3000, 1000, (950, 2.2)),
+    ] {
+        let job = vec![b'j'; job_bytes];
+        let mut key = filled(Limits::default(), len, |list: &mut List, n, _| {
+            list.push(n, End::Front, &job)
+        });
+        let nodes = key.disk.nodes.len();
+        for _ in 0..8 {
+            assert_writes(
+                &format!("{len} jobs of {job_bytes}"),
+                &mut key,
+                most,
+                |list, n, number| match number % 2 {
+                    0 => list.push(n, End::Front, &job),
+                    _ => list.pop(n, End::Back, 1).map(drop),
+                },
+            );
+        }
+        assert!(key.disk.nodes.len() <= nodes + 4);
+    }
+}
+
+#[test]
+fn a_hash_that_has_shrunk_has_few_buckets() {
+    let mut key = filled(Limits::default(), 5000, add_field);
+    key.run(|hash, n| (1..5000).try_for_each(|number| hash.remove(n, &element(number)).map(drop)));
+    assert_eq!(key.disk.nodes.len(), 1);
+}
+
+#[test]
+fn long_commands_on_cold_nodes_halt_a_few_times() {
+    let mut key = filled(Limits::default(), LEN, add_scored);
+    key.evict();
+    key.run(|set, n| {
+        let writes = (0..300).map(|number| (name(number), number as f64 * 3000.5));
+        set.prefetch_writes(
+            n,
+            writes.clone().map(|(member, score)| (member, Some(score))),
+        )?;
+        writes
+            .into_iter()
+            .try_for_each(|(member, score)| set.insert(n, &member, score).map(drop))
+    });
+    assert!(key.halts < 15, "{}", key.halts);
+    key.evict();
+    key.run(|set, n| set.remove_range(n, 100..2000));
+    assert!(key.halts < 15, "{}", key.halts);
+    key.evict();
+    key.written_records = 0;
+    key.run(|set, n| set.remove_range(n, 5..u64::MAX));
+    assert!(key.halts < 8 && key.written_records == 1);
+}
