@@ -38,6 +38,12 @@ pub enum Reply {
     Pairs(Vec<(Reply, Reply)>),
     /// A map; a list of pairs in RESP2.
     Keyed(Vec<(Reply, Reply)>),
+    /// True or false; 1 or 0 in RESP2.
+    Bool(bool),
+    /// The digits of an integer of any size; ordinary bytes in RESP2.
+    BigNumber(Bytes),
+    /// Verbatim text that begins with its format, three bytes and a colon; only the text in RESP2.
+    Formatted(Bytes),
     /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
     #[serde(skip)]
     Long(Long),
@@ -183,20 +189,20 @@ impl<'a> Encoder<'a> {
                 self.begin(Shape::Set, items.len());
                 items.iter().for_each(|item| self.reply(item));
             }
-            Reply::Verbatim(text) => match self.protocol {
-                Protocol::Resp2 => self.bulk(text.as_bytes()),
-                Protocol::Resp3 => {
-                    // The text's format and a colon count too.
-                    self.header(b'=', text.len() + 4);
-                    self.out.extend_from_slice(b"txt:");
-                    self.out.extend_from_slice(text.as_bytes());
-                    self.out.extend_from_slice(b"\r\n");
-                }
-            },
+            Reply::Verbatim(text) => self.formatted(&[b"txt:", text.as_bytes()].concat()),
             Reply::Double(text) => match self.protocol {
                 Protocol::Resp2 => self.bulk(text),
                 Protocol::Resp3 => self.line(b',', &String::from_utf8_lossy(text)),
             },
+            Reply::Bool(value) => match self.protocol {
+                Protocol::Resp2 => self.int(i64::from(*value)),
+                Protocol::Resp3 => self.line(b'#', if *value { "t" } else { "f" }),
+            },
+            Reply::BigNumber(digits) => match self.protocol {
+                Protocol::Resp2 => self.bulk(digits),
+                Protocol::Resp3 => self.line(b'(', &String::from_utf8_lossy(digits)),
+            },
+            Reply::Formatted(text) => self.formatted(text),
             Reply::Pairs(pairs) => {
                 self.begin(Shape::Pairs, pairs.len());
                 pairs
@@ -219,6 +225,17 @@ impl<'a> Encoder<'a> {
                 }
             }
             Reply::Long(_) => self.line(b'-', "ERR this reply has to be read in pages"),
+        }
+    }
+
+    fn formatted(&mut self, text: &[u8]) {
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(text.get(4..).unwrap_or_default()),
+            Protocol::Resp3 => {
+                self.header(b'=', text.len());
+                self.out.extend_from_slice(text);
+                self.out.extend_from_slice(b"\r\n");
+            }
         }
     }
 

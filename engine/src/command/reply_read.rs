@@ -34,6 +34,9 @@ enum Kind {
     Double,
     Pairs,
     Keyed,
+    Bool,
+    BigNumber,
+    Formatted,
 }
 
 const KINDS: &[&str] = &[
@@ -50,6 +53,9 @@ const KINDS: &[&str] = &[
     "Double",
     "Pairs",
     "Keyed",
+    "Bool",
+    "BigNumber",
+    "Formatted",
 ];
 
 impl<'de> Deserialize<'de> for Reply {
@@ -113,6 +119,9 @@ impl<'de> Visitor<'de> for One {
             Kind::Map => Reply::Map(pairs(content)?),
             Kind::Pairs => Reply::Pairs(pairs(content)?),
             Kind::Keyed => Reply::Keyed(pairs(content)?),
+            Kind::Bool => Reply::Bool(content.newtype_variant()?),
+            Kind::BigNumber => Reply::BigNumber(content.newtype_variant()?),
+            Kind::Formatted => Reply::Formatted(content.newtype_variant()?),
             Kind::Double => Reply::Double(content.newtype_variant()?),
             Kind::Verbatim => Reply::Verbatim(content.newtype_variant()?),
         })

@@ -198,7 +198,9 @@ pub(crate) fn show(reply: &Reply) -> String {
         Reply::Array(items) | Reply::Set(items) => {
             format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
         }
-        Reply::Long(long) => format!("{long:?}"),
+        Reply::Long(_) | Reply::Bool(_) | Reply::BigNumber(_) | Reply::Formatted(_) => {
+            format!("{reply:?}")
+        }
         Reply::Pairs(pairs) => show(&Reply::Array(
             pairs.iter().cloned().flat_map(<[_; 2]>::from).collect(),
         )),

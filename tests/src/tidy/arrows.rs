@@ -6,25 +6,31 @@ use super::code::{code_outside_tests, is_test, test_modules};
 use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
-const GROUND: [&str; 10] = [
-    "codec", "error", "random", "record", "runtime", "signal", "slot", "sorted", "striped", "turns",
+const GROUND: [&str; 12] = [
+    "codec", "double", "error", "halt", "random", "record", "runtime", "signal", "slot", "sorted",
+    "striped", "turns",
 ];
 
 /// Each room of the engine and the rooms that it may use, besides itself, the ground and storage.
-const MAY_USE: [(&str, &[&str]); 10] = [
+const MAY_USE: [(&str, &[&str]); 11] = [
     ("storage", &[]),
     ("memory", &[]),
     ("log", &[]),
     // Memtables lie in the arena.
     ("lsm", &["memory"]),
     ("archive", &[]),
-    ("db", &["memory", "log", "lsm", "archive"]),
+    // Collections write their changes as commands of an AOF.
+    ("collection", &["archive"]),
+    ("db", &["memory", "log", "lsm", "archive", "collection"]),
     // DUMP gives a value as an RDB file has it.
-    ("command", &["archive", "db"]),
-    ("ring", &["command", "db"]),
+    ("command", &["archive", "collection", "db"]),
+    ("ring", &["collection", "command", "db"]),
     // What an archive's content does to a keyspace.
-    ("restore", &["archive", "command", "db", "ring"]),
-    ("sim", &["ring", "command", "db"]),
+    (
+        "restore",
+        &["archive", "collection", "command", "db", "ring"],
+    ),
+    ("sim", &["collection", "ring", "command", "db"]),
 ];
 
 /// The modules at the crate's top that `line` names, seen from a file whose own module path is `depth`

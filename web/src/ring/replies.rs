@@ -34,7 +34,10 @@ fn value(reply: &Reply) -> JsValue {
         Reply::Simple(text) | Reply::Error(text) => text.as_ref().into(),
         Reply::Int(number) if number.unsigned_abs() <= EXACT_MOST => (*number as f64).into(),
         Reply::Int(number) => (*number).into(),
-        Reply::Bulk(bytes) => Uint8Array::from(bytes.as_ref()).into(),
+        Reply::Bool(value) => (*value).into(),
+        Reply::Bulk(bytes) | Reply::BigNumber(bytes) | Reply::Formatted(bytes) => {
+            Uint8Array::from(bytes.as_ref()).into()
+        }
         Reply::Null | Reply::NullArray => JsValue::NULL,
         Reply::Verbatim(text) => Uint8Array::from(text.as_bytes()).into(),
         Reply::Array(replies) | Reply::Set(replies) => {
