@@ -23,6 +23,8 @@ pub mod operate;
 pub mod resp;
 pub mod runtime;
 #[cfg(feature = "server")]
+pub mod script;
+#[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "sim")]
 pub mod sim;

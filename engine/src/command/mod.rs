@@ -94,6 +94,7 @@ pub(crate) use long::{NextPage, Paged, Pager, Pages};
 pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
+pub use object::memory_usage;
 pub use ordered::KeyRange;
 pub(crate) use ordered::{key_of_rank, keys_in_order};
 pub(crate) use payload::{

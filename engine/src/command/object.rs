@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::args::Args;
 use super::number::parse_integer;
 use super::state::Stop;
-use super::{Reply, State, Value, subcommand};
+use super::{Call, Command, Reply, State, Value, subcommand};
 use crate::Result;
 use crate::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
 
@@ -43,6 +43,13 @@ const SHARED_REFERENCES: i64 = i32::MAX as i64;
 const LISTPACK_FIELDS_MAX: u64 = 512;
 const LISTPACK_MEMBERS_MAX: u64 = 128;
 const LISTPACK_ELEMENT_BYTES_MAX: usize = 64;
+
+/// `OBJECT BYTES key`, which answers the size of the key's value, or null.
+pub fn memory_usage(key: Bytes) -> Command {
+    let arguments = vec![Bytes::from_static(b"bytes"), key.clone()];
+    let call = super::lookup::find(b"object").and_then(|row| Call::logged(row, arguments));
+    call.map_or(Command::StrLen(key), Command::Call)
+}
 
 pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), Reply> {
     let mut words = vec![Bytes::from_static(b"object")];

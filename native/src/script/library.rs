@@ -1,0 +1,249 @@
+//! A library of functions, as FUNCTION LOAD takes it.
+//!
+//! Each VM runs the library's code for itself. Its local variables therefore are not state that lasts between calls.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use trilith::command::Reply;
+
+use super::convert::push_strings;
+use super::redis::raise;
+use super::stack::{Exit, Kind, Stack};
+use super::vm::{self, ChunkId, Kept};
+use super::{Flags, Host, Limits, Stopped, refusal, shebang};
+
+/// A function that a library has registered.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Function {
+    /// Its name for FCALL.
+    pub name: String,
+    /// What FUNCTION LIST says about it.
+    pub description: Option<Bytes>,
+    /// What it declares about itself.
+    pub flags: Flags,
+}
+
+/// A library that loads.
+#[derive(Debug)]
+pub struct Library {
+    id: ChunkId,
+    name: String,
+    code: Bytes,
+    functions: Vec<Function>,
+}
+
+/// What the library that is loading has registered so far.
+#[derive(Default)]
+pub(super) struct Registrations {
+    functions: Vec<Function>,
+    /// In lower case, as FCALL ignores case.
+    names: BTreeSet<String>,
+    bytes: usize,
+}
+
+impl Library {
+    /// Runs a library's code to learn its functions. Blocks for up to half a second.
+    ///
+    /// # Errors
+    /// The reply for a wrong shebang, an error in the code, or a library without functions.
+    pub fn load(code: &[u8]) -> Result<Self, Reply> {
+        let (id, name) = (ChunkId::new(), shebang::library_name(code)?);
+        let mut functions = Vec::new();
+        let outcome = vm::enter(None, &Limits::LOADING, |stack| {
+            id.push(stack, || {
+                register_all(stack, code).map(|registered| functions = registered)
+            })
+        });
+        outcome.map_err(|reason| match reason {
+            Stopped::Memory => refusal("Error registering functions: ERR not enough memory"),
+            _ => refusal("Error registering functions: ERR FUNCTION LOAD timeout"),
+        })??;
+        if functions.is_empty() {
+            return Err(refusal("No functions registered"));
+        }
+        Ok(Self {
+            id,
+            name,
+            code: Bytes::copy_from_slice(code),
+            functions,
+        })
+    }
+
+    /// The name in its shebang.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Its text.
+    pub fn code(&self) -> &Bytes {
+        &self.code
+    }
+
+    /// Its functions, in the order of their registration.
+    pub fn functions(&self) -> &[Function] {
+        &self.functions
+    }
+
+    /// Runs the function with this index in [`Self::functions`], as [`Program::run`](super::Program::run).
+    ///
+    /// # Errors
+    /// The host or a limit ended it.
+    pub fn run(
+        &self,
+        function: usize,
+        keys: &[Bytes],
+        arguments: &[Bytes],
+        host: &mut dyn Host,
+        limits: &Limits<'_>,
+    ) -> Result<Reply, Stopped> {
+        let (Ok(reply) | Err(reply)) = vm::enter(Some(host), limits, |stack| {
+            let name = &self
+                .functions
+                .get(function)
+                .ok_or_else(|| refusal("Function not found"))?
+                .name;
+            self.id
+                .push(stack, || register_all(stack, &self.code).map(drop))?;
+            stack.get_field(-1, name);
+            push_strings(stack, keys);
+            push_strings(stack, arguments);
+            Ok(vm::call(stack, 2, name))
+        })?;
+        Ok(reply)
+    }
+}
+
+/// Runs a library's code, and leaves a table of its functions by name on top.
+fn register_all(stack: &Stack<'_>, code: &[u8]) -> Result<Vec<Function>, Reply> {
+    let show = |globals: Kept| {
+        Kept::GlobalsMetatable.push(stack);
+        globals.push(stack);
+        stack.set_field(-2, "__index");
+        stack.pop(1);
+    };
+    vm::compile(stack, shebang::source(code), "@user_function", "function")?;
+    stack.push_table(0, 0);
+    Kept::Callbacks.replace(stack);
+    stack.shared.session.borrow_mut().registrations = Some(Registrations::default());
+    show(Kept::LoadingGlobals);
+    let outcome = stack.call(0, 0, 0);
+    show(Kept::Globals);
+    let registrations = stack.shared.session.borrow_mut().registrations.take();
+    outcome.map_err(|exit| {
+        refusal(format!(
+            "Error registering functions: {}",
+            vm::error_text(stack, exit)
+        ))
+    })?;
+    Kept::Callbacks.push(stack);
+    Ok(registrations.unwrap_or_default().functions)
+}
+
+/// `redis.register_function(name, callback)`, or with one table of named arguments.
+pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let fail = |text| Err(raise(stack, text));
+    let mut session = stack.shared.session.borrow_mut();
+    let Some(registrations) = &mut session.registrations else {
+        return fail("redis.register_function can only be called on FUNCTION LOAD command");
+    };
+    let function = match (stack.top(), stack.bytes(1)) {
+        (1, _) if stack.kind(1) == Kind::Table => named_arguments(stack)?,
+        (1, _) => {
+            return fail(
+                "calling redis.register_function with a single argument is only applicable to Lua table \
+                 (representing named arguments).",
+            );
+        }
+        (2, None) => return fail("first argument to redis.register_function must be a string"),
+        (2, Some(name)) if stack.kind(2) == Kind::Function => Function {
+            name: String::from_utf8_lossy(name).into_owned(),
+            ..Function::default()
+        },
+        (2, _) => return fail("second argument to redis.register_function must be a function"),
+        _ => return fail("wrong number of arguments to redis.register_function"),
+    };
+    shebang::check_name(&function.name).map_err(|text| raise(stack, text))?;
+    if !registrations
+        .names
+        .insert(function.name.to_ascii_lowercase())
+    {
+        return fail("Function already exists in the library");
+    }
+    registrations.bytes +=
+        2 * function.name.len() + function.description.as_ref().map_or(0, Bytes::len);
+    stack.shared.budget.afford(registrations.bytes)?;
+    Kept::Callbacks.push(stack);
+    stack.push_copy(2);
+    stack.set_field(-2, &function.name);
+    registrations.functions.push(function);
+    Ok(0)
+}
+
+/// Reads the table at 1, and puts the callback at 2.
+fn named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
+    let wrong = |name, kind| {
+        raise(
+            stack,
+            &format!("{name} argument given to redis.register_function must be a {kind}"),
+        )
+    };
+    let string = |name| stack.bytes(-1).ok_or_else(|| wrong(name, "string"));
+    let (mut name, mut description, mut flags) = (None, None, Flags::default());
+    stack.set_top(2);
+    stack.for_each(1, || {
+        match &stack.bytes(-2).unwrap_or_default().to_ascii_lowercase()[..] {
+            b"function_name" => {
+                name = Some(String::from_utf8_lossy(string("function_name")?).into_owned())
+            }
+            b"description" => description = Some(Bytes::copy_from_slice(string("description")?)),
+            b"callback" if stack.kind(-1) == Kind::Function => stack.replace(2),
+            b"callback" => return Err(wrong("callback", "function")),
+            b"flags" => flags = read_flags(stack).map_err(|text| raise(stack, text))?,
+            _ => {
+                return Err(raise(
+                    stack,
+                    "unknown argument given to redis.register_function",
+                ));
+            }
+        }
+        Ok(())
+    })?;
+    let name = name.ok_or_else(|| {
+        raise(
+            stack,
+            "redis.register_function must get a function name argument",
+        )
+    })?;
+    if stack.kind(2) == Kind::Nil {
+        return Err(raise(
+            stack,
+            "redis.register_function must get a callback argument",
+        ));
+    }
+    Ok(Function {
+        name,
+        description,
+        flags,
+    })
+}
+
+fn read_flags(stack: &Stack<'_>) -> Result<Flags, &'static str> {
+    if stack.kind(-1) != Kind::Table {
+        return Err(
+            "flags argument to redis.register_function must be a table representing function flags",
+        );
+    }
+    let mut flags = Flags::default();
+    for index in 1.. {
+        if stack.get_element(-1, index) == Kind::Nil {
+            break;
+        }
+        stack
+            .bytes(-1)
+            .and_then(|name| flags.set(&name.to_ascii_lowercase()))
+            .ok_or("unknown flag given")?;
+        stack.pop(1);
+    }
+    Ok(flags)
+}

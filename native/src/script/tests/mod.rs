@@ -1,0 +1,82 @@
+//! Tests of the sandbox with a host that has a few fixed replies.
+
+mod api;
+mod limits;
+mod stdlib;
+
+use std::time::Duration;
+
+use trilith::command::{Encoder, Protocol};
+
+use super::*;
+
+const AMPLE: Limits<'_> = Limits {
+    time: Duration::from_secs(60),
+    memory_bytes: 64 << 20,
+    kill: None,
+};
+
+#[derive(Default)]
+struct Fixed {
+    calls: usize,
+}
+
+impl Host for Fixed {
+    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped> {
+        self.calls += 1;
+        let pairs = || vec![(Reply::fixed("a"), Reply::Double("1.5".into()))];
+        Ok(match &words[0][..] {
+            b"echo" => Reply::Array(words.drain(1..).map(Reply::Bulk).collect()),
+            b"ok" => Reply::OK,
+            b"null" => Reply::Null,
+            b"map" => Reply::Map(pairs()),
+            b"pairs" => Reply::Pairs(pairs()),
+            b"keyed" => Reply::Keyed(pairs()),
+            b"set" => Reply::Set(vec![Reply::Int(7)]),
+            b"text" => Reply::Verbatim("hello".into()),
+            b"stop" => return Err(Stopped::Host),
+            _ => Reply::error("CODE no"),
+        })
+    }
+
+    fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
+        Some(words[0] == "ok")
+    }
+
+    fn log(&mut self, _: u8, _: &[u8]) {}
+}
+
+fn run(body: &str, limits: &Limits<'_>) -> Result<Reply, Stopped> {
+    match Program::compile(body.as_bytes()) {
+        Ok(program) => program.run(
+            &["key".into()],
+            &["argument".into()],
+            &mut Fixed::default(),
+            limits,
+        ),
+        Err(reply) => Ok(reply),
+    }
+}
+
+/// A reply on the wire, with blanks for line ends.
+fn show(reply: &Reply, protocol: Protocol) -> String {
+    let mut out = Vec::new();
+    Encoder::new(&mut out, protocol).reply(reply);
+    String::from_utf8_lossy(&out)
+        .replace("\r\n", " ")
+        .trim_end()
+        .to_owned()
+}
+
+fn eval(body: &str) -> String {
+    show(&run(body, &AMPLE).unwrap(), Protocol::Resp3).replace(&sha1_hex(body.as_bytes()), "SHA")
+}
+
+/// Each line is a script, `=>`, and a part of its reply in RESP3.
+fn assert_replies(cases: &str) {
+    for case in cases.trim().lines() {
+        let (body, expected) = case.trim().split_once(" => ").unwrap();
+        let reply = eval(body);
+        assert!(reply.contains(expected), "{body}: {reply}");
+    }
+}
