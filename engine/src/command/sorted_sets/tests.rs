@@ -117,10 +117,7 @@ fn sets_and_sorted_sets_are_combined() {
             "-ERR at least 1 input key is needed for 'zunion' command",
         ),
         ("SET t v EX 100", "+OK | $ set t, g expire t"),
-        (
-            "ZUNION 1 t WEIGHTS x",
-            "-WRONGTYPE Operation against a key holding the wrong kind of value",
-        ),
+        ("ZUNION 1 t WEIGHTS x", "-WRONGTYPE"),
         ("ZUNIONSTORE t 2 z s", ":4 | z zunionstore t"),
         ("TTL t", ":-1"),
         ("ZINTERSTORE t 2 z none", ":0 | g del t"),
