@@ -9,6 +9,9 @@ use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{Builder, JoinHandle};
 
+/// The stack of a thread. Scripts need the most: 200 levels of calls through C, and 1000 of JSON within them.
+pub(crate) const STACK_BYTES: usize = 8 << 20;
+
 type Work = Box<dyn FnOnce() + Send>;
 
 /// A thread that is wanted, and the channel to the caller that waits for it.
@@ -30,7 +33,10 @@ pub(crate) fn start(
     work: impl FnOnce() + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     let Some(starter) = STARTER.get_or_init(begin) else {
-        return Builder::new().name(name.to_owned()).spawn(work);
+        return Builder::new()
+            .name(name.to_owned())
+            .stack_size(STACK_BYTES)
+            .spawn(work);
     };
     let (started, thread) = mpsc::channel();
     let order = Order {
@@ -59,7 +65,10 @@ fn begin() -> Option<Sender<Order>> {
 
 fn serve(orders: &Receiver<Order>) {
     for order in orders {
-        let started = Builder::new().name(order.name).spawn(order.work);
+        let started = Builder::new()
+            .name(order.name)
+            .stack_size(STACK_BYTES)
+            .spawn(order.work);
         // The caller waits for it.
         let _ = order.started.send(started);
     }

@@ -68,7 +68,7 @@ fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
     let is_of = |wanted| group == Some(wanted);
     match category {
         "keyspace" => is_of(Group::Generic) || has(Flag::InKeyspace),
-        "read" => has(Flag::ReadOnly),
+        "read" => has(Flag::ReadOnly) && !is_of(Group::Scripting),
         "write" => has(Flag::Write),
         "string" => is_of(Group::String),
         "bitmap" => is_of(Group::Bitmap),
@@ -87,7 +87,7 @@ fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
         "dangerous" => has(Flag::Admin) || has(Flag::Dangerous),
         "connection" => is_of(Group::Connection) || has(Flag::InConnection),
         "transaction" => is_of(Group::Transactions),
-        "scripting" => has(Flag::InScripting),
+        "scripting" => is_of(Group::Scripting),
         _ => false,
     }
 }

@@ -28,7 +28,7 @@ const fn used(names: &'static [&'static str], reads: bool, writes: bool) -> KeyU
 
 pub(super) const READ: KeyUse = used(&["RO", "access"], true, false);
 pub(super) const ASKED_ABOUT: KeyUse = used(&["RO"], false, false);
-const CHANGED: KeyUse = used(&["RW", "access", "update"], true, true);
+pub(super) const CHANGED: KeyUse = used(&["RW", "access", "update"], true, true);
 pub(super) const CHANGED_UNSEEN: KeyUse = used(&["RW", "update"], false, true);
 pub(super) const EXTENDED: KeyUse = used(&["RW", "insert"], false, true);
 pub(super) const OVERWRITTEN: KeyUse = used(&["OW", "update"], false, true);
@@ -134,9 +134,21 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
         | "object|refcount"
         | "xinfo|consumers" => RANDOM,
         "command|docs" | "command|info" | "command|list" | "function|list" => UNORDERED,
-        "config|set" | "latency|reset" | "slowlog|reset" => ON_ALL_NODES,
-        "function|flush" | "memory|purge" => ON_ALL_SHARDS,
-        "memory|doctor" | "memory|malloc-stats" | "memory|stats" => FROM_ALL_SHARDS,
+        "config|set" | "latency|reset" | "script|flush" | "script|load" | "slowlog|reset" => {
+            ON_ALL_NODES
+        }
+        "function|kill" | "script|kill" => {
+            &["request_policy:all_shards", "response_policy:one_succeeded"]
+        }
+        "script|exists" => &[
+            "request_policy:all_shards",
+            "response_policy:agg_logical_and",
+        ],
+        "function|delete" | "function|flush" | "function|load" | "function|restore"
+        | "memory|purge" => ON_ALL_SHARDS,
+        "function|stats" | "memory|doctor" | "memory|malloc-stats" | "memory|stats" => {
+            FROM_ALL_SHARDS
+        }
         "latency|doctor" | "latency|histogram" | "latency|history" | "latency|latest" => {
             FROM_ALL_NODES
         }

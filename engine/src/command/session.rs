@@ -29,6 +29,8 @@ pub enum Session {
     Discard,
     /// ECHO.
     Echo,
+    /// EVAL, EVALSHA, FCALL, and their read-only forms.
+    Eval,
     /// EXEC.
     Exec,
     /// FUNCTION and its subcommands.
@@ -71,6 +73,8 @@ pub enum Session {
     Ring,
     /// SAVE.
     Save,
+    /// SCRIPT and its subcommands.
+    Script,
     /// SELECT.
     Select,
     /// SHUTDOWN.

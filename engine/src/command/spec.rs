@@ -101,12 +101,16 @@ pub enum Flag {
     Loading,
     /// Allowed on a replica that lags.
     Stale,
+    /// Shown to MONITOR by its own code, before the commands that it runs.
+    SkipMonitor,
     /// Not in the slow log itself, although the commands that it runs may be.
     SkipSlowlog,
     /// Takes constant or logarithmic time.
     Fast,
     /// Allowed before authentication.
     NoAuth,
+    /// May name keys, but need not.
+    NoMandatoryKeys,
     /// Not while a replica loads new data and still serves the old.
     NoAsyncLoading,
     /// Not in a transaction.
@@ -121,8 +125,6 @@ pub enum Flag {
     InConnection,
     /// In the category `keyspace`, although its group is another one.
     InKeyspace,
-    /// In the category `scripting`.
-    InScripting,
     /// In the categories `list`, `set` and `sortedset`.
     InSortable,
 }
@@ -140,9 +142,11 @@ impl Flag {
             Self::Blocking => "blocking",
             Self::Loading => "loading",
             Self::Stale => "stale",
+            Self::SkipMonitor => "skip_monitor",
             Self::SkipSlowlog => "skip_slowlog",
             Self::Fast => "fast",
             Self::NoAuth => "no_auth",
+            Self::NoMandatoryKeys => "no_mandatory_keys",
             Self::NoAsyncLoading => "no_async_loading",
             Self::NoMulti => "no_multi",
             Self::AllowBusy => "allow_busy",
@@ -150,7 +154,6 @@ impl Flag {
             | Self::InAdmin
             | Self::InConnection
             | Self::InKeyspace
-            | Self::InScripting
             | Self::InSortable => return None,
         })
     }
@@ -181,6 +184,8 @@ pub enum Group {
     Generic,
     /// About atomic transactions.
     Transactions,
+    /// About scripts and functions.
+    Scripting,
     /// About the connection.
     Connection,
     /// On messages.
@@ -193,7 +198,7 @@ pub enum Group {
 
 impl Group {
     /// All of them, in the order of the documentation.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::String,
         Self::Bitmap,
         Self::Hash,
@@ -205,6 +210,7 @@ impl Group {
         Self::Stream,
         Self::Generic,
         Self::Transactions,
+        Self::Scripting,
         Self::Connection,
         Self::PubSub,
         Self::Server,
@@ -225,6 +231,7 @@ impl Group {
             Self::Stream => "stream",
             Self::Generic => "generic",
             Self::Transactions => "transactions",
+            Self::Scripting => "scripting",
             Self::Connection => "connection",
             Self::PubSub => "pubsub",
             Self::Server => "server",

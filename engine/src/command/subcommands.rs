@@ -7,7 +7,9 @@ use super::args::is;
 use super::spec::accepts;
 use super::table::{Flag, Spec, concat, find, streams, total_len};
 use super::{KeyUse, Reply};
-use Flag::{Admin, InConnection, InScripting, Loading, Messages, NoScript, ReadOnly, Stale, Write};
+use Flag::{
+    Admin, AllowBusy, DenyOom, InConnection, Loading, Messages, NoScript, ReadOnly, Stale, Write,
+};
 
 /// Bytes of an unknown word that are quoted.
 const SHOWN: usize = 128;
@@ -118,9 +120,15 @@ const GENERAL: &[Subcommand] = &[
     row("debug", "log", &[Admin, NoScript, Loading, Stale], 3, "message", "Writes a message to the log."),
     row("debug", "set-active-expire", &[Admin, NoScript, Loading, Stale], 3, "0 | 1", "Says whether keys whose time has come are removed by themselves; nobody sees them either way."),
     row("debug", "sleep", &[Admin, NoScript, Loading, Stale], 3, "seconds", "Answers after so long. Other clients are not kept waiting."),
-    row("function", "flush", &[Write, NoScript, InScripting], -2, "[ASYNC | SYNC]", "There are no functions to remove."),
-    row("function", "help", &[Loading, Stale, InScripting], 2, "", "Lists the subcommands."),
-    row("function", "list", &[NoScript, InScripting], -2, "[LIBRARYNAME pattern] [WITHCODE]", "Answers an empty list."),
+    row("function", "delete", &[Write, NoScript], 3, "library", "Removes a library and its functions."),
+    row("function", "dump", &[NoScript], 2, "", "Answers all libraries in the form that FUNCTION RESTORE takes."),
+    row("function", "flush", &[Write, NoScript], -2, "[ASYNC | SYNC]", "Removes all libraries."),
+    row("function", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
+    row("function", "kill", &[NoScript, AllowBusy], 2, "", "Ends the functions that run on this node. They write nothing."),
+    row("function", "list", &[NoScript], -2, "[LIBRARYNAME pattern] [WITHCODE]", "Answers the libraries and their functions."),
+    row("function", "load", &[Write, DenyOom, NoScript], -3, "[REPLACE] code", "Adds a library. Answers its name."),
+    row("function", "restore", &[Write, DenyOom, NoScript], -3, "serialized-value [FLUSH | APPEND | REPLACE]", "Loads the libraries that FUNCTION DUMP answered."),
+    row("function", "stats", &[NoScript, AllowBusy], 2, "", "Answers the running function, and the numbers of libraries and functions."),
     row("latency", "doctor", &[Admin, NoScript, Loading, Stale], 2, "", "Says in words what was slow."),
     row("latency", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
     row("latency", "histogram", &[Admin, NoScript, Loading, Stale], -2, "[command ...]", "Answers how often commands were run, and how many of these took no longer than 1, 2, 4, ... microseconds."),
@@ -155,6 +163,12 @@ const GENERAL: &[Subcommand] = &[
     row("ring", "remove", &[Admin, NoScript, Loading, Stale], 3, "node", "Takes a node off the map for good: one that was drained, or is lost. What it held is made anew."),
     row("ring", "status", &[Admin, NoScript, Loading, Stale], 2, "", "Answers members, quorums and the progress of moving, as JSON."),
     row("ring", "transfer", &[Admin, NoScript, Loading, Stale], -3, "range [node]", "Hands a range that this node masters over to another of its copies."),
+    row("script", "debug", &[NoScript], 3, "YES | SYNC | NO", "Accepts NO only: there is no debugger."),
+    row("script", "exists", &[NoScript], -3, "sha1 [sha1 ...]", "Answers 1 for each script that is cached, or 0."),
+    row("script", "flush", &[NoScript], -2, "[ASYNC | SYNC]", "Empties the cache."),
+    row("script", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
+    row("script", "kill", &[NoScript, AllowBusy], 2, "", "Ends the scripts that run on this node. They write nothing."),
+    row("script", "load", &[NoScript, Stale], 3, "script", "Caches a script without running it. Answers its SHA-1 digest."),
     row("slowlog", "get", &[Admin, Loading, Stale], -2, "[count]", "Answers entries, the newest first; 10, or as many as wanted, or all for -1."),
     row("slowlog", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
     row("slowlog", "len", &[Admin, Loading, Stale], 2, "", "Answers how many entries there are."),

@@ -13,6 +13,8 @@ pub enum Cause {
     Pause = 4,
     /// SLOWLOG is to have every command.
     SlowLog = 8,
+    /// A script runs that may pass `busy-reply-threshold`.
+    Script = 16,
 }
 
 /// The causes that there are.

@@ -3,6 +3,7 @@
 mod admit;
 mod blocking;
 mod own;
+mod scripts;
 mod transaction;
 mod wire;
 
@@ -23,6 +24,7 @@ use super::clients::{Doing, Entry, REST_AFTER_S};
 use super::cluster::{self, Cluster};
 use super::live::Setting;
 use super::messages;
+use super::scripting::{Caller, Invocation};
 use super::session::{Client, Replies};
 use super::shared::Shared;
 use super::watch::{Round, Stopwatch, Which};
@@ -71,6 +73,8 @@ pub struct Connection<B> {
     /// The bytes of the requests that are being answered.
     query_bytes: usize,
     shared: Arc<Shared>,
+    /// What its scripts share, from the first one on.
+    caller: Option<Arc<Caller>>,
     closing: bool,
 }
 
@@ -87,6 +91,8 @@ struct Slow {
 enum Slot {
     /// The next reply of the batch, to this command.
     Batch(Option<Which>),
+    /// Likewise, to a script.
+    Script(Option<Which>, Arc<Invocation>),
     /// A reply that is known already.
     Known(Reply),
     /// This reply to a RESTORE, unless the next one of the batch says that its key is there.
@@ -122,6 +128,7 @@ impl<B: Backend> Connection<B> {
             last: None,
             query_bytes: 0,
             shared,
+            caller: None,
             closing: false,
         }
     }
@@ -405,8 +412,15 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    /// Answers a command that is not run.
-    fn refuse(&mut self, reply: Reply) {
+    /// Answers a command that is not run. An EXEC ends its transaction even then.
+    fn refuse(&mut self, mut reply: Reply) {
+        let name = self.last.and_then(|last| Which::name(last.number()));
+        if let (Some("exec"), Reply::Error(text)) = (name.as_deref(), &reply) {
+            self.client.multi = Multi::default();
+            let why = text.strip_prefix("ERR ").unwrap_or(text);
+            reply =
+                Reply::Error(format!("EXECABORT Transaction discarded because of: {why}").into());
+        }
         self.round.reject();
         self.reply(reply);
     }
@@ -455,8 +469,11 @@ impl<B: Backend> Connection<B> {
         for slot in self.slots.drain(..) {
             let reply = match slot {
                 Slot::Known(reply) => reply,
-                Slot::Batch(which) => {
+                Slot::Batch(which) | Slot::Script(which, _) => {
                     let reply = replies.next().unwrap_or(NO_REPLY);
+                    if let Slot::Script(_, invocation) = slot {
+                        invocation.finish(&reply, &self.backend);
+                    }
                     if reply.is_error() {
                         self.shared.note_reply(&reply);
                         self.round.fail(which);
@@ -484,7 +501,7 @@ impl<B: Backend> Connection<B> {
                     {
                         self.client.select(database);
                     }
-                    transaction::join(parts, reply, &mut self.round, &self.shared)
+                    transaction::join(parts, reply, &mut self.round, &self.shared, &self.backend)
                 }
             };
             match reply {

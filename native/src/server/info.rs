@@ -12,8 +12,8 @@ use super::backend::{Backend, Stats};
 use super::cluster::Figures;
 use super::live::Setting;
 use super::messages::Topic;
-use super::session::REDIS_VERSION;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
+use crate::script::REDIS_VERSION;
 
 type Lines = Vec<(&'static str, String)>;
 
@@ -24,12 +24,13 @@ pub async fn text(sections: &[Bytes], shared: &Shared, backend: &impl Backend) -
         true => backend.databases().await,
         false => None,
     };
+    let scripts = joined(scripts(shared, backend).await);
     let figures = backend.cluster().map(Figures::of);
     let cluster = figures.as_ref();
     let all: [(&str, String); 14] = [
         ("Server", joined(server(shared, cluster.is_some()))),
         ("Clients", joined(clients(shared))),
-        ("Memory", joined(memory(shared, stats))),
+        ("Memory", joined(memory(shared, stats)) + &scripts),
         ("Persistence", joined(persistence(shared, stats))),
         ("Stats", joined(totals(shared, stats))),
         ("Replication", joined(replication(cluster))),
@@ -146,6 +147,19 @@ fn memory(shared: &Shared, stats: &Stats) -> Lines {
         // What memory cannot hold is on disk: nothing is lost to make room.
         ("maxmemory_policy", "noeviction".into()),
     ]
+}
+
+async fn scripts(shared: &Shared, backend: &impl Backend) -> Lines {
+    let (libraries, functions) = shared.scripts.libraries.current(backend).await.counts();
+    let (cached, cached_bytes) = shared.scripts.cache.size();
+    let lines = [
+        ("used_memory_lua", crate::script::memory_bytes()),
+        ("used_memory_scripts", cached_bytes),
+        ("number_of_cached_scripts", cached),
+        ("number_of_functions", functions),
+        ("number_of_libraries", libraries),
+    ];
+    lines.map(|(name, value)| (name, value.to_string())).into()
 }
 
 fn persistence(shared: &Shared, stats: &Stats) -> Lines {

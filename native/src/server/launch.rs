@@ -10,6 +10,7 @@ use super::{Config, Failure, Hint, LogFormat, Server, human, signalled};
 pub fn serve(config: Config) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.thread_count())
+        .thread_stack_size(crate::threads::STACK_BYTES)
         .enable_all()
         .build()
         .map_err(|error| {

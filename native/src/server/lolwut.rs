@@ -1,6 +1,6 @@
 //! LOLWUT: a drawing, and the version.
 
-use super::session::REDIS_VERSION;
+use crate::script::REDIS_VERSION;
 
 /// Three stones, and which Redis they pass for.
 pub fn drawing() -> String {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use trilith::command::{Command, Reply, parse_integer, subcommand};
+use trilith::command::{Reply, memory_usage, parse_integer, subcommand};
 use trilith::ring::driver::Consistency;
 
 use super::backend::{Backend, Stats};
@@ -42,21 +42,19 @@ pub async fn answer<B: Backend>(
 }
 
 async fn usage<B: Backend>(key: &Bytes, database: u8, backend: &B) -> Reply {
-    let asked = vec![
-        Command::Exists(vec![key.clone()]).in_database(database),
-        Command::StrLen(key.clone()).in_database(database),
-    ];
-    let replies = backend.execute(asked, Consistency::default()).await;
-    match &replies[..] {
-        [Reply::Int(0), _] => Reply::Null,
-        [Reply::Int(_), Reply::Int(len)] => {
-            let key_bytes = i64::try_from(key.len()).unwrap_or(i64::MAX);
-            Reply::Int(len.saturating_add(key_bytes).saturating_add(RECORD_BYTES))
+    let asked = vec![memory_usage(key.clone()).in_database(database)];
+    let mut replies = backend.execute(asked, Consistency::default()).await;
+    with_overhead(key, replies.pop().unwrap_or(Reply::Null))
+}
+
+/// The reply to MEMORY USAGE, from the store's reply with the size of the value.
+pub fn with_overhead(key: &[u8], size: Reply) -> Reply {
+    let key_bytes = i64::try_from(key.len()).unwrap_or(i64::MAX);
+    match size {
+        Reply::Int(bytes) => {
+            Reply::Int(bytes.saturating_add(key_bytes).saturating_add(RECORD_BYTES))
         }
-        _ => replies
-            .into_iter()
-            .find(Reply::is_error)
-            .unwrap_or(Reply::error("ERR the store gave no reply")),
+        absent_or_error => absent_or_error,
     }
 }
 

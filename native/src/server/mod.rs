@@ -33,6 +33,7 @@ mod messages;
 mod notify;
 mod recovery;
 mod room;
+mod scripting;
 mod sensible;
 mod session;
 mod shared;

@@ -18,6 +18,7 @@ use super::messages::Subscriptions;
 use super::shared::{Shared, unix_time_us};
 use super::tracking::Tracking;
 use super::{clients, lolwut};
+use crate::script::REDIS_VERSION;
 
 /// What the server knows of one client.
 pub struct Client {
@@ -67,6 +68,12 @@ pub enum Answer {
     Settings,
     /// Sends INFO of these sections.
     Info(Vec<Bytes>),
+    /// Runs a script or a function.
+    Eval,
+    /// Answers FUNCTION.
+    Function,
+    /// Answers SCRIPT.
+    Script,
     /// Answers MEMORY.
     Memory,
     /// Answers about messages.
@@ -214,7 +221,9 @@ impl Client {
             | Session::SSubscribe
             | Session::SUnsubscribe
             | Session::PUnsubscribe => return Answer::Messages,
-            Session::Function => function(words),
+            Session::Eval => return Answer::Eval,
+            Session::Function => return Answer::Function,
+            Session::Script => return Answer::Script,
             Session::Latency if is_histogram(words) => shared.calls.histograms(&words[2..]),
             Session::Latency => {
                 let threshold_ms = shared.live.get(Setting::LatencyMonitorThreshold);
@@ -378,36 +387,15 @@ impl Client {
     }
 }
 
-/// The version of Redis whose clients and commands this server is made for.
-pub const REDIS_VERSION: &str = "7.0.15";
-
 /// Whether LATENCY is asked for what is counted of every command.
 fn is_histogram(words: &[Bytes]) -> bool {
     subcommand(words).is_ok_and(|row| row.name == "histogram")
 }
 
-fn time() -> Reply {
+/// The reply to TIME.
+pub fn time() -> Reply {
     let now_us = unix_time_us();
     let parts = [now_us / 1_000_000, now_us % 1_000_000];
     let parts = parts.map(|part| Reply::text(part.to_string()));
     Reply::Array(parts.into())
-}
-
-/// Answers FUNCTION: there are none.
-fn function(words: &[Bytes]) -> Reply {
-    let row = match subcommand(words) {
-        Ok(row) => row,
-        Err(reply) => return reply,
-    };
-    match (row.name, &words[2..]) {
-        ("flush", []) => Reply::OK,
-        ("flush", [how])
-            if how.eq_ignore_ascii_case(b"async") || how.eq_ignore_ascii_case(b"sync") =>
-        {
-            Reply::OK
-        }
-        ("flush", _) => Reply::error("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"),
-        ("list", _) => Reply::Array(Vec::new()),
-        _ => row.help(),
-    }
 }

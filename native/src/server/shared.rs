@@ -14,6 +14,7 @@ use super::clients::{Clients, Entry};
 use super::config::Config;
 use super::live::{Live, Setting};
 use super::messages::{Channels, KeyEvents};
+use super::scripting::Scripts;
 use super::tracking::TrackedKeys;
 use super::watch::{Calls, Errors, ForeignConnections, Latency, SlowLog};
 use super::watched_keys::WatchedKeys;
@@ -41,6 +42,8 @@ pub struct Shared {
     pub watched_keys: Arc<WatchedKeys>,
     /// What connections have read that hear of changes.
     pub tracked_keys: Arc<TrackedKeys>,
+    /// Scripts and functions.
+    pub scripts: Scripts,
     /// SLOWLOG.
     pub slow_log: SlowLog,
     /// LATENCY.
@@ -102,6 +105,7 @@ impl Shared {
             key_events: OnceLock::new(),
             watched_keys: Arc::default(),
             tracked_keys: Arc::default(),
+            scripts: Scripts::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),
             config,
@@ -175,6 +179,7 @@ impl Shared {
     /// Has connections finish what they are at, and end.
     pub fn stop(&self) {
         self.stop.send_replace(true);
+        self.scripts.running.kill_all();
         self.clients.pauses.end();
         self.clients.wake_all();
     }

@@ -14,6 +14,7 @@ mod hostile;
 mod messages;
 mod neighbour;
 mod private;
+mod scripts;
 mod settings;
 mod siege;
 mod tracking;

@@ -175,6 +175,6 @@ fn a_cluster_is_upgraded_node_by_node_under_load() -> io::Result<()> {
     );
     cluster.stop(1)?;
     let refused = cluster.restart(1).unwrap_err().to_string();
-    assert!(refused.contains("format version 2"), "{refused}");
+    assert!(refused.contains("written by a newer version"), "{refused}");
     Ok(())
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::args::is;
 use super::positions::NO_KEY;
 use super::routing::tips;
-use super::table::{self, Group, KeyWords, Movable, Spec, TABLE};
+use super::table::{self, Flag, Group, KeyWords, Movable, Spec, TABLE};
 use super::usage::arguments;
 use super::{CATEGORIES, KeyUse, Reply, Subcommand, explained, pattern, subcommand};
 
@@ -98,7 +98,10 @@ fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
         Some(Movable::Counted(_) | Movable::Streams(_))
     );
     if needs_movable && spec.movable_keys(&words[1..]).is_empty() {
-        return Reply::error("ERR Invalid arguments specified for command");
+        return match spec.is(Flag::NoMandatoryKeys) {
+            true => Reply::Array(Vec::new()),
+            false => Reply::error("ERR Invalid arguments specified for command"),
+        };
     }
     let positions = spec.key_positions(words);
     let keys: Vec<Reply> = positions

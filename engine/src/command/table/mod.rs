@@ -13,6 +13,7 @@ mod keys;
 mod lists;
 mod prelude;
 mod pubsub;
+mod scripting;
 mod server;
 mod sets;
 mod sorted_sets;
@@ -36,6 +37,7 @@ const FAMILIES: &[&[Spec]] = &[
     keys::ROWS,
     lists::ROWS,
     pubsub::ROWS,
+    scripting::ROWS,
     server::ROWS,
     sets::ROWS,
     sorted_sets::ROWS,

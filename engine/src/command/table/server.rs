@@ -25,8 +25,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "[ASYNC | SYNC]", summary: "Deletes every key of all databases.", ..ROW },
     Spec { name: "flushdb", arity: -1, group: Group::Server, flags: &[Write, Dangerous, InKeyspace], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(keys::parse_flushdb), tips: ON_ALL_SHARDS,
         arguments: "[ASYNC | SYNC]", summary: "Deletes every key of the selected database.", ..ROW },
-    Spec { name: "function", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "7.0.0", complexity: "O(1)", handler: ForSession(Session::Function),
-        arguments: "subcommand [argument ...]", summary: "There are no functions: LIST is empty, and FLUSH has nothing to do.", ..ROW },
     Spec { name: "info", arity: -1, group: Group::Server, flags: &[Loading, Stale, Dangerous], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Info), tips: FROM_ALL_SHARDS,
         arguments: "[section ...]", summary: "Answers figures about the server, for people and monitors.", ..ROW },
     Spec { name: "lastsave", arity: 1, group: Group::Server, flags: &[Loading, Stale, Fast, InAdmin, Dangerous], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::LastSave), tips: &["nondeterministic_output"],

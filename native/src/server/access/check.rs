@@ -21,7 +21,7 @@ pub enum Denied {
 }
 
 impl User {
-    /// Whether a command may be run, whose number of words is right.
+    /// Whether a command may be run.
     ///
     /// # Errors
     /// What of it may not be.
@@ -67,7 +67,7 @@ impl Selector {
         let (channels, is_pattern) = match spec.name {
             "subscribe" | "ssubscribe" => (1..words.len(), false),
             "psubscribe" => (1..words.len(), true),
-            "publish" | "spublish" => (1..2, false),
+            "publish" | "spublish" => (1..words.len().min(2), false),
             _ => (0..0, false),
         };
         for position in channels {

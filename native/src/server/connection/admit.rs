@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use trilith::command::table::{Flag, find};
-use trilith::command::{Protocol, Reply, Session, Spec};
+use trilith::command::{Protocol, Reply, Session, Spec, subcommand};
 
 use super::{Connection, Slow};
 use crate::resp::Requests;
@@ -46,16 +46,35 @@ impl<B: Backend> Connection<B> {
         if attention.is_for(Cause::Access) && !self.is_allowed(words) {
             return Ok(false);
         }
-        let attention = &self.shared.attention;
-        if attention.is_for(Cause::Pause) {
+        if self.shared.attention.is_for(Cause::Script) && self.refuse_as_busy(words) {
+            return Ok(false);
+        }
+        if self.shared.attention.is_for(Cause::Pause) {
             self.await_pause(words).await?;
         }
         if self.shared.attention.is_for(Cause::Monitor) && is_command(words) {
-            let line = watch::line(words, self.client.database(), &self.client.entry.origin);
+            let line = watch::line(
+                words,
+                self.client.database(),
+                Some(&self.client.entry.origin),
+            );
             let most = self.shared.live.size(Setting::PubSubBufferLimit);
             self.shared.clients.tell_monitors(&line, most);
         }
         Ok(true)
+    }
+
+    /// Answers BUSY while a script is late, unless the command is one that is needed then.
+    fn refuse_as_busy(&mut self, words: &[Bytes]) -> bool {
+        let Some(spec) = words.first().and_then(|name| find(name)) else {
+            return false;
+        };
+        let flags = subcommand(words).map_or(spec.flags, |row| row.flags);
+        match self.shared.scripts.running.busy(&self.shared.live) {
+            Some(busy) if !flags.contains(&Flag::AllowBusy) => self.refuse(busy),
+            _ => return false,
+        }
+        true
     }
 
     fn is_allowed(&mut self, words: &[Bytes]) -> bool {
@@ -177,7 +196,11 @@ fn is_command(words: &[Bytes]) -> bool {
 }
 
 fn is_write(spec: &Spec) -> bool {
-    spec.is(Flag::Write) || matches!(spec.name, "exec" | "publish" | "spublish")
+    spec.is(Flag::Write)
+        || matches!(
+            spec.name,
+            "exec" | "publish" | "spublish" | "eval" | "evalsha" | "fcall"
+        )
 }
 
 /// The refusal that goes with [`Connection::refuse_to_subscriber`].

@@ -11,7 +11,7 @@ use crate::server::backend::Backend;
 use crate::server::cluster;
 use crate::server::session::{Answer, waits_for_replies};
 use crate::server::watch::Stopwatch;
-use crate::server::{access, debug, info, live, memory, messages};
+use crate::server::{access, debug, info, live, memory, messages, scripting};
 
 impl<B: Backend> Connection<B> {
     /// Answers a command about the connection or the server.
@@ -37,6 +37,10 @@ impl<B: Backend> Connection<B> {
         let watch = Stopwatch::start(limit);
         let reply = match self.client.answer(session, words, &self.shared) {
             Answer::Nothing => return Ok(()),
+            Answer::Eval => {
+                self.take_script(words).await;
+                return Ok(());
+            }
             Answer::Transaction => return self.transact(session, words).await,
             Answer::Messages => {
                 let out = &mut self.wire.encoder(self.client.protocol);
@@ -97,6 +101,12 @@ impl<B: Backend> Connection<B> {
             Answer::Access => access::answer(words, &mut self.client.pass, shared, backend).await,
             Answer::Settings => live::answer(words, &mut self.client.pass, shared, backend).await,
             Answer::Memory => memory::answer(words, self.client.database(), shared, backend).await,
+            Answer::Function => scripting::answer_function(words, &shared.scripts, backend)
+                .await
+                .unwrap_or_else(|refusal| refusal),
+            Answer::Script => scripting::answer_script(words, &shared.scripts)
+                .await
+                .unwrap_or_else(|refusal| refusal),
             Answer::Debug => debug::answer(words, backend).await,
             Answer::Info(sections) => Reply::Verbatim(info::text(&sections, shared, backend).await),
             Answer::Archive(asked) => backend.archive(asked).await,

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith::command::table::find;
@@ -11,6 +12,7 @@ use trilith::slot::{range_of_slot, slot_of};
 use super::{Connection, Slot};
 use crate::server::backend::Backend;
 use crate::server::cluster::{self, Cluster, ClusterSession};
+use crate::server::scripting::Invocation;
 use crate::server::session::{Answer, waits_for_replies};
 use crate::server::shared::Shared;
 use crate::server::watch::{Round, Which};
@@ -95,16 +97,26 @@ pub(super) struct Part {
     which: Option<Which>,
     /// Its reply, if the store does not give it.
     known: Option<Reply>,
+    script: Option<Arc<Invocation>>,
 }
 
 /// The reply to EXEC: what was known before, and in its gaps what the store has answered. What was run is counted.
-pub(super) fn join(parts: Vec<Part>, reply: Reply, round: &mut Round, shared: &Shared) -> Reply {
+pub(super) fn join(
+    parts: Vec<Part>,
+    reply: Reply,
+    round: &mut Round,
+    shared: &Shared,
+    backend: &impl Backend,
+) -> Reply {
     let Reply::Array(answered) = reply else {
         return reply;
     };
     let mut answered = answered.into_iter();
     let whole = parts.into_iter().filter_map(|part| {
         let reply = part.known.or_else(|| answered.next())?;
+        if let Some(script) = part.script {
+            script.finish(&reply, backend);
+        }
         round.ran(part.which);
         if reply.is_error() {
             shared.note_reply(&reply);
@@ -251,7 +263,7 @@ impl<B: Backend> Connection<B> {
 
     /// Changes of a key are seen on the leader of its range: a client that watches it has to go there, also if it does
     /// not know the map.
-    fn move_to_master(&mut self, command: &Command) -> Option<Reply> {
+    pub(super) fn move_to_master(&mut self, command: &Command) -> Option<Reply> {
         let mut cluster_session = ClusterSession::new(self.client.cluster_session.reached.clone());
         cluster_session.knows_map = true;
         cluster::redirect(
@@ -306,28 +318,14 @@ impl<B: Backend> Connection<B> {
             }
         }
         let database = self.client.database();
-        let mut commands = Vec::with_capacity(gathered.commands.len());
-        let mut parts = Vec::with_capacity(gathered.commands.len());
-        for (place, (which, queued)) in gathered.commands.into_iter().enumerate() {
-            let known = match queued {
-                _ if denied.contains_key(&place) => denied.get(&place).cloned(),
-                Queued::Store(command) => {
-                    commands.push(command.in_database(self.client.database()));
-                    None
-                }
-                Queued::Own(session, mut words) => {
-                    Some(self.answer_within(session, &mut words).await?)
-                }
-                Queued::Known(reply) => Some(reply),
-            };
-            parts.push(Part { which, known });
-        }
+        let (commands, parts) = self.prepare(gathered.commands, denied).await?;
         if watched.is_empty() && commands.is_empty() {
             let reply = join(
                 parts,
                 Reply::Array(Vec::new()),
                 &mut self.round,
                 &self.shared,
+                &self.backend,
             );
             self.reply(reply);
             return Ok(());
@@ -340,8 +338,16 @@ impl<B: Backend> Connection<B> {
         });
         let selected_before = (database != self.client.database()).then_some(database);
         let transaction = Transaction::new(watched.collect(), commands);
+        let command = Command::Exec(Box::new(transaction));
+        if parts.iter().any(|part| part.script.is_some())
+            && let Some(moved) = self.redirect_script(&command)
+        {
+            self.client.select(database);
+            self.reply(moved);
+            return Ok(());
+        }
         self.push(
-            Command::Exec(Box::new(transaction)),
+            command,
             Slot::Transaction {
                 parts,
                 selected_before,
@@ -352,6 +358,41 @@ impl<B: Backend> Connection<B> {
             self.finish_batch().await?;
         }
         Ok(())
+    }
+
+    /// Answers what the connection answers itself, in order, and returns the commands for the store and all parts.
+    async fn prepare(
+        &mut self,
+        queued: Vec<(Option<Which>, Queued)>,
+        mut denied: BTreeMap<usize, Reply>,
+    ) -> io::Result<(Vec<Command>, Vec<Part>)> {
+        let mut commands = Vec::with_capacity(queued.len());
+        let mut parts = Vec::with_capacity(queued.len());
+        for (place, (which, queued)) in queued.into_iter().enumerate() {
+            let (mut known, mut script) = (None, None);
+            match denied.remove(&place).map_or(queued, Queued::Known) {
+                Queued::Store(command) => {
+                    commands.push(command.in_database(self.client.database()))
+                }
+                Queued::Own(Session::Eval, mut words) => match self.invoke(&mut words).await {
+                    Ok((command, invocation)) => {
+                        commands.push(command);
+                        script = Some(invocation);
+                    }
+                    Err(reply) => known = Some(reply),
+                },
+                Queued::Own(session, mut words) => {
+                    known = Some(self.answer_within(session, &mut words).await?)
+                }
+                Queued::Known(reply) => known = Some(reply),
+            }
+            parts.push(Part {
+                which,
+                known,
+                script,
+            });
+        }
+        Ok((commands, parts))
     }
 
     /// The reply to a command of the connection's own that is part of a transaction.

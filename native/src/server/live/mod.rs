@@ -37,6 +37,9 @@ pub enum Setting {
     TcpKeepalive,
     Timeout,
     WriteTimeout,
+    ScriptTimeLimit,
+    ScriptMemoryLimit,
+    BusyReplyThreshold,
     HashMaxListpackEntries,
     HashMaxListpackValue,
     SetMaxIntsetEntries,
@@ -71,7 +74,7 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 25] = [
+const TABLE: [(Setting, &str, Kind); 28] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -130,6 +133,21 @@ const TABLE: [(Setting, &str, Kind); 25] = [
         Setting::WriteTimeout,
         "write-timeout",
         Kind::Number(0, SECONDS_MAX),
+    ),
+    (
+        Setting::ScriptTimeLimit,
+        "script-time-limit",
+        Kind::Number(0, u32::MAX as i64),
+    ),
+    (
+        Setting::ScriptMemoryLimit,
+        "script-memory-limit",
+        Kind::Size(1 << 20, i64::MAX),
+    ),
+    (
+        Setting::BusyReplyThreshold,
+        "busy-reply-threshold",
+        Kind::Number(0, u32::MAX as i64),
     ),
     (
         Setting::HashMaxListpackEntries,
@@ -204,6 +222,9 @@ impl Live {
             Setting::TcpKeepalive => limits.tcp_keepalive.into(),
             Setting::Timeout => limits.timeout.into(),
             Setting::WriteTimeout => limits.write_timeout.into(),
+            Setting::ScriptTimeLimit => limits.script_time_limit.into(),
+            Setting::ScriptMemoryLimit => size(limits.script_memory_limit),
+            Setting::BusyReplyThreshold => limits.busy_reply_threshold.into(),
             Setting::HashMaxListpackEntries => size(encodings.hash_max_listpack_entries),
             Setting::HashMaxListpackValue => size(encodings.hash_max_listpack_value),
             Setting::SetMaxIntsetEntries => size(encodings.set_max_intset_entries),
@@ -259,7 +280,8 @@ impl Live {
 }
 
 /// Names from before Redis 7, and the settings that they stand for.
-const ALIASES: [(&str, &str); 5] = [
+const ALIASES: [(&str, &str); 6] = [
+    ("lua-time-limit", "busy-reply-threshold"),
     ("hash-max-ziplist-entries", "hash-max-listpack-entries"),
     ("hash-max-ziplist-value", "hash-max-listpack-value"),
     ("zset-max-ziplist-entries", "zset-max-listpack-entries"),

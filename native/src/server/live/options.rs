@@ -55,6 +55,15 @@ pub struct LimitSettings {
     /// Messages that wait for a subscriber; beyond it the subscriber is cut off.
     #[arg(long, value_name = "SIZE", default_value = "32mb", value_parser = parse_size, env = "TRILITH_PUBSUB_BUFFER_LIMIT")]
     pub pubsub_buffer_limit: u64,
+    /// A script that runs for longer is stopped, and writes nothing; 0 for never.
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
+    pub script_time_limit: u32,
+    /// A script that takes more memory is stopped, and writes nothing.
+    #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_some_size, env = "TRILITH_SCRIPT_MEMORY_LIMIT")]
+    pub script_memory_limit: u64,
+    /// Other clients are answered BUSY while a script runs for longer; 0 for never.
+    #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_BUSY_REPLY_THRESHOLD")]
+    pub busy_reply_threshold: u32,
 }
 
 /// What is noted of the commands that are run.

@@ -79,7 +79,9 @@ pub fn told<B: Backend>(
     backend: &B,
 ) -> Option<Reply> {
     match session {
-        Session::Publish | Session::SPublish => Some(publish(session, words, shared, backend)),
+        Session::Publish | Session::SPublish => {
+            Some(publish(&published(session, words), shared, backend))
+        }
         Session::PubSub => Some(tell(words, &shared.channels)),
         _ => None,
     }
@@ -89,24 +91,29 @@ fn number(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-fn publish<B: Backend>(session: Session, words: &[Bytes], shared: &Shared, backend: &B) -> Reply {
+/// The message in the words of PUBLISH or SPUBLISH.
+pub fn published(session: Session, words: &[Bytes]) -> Published {
     // What waits for slow clients must not hold on to the whole of what this one has sent.
-    let published = Published {
+    Published {
         channel: Bytes::copy_from_slice(&words[1]),
         message: Bytes::copy_from_slice(&words[2]),
         is_shard: session == Session::SPublish,
-    };
+    }
+}
+
+/// Sends a message to the subscribers on all nodes, and answers how many there are on this one.
+pub fn publish<B: Backend>(published: &Published, shared: &Shared, backend: &B) -> Reply {
     if let Some(cluster) = backend.cluster()
-        && !cluster.publish(&published)
+        && !cluster.publish(published)
     {
         return Reply::error("ERR the message is too long for other nodes: 16 MB are the most");
     }
     let most = shared.live.size(Setting::PubSubBufferLimit);
-    number(shared.channels.deliver(&published, most))
+    number(shared.channels.deliver(published, most))
 }
 
 /// Answers PUBSUB.
-fn tell(words: &[Bytes], channels: &Channels) -> Reply {
+pub fn tell(words: &[Bytes], channels: &Channels) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
         Err(reply) => return reply,

@@ -18,7 +18,7 @@ use trilith::command::pattern;
 use super::clients::{Entry, Push};
 use crate::bus::Published;
 
-pub use command::{answer, confirms, is_allowed_while_subscribed, told};
+pub use command::{answer, confirms, is_allowed_while_subscribed, publish, published, tell, told};
 pub use events::KeyEvents;
 pub use subscriptions::Subscriptions;
 
@@ -95,6 +95,23 @@ impl Channels {
                 .post(Push::ShardMessage { channel, message }, most);
         }
         subscribers.len()
+    }
+
+    /// How many subscribers on this node a message would reach.
+    pub fn receivers(&self, published: &Published) -> usize {
+        let channel = &published.channel;
+        if published.is_shard {
+            return self.subscribers(channel, Topic::ShardChannel);
+        }
+        let by_name = self.subscribers(channel, Topic::Channel);
+        let patterns = self.of(Topic::Pattern).read();
+        let matching = patterns
+            .iter()
+            .filter(|(glob, _)| pattern::matches(glob, channel));
+        by_name
+            + matching
+                .map(|(_, subscribers)| subscribers.len())
+                .sum::<usize>()
     }
 
     fn of(&self, topic: Topic) -> &RwLock<BTreeMap<Bytes, Subscribers>> {

@@ -56,7 +56,10 @@ impl Tracking {
         if !hears {
             return;
         }
-        let reads = commands.iter().filter(|command| !command.is_write());
+        // A script may read any key that it declares.
+        let reads = commands
+            .iter()
+            .filter(|command| !command.is_write() || matches!(command, Command::Script(_)));
         for key in reads.flat_map(Command::keys) {
             let range = range_of_slot(slot_of(key)).into();
             self.listener.remember(range, key, most);

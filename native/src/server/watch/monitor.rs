@@ -8,12 +8,13 @@ use super::secrets::without_secrets;
 use crate::server::clients::Origin;
 use crate::server::shared::unix_time_us;
 
-/// A command, with its time, its database and the client that has sent it.
-pub fn line(words: &[Bytes], database: u8, origin: &Origin) -> String {
+/// A command, with its time, its database and the client that has sent it; `None` for a script.
+pub fn line(words: &[Bytes], database: u8, origin: Option<&Origin>) -> String {
     let now_us = unix_time_us();
     let from = match origin {
-        Origin::Network { from, .. } => from.to_string(),
-        Origin::Local(path) => format!("unix:{}", path.display()),
+        None => "lua".to_owned(),
+        Some(Origin::Network { from, .. }) => from.to_string(),
+        Some(Origin::Local(path)) => format!("unix:{}", path.display()),
     };
     let mut line = format!(
         "{}.{:06} [{database} {from}]",
@@ -47,7 +48,7 @@ mod tests {
     #[test]
     fn words_are_quoted_as_redis_does() {
         let words = ["SET", "a\"\\\n", "\u{1}é"].map(Bytes::from);
-        let line = line(&words, 0, &Origin::Local("s".into()));
+        let line = line(&words, 0, Some(&Origin::Local("s".into())));
         let (_, shown) = line.split_once("] ").unwrap();
         assert_eq!(shown, r#""SET" "a\"\\\n" "\x01\xc3\xa9""#);
     }

@@ -1,0 +1,57 @@
+//! EVAL and FCALL: a script joins the connection's batch like any other command.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith::command::{Command, Reply};
+use trilith::slot::{range_of_slot, slot_of};
+
+use super::{Connection, Slot};
+use crate::server::backend::Backend;
+use crate::server::cluster::Cluster;
+use crate::server::scripting::{Caller, Invocation};
+
+impl<B: Backend> Connection<B> {
+    /// Takes a script outside of a transaction.
+    pub(super) async fn take_script(&mut self, words: &mut [Bytes]) {
+        match self.invoke(words).await {
+            Ok((command, invocation)) => match self.redirect_script(&command) {
+                Some(moved) => self.refuse(moved),
+                None => {
+                    self.track(std::slice::from_ref(&command));
+                    self.push(command, Slot::Script(self.last, invocation));
+                }
+            },
+            Err(reply) => self.reply(reply),
+        }
+    }
+
+    /// The command that runs a script, and what is to be finished once it is answered.
+    pub(super) async fn invoke(
+        &mut self,
+        words: &mut [Bytes],
+    ) -> Result<(Command, Arc<Invocation>), Reply> {
+        let new = || {
+            Arc::new(Caller::new(
+                &self.shared,
+                &self.client.entry,
+                self.backend.clone(),
+            ))
+        };
+        let caller = Arc::clone(self.caller.get_or_insert_with(new));
+        let invocation =
+            Arc::new(Invocation::new(words, &mut self.client, caller, &self.backend).await?);
+        Ok((Command::script(invocation.clone()), invocation))
+    }
+
+    /// Scripts are not forwarded: where this node has no replica of the keys, even a plain client is redirected.
+    pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
+        self.redirect(command).or_else(|| {
+            let range = range_of_slot(slot_of(command.keys().next()?));
+            match self.backend.cluster()?.holds(range.into()) {
+                true => None,
+                false => self.move_to_master(command),
+            }
+        })
+    }
+}

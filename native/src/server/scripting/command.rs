@@ -1,0 +1,215 @@
+//! The commands SCRIPT and FUNCTION.
+
+use bytes::Bytes;
+use trilith::archive::rdb::{NotRestored, dump_libraries, read_libraries};
+use trilith::command::{Reply, pattern, subcommand};
+
+use super::cache::SentBy;
+use super::libraries::{self, Loaded, Removes};
+use super::running::Kind;
+use super::{Scripts, failed};
+use crate::script::{Function, Library};
+use crate::server::backend::Backend;
+
+const ENGINE: &str = "LUA";
+
+fn is(word: &[u8], name: &str) -> bool {
+    word.eq_ignore_ascii_case(name.as_bytes())
+}
+
+fn is_flush_mode(words: &[Bytes]) -> bool {
+    words.len() <= 1 && words.iter().all(|how| is(how, "sync") || is(how, "async"))
+}
+
+fn fields(pairs: impl IntoIterator<Item = (&'static str, Reply)>) -> Reply {
+    let pairs = pairs
+        .into_iter()
+        .map(|(name, value)| (Reply::fixed(name), value));
+    Reply::Map(pairs.collect())
+}
+
+fn number(number: impl TryInto<i64>) -> Reply {
+    Reply::Int(number.try_into().unwrap_or(i64::MAX))
+}
+
+/// Answers SCRIPT; `words` are all of it.
+pub async fn answer_script(words: &[Bytes], scripts: &Scripts) -> Result<Reply, Reply> {
+    let row = subcommand(words)?;
+    Ok(match (row.name, &words[2..]) {
+        ("load", [body]) => Reply::text(scripts.cache.load(body, SentBy::Load).await?.sha()),
+        ("exists", digests) => {
+            let exists = |digest: &Bytes| Reply::Int(scripts.cache.get(digest).is_some().into());
+            Reply::Array(digests.iter().map(exists).collect())
+        }
+        ("flush", how) if is_flush_mode(how) => {
+            scripts.cache.flush();
+            Reply::OK
+        }
+        ("flush", _) => failed("SCRIPT FLUSH only support SYNC|ASYNC option"),
+        ("kill", _) => scripts.running.kill(Kind::Script),
+        ("debug", [mode]) if is(mode, "no") => Reply::OK,
+        ("debug", [mode]) if is(mode, "yes") || is(mode, "sync") => {
+            failed("there is no debugger for scripts")
+        }
+        ("debug", _) => failed("Use SCRIPT DEBUG YES/SYNC/NO"),
+        _ => row.help(),
+    })
+}
+
+/// Answers FUNCTION; `words` are all of it.
+pub async fn answer_function(
+    words: &[Bytes],
+    scripts: &Scripts,
+    backend: &impl Backend,
+) -> Result<Reply, Reply> {
+    let row = subcommand(words)?;
+    let libraries = &scripts.libraries;
+    Ok(match (row.name, &words[2..]) {
+        ("load", [options @ .., code]) => {
+            let removes = load_policy(options)?;
+            let added = libraries::load(vec![code.clone()]).await?;
+            libraries.change(removes, &added, backend).await?;
+            Reply::text(added[0].name())
+        }
+        ("restore", [payload, policy @ ..]) if policy.len() <= 1 => {
+            let removes = restore_policy(policy.first())?;
+            let codes = read_libraries(payload).map_err(|error| match error {
+                NotRestored::Damaged => failed("DUMP payload version or checksum are wrong"),
+                _ => failed("given type is not a function"),
+            })?;
+            libraries
+                .change(removes, &libraries::load(codes).await?, backend)
+                .await?;
+            Reply::OK
+        }
+        ("delete", [name]) => {
+            libraries
+                .change(Removes::One(&String::from_utf8_lossy(name)), &[], backend)
+                .await?;
+            Reply::OK
+        }
+        ("flush", how) if is_flush_mode(how) => {
+            libraries.change(Removes::All, &[], backend).await?;
+            Reply::OK
+        }
+        ("flush", [_]) => failed("FUNCTION FLUSH only supports SYNC|ASYNC option"),
+        ("dump", _) => {
+            Reply::Bulk(dump_libraries(libraries.current(backend).await.codes.values()).into())
+        }
+        ("list", options) => list(options, &*libraries.current(backend).await)?,
+        ("stats", _) => stats(scripts, &*libraries.current(backend).await),
+        ("kill", _) => scripts.running.kill(Kind::Function),
+        ("help", _) => row.help(),
+        (name, _) => failed(format!(
+            "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
+        )),
+    })
+}
+
+fn load_policy(options: &[Bytes]) -> Result<Removes<'static>, Reply> {
+    match options.iter().find(|option| !is(option, "replace")) {
+        Some(unknown) => Err(failed(format!(
+            "Unknown option given: {}",
+            unknown.escape_ascii()
+        ))),
+        None if options.is_empty() => Ok(Removes::Nothing),
+        None => Ok(Removes::Replaced),
+    }
+}
+
+fn restore_policy(word: Option<&Bytes>) -> Result<Removes<'static>, Reply> {
+    match word {
+        None => Ok(Removes::Nothing),
+        Some(word) if is(word, "append") => Ok(Removes::Nothing),
+        Some(word) if is(word, "replace") => Ok(Removes::Replaced),
+        Some(word) if is(word, "flush") => Ok(Removes::All),
+        Some(_) => Err(failed(
+            "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+        )),
+    }
+}
+
+fn list(options: &[Bytes], loaded: &Loaded) -> Result<Reply, Reply> {
+    let (mut with_code, mut glob) = (false, None);
+    let mut options = options.iter();
+    while let Some(option) = options.next() {
+        if is(option, "withcode") && !with_code {
+            with_code = true;
+        } else if is(option, "libraryname") && glob.is_none() {
+            let given = options
+                .next()
+                .ok_or_else(|| failed("library name argument was not given"))?;
+            glob = Some(given.to_ascii_lowercase());
+        } else {
+            return Err(failed(format!(
+                "Unknown argument {}",
+                option.escape_ascii()
+            )));
+        }
+    }
+    let glob = glob.as_deref().unwrap_or(b"*");
+    let wanted = loaded
+        .by_name
+        .iter()
+        .filter(|(name, _)| pattern::matches(glob, name.to_ascii_lowercase().as_bytes()));
+    Ok(Reply::Array(
+        wanted
+            .map(|(_, library)| describe(library, with_code))
+            .collect(),
+    ))
+}
+
+fn describe(library: &Library, with_code: bool) -> Reply {
+    let function = |function: &Function| {
+        let flags = function
+            .flags
+            .names()
+            .map(|name| Reply::Simple(name.into()));
+        fields([
+            ("name", Reply::text(function.name.clone())),
+            (
+                "description",
+                function
+                    .description
+                    .clone()
+                    .map_or(Reply::Null, Reply::Bulk),
+            ),
+            ("flags", Reply::Set(flags.collect())),
+        ])
+    };
+    let always = [
+        ("library_name", Reply::text(library.name())),
+        ("engine", Reply::fixed(ENGINE)),
+        (
+            "functions",
+            Reply::Array(library.functions().iter().map(function).collect()),
+        ),
+    ];
+    let code = with_code.then(|| ("library_code", Reply::Bulk(library.code().clone())));
+    fields(always.into_iter().chain(code))
+}
+
+fn stats(scripts: &Scripts, loaded: &Loaded) -> Reply {
+    let running = scripts
+        .running
+        .oldest(Kind::Function)
+        .map_or(Reply::Null, |run| {
+            fields([
+                ("name", Reply::Bulk(run.words[1].clone())),
+                (
+                    "command",
+                    Reply::Array(run.words.iter().cloned().map(Reply::Bulk).collect()),
+                ),
+                ("duration_ms", number(run.began.elapsed().as_millis())),
+            ])
+        });
+    let (libraries, functions) = loaded.counts();
+    let counts = fields([
+        ("libraries_count", number(libraries)),
+        ("functions_count", number(functions)),
+    ]);
+    fields([
+        ("running_script", running),
+        ("engines", fields([(ENGINE, counts)])),
+    ])
+}

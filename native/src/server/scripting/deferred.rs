@@ -1,0 +1,79 @@
+//! What a run of a script does outside the store. It is held back until the script is answered.
+
+use trilith::command::Reply;
+
+use super::Caller;
+use crate::bus::Published;
+use crate::script::Stopped;
+use crate::server::backend::Backend;
+use crate::server::live::Setting;
+use crate::server::messages;
+
+#[derive(Debug)]
+pub(super) enum Effect {
+    Publish(Published),
+    /// `redis.log`, with a level from 0, debug, to 3, warning.
+    Log(u8, String),
+    /// A line for MONITOR.
+    Monitor(String),
+    /// An entry for ACL LOG.
+    Denial {
+        reason: &'static str,
+        object: String,
+    },
+}
+
+/// The effects of one run.
+#[derive(Debug, Default)]
+pub(super) struct Deferred {
+    effects: Vec<Effect>,
+    bytes: usize,
+    /// The error that the script itself has ended with: it keeps its writes, unlike one of the store or of a limit.
+    pub(super) own_error: Option<Reply>,
+}
+
+impl Deferred {
+    /// Adds an effect, unless all of them would take more than `bytes_max`.
+    pub(super) fn push(&mut self, effect: Effect, bytes_max: usize) -> Result<(), Stopped> {
+        let bytes = match &effect {
+            Effect::Publish(published) => published.channel.len() + published.message.len(),
+            Effect::Log(_, text) | Effect::Monitor(text) | Effect::Denial { object: text, .. } => {
+                text.len()
+            }
+        };
+        if self.bytes + size_of::<Effect>() + bytes > bytes_max {
+            return Err(Stopped::Memory);
+        }
+        self.bytes += size_of::<Effect>() + bytes;
+        self.effects.push(effect);
+        Ok(())
+    }
+
+    /// Carries the effects out, if the script's reply shows that the run counts.
+    pub(super) fn release(self, reply: &Reply, caller: &Caller, backend: &impl Backend) {
+        if reply.is_error() && self.own_error.as_ref() != Some(reply) {
+            return;
+        }
+        let Caller { shared, entry, .. } = caller;
+        for effect in self.effects {
+            match effect {
+                Effect::Publish(published) => {
+                    if let Reply::Error(error) = messages::publish(&published, shared, backend) {
+                        tracing::warn!(%error, "a script's message is not published");
+                    }
+                }
+                Effect::Log(0 | 1, text) => tracing::debug!(text, "a script logs"),
+                Effect::Log(2, text) => tracing::info!(text, "a script logs"),
+                Effect::Log(_, text) => tracing::warn!(text, "a script logs"),
+                Effect::Monitor(line) => {
+                    let most = shared.live.size(Setting::PubSubBufferLimit);
+                    shared.clients.tell_monitors(&line, most);
+                }
+                Effect::Denial { reason, object } => {
+                    let client = entry.describe(shared.clients.now_s());
+                    shared.note_refusal("lua", reason, object, &entry.facts().user, client);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! `redis.call`: which commands a script may run, and those that the store does not answer.
+
+use bytes::Bytes;
+use trilith::command::table::find;
+use trilith::command::{
+    Calls, Command, Flag, Interrupt, Parsed, Reply, Session, Spec, answer_command, check_database,
+    subcommand,
+};
+use trilith::slot::slot_of;
+
+use super::deferred::{Deferred, Effect};
+use super::{Invocation, failed};
+use crate::script::{Host, Stopped};
+use crate::server::access::Refusal;
+use crate::server::attention::Cause;
+use crate::server::{databases, memory, messages, session, watch};
+
+const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
+const WRONG_ARITY: Reply =
+    Reply::error("ERR Wrong number of args calling Redis command from script");
+const NOT_ALLOWED: Reply = Reply::error("ERR This Redis command is not allowed from script");
+const READ_ONLY: Reply = Reply::error("ERR Write commands are not allowed from read-only scripts.");
+
+/// Lines for logs and monitors are dropped once the effects of a run take so much.
+const NOTES_BYTES_MAX: usize = 1 << 20;
+
+/// The server as one run of a script sees it.
+pub(super) struct ScriptHost<'a, 'b, 'c> {
+    pub(super) invocation: &'a Invocation,
+    pub(super) calls: &'a mut Calls<'b, 'c>,
+    /// SELECT in a script holds until its end.
+    pub(super) database: u8,
+    pub(super) deferred: Deferred,
+    /// What its messages may take.
+    pub(super) memory_bytes: usize,
+    /// The reason behind [`Stopped::Host`].
+    pub(super) interrupt: Option<Interrupt>,
+}
+
+impl Host for ScriptHost<'_, '_, '_> {
+    fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped> {
+        let spec = match self.admit(words) {
+            Ok(spec) => spec,
+            Err(refusal) => return Ok(refusal),
+        };
+        if self
+            .invocation
+            .caller
+            .shared
+            .attention
+            .is_for(Cause::Monitor)
+        {
+            self.note(Effect::Monitor(watch::line(words, self.database, None)));
+        }
+        match spec.parse(words) {
+            Ok(Parsed::Store(command)) if command.is_write() && self.invocation.is_read_only => {
+                Ok(READ_ONLY)
+            }
+            Ok(Parsed::Store(command)) if command.may_block() && spec.name.starts_with("xread") => {
+                Ok(failed(format!(
+                    "{} command is not allowed with BLOCK option from scripts",
+                    spec.name
+                )))
+            }
+            Ok(Parsed::Store(command)) => self.run(command),
+            Ok(Parsed::Session(session)) => self.answer(session, words),
+            Err(reply) => Ok(reply),
+        }
+    }
+
+    fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
+        Some(self.denial(find(words.first()?)?, words).is_none())
+    }
+
+    fn log(&mut self, level: u8, message: &[u8]) {
+        self.note(Effect::Log(
+            level,
+            String::from_utf8_lossy(message).into_owned(),
+        ));
+    }
+}
+
+impl ScriptHost<'_, '_, '_> {
+    /// The row of a command that the script may run.
+    fn admit(&mut self, words: &[Bytes]) -> Result<&'static Spec, Reply> {
+        let spec = words.first().and_then(|name| find(name)).ok_or(UNKNOWN)?;
+        let flags = match words.get(1) {
+            _ if !spec.accepts(words.len()) => return Err(WRONG_ARITY),
+            // A command without flags exists for its subcommands only.
+            Some(name) if spec.flags.is_empty() => {
+                spec.subcommand(name).ok_or(UNKNOWN)?;
+                subcommand(words).map_err(|_| WRONG_ARITY)?.flags
+            }
+            _ => spec.flags,
+        };
+        if flags.contains(&Flag::NoScript) {
+            return Err(NOT_ALLOWED);
+        }
+        if let Some(Refusal::Denied { reason, object, .. }) = self.denial(spec, words) {
+            self.note(Effect::Denial { reason, object });
+            let what = match reason {
+                "key" => "access at least one of the keys mentioned in the command arguments",
+                "channel" => "publish to the channel mentioned in the command",
+                _ => "run this command or subcommand",
+            };
+            return Err(failed(format!(
+                "The user executing the script can't {what}"
+            )));
+        }
+        let writes = || {
+            flags.contains(&Flag::Write) || matches!(spec.name, "publish" | "spublish" | "pfcount")
+        };
+        if self.invocation.is_read_only && writes() {
+            return Err(READ_ONLY);
+        }
+        Ok(spec)
+    }
+
+    fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Refusal> {
+        let Invocation { caller, pass, .. } = self.invocation;
+        caller.shared.access.deny(pass.as_ref()?, spec, words)
+    }
+
+    fn note(&mut self, effect: Effect) {
+        // A script does not fail for being watched.
+        let _dropped = self.deferred.push(effect, NOTES_BYTES_MAX);
+    }
+
+    fn stop(&mut self, interrupt: Interrupt) -> Stopped {
+        self.interrupt = Some(interrupt);
+        Stopped::Host
+    }
+
+    fn run(&mut self, command: Command) -> Result<Reply, Stopped> {
+        let called = self.calls.call(&command.in_database(self.database));
+        called.map_err(|interrupt| self.stop(interrupt))
+    }
+
+    /// Answers a command about the connection or the server.
+    fn answer(&mut self, session: Session, words: &[Bytes]) -> Result<Reply, Stopped> {
+        let caller = &self.invocation.caller;
+        let channels = &caller.shared.channels;
+        Ok(match (session, &words[1..]) {
+            (Session::Ping, []) => Reply::Simple("PONG".into()),
+            (Session::Ping | Session::Echo, [message]) => Reply::Bulk(message.clone()),
+            (Session::Ping, _) => Reply::wrong_arity("ping"),
+            (Session::Time, _) => session::time(),
+            (Session::Command, _) => answer_command(words),
+            (Session::PubSub, _) => messages::tell(words, channels),
+            (Session::SwapDb, [first, second]) => databases::swap(first, second),
+            (Session::Select, [database]) => match check_database(database) {
+                Ok(database) => {
+                    self.database = database;
+                    Reply::OK
+                }
+                Err(reply) => reply,
+            },
+            (Session::Publish | Session::SPublish, _) => {
+                let published = messages::published(session, words);
+                let receivers = channels.receivers(&published);
+                self.deferred
+                    .push(Effect::Publish(published), self.memory_bytes)?;
+                Reply::Int(i64::try_from(receivers).unwrap_or(i64::MAX))
+            }
+            (Session::Cluster, [name, key]) if name.eq_ignore_ascii_case(b"keyslot") => {
+                Reply::Int(slot_of(key).into())
+            }
+            (Session::Memory, [name, key, ..]) if name.eq_ignore_ascii_case(b"usage") => {
+                memory::with_overhead(key, self.run(trilith::command::memory_usage(key.clone()))?)
+            }
+            (Session::Info, sections) if self.calls.may_take_long() => {
+                Reply::Verbatim((caller.info)(sections))
+            }
+            (Session::Info, _) => return Err(self.stop(Interrupt::Slow)),
+            _ => NOT_ALLOWED,
+        })
+    }
+}

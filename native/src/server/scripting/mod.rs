@@ -1,0 +1,40 @@
+//! Lua scripts and functions as clients see them: the cache, the libraries, and what a script may call.
+//!
+//! [`crate::script`] is the interpreter, and the engine makes a run atomic. A script may run several times before one
+//! run counts, so nothing that it does outside the store happens before it is answered.
+
+mod cache;
+mod command;
+mod deferred;
+mod host;
+mod invocation;
+mod libraries;
+mod running;
+
+use trilith::command::Reply;
+
+pub use command::{answer_function, answer_script};
+pub use invocation::{Caller, Invocation};
+
+/// What the scripts of all connections share.
+#[derive(Debug, Default)]
+pub struct Scripts {
+    /// The scripts that EVALSHA can name.
+    pub cache: cache::Cache,
+    /// The libraries of the cluster's map, loaded.
+    pub libraries: libraries::Libraries,
+    /// The scripts that run on threads of their own.
+    pub running: running::Running,
+}
+
+/// Does work of the interpreter that may take too long for a thread that serves clients.
+async fn off_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, Reply> + Send + 'static,
+) -> Result<T, Reply> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.unwrap_or_else(|error| Err(failed(error)))
+}
+
+fn failed(what: impl std::fmt::Display) -> Reply {
+    Reply::Error(format!("ERR {what}").into())
+}

@@ -1,0 +1,130 @@
+//! Scripts that have left the serving threads: they can be seen and killed, and may make the node answer BUSY.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use trilith::command::Reply;
+
+use crate::server::attention::Cause;
+use crate::server::live::{Live, Setting};
+use crate::server::shared::Shared;
+
+/// What a client runs. Each has a KILL of its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    Script,
+    Function,
+}
+
+impl Kind {
+    /// The command that has its KILL.
+    pub(super) fn command(self) -> &'static str {
+        match self {
+            Self::Script => "SCRIPT",
+            Self::Function => "FUNCTION",
+        }
+    }
+
+    fn busy(self) -> Reply {
+        let command = self.command();
+        let text = format!(
+            "BUSY Redis is busy running a script. You can only call {command} KILL or SHUTDOWN NOSAVE."
+        );
+        Reply::Error(text.into())
+    }
+}
+
+/// A script on a thread of its own, over all its attempts.
+#[derive(Debug)]
+pub(super) struct Run {
+    pub(super) kind: Kind,
+    pub(super) words: Vec<Bytes>,
+    pub(super) began: Instant,
+    pub(super) is_killed: AtomicBool,
+}
+
+/// See the module. The oldest is first.
+#[derive(Debug, Default)]
+pub struct Running(Mutex<Vec<Arc<Run>>>);
+
+/// Keeps a run listed until it is dropped.
+pub(super) struct Listed<'a> {
+    run: &'a Arc<Run>,
+    shared: &'a Shared,
+}
+
+impl<'a> Listed<'a> {
+    pub(super) fn new(run: &'a Arc<Run>, shared: &'a Shared) -> Self {
+        let mut runs = shared.scripts.running.0.lock();
+        runs.push(Arc::clone(run));
+        run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
+        shared
+            .attention
+            .set(Cause::Script, busy_after(&shared.live).is_some());
+        Self { run, shared }
+    }
+}
+
+impl Drop for Listed<'_> {
+    fn drop(&mut self) {
+        let mut runs = self.shared.scripts.running.0.lock();
+        runs.retain(|run| !Arc::ptr_eq(run, self.run));
+        if runs.is_empty() {
+            self.shared.attention.set(Cause::Script, false);
+        }
+    }
+}
+
+/// How long a script runs before clients are answered BUSY. `None` for never, also if it is ended by then.
+fn busy_after(live: &Live) -> Option<Duration> {
+    Some(duration(live, Setting::BusyReplyThreshold))
+        .filter(|after| *after < duration(live, Setting::ScriptTimeLimit))
+}
+
+/// A setting in milliseconds, of which 0 stands for never.
+pub(super) fn duration(live: &Live, setting: Setting) -> Duration {
+    Duration::from_millis(match live.get(setting) {
+        0 => u32::MAX.into(),
+        time_ms => time_ms.unsigned_abs(),
+    })
+}
+
+impl Running {
+    /// The refusal of other commands, while a script has run for longer than `busy-reply-threshold`.
+    pub fn busy(&self, live: &Live) -> Option<Reply> {
+        let threshold = busy_after(live)?;
+        let runs = self.0.lock();
+        let late = runs
+            .iter()
+            .find(|run| run.began.elapsed() >= threshold && !run.is_killed.load(SeqCst));
+        late.map(|run| run.kind.busy())
+    }
+
+    pub(super) fn oldest(&self, kind: Kind) -> Option<Arc<Run>> {
+        self.0.lock().iter().find(|run| run.kind == kind).cloned()
+    }
+
+    /// Ends all of one kind.
+    pub(super) fn kill(&self, kind: Kind) -> Reply {
+        let runs = self.0.lock();
+        let Some(first) = runs.first() else {
+            return Reply::error("NOTBUSY No scripts in execution right now.");
+        };
+        let mut reply = first.kind.busy();
+        for run in runs.iter().filter(|run| run.kind == kind) {
+            run.is_killed.store(true, SeqCst);
+            reply = Reply::OK;
+        }
+        reply
+    }
+
+    /// Ends all, as the server stops.
+    pub fn kill_all(&self) {
+        for run in self.0.lock().iter() {
+            run.is_killed.store(true, SeqCst);
+        }
+    }
+}
