@@ -65,6 +65,10 @@ pub struct SimArgs {
     #[arg(long, default_value_t = 3)]
     pub queues: u8,
 
+    /// Locks that scripts take and release, each with clients of its own.
+    #[arg(long, default_value_t = 1)]
+    pub locks: u8,
+
     /// Have stores note which keys are in use, and read them back after a restart.
     #[arg(long)]
     pub warm: bool,
@@ -163,6 +167,7 @@ impl SimArgs {
             clients: self.clients,
             think_ms: self.think_ms,
             queues: self.queues,
+            locks: self.locks,
             warm: self.warm,
         })
     }
@@ -305,7 +310,7 @@ fn print(setup: &Setup, report: &Report) {
         (true, None) => "undecided",
     };
     println!(
-        "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} popped; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
+        "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} popped, {} locked; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
         report.seed,
         report.quorum,
         report.simulated_seconds,
@@ -315,6 +320,7 @@ fn print(setup: &Setup, report: &Report) {
         report.lost,
         report.stale,
         report.popped,
+        report.locked,
         report.elections,
         report.snapshots,
         report.recovered,

@@ -98,7 +98,7 @@ fn count(report: &Value, field: &str) -> u64 {
 }
 
 fn assert_promise_holds(row: [&str; 3]) {
-    let (mut acknowledged, mut popped) = (0, 0);
+    let (mut acknowledged, mut popped, mut locked) = (0, 0, 0);
     for (line, report) in run_row(row) {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
         assert!(is_clean, "{line}\n{:#}", report["violations"]);
@@ -110,10 +110,12 @@ fn assert_promise_holds(row: [&str; 3]) {
         );
         acknowledged += count(&report, "acknowledged");
         popped += count(&report, "popped");
+        locked += count(&report, "locked");
     }
     // A cluster that answers nobody keeps every promise.
     assert!(acknowledged > 1_000 * seeds(), "{acknowledged}");
     assert!(popped > 100 * seeds(), "{popped}");
+    assert!(locked > 10 * seeds(), "{locked}");
 }
 
 #[test]

@@ -5,7 +5,7 @@ import type { Plugin } from 'vite';
 const TABLE = new URL('../../docs/commands.md', import.meta.url);
 const MODULE = 'virtual:commands';
 /** Commands of these sections are about a connection or a server: a ring in a page has neither. */
-const ELSEWHERE = ['Connection', 'Cluster', 'Server'];
+const ELSEWHERE = ['Connection', 'Cluster', 'Server', 'Scripting'];
 /** But for these. */
 const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'SELECT'];
 const COLLECTION = /`@(list|set|hash|sortedset|geo|stream)`/;

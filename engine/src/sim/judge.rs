@@ -24,7 +24,7 @@ const LAST_CLIENT: u32 = u32::MAX;
 impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
-        let popped = self.queues.judge(&self.machines, &mut self.world);
+        let done = self.apps.judge(&self.machines, &mut self.world);
         let promises = self.world.setup.promises();
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
@@ -95,7 +95,8 @@ impl Simulation {
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
-            popped,
+            popped: done.popped,
+            locked: done.locked,
             lost: lost.len() as u64,
             unnamed: unnamed.len() as u64,
             stale: stale.len() as u64,

@@ -15,6 +15,7 @@
 //! assert!(report.is_clean(), "{:?}", report.violations);
 //! ```
 
+mod apps;
 pub mod checkers;
 mod clients;
 mod digest;
@@ -29,7 +30,6 @@ pub mod live;
 mod machine;
 mod network;
 mod proposals;
-mod queues;
 mod report;
 mod rot;
 mod runtime;

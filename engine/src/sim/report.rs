@@ -21,6 +21,8 @@ pub struct Report {
     pub acknowledged: u64,
     /// Elements that blocking consumers have received from queues.
     pub popped: u64,
+    /// How often a script has taken a lock.
+    pub locked: u64,
     /// Acknowledged writes that are gone.
     pub lost: u64,
     /// Of these, writes that no lost-writes file lists.

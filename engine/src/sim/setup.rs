@@ -48,6 +48,8 @@ pub struct Setup {
     /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients. With an odd
     /// seed they are stored as large collections.
     pub queues: u8,
+    /// Locks that scripts take and release, each with clients of its own.
+    pub locks: u8,
     /// Stores record which keys are in use, and load them after a restart.
     pub warm: bool,
 }
@@ -69,6 +71,7 @@ impl Default for Setup {
             clients: 12,
             think_ms: 40,
             queues: 3,
+            locks: 1,
             warm: false,
         }
     }
@@ -121,7 +124,7 @@ impl Setup {
             Sync::No => "no",
         };
         let mut line = format!(
-            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --arcs {} --clients {} --think-ms {} --queues {} --sync {sync}",
+            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --arcs {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
             self.seed,
             self.millis as f64 / 1000.0,
             self.nodes,
@@ -132,6 +135,7 @@ impl Setup {
             self.clients,
             self.think_ms,
             self.queues,
+            self.locks,
         );
         if self.scenario == Scenario::Grow {
             line.push_str(" --scenario grow");

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
+use super::apps::Apps;
 use super::clients::Clients;
 use super::growth::Growth;
 use super::inflict::Undo;
 use super::machine::{Founding, Machine, contacts, poll_now};
 use super::proposals::Proposals;
-use super::queues::Queues;
 use super::report::Report;
 use super::setup::{Scenario, Setup};
 use super::steward::{Steward, leader_of};
@@ -47,7 +47,7 @@ pub struct Simulation {
     pub(super) world: World,
     pub(super) machines: Vec<Machine>,
     pub(super) clients: Clients,
-    pub(super) queues: Queues,
+    pub(super) apps: Apps,
     pub(super) steward: Steward,
     pub(super) proposals: Proposals,
     /// What to undo when a fault is over.
@@ -122,7 +122,7 @@ impl Simulation {
         }
         let clients = Clients::new(&mut world);
         let mut simulation = Self {
-            queues: Queues::new(clients.workload.keys(), &mut world),
+            apps: Apps::new(clients.workload.keys(), &mut world),
             steward: Steward::default(),
             proposals: Proposals::default(),
             growth: (world.setup.scenario == Scenario::Grow)
@@ -258,7 +258,7 @@ impl Simulation {
                 serial,
                 answer,
             } => self.clients.take(client, serial, *answer, world),
-            Event::Queues => self.queues.step(machines, world),
+            Event::Apps => self.apps.step(machines, world),
             Event::Strike(fault) => self.strike(fault),
             Event::Relent(fault) => self.relent(fault),
             Event::Steward => self.look_around(),
@@ -303,7 +303,7 @@ impl Simulation {
     /// Heals the cluster, and judges the run.
     pub(super) fn conclude(mut self) -> Report {
         self.clients.end();
-        self.queues.end();
+        self.apps.end();
         self.heal();
         let healed_ms = self.await_peace();
         self.judge(healed_ms)
@@ -353,7 +353,7 @@ impl Simulation {
         }
         let mut ranges = self.ranges().into_iter();
         ranges.try_for_each(|range| self.has_settled(range))?;
-        self.queues.are_idle()
+        self.apps.are_idle()
     }
 
     /// A replica with a wrong state that has not been found. One that equals all others, because a leader sent them its

@@ -42,8 +42,8 @@ pub(super) enum Event {
         serial: u64,
         answer: Box<Answer>,
     },
-    /// The clients of queues take their next steps.
-    Queues,
+    /// The clients of applications take their next steps.
+    Apps,
     /// A fault begins.
     Strike(usize),
     /// A fault ends.

@@ -9,6 +9,7 @@ use super::options::invalid;
 use super::record::Part;
 use super::ring::{Due, Ring};
 use super::verdict::is_unknown;
+use crate::command::table::{Group, find};
 use crate::command::{Command, Parsed, Reply, Session, check_database, parse};
 use crate::random::Random;
 use crate::ring::RangeId;
@@ -27,6 +28,8 @@ const PER_S_MOST: u32 = 10_000;
 /// The longest value that a load writes.
 const VALUE_BYTES_MOST: u32 = 64 << 10;
 
+const NO_SCRIPTS: Reply =
+    Reply::error("scripts and functions need a server: a ring in a page has no Lua");
 const REFUSED: Reply = Reply::error("REFUSED nobody takes connections there: nothing was done");
 const BROKEN_READ: Reply = Reply::error("BROKEN the connection broke before the answer came");
 const BROKEN_WRITE: Reply =
@@ -104,6 +107,10 @@ impl Clients {
     }
 }
 
+fn is_about_scripts(name: &[u8]) -> bool {
+    find(name).is_some_and(|spec| spec.group == Group::Scripting)
+}
+
 /// The error for words that are no command.
 fn refusal(reply: Reply) -> Error {
     match reply {
@@ -126,6 +133,7 @@ impl Ring {
                 self.answer_to(id, open, &Reply::OK, None);
                 Ok(id)
             }
+            Parsed::Session(_) if is_about_scripts(&words[0]) => Err(refusal(NO_SCRIPTS)),
             Parsed::Session(_) => Err(refusal(Reply::error(
                 "this command is about a connection, and there are none",
             ))),

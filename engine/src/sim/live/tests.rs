@@ -431,3 +431,9 @@ fn a_pop_waits_in_the_database_that_was_selected() {
     );
     assert!(ring.act("ask 1 0/0 SELECT 16".parse().unwrap()).is_err());
 }
+
+#[test]
+fn scripts_are_refused_with_the_reason() {
+    let refused = ring("nodes=3").act("ask 1 0/0 EVAL return 0".parse().unwrap());
+    assert!(refused.unwrap_err().to_string().contains("has no Lua"));
+}

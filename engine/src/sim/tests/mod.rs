@@ -1,5 +1,5 @@
+mod apps;
 mod grow;
-mod queues;
 mod regressions;
 mod rows;
 

@@ -3,10 +3,11 @@
 use super::super::steward::leader_of;
 use super::*;
 
-/// Without queues, whose clients would change the course of these runs.
+/// Without queues and locks, whose clients would change the course of these runs.
 fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     Setup {
         queues: 0,
+        locks: 0,
         ..super::setup(seed, row, faults)
     }
 }

@@ -1,4 +1,4 @@
-//! Lists as queues. Every other run has them too, and checks them.
+//! Lists as queues, and locks that scripts take. Every other run has them too, and checks them.
 
 use super::*;
 
@@ -6,6 +6,7 @@ fn only_queues(seed: u64, faults: &[FaultKind]) -> Setup {
     Setup {
         clients: 0,
         queues: 9,
+        locks: 0,
         ..setup(seed, (3, 2, 2), faults)
     }
 }
@@ -30,4 +31,26 @@ fn a_broken_wake_up_is_noticed() {
     });
     let is_stuck = |what: &String| what.ends_with("waits beside an element");
     assert!(report.violations.iter().any(is_stuck), "{report:#?}");
+}
+
+#[test]
+fn scripts_are_atomic_in_a_cluster_and_across_the_ranges_of_one_node() {
+    let faults = [
+        FaultKind::Crash,
+        FaultKind::Power,
+        FaultKind::Partition,
+        FaultKind::Delay,
+    ];
+    for (nodes, row) in [(5, (3, 2, 2)), (1, (1, 1, 1))] {
+        for seed in [1, 2] {
+            let report = keeps_its_promise(Setup {
+                nodes,
+                clients: 0,
+                queues: 0,
+                locks: 8,
+                ..setup(seed, row, &faults)
+            });
+            assert!(report.locked > 10, "{report:#?}");
+        }
+    }
 }

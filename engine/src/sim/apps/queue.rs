@@ -1,18 +1,25 @@
-//! One queue of the workload: the commands that its clients send, and what their replies mean.
+//! A list as a queue, with a producer and blocking consumers.
+//!
+//! When the faults have ended, a consumer is cancelled only once its queue is empty. So one that waits beside an
+//! element keeps the run from healing, which is a violation.
 
 use std::ops::Range;
 
-use bytes::Bytes;
-
-use crate::command::{Command, Parsed, Reply, parse, parse_integer};
+use super::{App, Done, Read, command, numbers_in};
+use crate::command::{Command, Reply};
 use crate::random::Random;
-use crate::ring::RangeId;
-use crate::sim::checkers::queue::QueueHistory;
+use crate::sim::TestRuntime;
+use crate::sim::checkers::queue::{Fault, QueueHistory, check};
 use crate::sim::keys::Slot;
+
+/// The first client is the producer.
+const CLIENTS: usize = 4;
+/// One step in this many cancels a waiting consumer.
+const CANCEL_ONE_IN: u64 = 200;
 
 /// How a queue is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Usage {
+enum Usage {
     /// Several consumers pop, with timeouts and cancellations; elements come in bursts.
     Shared,
     /// The same, but consumers move elements to a second list. That grows, and shows what unknown pops have done.
@@ -23,7 +30,7 @@ pub(super) enum Usage {
 
 /// What a request does.
 #[derive(Clone, Debug)]
-pub(super) enum Intent {
+enum Intent {
     Push(Range<u64>),
     /// Pops at most this many elements.
     Pop(usize),
@@ -31,10 +38,11 @@ pub(super) enum Intent {
 
 /// See the module.
 pub(super) struct Queue {
-    pub(super) usage: Usage,
-    pub(super) range: RangeId,
-    pub(super) key: String,
-    pub(super) history: QueueHistory,
+    usage: Usage,
+    /// The open request of each client.
+    open: [Option<Intent>; CLIENTS],
+    key: String,
+    history: QueueHistory,
     database: u8,
     next_element: u64,
     /// An element was pushed, and no pop has ended since.
@@ -45,7 +53,7 @@ impl Queue {
     pub(super) fn new(number: usize, slot: &Slot) -> Self {
         Self {
             usage: [Usage::Shared, Usage::Reliable, Usage::Handoff][number % 3],
-            range: slot.range,
+            open: Default::default(),
             key: format!("{{{}}}queue-{number}", slot.tag),
             history: QueueHistory::default(),
             database: (number % 2) as u8,
@@ -55,25 +63,21 @@ impl Queue {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut words: Vec<Bytes> = line.split(' ').map(|word| word.to_owned().into()).collect();
-        match parse(&mut words) {
-            Ok(Parsed::Store(command)) => command.in_database(self.database),
-            other => unreachable!("the workload's own command {line} is refused: {other:?}"),
-        }
+        command(line).in_database(self.database)
     }
 
     /// Reads the elements that wait.
-    pub(super) fn read_remaining(&self) -> Command {
+    fn read_remaining(&self) -> Command {
         self.command(&format!("LRANGE {} 0 -1", self.key))
     }
 
     /// Reads the elements that were moved.
-    pub(super) fn read_moved(&self) -> Command {
+    fn read_moved(&self) -> Command {
         self.command(&format!("LRANGE {}-moved 0 -1", self.key))
     }
 
     /// The producer's next request, if it has one.
-    pub(super) fn draw_push(&mut self, random: &mut Random) -> Option<(Intent, Command)> {
+    fn draw_push(&mut self, random: &mut Random) -> Option<(Intent, Command)> {
         let count = match self.usage {
             Usage::Handoff if self.is_pending => return None,
             Usage::Shared if random.below(16) == 0 => 1 + random.below(40),
@@ -90,7 +94,7 @@ impl Queue {
     }
 
     /// A consumer's next request.
-    pub(super) fn draw_pop(&self, random: &mut Random) -> (Intent, Command) {
+    fn draw_pop(&self, random: &mut Random) -> (Intent, Command) {
         let key = &self.key;
         let timeout = ["0", "0", "0.5", "0.02"][random.index(4)];
         let (count, line) = match self.usage {
@@ -104,9 +108,42 @@ impl Queue {
         };
         (Intent::Pop(count), self.command(&line))
     }
+}
 
-    /// Records a request that has ended; without a reply, its outcome is unknown.
-    pub(super) fn record(&mut self, intent: Intent, time_us: Range<u64>, reply: Option<&Reply>) {
+impl App for Queue {
+    fn name(&self) -> &str {
+        &self.key
+    }
+
+    fn clients(&self) -> usize {
+        if self.usage == Usage::Handoff {
+            2
+        } else {
+            CLIENTS
+        }
+    }
+
+    fn draw(&mut self, client: usize, random: &mut Random, _: &TestRuntime) -> Option<Command> {
+        let (intent, command) = match client {
+            0 => self.draw_push(random)?,
+            _ => self.draw_pop(random),
+        };
+        self.open[client] = Some(intent);
+        Some(command)
+    }
+
+    fn cancels(&self, random: &mut Random) -> bool {
+        self.usage != Usage::Handoff && random.below(CANCEL_ONE_IN) == 0
+    }
+
+    fn is_drained(&self, read: Read<'_>) -> bool {
+        read(&self.read_remaining()).is_some_and(|elements| elements.is_empty())
+    }
+
+    fn record(&mut self, client: usize, time_us: Range<u64>, reply: Option<&Reply>) {
+        let Some(intent) = self.open[client].take() else {
+            return;
+        };
         self.is_pending &= matches!(reply, Some(Reply::Int(_)));
         let history = &mut self.history;
         match (intent, reply) {
@@ -120,23 +157,24 @@ impl Queue {
             (Intent::Pop(count), None) => history.unknown_pops += count,
             (Intent::Pop(_), Some(reply)) => {
                 history.popped.extend(
-                    elements_of(reply)
+                    numbers_in(reply)
                         .into_iter()
                         .map(|element| (element, time_us.clone())),
                 );
             }
         }
     }
-}
 
-/// The elements in a reply: they are numbers, and keys are not.
-pub(super) fn elements_of(reply: &Reply) -> Vec<u64> {
-    match reply {
-        Reply::Array(replies) => replies.iter().flat_map(elements_of).collect(),
-        Reply::Bulk(word) => parse_integer(word)
-            .map(i64::cast_unsigned)
-            .into_iter()
-            .collect(),
-        _ => Vec::new(),
+    fn judge(&mut self, read: Read<'_>, promises: bool) -> Vec<String> {
+        self.history.remaining = read(&self.read_remaining()).unwrap_or_default();
+        self.history.moved = read(&self.read_moved()).filter(|_| self.usage == Usage::Reliable);
+        let mut faults = check(&self.history);
+        // Where acknowledged writes may be lost, so may pops: their elements come again.
+        faults.retain(|fault| promises || matches!(fault, Fault::Invented(_)));
+        faults.iter().map(|fault| format!("{fault:?}")).collect()
+    }
+
+    fn count(&self, done: &mut Done) {
+        done.popped += self.history.popped.len() as u64;
     }
 }
