@@ -7,11 +7,13 @@ use super::machine::Machine;
 use super::wire::{Node, Said, Wire};
 use super::workload::{Ask, Wish, Workload};
 use super::world::{Answer, Event, World};
+use crate::archive::rdb;
 use crate::command::{Command, Reply};
 use crate::random::Random;
 use crate::ring::{NodeId, RangeId, RequestId};
 use crate::sorted::SortedMap;
-use crate::{Result, Runtime, Work};
+use crate::storage::{MemoryStorage, Writer};
+use crate::{Durability, Object, Result, Runtime, Storage, Work};
 
 /// How long a client waits for an answer.
 const PATIENCE_US: u64 = 1_200_000;
@@ -335,19 +337,35 @@ fn named(node: &Node, range: RangeId) -> Option<NodeId> {
     route.filter(|&node| is_known && node != view.me)
 }
 
-/// Every key of a range with its value, all at one moment.
+/// Every string of a range with its key, all at one moment: a backup, read back.
 async fn scan(node: &Node, range: RangeId) -> Result<Reply> {
-    let mut pinned = node.backup(range).await?;
+    let file = back_up(node, range).await?;
+    let (storage, object) = (MemoryStorage::new(), Object::Archive("range.rdb".into()));
+    let mut writer = storage.create(object.clone()).await?;
+    let len = writer.append(&file)?;
+    writer.settle(len, Durability::Written).await?;
+    let mut reader = rdb::Reader::open(storage.open(object.clone()).await?, object).await?;
     let mut words = Vec::new();
-    loop {
-        let part = pinned.next(1 << 10).await?;
-        if part.is_empty() {
-            return Ok(Reply::Array(words));
+    while let Some(item) = reader.next().await? {
+        if let rdb::Item::Entry { key, value, .. } = item {
+            words.extend([key, value].map(|word| Reply::Bulk(word.to_vec().into())));
         }
-        words.extend(
-            part.into_iter()
-                .flat_map(|pair| [pair.key, pair.value])
-                .map(Reply::Bulk),
-        );
+    }
+    Ok(Reply::Array(words))
+}
+
+/// A range as an RDB file.
+async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
+    let mut pinned = node.backup(range).await?;
+    let mut encoder = rdb::Encoder::new(rdb::EncodeOptions::default())?;
+    let mut file = Vec::new();
+    encoder.header(&mut file, &[], rdb::Sizes::default());
+    loop {
+        let part = pinned.next_rdb(1 << 10).await?;
+        if part.bytes.is_empty() {
+            encoder.end(&mut file);
+            return Ok(file);
+        }
+        encoder.items(&mut file, &part.bytes);
     }
 }

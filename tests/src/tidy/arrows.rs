@@ -30,7 +30,7 @@ const MAY_USE: [(&str, &[&str]); 11] = [
         "restore",
         &["archive", "collection", "command", "db", "ring"],
     ),
-    ("sim", &["collection", "ring", "command", "db"]),
+    ("sim", &["archive", "collection", "ring", "command", "db"]),
 ];
 
 /// The modules at the crate's top that `line` names, seen from a file whose own module path is `depth`
