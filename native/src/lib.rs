@@ -13,6 +13,8 @@ pub mod bus;
 #[cfg(feature = "server")]
 mod credentials;
 pub mod files;
+#[cfg(feature = "operate")]
+pub mod follow;
 #[cfg(feature = "server")]
 mod log_limit;
 #[cfg(feature = "operate")]

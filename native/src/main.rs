@@ -34,6 +34,7 @@ fn main() -> ExitCode {
         Some(Action::CheckArchive(args)) => return done(archive::check(&args)),
         Some(Action::Restore(args)) => return done(archive::restore(&args)),
         Some(Action::Import(args)) => return done(archive::import(&args)),
+        Some(Action::Follow(args)) => return done(trilith_server::follow::follow(&args)),
         Some(Action::Export(args)) => return done(archive::export(&args)),
         Some(Action::Verify(args)) => return done(maintain::verify(&args)),
         Some(Action::Checkpoint(args)) => return done(maintain::checkpoint(&args)),

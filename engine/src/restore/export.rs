@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::report::Progress;
 use crate::archive::rdb::{self, Sizes, Written};
 use crate::db::{KeyWalk, Pin, Range, RdbItems, RdbPart};
@@ -20,13 +22,14 @@ pub struct Exported {
     pub expired: u64,
 }
 
-/// Writes all live keys of a store, as they are at one moment, to the file `name` of the archive in `to`. `seconds` is
-/// the time of that moment. Progress is reported in bytes written; the total is not known.
+/// Writes the code of `libraries` and all keys of a store that are alive at `now_ms` to the file `name` of the archive
+/// in `to`. Progress is reported in bytes written; the total is not known.
 ///
 /// # Errors
 /// Those of both storages.
 pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     store: &RangeStore<S, R>,
+    libraries: &[Bytes],
     to: T,
     name: &str,
     options: rdb::EncodeOptions,
@@ -44,6 +47,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     let walk = KeyWalk::new(Arc::clone(core), Pin::unexpired(core), Range::all());
     let mut items = RdbItems::new(walk, options, now_ms);
     let mut writer = rdb::Writer::create(to, name, options, &aux, sizes).await?;
+    writer.items(&rdb::library_items(libraries), 0).await?;
     let (mut told, mut part) = (Progress::default(), RdbPart::default());
     loop {
         match items.next(&mut part, PART_BYTES).await {

@@ -215,6 +215,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                         self.collection(&key, deadline_ms, rdb).await?;
                     }
                 }
+                rdb::Item::Library { code } if self.interpreter.libraries.add(code) => {}
                 other => self.skip(&other)?,
             }
         }
@@ -254,7 +255,9 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 interpreter.unsupported(&format!("type {kind}"), &key.to_string())?;
                 interpreter.mark_unknown(&key);
             }
-            rdb::Item::Functions { .. } => interpreter.pass_over("library of functions"),
+            rdb::Item::Library { .. } | rdb::Item::Functions { .. } => {
+                interpreter.pass_over("library of functions")
+            }
             rdb::Item::Module { name, .. } => {
                 interpreter.pass_over(&format!(
                     "data of module {}",

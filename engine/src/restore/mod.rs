@@ -12,6 +12,7 @@
 mod export;
 mod gather;
 mod interpret;
+mod libraries;
 mod load;
 mod log;
 mod mend;
@@ -29,6 +30,8 @@ mod tests;
 
 pub use export::{Exported, export_rdb};
 pub use gather::Gathered;
+pub use interpret::{as_clients_send_it, written_keys};
+pub use libraries::Libraries;
 pub use load::{Options, load_aof, load_rdb};
 pub use log::{Depth, Log};
 pub use mend::{Mended, mend, sound_bytes};

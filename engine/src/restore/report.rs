@@ -1,5 +1,6 @@
 //! Reports on what was loaded from which file.
 
+use super::Libraries;
 use super::ranges::Ranges;
 use crate::archive::aof::{Covered, Positions, Tear};
 use crate::sorted::{SortedMap, SortedSet};
@@ -65,6 +66,8 @@ pub struct FileReport {
 pub struct Report {
     /// Each file, in the order in which they were read.
     pub files: Vec<FileReport>,
+    /// The libraries of functions, which no sink gets.
+    pub libraries: Libraries,
     /// Keys that were left out because they have expired since.
     pub expired: u64,
     /// The last second in what was loaded.

@@ -62,7 +62,10 @@ impl SnapshotCounts {
             rdb::Item::Functions { .. } => self.add_unsupported("functions"),
             rdb::Item::Module { .. } => self.add_unsupported("module data"),
             rdb::Item::Other { what, .. } => self.add_unsupported(what),
-            rdb::Item::Aux { .. } | rdb::Item::Select(_) | rdb::Item::Sizes(_) => {}
+            rdb::Item::Aux { .. }
+            | rdb::Item::Library { .. }
+            | rdb::Item::Select(_)
+            | rdb::Item::Sizes(_) => {}
         }
     }
 

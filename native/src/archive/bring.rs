@@ -47,13 +47,16 @@ impl Bringing<'_> {
         }
         let is_new = destination.is_empty();
         let loaded = load(self.from, &source, self.wanted, &mut destination).await;
-        let mut said = Vec::new();
+        let mut said = match &loaded {
+            Ok(report) => destination.install(&report.libraries).await,
+            Err(_) => Vec::new(),
+        };
         let loaded = match (loaded, &carried, &destination) {
             (Ok(report), Some(carried), Destination::Directory { node, .. }) => {
                 let settled = carried.apply_to_node(node, self.carried).await;
                 settled
                     .map(|done| {
-                        said = done;
+                        said.extend(done);
                         report
                     })
                     .map_err(|error| super::restore::failed(&source, &error))
@@ -65,7 +68,7 @@ impl Bringing<'_> {
         if let (Some(carried), Some(address)) = (&carried, &address) {
             // What was there before does not count.
             keys = report.items().saturating_sub(report.expired);
-            said = carried.apply_to_cluster(address, is_new, self.carried);
+            said.extend(carried.apply_to_cluster(address, is_new, self.carried));
         }
         if self.in_json {
             let mut json = show::report_json(&source, &report, keys);

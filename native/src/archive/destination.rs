@@ -3,7 +3,8 @@
 use std::path::PathBuf;
 
 use trilith::command::{Command, Reply};
-use trilith::restore::Sink;
+use trilith::restore::{Libraries, Sink};
+use trilith::ring::meta::{LibraryChange, Proposal};
 
 use super::live::Live;
 use super::node::{self, Draft, Node};
@@ -98,6 +99,37 @@ impl Destination {
                 "Start a new one, as what is restored is to have the keys of that moment and no others",
             )),
         }
+    }
+
+    /// Installs libraries of functions. Returns what was done, in words.
+    pub async fn install(&mut self, libraries: &Libraries) -> Vec<String> {
+        let names: Vec<&str> = libraries.iter().map(|(name, _)| name).collect();
+        if names.is_empty() {
+            return Vec::new();
+        }
+        let refusals = match self {
+            Self::Server(live) => super::libraries::load(&mut live.connection, libraries)
+                .map_err(|error| in_words(&error)),
+            Self::Directory { node, .. } => {
+                let changes = libraries.iter().map(|(name, code)| LibraryChange {
+                    name: name.into(),
+                    before: None,
+                    after: Some(code.to_vec().into()),
+                });
+                let proposed = node.propose(Proposal::Libraries(changes.collect())).await;
+                proposed
+                    .map(|_| Vec::new())
+                    .map_err(|error| error.to_string())
+            }
+        };
+        let refusals = refusals.unwrap_or_else(|why| vec![format!("libraries ({why})")]);
+        let mut said = vec![format!("Libraries of functions: {}.", names.join(", "))];
+        said.extend(
+            refusals
+                .iter()
+                .map(|refusal| format!("NOT loaded: {refusal}.")),
+        );
+        said
     }
 
     /// Ends it: a directory gets its name if all went well. Gives back what came of it, and the number of keys there.

@@ -95,8 +95,15 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     let now_ms = NativeRuntime::new().wall_ms();
     let bar = Bar::unbounded("Exporting");
     let tell = |progress| bar.show(progress);
+    let view = node.view();
+    let libraries: Vec<_> = view
+        .map
+        .iter()
+        .flat_map(|map| map.libraries.values().cloned())
+        .collect();
     export_rdb(
         node.store(),
+        &libraries,
         Folder::new(folder),
         &name,
         options,

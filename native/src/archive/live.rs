@@ -1,32 +1,28 @@
 //! A running server as a sink: commands are sent in batches over its port for clients.
 
-use std::io::{self, Read, Write};
-use std::time::Duration;
+use std::io::{self, Write};
 
 use trilith::archive::aof::encode;
 use trilith::command::{Command, DATABASES, Reply};
 use trilith::restore::Sink;
 use trilith::{Error, ErrorKind, Result};
 
+use super::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
 use crate::operate::{At, Cluster, Link};
-use crate::resp::read_reply;
 
-const CONNECT_LIMIT: Duration = Duration::from_secs(5);
-/// A server whose disk is slow may take its time over a large batch.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const DOING: &str = "sending to the server";
 
 /// A connection. See the module.
 pub struct Live {
     address: String,
-    stream: Link,
-    input: Vec<u8>,
-    /// How far the input has been read.
-    at: usize,
+    pub connection: Connection,
     may_flush: bool,
     /// How many databases the server lets a client use.
     databases: u8,
 }
+
+/// A batch whose replies are yet to be read: runs of so many commands in a database.
+pub struct Sent(Vec<(u8, usize)>);
 
 impl Live {
     /// Connects to the server at `address`. FLUSHALL and FLUSHDB are sent only if it is empty, or if `may_flush`.
@@ -41,9 +37,7 @@ impl Live {
     fn open(address: &str) -> io::Result<Self> {
         Ok(Self {
             address: address.to_owned(),
-            stream: Link::connect(address, CONNECT_LIMIT, ANSWER_LIMIT)?,
-            input: Vec::new(),
-            at: 0,
+            connection: Connection::new(Link::connect(address, CONNECT_LIMIT, ANSWER_LIMIT)?),
             may_flush: false,
             databases: 1,
         })
@@ -54,18 +48,27 @@ impl Live {
         &self.address
     }
 
-    /// How many keys the server holds: in a cluster the sum over all nodes, each of which knows of its own.
-    pub fn keys(&mut self) -> io::Result<u64> {
-        let others = Cluster::at(&At {
+    /// How many databases the server lets a client use.
+    pub fn databases(&self) -> u8 {
+        self.databases
+    }
+
+    /// The addresses of the cluster's other nodes.
+    fn others(&self) -> Vec<String> {
+        let cluster = Cluster::at(&At {
             at: self.address.clone(),
             json: false,
         });
         // Another server knows of no others. Of one that is silent, others have taken the keys over.
-        let others = others
+        cluster
             .status()
-            .map_or_else(|_| Vec::new(), |status| status.heard());
+            .map_or_else(|_| Vec::new(), |status| status.heard())
+    }
+
+    /// How many keys the server holds: in a cluster the sum over all nodes, each of which knows of its own.
+    pub fn keys(&mut self) -> io::Result<u64> {
         let mut keys = self.own_keys()?;
-        for other in others {
+        for other in self.others() {
             keys += Self::open(&other)?.own_keys()?;
         }
         Ok(keys)
@@ -89,24 +92,55 @@ impl Live {
         Ok(keys)
     }
 
-    /// The reply to each command, or the error of the SELECT before it. The connection is left in database 0.
+    /// The reply to each command. FLUSHALL and FLUSHDB go to every node, as each clears only what it leads.
+    pub fn ask_all_nodes(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
+        let mut replies = Vec::with_capacity(batch.len());
+        for part in batch.split_inclusive(is_clear) {
+            replies.extend(self.ask(part)?);
+            let Some(clear) = part.last().filter(|last| is_clear(last)) else {
+                continue;
+            };
+            for other in self.others() {
+                let refusal = Self::open(&other)?
+                    .ask(std::slice::from_ref(clear))?
+                    .pop()
+                    .filter(Reply::is_error);
+                if let (Some(refusal), Some(reply)) = (refusal, replies.last_mut()) {
+                    *reply = refusal;
+                }
+            }
+        }
+        Ok(replies)
+    }
+
     fn ask(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
-        let runs = batch.chunk_by(|one, other| one.unwrapped().0 == other.unwrapped().0);
-        let runs: Vec<_> = runs.map(|run| (run[0].unwrapped().0, run)).collect();
-        let mut request = Vec::new();
-        for &(database, run) in &runs {
+        let sent = self.send(batch)?;
+        self.receive(sent)
+    }
+
+    /// Sends commands. The connection is left in database 0.
+    pub fn send(&mut self, batch: &[Command]) -> io::Result<Sent> {
+        let (mut request, mut runs) = (Vec::new(), Vec::new());
+        for run in batch.chunk_by(|one, other| one.unwrapped().0 == other.unwrapped().0) {
+            let (database, _) = run[0].unwrapped();
             encode::in_database(&mut request, database, |request| {
                 for command in run {
                     encode::command(request, &command.unwrapped().1.words());
                 }
             });
+            runs.push((database, run.len()));
         }
-        self.stream.write_all(&request)?;
-        let mut replies = Vec::with_capacity(batch.len());
-        for (database, run) in runs {
+        self.connection.link.write_all(&request)?;
+        Ok(Sent(runs))
+    }
+
+    /// The reply to each command of the oldest batch, or the error of the SELECT before it.
+    pub fn receive(&mut self, sent: Sent) -> io::Result<Vec<Reply>> {
+        let mut replies = Vec::new();
+        for (database, commands) in sent.0 {
             let refusal = self.refusal_of_select(database)?;
-            for _ in run {
-                let reply = self.reply()?;
+            for _ in 0..commands {
+                let reply = self.connection.reply()?;
                 replies.push(refusal.clone().unwrap_or(reply));
             }
             self.refusal_of_select(database)?;
@@ -118,7 +152,7 @@ impl Live {
     fn refusal_of_select(&mut self, database: u8) -> io::Result<Option<Reply>> {
         match database {
             0 => Ok(None),
-            _ => Ok(Some(self.reply()?).filter(Reply::is_error)),
+            _ => Ok(Some(self.connection.reply()?).filter(Reply::is_error)),
         }
     }
 
@@ -129,7 +163,7 @@ impl Live {
             (database, _) if database >= self.databases => Some(format!(
                 "the source uses database {database}, which the server does not have"
             )),
-            (_, Command::Clear | Command::ClearDatabase) if !self.may_flush => Some(
+            _ if is_clear(command) && !self.may_flush => Some(
                 "the source has a FLUSHALL or a FLUSHDB, and the server is not empty: \
                  give --allow-flush to let it remove what the server holds"
                     .to_owned(),
@@ -137,28 +171,13 @@ impl Live {
             _ => None,
         }
     }
+}
 
-    fn reply(&mut self) -> io::Result<Reply> {
-        loop {
-            let read = read_reply(&self.input[self.at..]);
-            let read = read.map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))?;
-            if let Some((reply, len)) = read {
-                self.at += len;
-                if self.at == self.input.len() {
-                    self.input.clear();
-                    self.at = 0;
-                }
-                return Ok(reply);
-            }
-            let mut piece = [0; 64 * 1024];
-            match self.stream.read(&mut piece) {
-                Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(len) => self.input.extend_from_slice(&piece[..len]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(error),
-            }
-        }
-    }
+fn is_clear(command: &Command) -> bool {
+    matches!(
+        command.unwrapped().1,
+        Command::Clear | Command::ClearDatabase
+    )
 }
 
 impl Sink for Live {
@@ -166,7 +185,7 @@ impl Sink for Live {
         if let Some(why) = batch.iter().find_map(|command| self.objection(command)) {
             return Err(Error::new(ErrorKind::Invalid, DOING, why));
         }
-        self.ask(&batch).map_err(|error| {
+        self.ask_all_nodes(&batch).map_err(|error| {
             let why = crate::operate::in_words(&error);
             Error::new(ErrorKind::Failed, DOING, why)
         })

@@ -16,6 +16,8 @@ mod check;
 #[cfg(feature = "operate")]
 mod cluster;
 #[cfg(feature = "operate")]
+pub(crate) mod connection;
+#[cfg(feature = "operate")]
 mod destination;
 #[cfg(feature = "operate")]
 mod export;
@@ -23,7 +25,9 @@ pub(crate) mod folder;
 #[cfg(feature = "operate")]
 mod import;
 #[cfg(feature = "operate")]
-mod live;
+pub(crate) mod libraries;
+#[cfg(feature = "operate")]
+pub(crate) mod live;
 #[cfg(feature = "operate")]
 mod newest;
 #[cfg(feature = "operate")]

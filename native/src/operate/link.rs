@@ -2,6 +2,7 @@
 //!
 //! The credentials come from environment variables: every user of the machine can read a command line.
 
+use std::ffi::OsString;
 use std::io::{self, Read, Write};
 use std::net::{TcpStream, ToSocketAddrs};
 use std::path::Path;
@@ -37,6 +38,37 @@ const FILES: Purpose = Purpose {
              TRILITH_TLS_KEY one's own certificate and its key, if nodes ask for one",
 };
 
+/// The server that a connection goes to. Each has variables of its own, so that none sees another's password.
+#[derive(Clone, Copy)]
+pub enum Peer {
+    /// A node.
+    Node,
+    /// The source of `trilith follow`, whose variables begin with `TRILITH_SOURCE_`.
+    Source,
+}
+
+impl Peer {
+    /// The value of its variable that corresponds to a node's `name`.
+    fn variable(self, name: &str) -> Option<OsString> {
+        match self {
+            Self::Node => std::env::var_os(name),
+            Self::Source => {
+                std::env::var_os(format!("TRILITH_SOURCE_{}", name.strip_prefix("TRILITH_")?))
+            }
+        }
+    }
+
+    fn password(self) -> Option<String> {
+        PASSWORD
+            .iter()
+            .find_map(|name| self.variable(name)?.into_string().ok())
+    }
+
+    fn user(self) -> Option<String> {
+        self.variable(USER)?.into_string().ok()
+    }
+}
+
 /// See the module.
 pub enum Link {
     /// As it is.
@@ -47,17 +79,27 @@ pub enum Link {
 
 /// The password that the environment names.
 pub fn password() -> Option<String> {
-    PASSWORD.iter().find_map(|name| std::env::var(name).ok())
+    Peer::Node.password()
 }
 
 /// The user that the environment names.
 pub fn user() -> Option<String> {
-    std::env::var(USER).ok()
+    Peer::Node.user()
 }
 
 impl Link {
     /// Connects to `address`, a host and a port. From then on reading and writing fail after `answer`.
     pub fn connect(address: &str, connect: Duration, answer: Duration) -> io::Result<Self> {
+        Self::connect_to(Peer::Node, address, connect, answer)
+    }
+
+    /// The same with the credentials for `peer`.
+    pub fn connect_to(
+        peer: Peer,
+        address: &str,
+        connect: Duration,
+        answer: Duration,
+    ) -> io::Result<Self> {
         let mut last = None;
         for resolved in address.to_socket_addrs()? {
             match TcpStream::connect_timeout(&resolved, connect) {
@@ -66,8 +108,8 @@ impl Link {
                     stream.set_read_timeout(Some(answer))?;
                     stream.set_write_timeout(Some(answer))?;
                     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-                    let mut link = Self::private(stream, host)?;
-                    link.show()?;
+                    let mut link = Self::private(peer, stream, host)?;
+                    link.show(peer)?;
                     return Ok(link);
                 }
                 Err(error) => last = Some(error),
@@ -76,12 +118,20 @@ impl Link {
         Err(last.unwrap_or_else(|| io::Error::other("the name has no address")))
     }
 
+    /// From now on reading fails after `limit`.
+    pub fn set_read_timeout(&self, limit: Duration) -> io::Result<()> {
+        match self {
+            Self::Plain(stream) => stream.set_read_timeout(Some(limit)),
+            Self::Private(stream) => stream.sock.set_read_timeout(Some(limit)),
+        }
+    }
+
     /// Within TLS, if the environment says so.
-    fn private(stream: TcpStream, host: &str) -> io::Result<Self> {
-        let Some(authority) = std::env::var_os(AUTHORITY) else {
+    fn private(peer: Peer, stream: TcpStream, host: &str) -> io::Result<Self> {
+        let Some(authority) = peer.variable(AUTHORITY) else {
             return Ok(Self::Plain(stream));
         };
-        let config = tls(Path::new(&authority)).map_err(io::Error::other)?;
+        let config = tls(peer, Path::new(&authority)).map_err(io::Error::other)?;
         let host = host.trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let tls = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
@@ -89,11 +139,11 @@ impl Link {
     }
 
     /// Authenticates, if the environment has a password.
-    fn show(&mut self) -> io::Result<()> {
-        let Some(password) = password() else {
+    fn show(&mut self, peer: Peer) -> io::Result<()> {
+        let Some(password) = peer.password() else {
             return Ok(());
         };
-        let words = [Some("AUTH".to_owned()), user(), Some(password)];
+        let words = [Some("AUTH".to_owned()), peer.user(), Some(password)];
         let words = words.into_iter().flatten().map(Reply::text);
         let mut request = Vec::new();
         Reply::Array(words.collect()).encode(&mut request);
@@ -118,7 +168,7 @@ impl Link {
 }
 
 /// Which authority to believe, and what to show.
-fn tls(authority: &Path) -> Result<ClientConfig, Failure> {
+fn tls(peer: Peer, authority: &Path) -> Result<ClientConfig, Failure> {
     let authority = Content::read(authority)?;
     let roots = FILES.authorities(&authority)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -127,8 +177,7 @@ fn tls(authority: &Path) -> Result<ClientConfig, Failure> {
         .with_safe_default_protocol_versions()
         .map_err(unusable)?
         .with_root_certificates(roots);
-    let (Some(certificate), Some(key)) = (std::env::var_os(CERTIFICATE), std::env::var_os(KEY))
-    else {
+    let (Some(certificate), Some(key)) = (peer.variable(CERTIFICATE), peer.variable(KEY)) else {
         return Ok(config.with_no_client_auth());
     };
     let certificate = Content::read(Path::new(&certificate))?;

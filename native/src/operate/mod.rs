@@ -33,7 +33,7 @@ use std::time::Duration;
 pub(crate) use args::At;
 pub use args::ClusterArgs;
 pub(crate) use client::{Client, Patience, in_words};
-pub(crate) use link::{Link, password, user};
+pub(crate) use link::{Link, Peer, password, user};
 pub use problem::Problem;
 pub(crate) use ranges::name_ranges;
 pub(crate) use show::{count, speed};

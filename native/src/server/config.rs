@@ -52,6 +52,9 @@ pub enum Action {
     /// Loads a file or a folder of Redis or Trilith into a new directory, or into a server.
     #[cfg(feature = "operate")]
     Import(crate::archive::ImportArgs),
+    /// Copies everything from a Redis or Valkey that runs, keeps up with it, and takes over on request.
+    #[cfg(feature = "operate")]
+    Follow(crate::follow::FollowArgs),
     /// Writes the keys of a directory that no node runs on to files that Redis reads.
     #[cfg(feature = "operate")]
     Export(crate::archive::ExportArgs),

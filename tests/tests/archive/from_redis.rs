@@ -170,7 +170,6 @@ fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() ->
     let redis = RedisServer::start(root.path(), &["--appendonly", "yes", "--databases", "32"])?;
     let mut client = redis.connect()?;
     client.call(&["SET", "a", "1"])?;
-    client.call(&["FUNCTION", "FLUSH"])?;
     client.call(&["APPEND", "a", "2"])?;
     client.call(&["SELECT", "30"])?;
     client.call(&["SET", "elsewhere", "1"])?;
@@ -181,7 +180,7 @@ fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() ->
     let into = root.path().join("trilith");
     let said = fails(&["import", text(root.path()), "--into", text(&into)]);
     assert!(
-        said.contains("command FUNCTION") && said.contains("at offset"),
+        said.contains("database 30") && said.contains("at offset"),
         "{said}"
     );
     assert!(said.contains("--skip-unsupported"), "{said}");
@@ -195,7 +194,7 @@ fn what_is_not_held_is_an_error_that_names_it_or_is_passed_over_and_counted() ->
         "--json",
     ]);
     let report: serde_json::Value = serde_json::from_str(&json)?;
-    let skipped = serde_json::json!({ "command FUNCTION": 1, "database 30": 1 });
+    let skipped = serde_json::json!({ "database 30": 1 });
     assert_eq!(report["skipped"], skipped, "{json}");
     assert_same(&served(&into)?, &expected);
     Ok(())

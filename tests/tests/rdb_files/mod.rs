@@ -193,7 +193,7 @@ impl Content {
                 let name = String::from_utf8_lossy(name).into_owned();
                 self.aux.insert(name, value.into());
             }
-            Item::Functions { .. } => self.functions += 1,
+            Item::Library { .. } | Item::Functions { .. } => self.functions += 1,
             Item::Select(_) | Item::Sizes(_) | Item::Module { .. } | Item::Other { .. } => {}
         }
     }

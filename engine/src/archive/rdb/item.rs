@@ -54,7 +54,12 @@ pub enum Item<'a> {
         /// Its type.
         kind: ValueKind,
     },
-    /// A library of functions, skipped.
+    /// A library of functions.
+    Library {
+        /// Its code, whose first line has its name.
+        code: &'a [u8],
+    },
+    /// A library of functions as Redis 7.0's release candidates wrote it, skipped.
     Functions {
         /// Where it begins in the file.
         offset: u64,

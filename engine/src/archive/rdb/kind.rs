@@ -57,8 +57,6 @@ impl fmt::Display for ValueKind {
 /// What follows the key of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Layout {
-    /// One string.
-    Text,
     /// One string that holds all elements.
     Packed(Packing),
     /// A listpack with a deadline behind each element; eight bytes (the earliest deadline) before it if so.

@@ -21,10 +21,9 @@ pub(super) async fn value<R: Reader>(window: &mut Window<R>, layout: Layout) -> 
         window.skip(WORD_BYTES).await?;
     }
     match layout {
-        Layout::Text
-        | Layout::Packed(_)
-        | Layout::PackedWithDeadlines { .. }
-        | Layout::PackedByTemplate => text(window).await,
+        Layout::Packed(_) | Layout::PackedWithDeadlines { .. } | Layout::PackedByTemplate => {
+            text(window).await
+        }
         Layout::Numbered => {
             numbers(window, 1).await?;
             text(window).await

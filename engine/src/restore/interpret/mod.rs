@@ -16,7 +16,9 @@ use bytes::Bytes;
 
 pub(super) use databases::Databases;
 pub(super) use deadlines::Hold;
+pub use unknown::written_keys;
 
+use super::Libraries;
 use super::report::Report;
 use super::sink::Sink;
 use crate::archive::aof;
@@ -70,6 +72,7 @@ pub(super) struct Interpreter<'a, K> {
     unknown: BTreeSet<(u64, u64)>,
     /// What was skipped in this file.
     pub(super) skipped: SortedMap<String, u64>,
+    pub(super) libraries: Libraries,
     expired: u64,
 }
 
@@ -88,6 +91,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             held: BTreeMap::new(),
             unknown: BTreeSet::new(),
             skipped: SortedMap::new(),
+            libraries: Libraries::default(),
             expired: 0,
         }
     }
@@ -112,6 +116,9 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.offset = command.offset;
         // The commands of a transaction are applied one by one.
         if command.is("multi") || command.is("exec") || self.databases.follow(&command) {
+            return Ok(());
+        }
+        if command.is("function") && self.libraries.follow(&command.args) {
             return Ok(());
         }
         if let Some(transfer) = self.transfer_of(&command) {
@@ -196,12 +203,13 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         self.set_held_deadlines().await?;
         self.flush().await?;
         report.expired += self.expired;
+        report.libraries = self.libraries;
         Ok(())
     }
 }
 
 /// Rewrites the forms that Redis takes from its own log only.
-fn as_clients_send_it(command: &mut aof::Command) {
+pub fn as_clients_send_it(command: &mut aof::Command) {
     if command.is("restore-asking") {
         command.args[0] = Bytes::from_static(b"RESTORE");
     }

@@ -125,7 +125,7 @@ impl<K: Sink> Interpreter<'_, K> {
 }
 
 /// The keys that a write changes: it only reads the sources of a result that it stores.
-fn written_keys(command: &Command) -> Vec<Bytes> {
+pub fn written_keys(command: &Command) -> Vec<Bytes> {
     let keys = command.keys().cloned();
     let Command::Call(call) = command else {
         return keys.collect();

@@ -27,6 +27,7 @@ pub fn check(folder: &Path, in_json: bool) -> Result<(), Problem> {
         true => json_of(folder, &manifest, &checked, &known).to_string(),
         false => text_of(folder, &manifest, &checked, &known),
     })?;
+    super::libraries::read(folder, &manifest)?;
     if let Err(why) = users {
         return Err(Problem::failed(
             format!("The file of users is damaged: {why}."),

@@ -100,6 +100,7 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
     };
     let bar = Bar::new("Loading");
     let (mut all, of_bytes) = (Report::default(), manifest.bytes());
+    all.libraries = super::libraries::read(folder, &manifest)?;
     for file in &manifest.ranges {
         let before: u64 = all.files.iter().map(|file| file.bytes).sum();
         let items = all.items();

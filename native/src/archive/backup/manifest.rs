@@ -46,6 +46,9 @@ pub struct Manifest {
     /// The users and their permissions.
     #[serde(default)]
     pub users: Option<UsersFile>,
+    /// The number of libraries of functions, which have a file of their own if there are any.
+    #[serde(default)]
+    pub libraries: usize,
     /// The files, each range once, in order.
     pub ranges: Vec<RangeFile>,
 }
@@ -112,6 +115,7 @@ impl Manifest {
             moving: None,
             config: BTreeMap::new(),
             users: None,
+            libraries: 0,
             ranges,
         }
     }

@@ -11,6 +11,7 @@
 mod apply;
 mod check;
 mod holders;
+mod libraries;
 mod load;
 mod manifest;
 mod previous;
@@ -105,7 +106,7 @@ pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
     let done = done.into_inner();
     let summary = Summary::of(&done, previous.as_ref().map(|previous| &*previous.folder));
     let files = done.into_iter().map(|(file, _)| file).collect();
-    let remarks = settings.remarks.clone();
+    let mut remarks = settings.remarks.clone();
     let mut manifest = Manifest {
         moving: Some(status.moving),
         map_version: status.version,
@@ -115,6 +116,7 @@ pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
         ..Manifest::new(begun, NativeRuntime::new().wall_ms(), files)
     };
     settings.write(&args.to, &mut manifest)?;
+    remarks.extend(libraries::write(&address, &args.to, &mut manifest)?);
     target.finish(&manifest)?;
     put_out(match args.json {
         true => {

@@ -10,7 +10,7 @@ use trilith::archive::aof::names;
 use trilith::archive::{ArchiveOptions, DUMP};
 use trilith::restore::{self, Progress, Recovery, Report};
 use trilith::ring::driver::{DriverOptions, Opened};
-use trilith::ring::meta::{Map, Proposal, UserChange};
+use trilith::ring::meta::{LibraryChange, Map, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
@@ -233,8 +233,8 @@ impl Lost<'_> {
         tracing::warn!(error = %self.error, "the store is recovered from its archive");
         let exchange = Exchange::begin(&self.config.data).map_err(of_begin)?;
         let recovery = self.look().await?;
-        let users = last_map::read(&self.config.data).map_or_else(Vec::new, users_of);
-        let loaded = load(&recovery, &exchange.draft(), founding, users).await;
+        let kept = last_map::read(&self.config.data).map_or_else(Vec::new, users_and_libraries);
+        let loaded = load(&recovery, &exchange.draft(), founding, kept).await;
         let (loaded, keys) = loaded.map_err(|error| self.hopeless(&error))?;
         let aside = aside_in(&self.config.data);
         let report = report::text(&report::Recovered {
@@ -250,29 +250,39 @@ impl Lost<'_> {
     }
 }
 
-/// The users of a map, for one that has none.
-fn users_of(map: Map) -> Vec<UserChange> {
-    let change = |(name, rules)| UserChange {
+/// What gives a new map the users and the libraries of functions of an old one.
+fn users_and_libraries(map: Map) -> Vec<Proposal> {
+    let user = |(name, rules)| UserChange {
         name,
         before: None,
         after: Some(rules),
     };
-    map.users.into_iter().map(change).collect()
+    let library = |(name, code)| LibraryChange {
+        name,
+        before: None,
+        after: Some(code),
+    };
+    vec![
+        Proposal::Users(map.users.into_iter().map(user).collect()),
+        Proposal::Libraries(map.libraries.into_iter().map(library).collect()),
+    ]
 }
 
-/// Loads an archive, which does not have the users, into a new store; tells how many keys that holds then.
+/// Loads an archive, and what is `kept` of the map, into a new store; tells how many keys that holds then.
 async fn load(
     recovery: &Recovery<Folder>,
     draft: &Path,
     founding: &DriverOptions,
-    users: Vec<UserChange>,
+    kept: Vec<Proposal>,
 ) -> trilith::Result<(Report, u64)> {
     let founding = DriverOptions {
         store: to_be_loaded(founding.store.clone()),
         ..founding.clone()
     };
     let mut node = node::open(draft, founding).await?;
-    node.propose(Proposal::Users(users)).await?;
+    for proposal in kept {
+        node.propose(proposal).await?;
+    }
     let options = restore::Options {
         now_ms: NativeRuntime::new().wall_ms(),
         ..restore::Options::default()

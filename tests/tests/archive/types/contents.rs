@@ -8,6 +8,15 @@ use trilith_tests::{Client, Reply};
 /// Lines that describe each key, by database and name.
 pub type Contents = BTreeMap<(u8, String), Vec<String>>;
 
+/// The fields of XINFO STREAM that are about the content, and that all versions have.
+const STREAM_FACTS: [&str; 5] = [
+    "length",
+    "last-generated-id",
+    "max-deleted-entry-id",
+    "entries-added",
+    "groups",
+];
+
 fn show(reply: &Reply) -> String {
     match reply {
         Reply::Simple(text) => text.clone(),
@@ -72,7 +81,7 @@ fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
     lines.extend(
         facts
             .into_iter()
-            .filter(|fact| !fact.starts_with("radix-tree")),
+            .filter(|fact| STREAM_FACTS.iter().any(|name| fact.starts_with(name))),
     );
     for group in ask(client, &format!("XINFO GROUPS {key}"))? {
         let words: Vec<&str> = group.split(' ').collect();

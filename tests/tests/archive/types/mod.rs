@@ -1,6 +1,7 @@
 //! Every type in several databases, on each way into and out of the archive.
 
 mod contents;
+mod follow;
 mod workload;
 
 use std::path::{Path, PathBuf};
@@ -20,6 +21,14 @@ use crate::tools::{check_aof, stop};
 const LIMIT: Duration = Duration::from_secs(120);
 const WITH_AOF: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
 const PLAIN: &[&str] = &[];
+
+const LIBRARY: &str = "#!lua name=kept\nredis.register_function{ \
+                       function_name = 'answer', callback = function() return 42 end, flags = { 'no-writes' } }";
+
+fn assert_has_library(client: &mut Client) -> io::Result<()> {
+    assert_eq!(client.call(&["FCALL", "answer", "0"])?, Reply::Integer(42));
+    Ok(())
+}
 
 fn options() -> ServerOptions {
     ServerOptions::default()
@@ -304,9 +313,60 @@ fn an_import_neither_flushes_nor_confuses_a_servers_databases() -> io::Result<()
         let said = fails(&["import", text(&log), "--at", &redis.address().to_string()]);
         assert!(said.contains(why), "{said}");
     }
-    assert_eq!(
-        contents(&mut client)?.into_keys().collect::<Vec<_>>(),
-        [(1, "k".to_owned())]
-    );
+    assert_eq!(client.call(&["GET", "k"])?, Reply::bulk("v"));
+    assert_eq!(redis.connect()?.call(&["DBSIZE"])?, Reply::Integer(0));
     Ok(())
+}
+
+#[test]
+fn a_library_survives_import_recovery_backup_and_export() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let redis = RedisServer::start(root.path(), WITH_AOF)?;
+    let mut client = redis.connect()?;
+    client.call(&[
+        "FUNCTION",
+        "LOAD",
+        &LIBRARY.replace("kept", "deleted").replace("42", "0"),
+    ])?;
+    rewrite(&mut client)?;
+    client.pipeline(&[
+        vec!["FUNCTION", "DELETE", "deleted"],
+        vec!["FUNCTION", "LOAD", LIBRARY],
+        vec!["SET", "k", "v"],
+    ])?;
+    stop(&redis)?;
+    let [first, backup, second, dump] =
+        ["first", "backup", "second", "dump.rdb"].map(|name| root.path().join(name));
+    let said = succeeds(&["import", text(root.path()), "--into", text(&first)]);
+    assert!(said.contains("functions: kept."), "{said}");
+    let server = options().start(&first)?;
+    rewrite(&mut server.connect()?)?;
+    server.shutdown(LIMIT)?;
+    fs::remove_file(first.join("META"))?;
+    let server = options()
+        .arguments(["--recover-from-archive"])
+        .start(&first)?;
+    succeeds(&[
+        "backup",
+        "--at",
+        &server.address().to_string(),
+        "--to",
+        text(&backup),
+    ]);
+    let server = options().start(&second)?;
+    succeeds(&[
+        "import",
+        text(&backup),
+        "--at",
+        &server.address().to_string(),
+    ]);
+    assert_has_library(&mut server.connect()?)?;
+    server.shutdown(LIMIT)?;
+    fs::write(backup.join("functions.dump"), "damaged")?;
+    assert!(fails(&["check-archive", text(&backup)]).contains("functions.dump"));
+    succeeds(&["export", "--from", text(&second), "--to", text(&dump)]);
+    assert_has_library(&mut RedisServer::start(root.path(), PLAIN)?.connect()?)
 }

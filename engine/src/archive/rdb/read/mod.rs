@@ -59,6 +59,7 @@ enum What {
     Sizes(Sizes),
     Entry { key: Text, value: Text },
     Value { key: Text, kind: ValueKind },
+    Library(Text),
     Functions,
     Module([u8; 9]),
     Other(&'static str),
@@ -259,8 +260,9 @@ impl<R: storage::Reader> Reader<R> {
                 Step::On
             }
             opcode::FUNCTIONS => {
-                self.pending = Some(Layout::Text);
-                Step::Item(What::Functions)
+                let code = scan.text()?;
+                code.unpack(bytes, &mut self.value)?;
+                Step::Item(What::Library(code))
             }
             opcode::OLD_FUNCTIONS => {
                 self.pending = Some(Layout::OldFunctions);
@@ -351,6 +353,9 @@ impl<R: storage::Reader> Reader<R> {
                 database,
                 key: key.bytes(bytes, &self.key),
                 kind,
+            },
+            What::Library(code) => Item::Library {
+                code: code.bytes(bytes, &self.value),
             },
             What::Functions => Item::Functions { offset },
             What::Module(name) => Item::Module { offset, name },

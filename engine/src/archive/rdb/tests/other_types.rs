@@ -204,7 +204,7 @@ fn a_count_that_no_file_has_ends_with_the_file() {
 }
 
 #[test]
-fn functions_modules_data_and_slots_are_passed_over() {
+fn libraries_are_read_and_modules_data_and_slots_are_passed_over() {
     let mut items = b"\xf5".to_vec();
     items.extend(text(b"#!lua name=mylib"));
     items.push(247);
@@ -216,7 +216,7 @@ fn functions_modules_data_and_slots_are_passed_over() {
     assert_eq!(
         content.items[..3],
         [
-            "Functions { offset: 9 }".to_owned(),
+            format!("Library {{ code: {:?} }}", b"#!lua name=mylib"),
             format!("Module {{ offset: 27, name: {:?} }}", b"ReJSON-RL"),
             "Select(3)".to_owned()
         ]

@@ -1,0 +1,266 @@
+//! Both connections, and copies of single keys: DUMP at the source, and commands of bounded size at the target.
+
+use std::collections::BTreeSet;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bytes::Bytes;
+use trilith::archive::rdb::{Dumped, NotRestored, Piece, read_dump};
+use trilith::command::{
+    Command, DATABASES, Deadline, Expire, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply,
+    parse,
+};
+use trilith::restore::Libraries;
+
+use super::source::fields_of;
+use super::{Outcome, Run, Source, Trouble};
+use crate::archive::libraries;
+use crate::archive::live::Live;
+
+/// Keys in one transaction, for which the source's other clients wait.
+const KEYS_AT_ONCE: usize = 100;
+/// Commands that are sent to the target at a time.
+const BATCH_COMMANDS: usize = 512;
+
+/// A key of the source.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Key {
+    pub database: u64,
+    pub name: Bytes,
+}
+
+/// A key that was copied.
+pub struct Copied {
+    pub key: Key,
+    /// The place in the replication stream at which the source had this value.
+    pub offset: Option<u64>,
+    pub is_stream: bool,
+}
+
+/// See the module.
+pub struct Copier<'a> {
+    pub run: &'a mut Run,
+    pub source: Source,
+    pub target: Live,
+    batch: Vec<Command>,
+}
+
+pub fn now_ms() -> u64 {
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .unwrap_or_default()
+        .as_millis() as u64
+}
+
+/// Fails at the first error among replies of the target.
+pub fn check_accepted(replies: &[Reply]) -> Outcome<()> {
+    replies.iter().try_for_each(|reply| match reply {
+        Reply::Error(why) => Err(Trouble::target_refuses(why)),
+        _ => Ok(()),
+    })
+}
+
+impl<'a> Copier<'a> {
+    pub fn connect(run: &'a mut Run) -> Outcome<Self> {
+        let source = Source::connect(&run.args.source)?;
+        let mut target = Live::connect(&run.args.at, true).map_err(Trouble::of_target)?;
+        let info = target
+            .connection
+            .ask(&["INFO", "server"])
+            .map_err(Trouble::of_target)?;
+        // This also keeps a command line with the servers exchanged, or with one twice, from emptying the source.
+        if !fields_of(&info).contains_key("trilith_version")
+            || fields_of(&info).get("run_id") == source.run_id.as_ref()
+        {
+            let what = format!(
+                "The server at {} is not a Trilith, or is the source itself.",
+                run.args.at
+            );
+            return Err(Trouble::lasting(
+                what,
+                "Name the old server first, and the new one by --at",
+            ));
+        }
+        if target.databases() < DATABASES {
+            return Err(Trouble::Passing(format!(
+                "{} does not serve all databases: is every node upgraded?",
+                run.args.at
+            )));
+        }
+        Ok(Self {
+            run,
+            source,
+            target,
+            batch: Vec::new(),
+        })
+    }
+
+    /// The target's reply to each command.
+    pub fn ask(&mut self, commands: &[Command]) -> Outcome<Vec<Reply>> {
+        self.target
+            .ask_all_nodes(commands)
+            .map_err(Trouble::of_target)
+    }
+
+    pub fn target_keys(&mut self) -> Outcome<u64> {
+        self.target.keys().map_err(Trouble::of_target)
+    }
+
+    /// Fails unless a full copy may replace what the target has.
+    pub fn check_replaceable(&mut self) -> Outcome<()> {
+        let keys = self.target_keys()?;
+        if keys == 0 || self.run.owns_target || self.run.args.allow_flush {
+            return Ok(());
+        }
+        Err(Trouble::lasting(
+            format!(
+                "A full copy is needed, and the server at {} has {keys} keys.",
+                self.run.args.at
+            ),
+            "Give --allow-flush to have them removed; nothing was changed",
+        ))
+    }
+
+    /// Empties the target for a full copy.
+    pub fn start_over(&mut self) -> Outcome<()> {
+        self.check_replaceable()?;
+        self.run.folder.reset()?;
+        self.run.owns_target = true;
+        // A node clears the ranges that it leads, which may change meanwhile.
+        while self.target_keys()? > 0 {
+            check_accepted(&self.ask(&[Command::Clear])?)?;
+        }
+        Ok(())
+    }
+
+    /// Counts something that is left out, and names it the first time.
+    pub fn pass_over(&mut self, what: String, count: u64) {
+        let Run { folder, output, .. } = &mut *self.run;
+        if !folder.state.skipped.contains_key(&what) {
+            output.note("passed over", &format!("Passed over: {what}."));
+        }
+        *folder.state.skipped.entry(what).or_default() += count;
+    }
+
+    /// Counts something that Trilith does not hold, or fails and names it with its key.
+    pub fn unsupported(&mut self, what: String, key: Option<&Key>) -> Outcome<()> {
+        if !self.run.args.skip_unsupported {
+            let key = key.map(|key| format!(", at key {}", key.name.escape_ascii()));
+            return Err(Trouble::unsupported(&(what + &key.unwrap_or_default())));
+        }
+        self.pass_over(what, 1);
+        Ok(())
+    }
+
+    pub fn load_libraries(&mut self, all: &Libraries) -> Outcome<()> {
+        let refusals =
+            libraries::load(&mut self.target.connection, all).map_err(Trouble::of_target)?;
+        refusals
+            .into_iter()
+            .try_for_each(|refusal| self.unsupported(refusal, None))
+    }
+
+    /// Gives keys of the target the values and deadlines that they have at the source now, or removes them.
+    pub fn copy(&mut self, keys: BTreeSet<Key>) -> Outcome<Vec<Copied>> {
+        let keys = Vec::from_iter(keys);
+        let mut copied = Vec::with_capacity(keys.len());
+        let databases = keys.chunk_by(|one, other| one.database == other.database);
+        for some in databases.flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
+            let dumps = self.source.dump(some)?;
+            for (key, value) in some.iter().zip(dumps.values) {
+                let is_stream = self.admits(key)? && self.write(key, value)?;
+                copied.push(Copied {
+                    key: key.clone(),
+                    offset: dumps.offset,
+                    is_stream,
+                });
+            }
+        }
+        self.flush()?;
+        self.run.output.copied += copied.len() as u64;
+        Ok(copied)
+    }
+
+    fn admits(&mut self, key: &Key) -> Outcome<bool> {
+        if key.name.len() > KEY_BYTES_MAX {
+            self.pass_over(format!("key of more than {KEY_BYTES_MAX} bytes"), 1);
+        } else if key.database >= u64::from(DATABASES) {
+            self.unsupported(format!("database {}", key.database), Some(key))?;
+        } else {
+            return Ok(true);
+        }
+        Ok(false)
+    }
+
+    /// Replaces a key. Returns whether it is a stream.
+    fn write(&mut self, key: &Key, value: Option<(Bytes, u64)>) -> Outcome<bool> {
+        let delete = Command::Del(vec![key.name.clone()]);
+        let Some((payload, deadline_ms)) = value else {
+            return self.send(key, delete).map(|()| false);
+        };
+        let deadline = (deadline_ms != 0).then_some(Deadline::At(deadline_ms.cast_signed()));
+        let mut pieces = match read_dump(&payload) {
+            Ok(Dumped::String(value)) => {
+                let set = Command::set(
+                    key.name.clone(),
+                    value,
+                    deadline.map_or(Expiry::Clear, Expiry::Set),
+                );
+                return self.send(key, set).map(|()| false);
+            }
+            Ok(Dumped::Collection(pieces)) => pieces,
+            Err(why) => return self.refuse(key, why).map(|()| false),
+        };
+        self.send(key, delete)?;
+        let mut is_stream = false;
+        while let Some(piece) = pieces
+            .next_piece()
+            .or_else(|why| self.refuse(key, why).map(|()| None))?
+        {
+            is_stream = matches!(piece, Piece::Stream(_));
+            for mut words in piece.commands(&key.name) {
+                let Ok(Parsed::Store(command)) = parse(&mut words) else {
+                    return self.refuse(key, NotRestored::Nonsense).map(|()| false);
+                };
+                self.send(key, command)?;
+            }
+        }
+        if let Some(deadline) = deadline {
+            let condition = ExpireCondition::default();
+            self.send(
+                key,
+                Command::Expire(Expire {
+                    key: key.name.clone(),
+                    deadline,
+                    condition,
+                }),
+            )?;
+        }
+        Ok(is_stream)
+    }
+
+    /// Names a value that cannot be copied. The key is left out, unless it only lacks the deadlines of its elements.
+    fn refuse(&mut self, key: &Key, why: NotRestored) -> Outcome<()> {
+        let what = match why {
+            NotRestored::Deadlines => {
+                return self.unsupported("deadlines of a key's elements".into(), Some(key));
+            }
+            NotRestored::Other(kind) => format!("type {kind}"),
+            NotRestored::Damaged | NotRestored::Nonsense => "a value in an unknown encoding".into(),
+        };
+        self.unsupported(what, Some(key))?;
+        self.send(key, Command::Del(vec![key.name.clone()]))
+    }
+
+    fn send(&mut self, key: &Key, command: Command) -> Outcome<()> {
+        self.batch.push(command.in_database(key.database as u8));
+        if self.batch.len() >= BATCH_COMMANDS {
+            self.flush()?;
+        }
+        Ok(())
+    }
+
+    fn flush(&mut self) -> Outcome<()> {
+        let batch = std::mem::take(&mut self.batch);
+        check_accepted(&self.ask(&batch)?)
+    }
+}

@@ -1,0 +1,277 @@
+//! The feed of a replica: PSYNC, a snapshot unless the source can continue, and then its stream of commands.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use bytes::Bytes;
+use trilith::archive::aof;
+use trilith::command::{Command, DATABASES, Parsed, Reply, parse, parse_integer};
+use trilith::restore::as_clients_send_it;
+
+use super::changes::{Changes, in_database};
+use super::receiver::{Receiver, Replication};
+use super::state::Position;
+use super::{Copier, Feed, Outcome, Source, Trouble, snapshot, source};
+use crate::archive::connection::Connection;
+
+/// Commands of the stream that change no key.
+const IGNORED: [&str; 7] = [
+    "multi", "exec", "ping", "replconf", "publish", "spublish", "script",
+];
+
+/// See the module.
+pub struct Replica {
+    receiver: Receiver,
+    position: Position,
+    applied: Arc<AtomicU64>,
+    changes: Changes,
+}
+
+/// The source's answer to PSYNC.
+enum Answer {
+    Continues(Position),
+    SendsSnapshot(Position),
+    Refuses(String),
+}
+
+fn synchronize(connection: &mut Connection, from: Option<Position>) -> io::Result<Answer> {
+    // Both may be refused. Without a version Valkey takes the replica for one that cannot read its newer encodings.
+    connection.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
+    connection.ask(&["REPLCONF", "version", "9.0.0"])?;
+    match &from {
+        Some(from) => connection.send(&[
+            "PSYNC",
+            &from.replication_id,
+            &from.offset.saturating_add(1).to_string(),
+        ])?,
+        None => connection.send(&["PSYNC", "?", "-1"])?,
+    }
+    let line = connection.line()?;
+    let words: Vec<&str> = line.split(' ').collect();
+    let offset = words.get(2).and_then(|offset| offset.parse().ok());
+    Ok(match (&words[..], from, offset) {
+        (["+CONTINUE"], Some(from), _) => Answer::Continues(from),
+        (&["+CONTINUE", id], Some(from), _) => Answer::Continues(Position {
+            replication_id: id.into(),
+            ..from
+        }),
+        (&["+FULLRESYNC", id, _], _, Some(offset)) => Answer::SendsSnapshot(Position {
+            replication_id: id.into(),
+            offset,
+            database: 0,
+        }),
+        _ => Answer::Refuses(line.trim_start_matches('-').into()),
+    })
+}
+
+impl Replica {
+    /// Resumes, or makes a full copy. `None` if PSYNC is refused or not wanted.
+    pub fn begin(copier: &mut Copier<'_>) -> Outcome<Option<Self>> {
+        // An empty target is not the one that the position is about, or is quickly filled again.
+        let has_keys = copier.target_keys()? > 0;
+        let from = copier
+            .run
+            .folder
+            .state
+            .position
+            .clone()
+            .filter(|_| has_keys);
+        if from.is_none() {
+            copier.check_replaceable()?;
+        }
+        if copier.run.args.scan {
+            return Ok(None);
+        }
+        copier
+            .run
+            .output
+            .note("connected", "Asking the source for what is missing.");
+        let mut connection = source::connect(&copier.run.args.source)?;
+        match synchronize(&mut connection, from).map_err(Trouble::of_source)? {
+            Answer::Continues(position) => Self::resume(connection, position, copier).map(Some),
+            Answer::SendsSnapshot(position) => {
+                Self::copy_all(connection, position, copier).map(Some)
+            }
+            Answer::Refuses(why) if why.starts_with("LOADING") || why.starts_with("BUSY") => {
+                Err(Trouble::source_refuses(&why))
+            }
+            Answer::Refuses(why) => {
+                copier
+                    .run
+                    .output
+                    .note("refused", &format!("The source refuses PSYNC: {why}"));
+                Ok(None)
+            }
+        }
+    }
+
+    fn resume(
+        connection: Connection,
+        position: Position,
+        copier: &mut Copier<'_>,
+    ) -> Outcome<Self> {
+        copier.run.owns_target = true;
+        copier.run.output.note(
+            "resumed",
+            &format!("Resuming at offset {}.", position.offset),
+        );
+        let applied = Arc::default();
+        let replication = Replication {
+            snapshot: None,
+            applied: Arc::clone(&applied),
+        };
+        let receiver = Receiver::start(
+            connection,
+            copier.run.folder.spool("stream")?,
+            Some(replication),
+        );
+        Ok(Self {
+            receiver,
+            position,
+            applied,
+            changes: Changes::uncertain_upto(copier.source.offset()?),
+        })
+    }
+
+    fn copy_all(
+        connection: Connection,
+        position: Position,
+        copier: &mut Copier<'_>,
+    ) -> Outcome<Self> {
+        let (applied, spool) = (Arc::default(), copier.run.folder.spool("snapshot")?);
+        let replication = Replication {
+            snapshot: Some(spool.clone()),
+            applied: Arc::clone(&applied),
+        };
+        let receiver = Receiver::start(
+            connection,
+            copier.run.folder.spool("stream")?,
+            Some(replication),
+        );
+        copier.start_over()?;
+        snapshot::load(spool, copier)?;
+        copier.run.folder.reach(&position)?;
+        // The source may have closed the idle connection meanwhile.
+        copier.source = Source::connect(&copier.run.args.source)?;
+        Ok(Self {
+            receiver,
+            position,
+            applied,
+            changes: Changes::default(),
+        })
+    }
+
+    /// Takes the command that ends at the present position.
+    fn take(&mut self, mut command: aof::Command, copier: &mut Copier<'_>) -> Outcome<()> {
+        if command.args.is_empty() || IGNORED.iter().any(|name| command.is(name)) {
+            return Ok(());
+        }
+        if let Some([database]) = command.numbers("select") {
+            self.position.database = database;
+            return Ok(());
+        }
+        if command.is("swapdb") {
+            copier.run.folder.reset()?;
+            return Err(Trouble::Passing(
+                "The source has swapped databases, which takes a full copy.".into(),
+            ));
+        }
+        if command.is("function") {
+            return forward_function(&command.args, copier);
+        }
+        as_clients_send_it(&mut command);
+        let database = u8::try_from(self.position.database)
+            .ok()
+            .filter(|&database| database < DATABASES);
+        match (parse(&mut command.args.clone()), database) {
+            (Ok(Parsed::Store(Command::Clear)), _) => self.changes.clear(None, copier)?,
+            (Ok(Parsed::Store(Command::ClearDatabase)), Some(_)) => {
+                self.changes.clear(database, copier)?
+            }
+            (Ok(Parsed::Store(write)), Some(database))
+                if write.is_write() && other_database(&command).is_none() =>
+            {
+                self.changes.push(database, write, self.position.offset);
+            }
+            _ => self.touch_keys(&command, copier)?,
+        }
+        Ok(())
+    }
+
+    /// Has the keys of a command copied that is not applied: a newer server's, a module's, one between databases.
+    fn touch_keys(&mut self, command: &aof::Command, copier: &mut Copier<'_>) -> Outcome<()> {
+        let question = [&["COMMAND".into(), "GETKEYS".into()], &command.args[..]].concat();
+        let names = copier.source.list(&question)?;
+        if names.is_empty() && !command.is("flushdb") {
+            let name = command.args[0].to_ascii_uppercase();
+            return copier.unsupported(format!("command {}", name.escape_ascii()), None);
+        }
+        if let Some(other) = other_database(command) {
+            self.changes.touch(
+                in_database(other, names.last().cloned()),
+                self.position.offset,
+            );
+        }
+        self.changes.touch(
+            in_database(self.position.database, names),
+            self.position.offset,
+        );
+        Ok(())
+    }
+}
+
+/// The database that a MOVE or a COPY names.
+fn other_database(command: &aof::Command) -> Option<u64> {
+    let word = match &command.args[..] {
+        [_, _, database] if command.is("move") => database,
+        [_, _, _, options @ ..] if command.is("copy") => &options
+            .windows(2)
+            .rfind(|pair| pair[0].eq_ignore_ascii_case(b"db"))?[1],
+        _ => return None,
+    };
+    parse_integer(word)?.try_into().ok()
+}
+
+fn forward_function(words: &[Bytes], copier: &mut Copier<'_>) -> Outcome<()> {
+    match copier
+        .target
+        .connection
+        .ask(words)
+        .map_err(Trouble::of_target)?
+    {
+        // After a resumption it may be a repetition.
+        Reply::Error(why)
+            if why.contains("already exists") || why.contains("Library not found") =>
+        {
+            Ok(())
+        }
+        Reply::Error(why) if why.starts_with("ERR") => {
+            copier.unsupported(format!("a library ({why})"), None)
+        }
+        Reply::Error(why) => Err(Trouble::target_refuses(&why)),
+        _ => Ok(()),
+    }
+}
+
+impl Feed for Replica {
+    fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
+        source.offset()
+    }
+
+    fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+        for (args, bytes) in self.receiver.messages()? {
+            let command = aof::Command {
+                offset: self.position.offset,
+                args,
+            };
+            self.position.offset = self.position.offset.saturating_add(bytes);
+            self.take(command, copier)?;
+        }
+        self.changes.end_round(self.position.offset, copier)?;
+        self.applied.store(self.position.offset, Relaxed);
+        copier.run.folder.reach(&self.position)?;
+        self.receiver.check_alive()?;
+        Ok(self.position.offset)
+    }
+}

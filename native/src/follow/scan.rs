@@ -1,0 +1,163 @@
+//! The feed for a source that refuses PSYNC: every key that SCAN lists or a keyspace event names is copied.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use trilith::command::Reply;
+
+use super::changes::in_database;
+use super::copier::{Key, now_ms};
+use super::receiver::Receiver;
+use super::source::{self, words_of};
+use super::{Copier, Feed, Outcome, Source, Trouble};
+use crate::archive::connection::unexpected;
+use crate::archive::libraries;
+
+const EVENTS: &str = "__keyevent@";
+const LIMITS: &str = "Copying by SCAN, DUMP and keyspace events. FLUSHALL, FLUSHDB and SWAPDB have no events and are \
+                      missed, each write copies its whole key, and an interruption takes a full copy.";
+const UNCHECKED: &str = "The source does not tell whether notify-keyspace-events has E and A. \
+                         Without them, writes from now on are MISSED.";
+
+/// See the module.
+pub struct Events {
+    receiver: Receiver,
+    /// Marks are messages on this channel, which arrive in order with the events.
+    channel: String,
+    marks_sent: u64,
+    marks_seen: u64,
+    /// What consumer groups do has no events, so these are copied once more at the end.
+    streams: BTreeSet<Key>,
+}
+
+impl Events {
+    /// Subscribes, and makes a full copy.
+    pub fn begin(copier: &mut Copier<'_>) -> Outcome<Self> {
+        check_events(copier)?;
+        copier.run.output.note("scanning", LIMITS);
+        let channel = format!("trilith-follow:{}:{}", std::process::id(), now_ms());
+        let mut connection = source::connect(&copier.run.args.source)?;
+        // In this order, as events may come at once.
+        for words in [
+            ["SUBSCRIBE", &channel],
+            ["PSUBSCRIBE", &format!("{EVENTS}*")],
+        ] {
+            if let Reply::Error(why) = connection.ask(&words).map_err(Trouble::of_source)? {
+                return Err(Trouble::source_refuses(&why));
+            }
+        }
+        let receiver = Receiver::start(connection, copier.run.folder.spool("events")?, None);
+        let mut this = Self {
+            receiver,
+            channel,
+            marks_sent: 0,
+            marks_seen: 0,
+            streams: BTreeSet::new(),
+        };
+        copier.start_over()?;
+        this.copy_all(copier)?;
+        Ok(this)
+    }
+
+    fn copy_all(&mut self, copier: &mut Copier<'_>) -> Outcome<()> {
+        let mut databases = copier.source.databases()?;
+        // Some servers count their keys only when they are told to.
+        databases.entry(0).or_default();
+        let (mut keys, of_keys) = (0, databases.values().sum());
+        for database in databases.into_keys() {
+            copier.source.require(&["SELECT", &database.to_string()])?;
+            let mut cursor = Some(Bytes::from_static(b"0"));
+            while let Some(from) = cursor {
+                let (next, names) = scan(&mut copier.source, &from)?;
+                keys += names.len() as u64;
+                self.copy(in_database(database, names).collect(), copier)?;
+                copier.run.output.copying(keys, of_keys);
+                cursor = Some(next).filter(|next| next != "0");
+            }
+        }
+        Ok(())
+    }
+
+    fn copy(&mut self, keys: BTreeSet<Key>, copier: &mut Copier<'_>) -> Outcome<()> {
+        for copied in copier.copy(keys)? {
+            match copied.is_stream {
+                true => self.streams.insert(copied.key),
+                false => self.streams.remove(&copied.key),
+            };
+        }
+        Ok(())
+    }
+}
+
+fn check_events(copier: &mut Copier<'_>) -> Outcome<()> {
+    match copier.source.setting("notify-keyspace-events")? {
+        _ if copier.run.args.writers_stopped => {}
+        Some(classes) if classes.contains('E') && classes.contains('A') => {}
+        Some(classes) => {
+            let remedy = format!(
+                "Set notify-keyspace-events to {classes}EA there; or stop its writers, and give --take-over \
+                 --writers-stopped"
+            );
+            return Err(Trouble::lasting(
+                "The source does not announce which keys change.",
+                remedy,
+            ));
+        }
+        None => copier.run.output.note("unchecked", UNCHECKED),
+    }
+    Ok(())
+}
+
+/// The next cursor, and some names in the selected database.
+fn scan(source: &mut Source, cursor: &[u8]) -> Outcome<(Bytes, Vec<Bytes>)> {
+    if let Reply::Array(pair) = source.require(&[&b"SCAN"[..], cursor, b"COUNT", b"1000"])?
+        && let Ok([Reply::Bulk(next), Reply::Array(names)]) = <[Reply; 2]>::try_from(pair)
+    {
+        return Ok((next, words_of(names)));
+    }
+    Err(Trouble::of_source(unexpected(
+        "its reply to SCAN has no cursor",
+    )))
+}
+
+/// The database in the name of an event's channel.
+fn database_of(channel: &[u8]) -> Option<u64> {
+    let rest = std::str::from_utf8(channel).ok()?.strip_prefix(EVENTS)?;
+    rest.split_once("__:")?.0.parse().ok()
+}
+
+impl Feed for Events {
+    fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
+        source.require(&["PUBLISH", &self.channel, "mark"])?;
+        self.marks_sent += 1;
+        Ok(self.marks_sent)
+    }
+
+    fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+        let mut keys = BTreeSet::new();
+        for (words, _) in self.receiver.messages()? {
+            match &words[..] {
+                // A DUMP of a key that is gone causes such an event itself.
+                [_, _, channel, _] if channel.ends_with(b":keymiss") => {}
+                [_, _, channel, name] => keys.extend(database_of(channel).map(|database| Key {
+                    database,
+                    name: name.clone(),
+                })),
+                [_, channel, _] if *channel == self.channel => self.marks_seen += 1,
+                _ => {}
+            }
+        }
+        self.copy(keys, copier)?;
+        self.receiver.check_alive()?;
+        Ok(self.marks_seen)
+    }
+
+    fn finish(&mut self, copier: &mut Copier<'_>) -> Outcome<()> {
+        copier.copy(std::mem::take(&mut self.streams))?;
+        match libraries::list(&mut copier.source.connection).map_err(Trouble::of_source)? {
+            Ok(all) => copier.load_libraries(&all)?,
+            Err(why) => copier.pass_over(format!("libraries of functions ({why})"), 1),
+        }
+        Ok(())
+    }
+}
