@@ -10,20 +10,20 @@ use crate::Result;
 
 pub(super) const NOT_A_FLOAT: Reply = Reply::error("ERR value is not a valid float");
 
-/// Reads the key, and the number to add.
-pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Extended), Reply> {
+/// Reads the key, and the number to add. Redis reports a wrong type before a wrong number.
+pub(super) fn read_incrbyfloat(args: &mut Args<'_>) -> Result<(Bytes, Option<Extended>), Reply> {
     let (key, by) = (args.take(), args.take());
-    Ok((key, Extended::parse(&by).ok_or(NOT_A_FLOAT)?))
+    Ok((key, Extended::parse(&by)))
 }
 
 pub(super) fn incrbyfloat(
-    (key, by): (Bytes, Extended),
+    (key, by): (Bytes, Option<Extended>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
     let deadline_ms = old.as_ref().map_or(0, |old| old.deadline_ms);
     let number = old.map_or(Some(Extended::ZERO), |old| Extended::parse(&old.bytes));
-    let Some(number) = number else {
+    let Some((number, by)) = number.zip(by) else {
         return Ok(NOT_A_FLOAT);
     };
     let Some(sum) = number.plus(by) else {

@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::{Stop, string};
+use super::state::Stop;
 use super::{Reply, State};
 use crate::Result;
+use crate::collection::Type;
 use crate::record::VALUE_BYTES_MAX;
 
 /// The form of LCS's answer.
@@ -62,7 +63,15 @@ pub(super) fn lcs(
 ) -> Result<Reply, Stop> {
     let [mut one, mut other] = [Bytes::new(), Bytes::new()];
     for (value, key) in [&mut one, &mut other].into_iter().zip(&keys) {
-        *value = string(key, state)?.map_or_else(Bytes::new, |value| value.bytes);
+        match state.get(key)? {
+            Some(found) if found.of == Type::String => *value = found.bytes,
+            Some(_) => {
+                return Ok(Reply::error(
+                    "ERR The specified keys must contain string values",
+                ));
+            }
+            None => {}
+        }
     }
     let Some(table) = Table::of(&one, &other) else {
         return Ok(Reply::error(

@@ -263,7 +263,9 @@ pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result
     if len > VALUE_BYTES_MAX {
         return Ok(TOO_LONG);
     }
-    if !tail.is_empty() {
+    if tail.is_empty() {
+        state.notify(key, ('$', "append"), Some(old.of));
+    } else {
         let mut value = Vec::with_capacity(len);
         value.extend_from_slice(&old.bytes);
         value.extend_from_slice(tail);
