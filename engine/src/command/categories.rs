@@ -67,7 +67,7 @@ fn is_in(group: Option<Group>, flags: &[Flag], category: &str) -> bool {
     let has = |flag| flags.contains(&flag);
     let is_of = |wanted| group == Some(wanted);
     match category {
-        "keyspace" => is_of(Group::Generic) || has(Flag::InKeyspace),
+        "keyspace" => (is_of(Group::Generic) && !has(Flag::InSortable)) || has(Flag::InKeyspace),
         "read" => has(Flag::ReadOnly) && !is_of(Group::Scripting),
         "write" => has(Flag::Write),
         "string" => is_of(Group::String),

@@ -215,6 +215,7 @@ mod tests {
                     "xack",
                     "xclaim",
                     "xreadgroup",
+                    "zincrby",
                 ]
                 .contains(&spec.name);
                 let is_told =

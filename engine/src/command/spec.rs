@@ -125,7 +125,7 @@ pub enum Flag {
     InConnection,
     /// In the category `keyspace`, although its group is another one.
     InKeyspace,
-    /// In the categories `list`, `set` and `sortedset`.
+    /// In the categories `list`, `set` and `sortedset`, instead of `keyspace`.
     InSortable,
 }
 
