@@ -60,6 +60,8 @@ def up_to_date(directory, sources):
 
 
 PYTHON = os.path.join(TARGET, "python")
+PYTHON_LIBRARIES = os.path.join(TARGET, "python-libraries")
+PYTHON_OLDER = os.path.join(TARGET, "python-older")
 NODE = os.path.join(TARGET, "node")
 GO = os.path.join(TARGET, "go", "go-redis")
 GO_SOURCES = "/usr/share/gocode"
@@ -67,15 +69,24 @@ RUST_TARGET = os.path.join(TARGET, "rust")
 RUST = os.path.join(RUST_TARGET, "debug", "trilith-redis-rs")
 
 
-def install_python():
-    requirements = os.path.join(HERE, "requirements.txt")
-    done, note = up_to_date(PYTHON, [requirements])
+def pip_install(requirements, directory, option):
+    done, note = up_to_date(directory, [requirements])
     if done:
         return
-    shutil.rmtree(PYTHON, ignore_errors=True)
-    pip = ["python3", "-m", "pip", "install", "--no-deps", "--require-hashes", "--target", PYTHON, "-r", requirements]
+    shutil.rmtree(directory, ignore_errors=True)
+    pip = ["python3", "-m", "pip", "install", "--no-deps", option, "--target", directory, "-r", requirements]
     run_quietly("pip.log", pip)
     note()
+
+
+def install_python():
+    pip_install(script("requirements.txt"), PYTHON, "--require-hashes")
+
+
+def install_python_libraries():
+    # Few of their modules are ever imported.
+    pip_install(script("libraries/requirements.txt"), PYTHON_LIBRARIES, "--no-compile")
+    pip_install(script("libraries/requirements-older.txt"), PYTHON_OLDER, "--no-compile")
 
 
 def install_node():
@@ -88,10 +99,11 @@ def install_node():
     scripts = [os.path.join(HERE, name) for name in os.listdir(HERE) if name.endswith(".mjs")]
     for file in locks + scripts:
         shutil.copy(file, NODE)
+    shutil.copytree(script("libraries"), os.path.join(NODE, "libraries"), dirs_exist_ok=True)
     done, note = up_to_date(NODE, locks)
     if done:
         return
-    run_quietly("npm.log", ["npm", "ci", "--no-audit", "--no-fund"], cwd=NODE)
+    run_quietly("npm.log", ["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund"], cwd=NODE)
     note()
 
 
@@ -133,4 +145,51 @@ CLIENTS = [
     Client("redis-cli", install_redis_tools, ["bash", script("redis_cli.sh"), ADDRESSES], ("growth",)),
     Client("redis-benchmark", install_redis_tools, ["bash", script("redis_benchmark.sh"), ADDRESSES], ("growth",)),
     Client("go-redis", install_go, [GO, ADDRESSES], ALWAYS, protocols=(2,)),
+]
+
+
+def python_library(name, *preferred):
+    """`preferred` are directories whose packages take precedence."""
+    environment = {
+        "PYTHONPATH": os.pathsep.join([*preferred, PYTHON_LIBRARIES, HERE]),
+        # Compiling takes longer than the checks do, so its results are kept, outside of the sources' folder.
+        "PYTHONDONTWRITEBYTECODE": "",
+        "PYTHONPYCACHEPREFIX": os.path.join(TARGET, "bytecode"),
+        # Some scripts fetch pages from a server of their own.
+        "no_proxy": "127.0.0.1",
+    }
+    command = ["python3", script(f"libraries/check_{name.replace('-', '_')}.py"), ADDRESSES]
+    return Client(name, install_python_libraries, command, (), environment)
+
+
+def node_library(name):
+    file = os.path.join(NODE, "libraries", f"{name.replace('-', '_')}.mjs")
+    return Client(name, install_node, ["node", file, ADDRESSES], ())
+
+
+# Libraries that are built on a client. They expect a single server, and run once, with their default protocol.
+LIBRARIES = [
+    python_library("arq", PYTHON_OLDER),
+    python_library("cashews"),
+    python_library("celery"),
+    python_library("channels-redis"),
+    python_library("django-redis"),
+    python_library("dramatiq"),
+    python_library("flask-limiter", PYTHON_OLDER),
+    python_library("huey"),
+    python_library("langchain"),
+    python_library("redis-om"),
+    python_library("redis-py-lock"),
+    python_library("requests-cache"),
+    python_library("rq"),
+    python_library("scrapy"),
+    python_library("taskiq"),
+    node_library("bee-queue"),
+    node_library("bull"),
+    node_library("bullmq"),
+    node_library("node-resque"),
+    node_library("rate-limiter-flexible"),
+    node_library("redis-om-node"),
+    node_library("redlock"),
+    node_library("socket-io"),
 ]

@@ -56,9 +56,10 @@ def await_condition(what, limit_s, look):
 
 
 class Cluster:
-    """Nodes are numbered from 1. The first three belong to `trilith cluster start`, later ones to this process."""
+    """Nodes are numbered from 1. The first `size` belong to `trilith cluster start`, later ones to this process."""
 
-    def __init__(self, binary, directory):
+    def __init__(self, binary, directory, size):
+        self.size = size
         self.binary = binary
         self.directory = directory
         self.base_port = free_base_port()
@@ -66,15 +67,15 @@ class Cluster:
         self.own = {}
         self.log = open(os.path.join(directory, "start.log"), "w+")
         self.starter = subprocess.Popen(
-            [binary, "cluster", "start", "--nodes", "3", "--dir", directory, "--base-port", str(self.base_port)],
+            [binary, "cluster", "start", "--nodes", str(size), "--dir", directory, "--base-port", str(self.base_port)],
             stdout=self.log,
             stderr=subprocess.STDOUT,
             preexec_fn=tie_to_this_process,
         )
 
     def await_start(self):
-        await_condition("three nodes", SETTLE_LIMIT_S, self.read_pids)
-        self.await_settled(3)
+        await_condition("the nodes", SETTLE_LIMIT_S, self.read_pids)
+        self.await_settled(self.size)
 
     def read_pids(self):
         if self.starter.poll() is not None:
@@ -83,7 +84,7 @@ class Cluster:
             match line.split():
                 case ["node", number, _address, "pid", pid]:
                     self.pids[int(number)] = int(pid)
-        return len(self.pids) == 3
+        return len(self.pids) == self.size
 
     def starter_output(self):
         with open(self.log.name) as log:

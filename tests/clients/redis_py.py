@@ -76,6 +76,25 @@ def plain(client, name):
                 return 5
         raise AssertionError("keys of several slots were taken")
 
+    def taken_for_a_single_server():
+        """Redis Cluster refuses SELECT, so a client may conclude from an OK that it need not follow redirects."""
+        one, other = (Redis(host, port, db=1, **protocol.wanted()) for host, port in protocol.addresses()[:2])
+        with one, other:
+            for each in (key(f"selected:{number}") for number in range(20)):
+                one.rpush(each, "x")
+                expect(client.exists(each), 0)
+                expect(other.blpop(each, 10)[1], b"x")
+        return 60
+
+    def streams():
+        """The library has to ask the server for the keys of XREADGROUP."""
+        for each in (key(f"stream:{number}") for number in range(10)):
+            client.xgroup_create(each, "group", mkstream=True)
+            added = client.xadd(each, {"field": "value"})
+            client.xreadgroup("group", "consumer", {each: ">"}, block=10_000)
+            expect(client.xack(each, "group", added), 1)
+        return 40
+
     def pipelines():
         pipeline = client.pipeline()
         for number in range(200):
@@ -160,6 +179,8 @@ def plain(client, name):
         expiry,
         several_keys,
         cross_slot,
+        taken_for_a_single_server,
+        streams,
         pipelines,
         binary,
         big,
