@@ -54,7 +54,8 @@ fn automatic_ids_follow_the_clock_and_never_go_back() {
 fn approximate_trimming_removes_whole_blocks_and_an_empty_stream_keeps_its_key() {
     let lines = [
         ("XTRIM s MAXLEN ~ 451", ":0"),
-        ("XTRIM s MAXLEN ~ 400", ":100"),
+        ("XTRIM s MAXLEN = 520", ":30"),
+        ("XTRIM s MAXLEN ~ 400", ":70"),
         ("XTRIM s MINID ~ 250", ":100"),
         ("XTRIM s MAXLEN ~ 0 LIMIT 99", ":0"),
         ("XTRIM s MAXLEN ~ 0 LIMIT 150", ":100"),

@@ -88,7 +88,10 @@ impl Trim {
                 excess = excess.min(limit);
             }
             if excess < stream.len() {
-                excess -= excess % BLOCK_ENTRIES;
+                // Blocks count from the first entry ever added, so an exact trim leaves their boundaries in place.
+                let added = stream.counters().entries_added.unsigned_abs();
+                let end = added.saturating_sub(stream.len()) + excess;
+                excess = excess.saturating_sub(end % BLOCK_ENTRIES);
             }
         }
         stream.trim(state, excess)?;
