@@ -45,7 +45,7 @@ pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
     let aux: [(&str, &[u8]); 1] = [("ctime", seconds.as_bytes())];
     let core = store.db().core();
     let walk = KeyWalk::new(Arc::clone(core), Pin::unexpired(core), Range::all());
-    let mut items = RdbItems::new(walk, options, now_ms);
+    let mut items = RdbItems::new(walk, now_ms).with_options(options);
     let mut writer = rdb::Writer::create(to, name, options, &aux, sizes).await?;
     writer.items(&rdb::library_items(libraries), 0).await?;
     let (mut told, mut part) = (Progress::default(), RdbPart::default());

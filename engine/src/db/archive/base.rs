@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let core = self.myself.upgrade().ok_or_else(ending)?;
         let walk = KeyWalk::new(core, start.pin.clone(), Range::all());
         // With expired keys: commands behind a base may be about them.
-        let mut items = RdbItems::new(walk, EncodeOptions::default(), 0);
+        let mut items = RdbItems::new(walk, 0);
         let (mut part, mut keys) = (RdbPart::default(), 0);
         let mut slice = self.begin_slice();
         while items.next(&mut part, PART_BYTES).await? {

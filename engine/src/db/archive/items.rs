@@ -36,8 +36,8 @@ pub(crate) struct RdbItems<S: Storage, R: Runtime, M: Machine> {
 
 impl<S: Storage, R: Runtime, M: Machine> RdbItems<S, R, M> {
     /// The items for the keys of `walk` that have not expired at `now_ms`; with 0 for all.
-    pub(crate) fn new(walk: KeyWalk<S, R, M>, options: EncodeOptions, now_ms: u64) -> Self {
-        let strings = Strings::new(options.compress);
+    pub(crate) fn new(walk: KeyWalk<S, R, M>, now_ms: u64) -> Self {
+        let strings = Strings::new(EncodeOptions::default().compress);
         Self {
             walk,
             now_ms,
@@ -46,6 +46,12 @@ impl<S: Storage, R: Runtime, M: Machine> RdbItems<S, R, M> {
             database: 0,
             collection: None,
         }
+    }
+
+    /// The same for a file with other than the default options.
+    pub(crate) fn with_options(mut self, options: EncodeOptions) -> Self {
+        self.strings = Strings::new(options.compress);
+        self
     }
 
     /// Replaces `part` by the next, which has at least `bytes` unless it is the last. False if there is none.

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{RangeStore, span_of};
-use crate::archive::rdb::EncodeOptions;
 use crate::command::{Commands, is_alive};
 use crate::db::{Applied, KeyWalk, Pin, Range, RdbItems, RdbPart, Standing};
 use crate::record::ValueType;
@@ -57,7 +56,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let pin = Pin::unexpired(core);
         drop(applying);
         let walk = KeyWalk::new(Arc::clone(core), pin, Range::prefix(&prefix.to_be_bytes()));
-        let items = RdbItems::new(walk, EncodeOptions::default(), standing.applied.time_ms);
+        let items = RdbItems::new(walk, standing.applied.time_ms);
         Ok(RangeBackup {
             store: self.clone(),
             range,
