@@ -346,6 +346,10 @@ impl<B: Backend> Connection<B> {
                     self.track(std::slice::from_ref(&command));
                 }
                 let command = command.in_database(self.client.database());
+                if command.may_block() {
+                    // Boxed, so that a connection's task is no larger for it.
+                    return Box::pin(self.take_blocking(command)).await;
+                }
                 // Only what nothing waits for: replies keep the order of their commands.
                 if self.slots.is_empty()
                     && !command.is_write()
@@ -359,10 +363,6 @@ impl<B: Backend> Connection<B> {
                         self.wire.send().await?;
                     }
                     return Ok(());
-                }
-                if command.may_block() {
-                    // Boxed, so that a connection's task is no larger for it.
-                    return Box::pin(self.take_blocking(command)).await;
                 }
                 self.push(command, Slot::Batch(which));
             }
