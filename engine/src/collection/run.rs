@@ -351,13 +351,12 @@ pub(super) fn same(one: &[u8], other: &[u8]) -> bool {
 /// The order of two keys. Those of a tree mostly differ in their first eight bytes: a score, or a time.
 #[inline]
 pub(super) fn order(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
-    match one
-        .iter()
-        .zip(other)
-        .take(8)
-        .find(|(one, other)| one != other)
-    {
-        Some((one, other)) => one.cmp(other),
-        None => one.cmp(other),
+    match (one.first_chunk::<8>(), other.first_chunk::<8>()) {
+        (Some(one), Some(other)) if one != other => {
+            u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other))
+        }
+        (Some(_), Some(_)) => one[8..].cmp(&other[8..]),
+        // Separators are short: a loop is faster than a call.
+        _ => one.iter().cmp(other),
     }
 }

@@ -140,10 +140,7 @@ impl Stream {
         consumer: Consumer,
     ) -> Result<(), Halt> {
         let keys = keys_of(&self.owned(nodes, &consumer, 0..consumer.pending_len())?);
-        group.pending.prefetch(nodes, &self.buffer, &keys)?;
-        for key in &keys {
-            group.pending.remove(nodes, &mut self.buffer, key)?;
-        }
+        group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
         self.free(nodes, consumer.owned)?;
         group
             .consumers

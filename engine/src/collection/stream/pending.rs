@@ -45,6 +45,17 @@ impl Stream {
         group: &Group,
         ids: &[Id],
     ) -> Result<Vec<Pending>, Halt> {
+        if let &[first, _, .., last] = ids
+            && ids.is_sorted_by(|one, next| one < next)
+        {
+            // IDs that are delivered or acknowledged together tend to be adjacent.
+            let ranks = self.pending_ranks(nodes, group, None, first..=last)?;
+            if ranks.end <= ranks.start + 2 * ids.len() as u64 {
+                let mut found = self.pending_range(nodes, group, None, ranks)?;
+                found.retain(|pending| ids.binary_search(&pending.delivery.id).is_ok());
+                return Ok(found);
+            }
+        }
         if ids.len() > 1 {
             group.pending.prefetch(nodes, &self.buffer, &keys_of(ids))?;
         }
@@ -74,12 +85,11 @@ impl Stream {
 
         let mut owned = self.consumer(nodes, group, name)?.unwrap_or_default().owned;
         let keys = keys_of(&ids);
-        owned.prefetch(nodes, &self.buffer, &keys)?;
-        for (key, delivery) in keys.iter().zip(deliveries) {
-            let value = Pending::encode(delivery, name);
-            group.pending.insert(nodes, &mut self.buffer, key, &value)?;
-            owned.insert(nodes, &mut self.buffer, key, &[])?;
-        }
+        let value = |index: usize| Pending::encode(&deliveries[index], name);
+        group
+            .pending
+            .insert_all(nodes, &mut self.buffer, &keys, &value)?;
+        owned.insert_all(nodes, &mut self.buffer, &keys, &|_| Vec::new())?;
         let consumer = Consumer {
             name: name.clone(),
             seen_ms,
@@ -115,14 +125,10 @@ impl Stream {
         }
         self.disown(nodes, group, &found)?;
         let ids = || found.iter().map(|pending| pending.delivery.id);
-        let mut removed = 0;
-        for id in ids() {
-            removed += u64::from(
-                group
-                    .pending
-                    .remove(nodes, &mut self.buffer, &id.to_bytes())?,
-            );
-        }
+        let keys: Vec<_> = ids().map(Id::to_bytes).collect();
+        let before = group.pending.len();
+        group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
+        let removed = before.saturating_sub(group.pending.len());
         self.put_group(nodes, group)?;
         self.journal(|key| {
             let arguments = std::iter::once(group.name.clone()).chain(ids().map(Id::text));
@@ -160,10 +166,7 @@ impl Stream {
         }
         for (name, keys) in by_owner {
             let mut owner = self.consumer(nodes, group, name)?.ok_or(Damaged)?;
-            owner.owned.prefetch(nodes, &self.buffer, &keys)?;
-            for key in &keys {
-                owner.owned.remove(nodes, &mut self.buffer, key)?;
-            }
+            owner.owned.remove_all(nodes, &mut self.buffer, &keys)?;
             self.put_consumer(nodes, group, &owner)?;
         }
         Ok(())

@@ -9,6 +9,7 @@
 //! A child has the keys from its separator up to the next. The first separator of a node is ignored. A list's keys are
 //! all empty: it uses ranks only. Empty nodes are dropped, and none are merged.
 
+mod batch;
 mod write;
 
 use std::cmp::Ordering;

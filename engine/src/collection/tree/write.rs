@@ -18,7 +18,7 @@ enum Outcome {
     Two(Child, NewPart<'static>, Child),
 }
 
-fn inline_max(buffer: &Buffer) -> usize {
+pub(super) fn inline_max(buffer: &Buffer) -> usize {
     buffer.limits().node_bytes / 4
 }
 
