@@ -203,6 +203,26 @@ pub struct SortedMap<K, V> {
     values: Vec<V>,
 }
 
+impl<V> SortedMap<u32, V> {
+    /// As [`Self::get`], but without a search where the keys count up from 0.
+    #[inline]
+    pub fn get_dense(&self, key: u32) -> Option<&V> {
+        match self.keys.get(key as usize) == Some(&key) {
+            true => self.values.get(key as usize),
+            false => self.get(&key),
+        }
+    }
+
+    /// As [`Self::get_mut`], but without a search where the keys count up from 0.
+    #[inline]
+    pub fn get_dense_mut(&mut self, key: u32) -> Option<&mut V> {
+        match self.keys.get(key as usize) == Some(&key) {
+            true => self.values.get_mut(key as usize),
+            false => self.get_mut(&key),
+        }
+    }
+}
+
 /// The pairs of a map.
 pub type Iter<'a, K, V> = Zip<slice::Iter<'a, K>, slice::Iter<'a, V>>;
 /// The pairs of a map, whose values may be changed.

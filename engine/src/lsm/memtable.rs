@@ -237,14 +237,25 @@ impl Memtable {
             if self.compare_entries(a, b) == Ordering::Greater {
                 merged.push(*b);
                 right = right_rest;
+                self.prefetch_ahead(right);
             } else {
                 merged.push(*a);
                 left = left_rest;
+                self.prefetch_ahead(left);
             }
         }
         merged.extend_from_slice(left);
         merged.extend_from_slice(right);
         runs.push(merged.into());
+    }
+
+    /// Prefetches a key that a merge will reach soon, if digits are unlikely to decide there.
+    fn prefetch_ahead(&self, run: &[Entry]) {
+        if let Some([one, next, ..]) = run.get(AHEAD..)
+            && one.digit == next.digit
+        {
+            self.chunks.prefetch_key(one.addr);
+        }
     }
 
     fn compare_entries(&self, a: &Entry, b: &Entry) -> Ordering {

@@ -4,6 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use super::probe::prefetch;
 use crate::record::{Kind, Record};
 
 /// Where a record lies: counted in words from the arena's start. Below 2^46.
@@ -30,6 +31,9 @@ impl Addr {
         self.0 as usize
     }
 }
+
+/// Words in a cache line.
+const LINE_WORDS: usize = 8;
 
 const HAS_DEADLINE: u64 = 1 << 48;
 /// A newer version of the key lies in the same memtable. The only bit that changes after a record is written.
@@ -130,6 +134,12 @@ pub(super) fn store_bytes(words: &[AtomicU64], bytes: &[u8]) {
 #[inline]
 pub(super) fn load_bytes(words: &[AtomicU64], len: usize, out: &mut Vec<u8>) {
     let words = &words[..len.div_ceil(8)];
+    // A probe has prefetched the first lines. The others of a long value miss the cache together, not in turn.
+    let mut ahead = 2 * LINE_WORDS;
+    while let Some(word) = words.get(ahead) {
+        prefetch(word.as_ptr().cast_const().cast());
+        ahead += LINE_WORDS;
+    }
     out.reserve_exact(len);
     let start = out.len();
     let (whole, rest) = (len / 8, len % 8);

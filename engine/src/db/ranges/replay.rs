@@ -75,7 +75,7 @@ impl<'a, M: Machine> Replay<'a, M> {
     }
 
     fn take_one(&mut self, replayed: Replayed) -> Result<()> {
-        let Some(state) = self.table.ranges.get_mut(&replayed.range) else {
+        let Some(state) = self.table.ranges.get_dense_mut(replayed.range) else {
             let detail = format!(
                 "a record of range {}, which this store does not hold: it may not be a ring's",
                 replayed.range
@@ -109,10 +109,10 @@ impl<'a, M: Machine> Replay<'a, M> {
         let replaces = |state: &RangeState| {
             entry.index <= state.committed.index && entry.term > state.committed.term
         };
-        if self.table.ranges.get(&range).is_some_and(replaces) {
+        if self.table.ranges.get_dense(range).is_some_and(replaces) {
             self.cut_off(range, entry.index);
         }
-        let Some(state) = self.table.ranges.get_mut(&range) else {
+        let Some(state) = self.table.ranges.get_dense_mut(range) else {
             return;
         };
         if let Content::Configuration(next) = &entry.content {

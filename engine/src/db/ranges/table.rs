@@ -258,7 +258,7 @@ impl RangeTable {
     }
 
     pub(super) fn live(&self, range: u32) -> Result<&RangeState> {
-        match self.ranges.get(&range) {
+        match self.ranges.get_dense(range) {
             Some(state) if !state.destroyed => Ok(state),
             Some(_) => Err(no_such_range(range, "it has been destroyed here")),
             None => Err(no_such_range(range, "it is not here")),
@@ -268,7 +268,7 @@ impl RangeTable {
     pub(super) fn live_mut(&mut self, range: u32) -> Result<&mut RangeState> {
         self.live(range)?;
         self.ranges
-            .get_mut(&range)
+            .get_dense_mut(range)
             .ok_or_else(|| no_such_range(range, "it is not here"))
     }
 

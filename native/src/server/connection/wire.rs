@@ -46,6 +46,8 @@ pub struct Wire {
     pub bytes_in: u64,
     /// Likewise.
     pub bytes_out: u64,
+    /// The last read filled the buffer, so the next one may not have to wait.
+    was_filled: bool,
     /// What its buffers were said to take.
     counted: usize,
     /// The most that was to be sent at once since the client was last at rest.
@@ -72,6 +74,7 @@ impl Wire {
             is_mute: false,
             bytes_in: 0,
             bytes_out: 0,
+            was_filled: false,
             counted: 0,
             out_peak: 0,
         }
@@ -84,6 +87,10 @@ impl Wire {
 
     /// Waits for input. `wanted` more bytes are known to come.
     pub async fn receive(&mut self, wanted: usize) -> io::Result<()> {
+        if std::mem::take(&mut self.was_filled) {
+            // A client that never pauses must not keep the thread from the others.
+            tokio::task::yield_now().await;
+        }
         if self.input.is_empty() && self.input.capacity() > KEEP_BYTES {
             self.input = BytesMut::new();
         }
@@ -98,6 +105,7 @@ impl Wire {
         }
         self.count_buffers(0);
         let count = self.stream.read_buf(&mut self.input).await?;
+        self.was_filled = self.input.len() == self.input.capacity();
         self.ended = count == 0;
         self.bytes_in += count as u64;
         Ok(())
