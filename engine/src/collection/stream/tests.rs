@@ -134,3 +134,45 @@ fn a_dump_goes_on_after_a_halt_at_any_node() {
     assert!(records.dump() == whole);
     assert!(records.failing.borrow().is_empty());
 }
+
+#[test]
+fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
+    let mut random = crate::random::Random::new(1);
+    let (mut records, mut owners) = (Records::default(), BTreeMap::new());
+    for step in 0..400 {
+        let (first, stride) = (10 * step + 1 + random.below(200), 1 + random.below(2));
+        let mut batch: Vec<_> = (0..random.below(90))
+            .map(|at| delivery(first + at * stride))
+            .collect();
+        if random.below(5) == 0 {
+            batch.push(delivery(first));
+        }
+        let ids: Vec<Id> = batch.iter().map(|delivery| delivery.id).collect();
+        let owner = name(random.below(2));
+        records.change(|stream, nodes, group| {
+            if random.coin() {
+                stream.deliver(nodes, group, &owner, 5, &batch)?;
+                owners.extend(ids.iter().map(|&id| (id, owner.clone())));
+            } else {
+                let removed = ids.iter().filter_map(|id| owners.remove(id)).count();
+                assert_eq!(stream.acknowledge(nodes, group, &ids)?, removed as u64);
+            }
+            let pending = stream.pending_range(nodes, group, None, 0..u64::MAX)?;
+            assert!(
+                pending
+                    .iter()
+                    .map(|one| (&one.delivery.id, &one.consumer))
+                    .eq(&owners)
+            );
+            let consumer = stream.consumer(nodes, group, &owner)?.unwrap_or_default();
+            let owned = owners.keys().filter(|id| owners[*id] == owner);
+            assert!(
+                stream
+                    .owned(nodes, &consumer, 0..u64::MAX)?
+                    .iter()
+                    .eq(owned)
+            );
+            Ok(())
+        });
+    }
+}
