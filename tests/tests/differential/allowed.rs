@@ -10,7 +10,8 @@ pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Fram
     let name = words[0].as_slice();
     if theirs.is_error() || ours.is_error() {
         // Wrong words are refused whatever the key has; Redis looks at the key first.
-        let checks_words_first = matches!(name, b"BITCOUNT" | b"BITPOS" | b"GETEX" | b"RESTORE");
+        let checks_words_first = matches!(name, b"BITCOUNT" | b"BITPOS" | b"GETEX" | b"RESTORE")
+            || name == b"LCS" && words.len() > 3 && theirs.is_error();
         return checks_words_first && ours.is_error() || streams::may_differ(words, theirs, ours);
     }
     match name {
@@ -42,6 +43,16 @@ pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Fram
         }),
         _ => streams::may_differ(words, theirs, ours),
     }
+}
+
+/// Whether a command's keyspace events may differ: Redis has none if BITFIELD grows a string and then fails.
+pub fn events_may_differ(words: &[Vec<u8>]) -> bool {
+    words[0] == b"BITFIELD" && words.iter().any(|word| word == b"FAIL")
+}
+
+/// Whether a command in a transaction sees the keys as they were before the transaction, unlike in Redis.
+pub fn ignores_transaction(words: &[Vec<u8>]) -> bool {
+    matches!(&words[0][..], b"SCAN" | b"RANDOMKEY")
 }
 
 type Comparison = fn(&Frame, &Frame) -> bool;

@@ -12,6 +12,8 @@ pub const RULES: &[(&str, &str)] = &[
     ("timeout", r#"0|1|0.5|100|(-1|x|""|1e3)"#),
     ("lists", "1 $list|2 $list $list|3 $list $list $list|#-1..3 $list"),
     ("numbers", "numbers~$suffix"),
+    // Redis's SORT fails if an earlier command has left ERANGE in `errno`. Reading a score clears it.
+    ("clear_errno", "ZADD none XX 0 a ;"),
     ("sort_options", "[LIMIT (#0..3|#-3..30) #-1..12] [ASC|DESC] [<GET (#|weight*|object*-\\>field|string*|none)>]"),
 ];
 
@@ -74,11 +76,13 @@ pub const LISTS: &[(usize, &str)] = &[
 /// No order is promised for a set that is not sorted, nor for equal weights with ALPHA.
 #[rustfmt::skip]
 pub const SORT: &[(usize, &str)] = &[
-    (8, "(RPUSH numbers~[{slot}]~0|SADD numbers1) <#0..12|#0..12|#-9..99~[.5|e1]>|ZADD numbers{slot}1 <#0..5 #0..12> ;"),
+    (4, "(RPUSH numbers~[{slot}]~0|SADD numbers1) <#0..12|#0..12|#-9..99~[.5|e1]> ;"),
+    (2, "ZADD numbers{slot}1 <#0..5 #0..12> ;"),
     (6, "(SET weight~#0..12|HSET object~#0..12 field) #-9..9 ;"),
-    (8, "(SORT|SORT_RO) $numbers [ALPHA|BY (weight*|object*-\\>field)] $sort_options [[STORE $list]] ;"),
-    (2, "SORT (numbers0|numbers{slot}1) BY nosort $sort_options [STORE $list]"),
+    (8, "$clear_errno (SORT|SORT_RO) $numbers [ALPHA|BY (weight*|object*-\\>field)] $sort_options
+         [[STORE $list]] [[[x|LIMIT 1|LIMIT x 1|GET]]]"),
+    (2, "SORT (numbers0|numbers{slot}1) BY nosort $sort_options [STORE $list] ;"),
     (1, "SORT numbers1 BY nosort $sort_options STORE $list ;"),
-    (3, "SORT $key $sort_options [ALPHA STORE sorted] ; LRANGE sorted 0 -1"),
+    (3, "$clear_errno SORT $key $sort_options [ALPHA STORE sorted] ; LRANGE sorted 0 -1"),
     (1, "DEL $numbers"),
 ];

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use trilith_tests::{Client, RedisServer, Reply, ServerOptions, redis};
 
-/// Subcommands of Redis for what there is not here: functions, its way of operating a cluster, and a drawing.
-const ABSENT: [&str; 22] = [
+/// Subcommands of Redis for what there is not here: its way of operating a cluster, and a drawing.
+const ABSENT: [&str; 16] = [
     "cluster|addslots",
     "cluster|addslotsrange",
     "cluster|bumpepoch",
@@ -21,12 +21,6 @@ const ABSENT: [&str; 22] = [
     "cluster|saveconfig",
     "cluster|set-config-epoch",
     "cluster|setslot",
-    "function|delete",
-    "function|dump",
-    "function|kill",
-    "function|load",
-    "function|restore",
-    "function|stats",
     "latency|graph",
 ];
 

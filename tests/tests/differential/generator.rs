@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use trilith::random::Random;
 
 use crate::template::Template;
-use crate::{collections, keys, sorted_sets, streams, strings};
+use crate::{collections, keys, scripts, sorted_sets, streams, strings};
 
 pub type Words = Vec<Vec<u8>>;
 
@@ -26,6 +26,7 @@ static FAMILIES: LazyLock<Vec<Vec<(usize, Template)>>> = LazyLock::new(|| {
         sorted_sets::TEMPLATES,
         sorted_sets::GEO,
         streams::TEMPLATES,
+        scripts::TEMPLATES,
     ];
     let parse = |&(weight, text)| (weight, Template::parse(text));
     families
@@ -41,6 +42,7 @@ static RULES: LazyLock<BTreeMap<&str, Template>> = LazyLock::new(|| {
         collections::RULES,
         sorted_sets::RULES,
         streams::RULES,
+        scripts::RULES,
     ]
     .concat()
     {

@@ -12,6 +12,7 @@ mod generator;
 mod keys;
 mod replies;
 mod run;
+mod scripts;
 mod sorted_sets;
 mod streams;
 mod strings;

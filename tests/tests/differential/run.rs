@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use trilith_tests::client::encode;
 use trilith_tests::{RedisServer, ServerOptions, redis};
 
-use crate::allowed::may_differ;
+use crate::allowed::{events_may_differ, ignores_transaction, may_differ};
 use crate::generator::{Generator, Words};
 use crate::replies::{Connection, Frame};
 
@@ -137,6 +137,7 @@ fn exchanges<'a>(commands: &'a [Words], [theirs, ours]: &'a [Vec<Frame>; 2]) -> 
             queued.push(words);
         } else if is_same_header && words[0] == b"EXEC" {
             let results = queued.drain(..).zip(theirs.items.iter().zip(&ours.items));
+            let results = results.filter(|(words, _)| !ignores_transaction(words));
             exchanges.extend(results.map(|(words, (theirs, ours))| Exchange {
                 words,
                 theirs,
@@ -221,7 +222,10 @@ impl Differences {
         for group in exchanges.split_inclusive(|exchange| exchange.words[0] == MARK[0].as_bytes()) {
             let events = subscribers.each_mut().map(events_before_mark);
             seen += group.len();
-            if seen <= agreed && events[0] != events[1] {
+            let is_exact = !group
+                .iter()
+                .any(|exchange| events_may_differ(exchange.words));
+            if seen <= agreed && is_exact && events[0] != events[1] {
                 let kind = format!("events of {}", shown(&group[0].words[..1]));
                 self.note(kind, group[..group.len() - 1].iter(), events);
             }

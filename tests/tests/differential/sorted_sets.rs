@@ -2,7 +2,8 @@
 
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[
-    ("good_score", "#-3..3|#-20..20|#-20..20~.~#0..999|(#-9..9~e~#-25..25|#0..999999999999999999|(inf|-inf|-0|0x1.8p1))"),
+    ("good_score", "#-3..3|#-20..20|#-20..20~.~#0..999
+                    |(#-9..9~e~#-25..25|#0..999999999999999999|(inf|-inf|-0|0x1.8p1))"),
     ("odd_score", r#"nan|x|""|\ 1|1e999|1e-999|1e-320|+Infinity|.5|5.|1.7e308"#),
     ("score", "$good_score|$good_score|$good_score|($good_score|$good_score|$good_score|$odd_score)"),
     ("min_score", r"-inf|[\(]~#-20..2|[\(]~$score"),
@@ -23,7 +24,8 @@ pub const RULES: &[(&str, &str)] = &[
     ("places", "places~$suffix"),
     ("place", "p~#0..5|p~#0..80"),
     ("decimals", "#100000..999999"),
-    ("position", "13.~$decimals 38.~$decimals|13.50~$decimals 38.50~$decimals|#-179..179~.~$decimals #-84..84~.~$decimals
+    ("position", "13.~$decimals 38.~$decimals|13.50~$decimals 38.50~$decimals
+                  |#-179..179~.~$decimals #-84..84~.~$decimals
                   |[-]~(179.~$decimals|179.~$decimals|180) [-]~(0|70|84|#80..85)~.~$decimals"),
     ("length", "#0..100|#0..999~.5|#0..9000|(#0..50000|#0..50000|(0|-1|inf))"),
     ("unit", "m|km|KM|mi|ft"),

@@ -4,7 +4,8 @@
 pub const RULES: &[(&str, &str)] = &[
     ("value", "#-100..100|$number_text|$other_text"),
     ("number_text", "0|1|-1|42|9999|9223372036854775807|-9223372036854775808|3.0e3|10.5|0.1|-0|1e-18"),
-    ("other_text", "\"\"|foobar|ohmytext|mynewtext|\u{0}\u{ff}\u{80}|a-somewhat-longer-value,-longer-than-Redis-embeds"),
+    ("other_text", "\"\"|foobar|ohmytext|mynewtext|\u{0}\u{ff}\u{80}
+                    |a-somewhat-longer-value,-longer-than-Redis-embeds"),
     ("fraction", "0.1|-1.5|3.0e3|1e-17|100|1e20|x|inf"),
     ("set_option", "NX|XX|GET|GET|KEEPTTL|EX $seconds|PX (100000000|0|-1|x)|EXAT $deadline|PXAT $deadline_ms"),
     ("bit", r#"#0..200|#0..200|#0..200|(#0..200|#0..200|(-1|x|4294967296|\#1|""))"#),
@@ -35,7 +36,7 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (2, "BITCOUNT $string [$index $index [BIT|BYTE|bit]]"),
     (2, "BITPOS $string (0|1) [$index $index [BIT|BYTE|bit]]"),
     (1, "BITOP (AND|or|XOR|NOT|NAND) $string $string [$string]"),
-    (2, "BITFIELD $string <GET $bits|(SET|INCRBY) $bits $bits_value|INCRBY $bits $bits_value|[OVERFLOW (WRAP|SAT|FAIL|x)]>"),
+    (2, "BITFIELD $string <GET $bits|(SET|INCRBY) $bits $bits_value|[OVERFLOW (WRAP|SAT|FAIL|x)]>"),
     (1, "BITFIELD_RO $string <[GET $bits]>"),
     (1, "LCS $string $string [LEN|IDX MINMATCHLEN (0|2|-1)|IDX WITHMATCHLEN]"),
 ];

@@ -15,7 +15,7 @@
 //! | `""` | the empty word |
 //! | `;` | the end of a command |
 //!
-//! A backslash takes the meaning from the next character.
+//! A backslash takes the meaning from the next character, and backticks from all between them.
 
 const SPECIAL: &str = " \n()[]<>|~;";
 
@@ -73,6 +73,11 @@ fn part(text: &mut &'static str) -> Template {
         ]),
         Some('<') => Template::Repeated(choice(text, Some('>')).into()),
         Some(';') => Template::End,
+        Some('`') => {
+            let word;
+            (word, *text) = text.split_once('`').unwrap();
+            Template::Word(word.into())
+        }
         _ => {
             *text = start;
             while text.starts_with(|next| !SPECIAL.contains(next)) {
@@ -83,7 +88,7 @@ fn part(text: &mut &'static str) -> Template {
             word(&start[..start.len() - text.len()])
         }
     };
-    let Some(rest) = text.strip_prefix('~') else {
+    let Some(rest) = text.trim_ascii_start().strip_prefix('~') else {
         return first;
     };
     *text = rest;

@@ -9,11 +9,15 @@ const PRELUDE: &str = "
         assert(not ok and tostring(why):find(text, 1, true), tostring(why))
     end";
 
-fn run(chunk: &str) -> Lua {
-    let lua = Lua::new();
-    super::install(&lua).unwrap();
-    lua.load(format!("{PRELUDE} {chunk}")).exec().unwrap();
-    lua
+/// Runs a chunk with as much stack as the server's threads have.
+fn run(chunk: &'static str) {
+    let thread = std::thread::Builder::new().stack_size(crate::threads::STACK_BYTES);
+    let thread = thread.spawn(move || {
+        let lua = Lua::new();
+        super::install(&lua).unwrap();
+        lua.load(format!("{PRELUDE} {chunk}")).exec().unwrap();
+    });
+    thread.unwrap().join().unwrap();
 }
 
 #[test]
@@ -90,7 +94,10 @@ fn depth_and_results_are_bounded_whatever_is_asked() {
 
 #[test]
 fn a_setting_does_not_reach_the_next_script() {
-    let lua = run("cjson.encode_max_depth(1) fails('excessive nesting (2)', cjson.encode, {{}})");
+    let lua = Lua::new();
+    super::install(&lua).unwrap();
+    lua.load("cjson.encode_max_depth(1)").exec().unwrap();
+    assert!(lua.load("cjson.encode({{}})").exec().is_err());
     super::reset(&lua);
     lua.load("cjson.encode({{}})").exec().unwrap();
 }
