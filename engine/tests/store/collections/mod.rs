@@ -120,7 +120,7 @@ async fn survey(node: &Node) -> (usize, u8) {
     let mut records = node.store().db().scan(trilith::Range::all()).unwrap();
     let (mut nodes, mut levels) = (0, 0);
     while let Some((key, value)) = records.next().await.unwrap() {
-        match &key[..] {
+        match key {
             [0, _, GARBAGE..=u8::MAX, ..] => nodes += 1,
             // The header ends with the tree's height.
             [0, _, 0, name @ ..] if name.ends_with(b"zset") => {
