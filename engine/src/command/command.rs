@@ -346,17 +346,6 @@ impl Command {
         }
     }
 
-    /// Whether it writes a value that does not depend on the old one, so that nothing has to be read first.
-    pub fn is_blind(&self) -> bool {
-        match self {
-            Self::Set(set) => {
-                !set.get && set.condition == Condition::Always && set.expiry != Expiry::Keep
-            }
-            Self::MSet(_) | Self::Clear => true,
-            _ => false,
-        }
-    }
-
     /// Whether it is about all keys: then no single range can run it.
     pub(crate) fn is_about_all(&self) -> bool {
         self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)

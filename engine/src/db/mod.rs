@@ -47,11 +47,12 @@ mod view;
 pub mod warm;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering::{Acquire, Relaxed};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+pub(crate) use crate::lsm::trace::{BlockKind, BlockSource};
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
 pub use archive::{Began, Busy, RdbPart};
 pub(crate) use archive::{KeyWalk, RdbItems};
@@ -82,7 +83,6 @@ pub(crate) use self::ranges::{
     AMNESIAC, Applied, AsyncRecords, Found as FoundRange, Ingested, LogOperation, Replacement,
     Standing, StoredHardState, read_manifest,
 };
-use self::read::Known;
 use self::reserve::unless_full;
 pub(crate) use self::snapshot::{Brief, Pin};
 use crate::record::hash_key;
@@ -544,53 +544,6 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     #[inline]
     fn is_alive(&self, deadline_ms: u64) -> bool {
         deadline_ms == 0 || deadline_ms > self.runtime.wall_ms()
-    }
-
-    /// See [`Db::get_now`]. `is_alive` judges what is stored beside the value, or leaves that to a
-    /// caller that can wait.
-    #[inline]
-    pub(crate) fn get_now(
-        &self,
-        key: &[u8],
-        out: &mut Vec<u8>,
-        is_alive: impl Fn(Meta) -> Option<bool>,
-    ) -> Result<Option<bool>> {
-        let before = out.len();
-        let hash = hash_key(key);
-        let found = match self.known(hash, key, self.tree.visible.load(Acquire), out)? {
-            Known::Here { of, deadline_ms } => is_alive(Meta { of, deadline_ms }),
-            Known::Absent => Some(false),
-            Known::Separated { .. } | Known::Older => None,
-            Known::Cold => return self.get_cold_now(hash, key, out, is_alive),
-        };
-        if found != Some(true) {
-            out.truncate(before);
-        }
-        Ok(found)
-    }
-
-    /// The same for a key that the hash table does not know.
-    #[inline]
-    fn get_cold_now(
-        &self,
-        hash: u64,
-        key: &[u8],
-        out: &mut Vec<u8>,
-        is_alive: impl Fn(Meta) -> Option<bool>,
-    ) -> Result<Option<bool>> {
-        let Some(found) = self.find_cold_now(hash, key) else {
-            return Ok(None);
-        };
-        let Some(found) = found? else {
-            return Ok(Some(false));
-        };
-        Ok(match is_alive(found.meta()) {
-            Some(true) => found.inline().map(|value| {
-                out.extend_from_slice(value);
-                true
-            }),
-            dead => dead,
-        })
     }
 
     async fn close(&self) -> Result<()> {

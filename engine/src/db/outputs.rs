@@ -324,7 +324,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Outputs<'a, S, R, M> {
     }
 
     async fn fetch(&self, view: &Arc<View<S>>, reference: &ValueRef) -> Result<Bytes> {
-        let value = self.core.boxed(view, reference).await?;
+        let value = self.core.fetch(view, reference).await?;
         value.ok_or_else(|| {
             Error::corrupt("compacting", "a record refers to a file that is not there")
         })

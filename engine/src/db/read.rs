@@ -1,6 +1,8 @@
 //! The path of a read: hash table, then memtables, then tables; each layer is asked only if the one above has no
 //! answer.
 
+mod now;
+
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Acquire;
 
@@ -512,97 +514,6 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         Ok(None)
     }
 
-    /// The newest version of a key that the hash table does not know, unless that takes waiting for a
-    /// block: then `None`, and [`Core::find_latest`] is to be awaited.
-    #[inline]
-    pub(crate) fn find_cold_now(&self, hash: u64, key: &[u8]) -> Option<Result<Option<Found>>> {
-        self.find_below_now(hash, key, SEQ_MAX, false)
-    }
-
-    /// As [`Core::find_below`], without waiting: `None` if a block is not cached.
-    #[inline]
-    fn find_below_now(
-        &self,
-        hash: u64,
-        key: &[u8],
-        seq_max: u64,
-        memtables: bool,
-    ) -> Option<Result<Option<Found>>> {
-        let mut search = Search::begin(self, hash, key, seq_max);
-        let view = self.tree.view.borrow();
-        let found = match search.ask_memtables(&view, memtables, &mut ()).transpose() {
-            Some(decided) => Some(decided),
-            None => search.tables_now(self, &view),
-        };
-        if found.is_some() {
-            self.counters.cold_reads.count();
-        }
-        found
-    }
-
-    /// As [`Core::find`], without waiting: `None` if a block is not cached.
-    pub(crate) fn find_now(
-        &self,
-        hash: u64,
-        key: &[u8],
-        seq_max: u64,
-    ) -> Result<Option<Option<Found>>> {
-        let mut value = Vec::new();
-        match self.known(hash, key, seq_max, &mut value)? {
-            Known::Older => self.find_below_now(hash, key, seq_max, true).transpose(),
-            Known::Cold => self.find_below_now(hash, key, seq_max, false).transpose(),
-            known => Ok(Some(known.into_found(value))),
-        }
-    }
-
-    /// As [`Core::find_now`], for callers that need no value.
-    #[inline]
-    pub(crate) fn meta_now(
-        &self,
-        hash: u64,
-        key: &[u8],
-        seq_max: u64,
-    ) -> Result<Option<Option<Meta>>> {
-        let memtables = match self.probe_visible(hash, key, seq_max, &mut ()) {
-            Visible::Hit { kind, deadline_ms } => {
-                return Ok(Some(kind.value_type().map(|of| Meta { of, deadline_ms })));
-            }
-            Visible::Hidden => return Ok(Some(None)),
-            Visible::Newer => true,
-            Visible::Missing => false,
-        };
-        let found = self.find_below_now(hash, key, seq_max, memtables);
-        let found = found.transpose()?;
-        Ok(found.map(|found| found.as_ref().map(Found::meta)))
-    }
-
-    /// Whether the hash table knows nothing of a key.
-    pub(crate) fn is_cold(&self, hash: u64, key: &[u8], seq_max: u64) -> bool {
-        matches!(
-            self.probe_visible(hash, key, seq_max, &mut ()),
-            Visible::Missing
-        )
-    }
-
-    /// The value of a version that was found, unless it has to be fetched.
-    pub(crate) fn value_now(&self, found: Found) -> Option<Bytes> {
-        match found.at {
-            ValueAt::Inline(value) => Some(value),
-            ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
-                large_in_memtable(&self.tree.view.borrow(), &reference)
-            }
-            // An error shows again when the value is fetched.
-            ValueAt::Separated(reference) => self
-                .tree
-                .view
-                .borrow()
-                .values
-                .get(&reference.file)?
-                .get_now(&reference)?
-                .ok(),
-        }
-    }
-
     /// The same version with its value, which is fetched if it is separated; `None` if it has moved since.
     pub(crate) async fn whole(&self, found: Found) -> Result<Option<Found>> {
         let Meta { of, deadline_ms } = found.meta();
@@ -652,7 +563,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     async fn value(&self, found: Found) -> Result<Option<(Bytes, u64)>> {
         let value = match found.at {
             ValueAt::Inline(value) => Some(value),
-            ValueAt::Separated(reference) => self.boxed(&self.view(), &reference).await?,
+            ValueAt::Separated(reference) => self.fetch(&self.view(), &reference).await?,
         };
         if value.is_none() {
             self.runtime.breathe().await;
@@ -661,7 +572,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     }
 
     /// Fetches a large value; `None` if it is not in this view (any more).
-    pub(crate) async fn boxed(
+    pub(crate) async fn fetch(
         &self,
         view: &Arc<View<S>>,
         reference: &ValueRef,

@@ -183,7 +183,7 @@ impl<S: Storage, R: Runtime, M: Machine> Scan<S, R, M> {
     async fn fetch(&self) -> Result<Bytes> {
         let reference = ValueRef::decode_in(self.visible.record().value, IN_MEMTABLE)?;
         // The view that the record came from holds what it refers to.
-        let value = self.core.boxed(&self.view, &reference).await?;
+        let value = self.core.fetch(&self.view, &reference).await?;
         value.ok_or_else(|| {
             crate::Error::corrupt(
                 "reading a large value",
