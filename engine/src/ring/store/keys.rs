@@ -33,9 +33,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     async fn databases_of(&self, range: u16) -> Result<Databases> {
         let core = self.db().core();
         let all = core.ranges.counts(&[range.into()]);
-        // A census is written before the counts that go with it.
-        if all.keys == 0 || self.census(range).await? == Census::default() {
-            return Ok(Census::default().databases(all));
+        let census = self.census(range).await?;
+        // While the disk is full, the task that applies may wait for a long time.
+        if census == Census::default() || self.trouble().is_some() {
+            return Ok(census.databases(all));
         }
         // The two agree between entries only.
         let _applying = core.begin_apply().await?;
