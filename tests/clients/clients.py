@@ -181,7 +181,8 @@ LIBRARIES = [
     python_library("redis-om"),
     python_library("redis-py-lock"),
     python_library("requests-cache"),
-    python_library("rq"),
+    # A worker unsubscribes and then stops its listener. If the reply comes in between, redis-py 8.2 waits a minute.
+    python_library("rq", PYTHON_OLDER),
     python_library("scrapy"),
     python_library("taskiq"),
     node_library("bee-queue"),
