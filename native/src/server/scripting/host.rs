@@ -86,7 +86,8 @@ impl ScriptHost<'_, '_, '_> {
         let spec = words.first().and_then(|name| find(name)).ok_or(UNKNOWN)?;
         let flags = match words.get(1) {
             _ if !spec.accepts(words.len()) => return Err(WRONG_ARITY),
-            // A command without flags exists for its subcommands only.
+            _ if spec.name == "explain" => return Err(NOT_ALLOWED),
+            // Any other command without flags exists for its subcommands only.
             Some(name) if spec.flags.is_empty() => {
                 spec.subcommand(name).ok_or(UNKNOWN)?;
                 subcommand(words).map_err(|_| WRONG_ARITY)?.flags
