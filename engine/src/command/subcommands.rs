@@ -115,7 +115,6 @@ const GENERAL: &[Subcommand] = &[
     row("config", "rewrite", &[Admin, NoScript, Loading, Stale], 2, "", "Writes what CONFIG SET has changed to the file that the server was started with."),
     row("config", "set", &[Admin, NoScript, Loading, Stale], -4, "name value [name value ...]", "Changes settings, all of them or none, until the server ends or CONFIG REWRITE."),
     row("debug", "collection-limits", &[Admin, NoScript, Loading, Stale], 4, "packed-bytes node-bytes", "Sets the largest size of a packed collection and the size of a large one's nodes, for later writes."),
-    row("debug", "collection-limits", &[Admin, NoScript, Loading, Stale], 4, "packed-bytes node-bytes", "Lowers the sizes by which writes at this node store collections, for tests: 0 to 4095, and 64 to 1024."),
     row("debug", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
     row("debug", "log", &[Admin, NoScript, Loading, Stale], 3, "message", "Writes a message to the log."),
     row("debug", "set-active-expire", &[Admin, NoScript, Loading, Stale], 3, "0 | 1", "Says whether keys whose time has come are removed by themselves; nobody sees them either way."),
