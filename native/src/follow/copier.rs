@@ -11,7 +11,7 @@ use trilith::command::{
 };
 use trilith::restore::Libraries;
 
-use super::source::fields_of;
+use super::source::{Found, fields_of};
 use super::{Outcome, Run, Source, Trouble};
 use crate::archive::libraries;
 use crate::archive::live::Live;
@@ -192,9 +192,15 @@ impl<'a> Copier<'a> {
     }
 
     /// Replaces a key. Returns whether it is a stream.
-    fn write(&mut self, key: &Key, value: Option<(Bytes, u64)>) -> Outcome<bool> {
+    fn write(&mut self, key: &Key, value: Found) -> Outcome<bool> {
         let delete = Command::Del(vec![key.name.clone()]);
-        let Some((payload, deadline_ms)) = value else {
+        if let Found::Refused(why) = &value {
+            self.unsupported(
+                format!("a value that the source cannot dump ({why})"),
+                Some(key),
+            )?;
+        }
+        let Found::Value(payload, deadline_ms) = value else {
             return self.send(key, delete).map(|()| false);
         };
         let deadline = (deadline_ms != 0).then_some(Deadline::At(deadline_ms.cast_signed()));

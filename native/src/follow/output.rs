@@ -78,7 +78,7 @@ impl Output {
 
     /// The progress of a full copy.
     pub fn copying(&mut self, keys: u64, of_keys: u64) {
-        let text = format!("{keys} of about {of_keys} keys");
+        let text = format!("{keys} of about {} keys", of_keys.max(keys));
         self.progress(
             "copying",
             &text,

@@ -47,10 +47,18 @@ fn offset_in(info: &Reply) -> Option<u64> {
     fields_of(info).get("master_repl_offset")?.parse().ok()
 }
 
+/// What the source has at a key.
+pub enum Found {
+    Nothing,
+    /// A payload and its deadline, or 0.
+    Value(Bytes, u64),
+    /// A value that it cannot dump, and its error.
+    Refused(String),
+}
+
 /// Keys as they were at one moment.
 pub struct Dumps {
-    /// The payload of each and its deadline, or 0; `None` if it did not exist.
-    pub values: Vec<Option<(Bytes, u64)>>,
+    pub values: Vec<Found>,
     /// That moment in the replication stream, if the source has one.
     pub offset: Option<u64>,
 }
@@ -152,15 +160,15 @@ impl Source {
         let replies = replies.map_err(|why| Trouble::source_refuses(&why))?;
         let from_ms = if self.tells_deadlines { 0 } else { now_ms() };
         let values = replies.as_chunks::<2>().0.iter().map(|pair| match pair {
-            [Reply::Error(why), _] | [_, Reply::Error(why)] => Err(Trouble::source_refuses(why)),
-            [Reply::Bulk(payload), Reply::Int(-1)] => Ok(Some((payload.clone(), 0))),
+            [Reply::Error(why), _] | [_, Reply::Error(why)] => Found::Refused(why.to_string()),
+            [Reply::Bulk(payload), Reply::Int(-1)] => Found::Value(payload.clone(), 0),
             [Reply::Bulk(payload), Reply::Int(ms @ 0..)] => {
-                Ok(Some((payload.clone(), from_ms + ms.unsigned_abs())))
+                Found::Value(payload.clone(), from_ms + ms.unsigned_abs())
             }
-            _ => Ok(None),
+            _ => Found::Nothing,
         });
         Ok(Dumps {
-            values: values.collect::<Outcome<_>>()?,
+            values: values.collect(),
             offset: replies.last().and_then(offset_in),
         })
     }

@@ -72,13 +72,10 @@ impl Trouble {
         }
     }
 
-    /// The source has something that Trilith does not hold.
+    /// The source has something that cannot be copied.
     pub fn unsupported(what: &str) -> Self {
         let remedy = "Remove it there, or have it passed over and counted with --skip-unsupported";
-        Self::lasting(
-            format!("The source has what Trilith does not hold: {what}."),
-            remedy,
-        )
+        Self::lasting(format!("This cannot be copied: {what}."), remedy)
     }
 }
 

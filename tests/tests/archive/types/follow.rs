@@ -142,12 +142,18 @@ impl Move {
     }
 }
 
-/// Without what Redis 7.0's own replicas lose, and with scores in one notation, as newer servers have another.
+/// Without what the source's own replicas lose: a group's counter of reads, and consumers that never got an entry.
+/// With scores in one notation, as newer servers have another.
 fn as_replicated(mut all: Contents) -> Contents {
     for lines in all.values_mut() {
         let has_scores = lines[0] == "zset";
         for line in lines {
             line.truncate(line.find(" entries-read ").unwrap_or(line.len()));
+            if let (Some(from), Some(to)) =
+                (line.find(" consumers "), line.find(" last-delivered-id "))
+            {
+                line.replace_range(from..to, "");
+            }
             if let (true, Ok(score)) = (has_scores, line.parse::<f64>()) {
                 *line = score.to_string();
             }
