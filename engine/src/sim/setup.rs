@@ -45,8 +45,8 @@ pub struct Setup {
     pub clients: u32,
     /// A client's mean pause between two requests, in milliseconds.
     pub think_ms: u64,
-    /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients. With an odd
-    /// seed they are stored as large collections.
+    /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients.
+    /// With an odd seed they are stored as large collections.
     pub queues: u8,
     /// Locks that scripts take and release, each with clients of its own.
     pub locks: u8,

@@ -6,6 +6,7 @@ use super::simulation::Simulation;
 use super::world::Event;
 use crate::Runtime;
 use crate::ring::effect::HardState;
+use crate::ring::entry::Content;
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::Proposal;
 use crate::ring::meta::mover::is_in_place;
@@ -44,6 +45,8 @@ pub(super) struct Replica {
     pub(super) term: Term,
     pub(super) last: LogId,
     pub(super) applied: LogId,
+    /// It is a follower, and all that it has yet to apply is one empty entry, as a scrub appends.
+    lags_by_scrub: bool,
     pub(super) state: HardState,
     pub(super) has_ended: bool,
     pub(super) configuration: Configuration,
@@ -51,6 +54,7 @@ pub(super) struct Replica {
 
 impl Replica {
     fn of(place: usize, range: &Range) -> Self {
+        let unapplied = range.entries_from(range.applied().index + 1);
         Self {
             place,
             me: range.me(),
@@ -58,6 +62,8 @@ impl Replica {
             term: range.term(),
             last: range.last(),
             applied: range.applied(),
+            lags_by_scrub: !range.is_leader()
+                && matches!(&unapplied[..], [entry] if matches!(entry.content, Content::Empty)),
             state: range.state(),
             has_ended: range.has_ended(),
             configuration: range.configuration().clone(),
@@ -216,7 +222,15 @@ impl Simulation {
         self.is_placed(range)?;
         let replicas = replicas(&self.machines, range);
         let last = leader_of(&self.machines, range).map(|leader| leader.last);
-        let is_equal = |replica: &Replica| Some(replica.applied) == last && !replica.forgets();
+        // Followers apply a scrub's entry a heartbeat later, and scrubs may be timed so that some range always lags.
+        let is_equal = |replica: &Replica| {
+            let upto = if replica.lags_by_scrub {
+                replica.last
+            } else {
+                replica.applied
+            };
+            Some(upto) == last && !replica.forgets()
+        };
         let members = replicas
             .first()
             .map(|replica| replica.configuration.members().len());
