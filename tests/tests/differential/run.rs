@@ -196,8 +196,8 @@ impl Differences {
             let kind = format!(
                 "{} ({}, {})",
                 shown(&words[..1]),
-                theirs.kind.escape_ascii(),
-                ours.kind.escape_ascii()
+                category(theirs),
+                category(ours)
             );
             self.note(
                 kind,
@@ -240,7 +240,7 @@ impl Differences {
     ) {
         let lines = history.map(|step| {
             format!(
-                "    {:.200} => {:.60}",
+                "    {:.300} => {:.60}",
                 shown(step.words),
                 step.theirs.to_string()
             )
@@ -269,10 +269,18 @@ fn events_before_mark(subscriber: &mut Connection) -> String {
     events.collect::<Vec<_>>().join(", ")
 }
 
+/// The kind of a reply, and of an error its first words.
+fn category(reply: &Frame) -> String {
+    match reply.is_error() {
+        true => format!("{:.32}", reply.to_string()),
+        false => reply.kind.escape_ascii().to_string(),
+    }
+}
+
 fn shown(words: &[Vec<u8>]) -> String {
     let words = words.iter().map(|word| match word.is_empty() {
         true => "\"\"".to_owned(),
-        false => format!("{:.40}", word.escape_ascii().to_string()),
+        false => format!("{:.150}", word.escape_ascii().to_string()),
     });
     words.collect::<Vec<_>>().join(" ")
 }

@@ -8,6 +8,8 @@ pub const RULES: &[(&str, &str)] = &[
                   |1 $list (RPUSH <$member>|LPOP [$count]|LRANGE $index $index|RPOPLPUSH $list)
                   |1 scores (ZADD #1..9~[.1] $member|ZSCORE $member|ZPOPMIN [2]|ZRANGE 0 3 WITHSCORES)"),
     ("call", "`redis.`~(call|pcall)~`(ARGV[1], KEYS[1], unpack(ARGV, 2))`"),
+    // Not with `pcall`: Redis's error tables have a field for its own use.
+    ("call_as_json", "`cjson.encode(redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)))`"),
     ("lua_number", "#-40..300|#-99..99~.~#0..999|[-]~2^~#0..52~[-1|+1]|#1..9~e~#-20..17|1/3"),
     ("lua_scalar", r#"$lua_number|$lua_number|(true|false|nil|cjson.null)|'~[a|12|`/"\\\n\1\127\200`]~'
                       |`('x'):rep(`~(31|32|255|256)~`)`"#),
@@ -17,12 +19,13 @@ pub const RULES: &[(&str, &str)] = &[
     ("json", r#"$json_scalar|$json_scalar|\[~[$json [, $json] [`, ` $json]]~\]|{~[`"a":` $json [`,"b" : ` $json]]~}"#),
     ("json_junk", r#"$json|{|}|\[|\]|,|:|`"`|`"\x"`|`"\ud83d"`|`"\u12"`|-|+|.|e|0|0x|1f|inf|NaN|tru|` `"#),
     ("byte", "#0..3|#0..255|#128..162|#192..223"),
-    ("struct_format", r"'~[\<|\>|!|!2]~<b|B|h|H|l|L|T|i|I|(i|I)~#1..8|f|d|x|c~[#0..2]|s|(y|!3|i33|` `)>~'"),
+    // No unknown letters: Redis's `struct.size` skips them, and this server's refuses them as `pack` does.
+    ("struct_format", r"'~[\<|\>|!|!2]~<b|B|h|H|l|L|T|i|I|(i|I)~#1..8|f|d|x|c~[#0..2]|s|(?|!3|i33|` `)>~'"),
 ];
 
 #[rustfmt::skip]
 pub const TEMPLATES: &[(usize, &str)] = &[
-    (12, "EVAL~[[_RO]] [`redis.setresp(3) `]~`return `~($call|{~$call~,~$call~}|`cjson.encode(`~$call~`)`)
+    (12, "EVAL~[[_RO]] [`redis.setresp(3) `]~`return `~($call|{~$call~,~$call~}|$call_as_json)
           $scripted ;"),
     (1, "EVAL `redis.call('SELECT', 1) `~$call~[` error('late')`] $scripted ;"),
     (1, "EVAL `return {KEYS, ARGV}` (#-1..3|x) <$string> ;"),

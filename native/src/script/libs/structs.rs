@@ -184,6 +184,9 @@ fn unpack(call: &Call<'_>) -> Result<MultiValue> {
         .checked_sub(1);
     let mut at = start.ok_or_else(|| call.bad_argument(3, "offset must be 1 or greater"))?;
     let too_short = || call.bad_argument(2, "data string too short");
+    if at > data.len() {
+        return Err(too_short());
+    }
     let mut results = MultiValue::new();
     for_each_field(call, |field| {
         at = at.saturating_add(field.gap(at));

@@ -73,6 +73,7 @@ fn structures_and_bits_are_those_of_c() {
         same(table.concat({struct.unpack('hBc0s', '.\254\255\2abc\0', 2)}, ' '), '-2 ab c 9')
         same(struct.size('!bd'), 16)
         fails('data string too short', struct.unpack, 'bc0', '\255')
+        fails('data string too short', struct.unpack, '!3', 'a', 3)
         fails('integral size overflow', struct.size, 'c99999999999')
         same(bit.bor(2^31, 2.5, '1'), -2147483645)
         same(bit.arshift(-8, 33), -4)
