@@ -41,10 +41,12 @@ fn scripts_are_atomic_in_a_cluster_and_across_the_ranges_of_one_node() {
         FaultKind::Partition,
         FaultKind::Delay,
     ];
-    for (nodes, row) in [(5, (3, 2, 2)), (1, (1, 1, 1))] {
+    // A node that is the whole cluster runs scripts only while it owns all 256 ranges.
+    for (nodes, arcs, row) in [(5, 8, (3, 2, 2)), (1, 256, (1, 1, 1))] {
         for seed in [1, 2] {
             let report = keeps_its_promise(Setup {
                 nodes,
+                arcs,
                 clients: 0,
                 queues: 0,
                 locks: 8,
