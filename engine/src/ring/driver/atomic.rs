@@ -102,7 +102,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 };
             }
             let tried = if tries < TRIES {
-                let _passes = self.gate.read().await;
+                let _passes = self.pass_gate().await;
                 self.try_atomic(command, &ranges).await
             } else {
                 let _closed = self.close_gate().await;
@@ -156,6 +156,16 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     pub(super) async fn close_gate(&self) -> impl MaybeSend {
         let turn = self.gatekeepers.wait().await;
         (self.gate.write().await, turn)
+    }
+
+    /// Keeps the gate open until the result is dropped. Writes that find it closed queue with the batches that close
+    /// it. In the lock's own queue they would starve behind a series of batches, and wake each other in a busy loop.
+    pub(super) async fn pass_gate(&self) -> async_lock::RwLockReadGuard<'_, ()> {
+        if let Some(passes) = self.gate.try_read() {
+            return passes;
+        }
+        let _turn = self.gatekeepers.wait().await;
+        self.gate.read().await
     }
 
     /// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive

@@ -140,7 +140,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     ) -> Vec<Outcome> {
         let mut outcomes: Vec<Option<Outcome>> = vec![None; ops.len()];
         let _passes = if ops.iter().any(|op| op.kind != Kind::Read) {
-            Some(self.gate.read().await)
+            Some(self.pass_gate().await)
         } else {
             None
         };
