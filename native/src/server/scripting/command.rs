@@ -79,7 +79,8 @@ pub async fn answer_function(
             })?;
             libraries
                 .change(removes, &libraries::load(codes).await?, backend)
-                .await?;
+                .await
+                .map_err(unquoted)?;
             Reply::OK
         }
         ("delete", [name]) => {
@@ -104,6 +105,16 @@ pub async fn answer_function(
             "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
         )),
     })
+}
+
+/// Redis quotes a library's name in the errors of LOAD, and not in those of RESTORE.
+fn unquoted(refusal: Reply) -> Reply {
+    match refusal {
+        Reply::Error(text) if text.starts_with("ERR Library") => {
+            Reply::Error(text.replace('\'', "").into())
+        }
+        other => other,
+    }
 }
 
 fn load_policy(options: &[Bytes]) -> Result<Removes<'static>, Reply> {
