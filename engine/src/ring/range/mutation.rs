@@ -33,11 +33,15 @@ pub enum Mutation {
     MergeSnapshot,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
+    /// A follower does not pass a removed replica's probe on to the leader.
+    DropProbes,
+    /// A voter that cannot campaign does not ask whether it is still a member.
+    SkipProbes,
 }
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 17] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -53,12 +57,14 @@ impl Mutation {
         Self::RunAhead,
         Self::MergeSnapshot,
         Self::SkipWakeUp,
+        Self::DropProbes,
+        Self::SkipProbes,
     ];
 
-    /// The rule of ranges that it breaks; 0 if it is about the driver.
+    /// The rule of ranges that it breaks; 0 if it only keeps the cluster from making progress.
     pub fn rule(self) -> u8 {
         match self {
-            Self::SkipWakeUp => 0,
+            Self::SkipWakeUp | Self::DropProbes | Self::SkipProbes => 0,
             Self::CountUnsynced => 1,
             Self::ElectByMajority => 2,
             Self::CommitOlderTerms => 3,
