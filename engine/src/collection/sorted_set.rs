@@ -99,7 +99,7 @@ impl SortedSet {
         }
     }
 
-    /// The number of members below `member`, or equal to it. As in Redis, all scores are taken to be the same.
+    /// The number of members below `member`, or equal to it. As in Redis, members are taken to ascend with rank.
     pub fn count_below_member(
         &self,
         nodes: &dyn Nodes,
@@ -112,10 +112,25 @@ impl SortedSet {
             let next = run.find(|entry| *entry.key.bytes >= *bound)?;
             return Ok(next.map_or(run.len(), |entry| entry.span.index) as u64);
         }
-        match self.range(nodes, 0..1)?.pop() {
-            Some((_, score)) => self.count_below(nodes, Score::new(score), &bound),
-            None => Ok(0),
+        let at = |rank| -> Result<_, Halt> {
+            Ok(self.range(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?)
+        };
+        let (mut low, mut high) = (0, self.len());
+        if high > 0 {
+            let score = at(0)?.1;
+            if score == at(high - 1)?.1 {
+                return self.count_below(nodes, Score::new(score), &bound);
+            }
         }
+        // The tree's keys begin with the score, so with several scores only a bisection of the ranks finds a member.
+        while low < high {
+            let middle = low.midpoint(high);
+            match at(middle)?.0 < bound {
+                true => low = middle + 1,
+                false => high = middle,
+            }
+        }
+        Ok(low)
     }
 
     /// The members and scores at those of `ranks` that the set has.

@@ -110,6 +110,19 @@ fn small_collections_have_the_order_of_redis() {
 }
 
 #[test]
+fn members_that_ascend_with_their_scores_have_lexical_bounds() {
+    for limits in [TINY, Limits::default()] {
+        let mut key = filled(limits, 50, |set: &mut SortedSet, n, at| {
+            set.insert(n, &[at as u8], (at / 3) as f64)
+        });
+        for (bound, or_equal) in (0..52).flat_map(|bound| [(bound, false), (bound, true)]) {
+            let below = key.run(|set, n| set.count_below_member(n, &[bound], or_equal));
+            assert_eq!(below, 50.min(u64::from(bound) + u64::from(or_equal)));
+        }
+    }
+}
+
+#[test]
 fn the_journal_joins_changes_of_one_kind_and_keeps_their_order() {
     let mut key = Key::<List>::new(TINY);
     key.context.journals = true;
