@@ -1,4 +1,4 @@
-# Builds trilith, and leaves nothing but the program and who runs it:
+# Builds trilith, and leaves nothing but the program and its user:
 #   docker build -f packaging/Dockerfile -t trilith .
 #   docker run -p 127.0.0.1:6379:6379 -v trilith:/data -e TRILITH_REQUIREPASS=... trilith
 FROM rust:1.95-slim-bookworm AS build

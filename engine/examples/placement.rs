@@ -16,17 +16,17 @@ use trilith::ring::placement::{Member, NodeId, State, Table, moves, place};
 const COPIES: usize = 3;
 
 fn main() -> Result<()> {
-    for (arcs, sizes) in [
+    for (ranges, sizes) in [
         (256, &[3, 4, 5, 6, 7, 8, 9, 10, 100][..]),
         (16384, &[3, 4, 5, 6, 7, 8, 9, 10, 100, 1000]),
     ] {
-        println!("{arcs} arcs, {COPIES} copies of each\n");
+        println!("{ranges} ranges, {COPIES} copies of each\n");
         println!(
             "| nodes | copies moved | ideal | naive | masters moved | ideal | copies max/mean | masters max/mean | time |"
         );
         println!("|---|---|---|---|---|---|---|---|---|");
         for &nodes in sizes {
-            grow_by_one(arcs, nodes)?;
+            grow_by_one(ranges, nodes)?;
         }
         println!();
     }
@@ -34,8 +34,8 @@ fn main() -> Result<()> {
 }
 
 /// Prints what happens when the last of `nodes` joins the others.
-fn grow_by_one(arcs: u16, nodes: u64) -> Result<()> {
-    let alone = Table::with_arcs(NodeId(1), arcs)?;
+fn grow_by_one(ranges: u16, nodes: u64) -> Result<()> {
+    let alone = Table::with_ranges(NodeId(1), ranges)?;
     let old = place(&alone, &members(nodes - 1), COPIES);
     let members = members(nodes);
     let start = Instant::now();
@@ -43,14 +43,14 @@ fn grow_by_one(arcs: u16, nodes: u64) -> Result<()> {
     let elapsed = start.elapsed();
     let moved = moves(&old, &new);
 
-    let copies = usize::from(arcs) * COPIES;
+    let copies = usize::from(ranges) * COPIES;
     println!(
         "| {nodes} | {} | {:.1} | {} | {} | {:.1} | {:.3} | {:.3} | {:.2} ms |",
         moved.added.len(),
         copies as f64 / nodes as f64,
-        naive_moves(arcs, nodes),
+        naive_moves(ranges, nodes),
         moved.masters.len(),
-        f64::from(arcs) / nodes as f64,
+        f64::from(ranges) / nodes as f64,
         max_to_mean(new.rows().flatten(), nodes),
         max_to_mean(new.rows().map(|row| &row[0]), nodes),
         elapsed.as_secs_f64() * 1e3,
@@ -79,15 +79,15 @@ fn max_to_mean<'a>(holders: impl Iterator<Item = &'a NodeId>, nodes: u64) -> f64
     f64::from(max) * nodes as f64 / f64::from(total)
 }
 
-/// The copies that move if each arc's lie on the node of number `hash % nodes` and those that follow.
-fn naive_moves(arcs: u16, nodes: u64) -> usize {
-    let holds = |arc: u16, nodes: u64, node: u64| {
-        let hash = u64::from(arc).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+/// The copies that move if each range's lie on the node of number `hash % nodes` and those that follow.
+fn naive_moves(ranges: u16, nodes: u64) -> usize {
+    let holds = |range: u16, nodes: u64, node: u64| {
+        let hash = u64::from(range).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
         (node + nodes - hash % nodes) % nodes < COPIES as u64
     };
-    (0..arcs)
-        .flat_map(|arc| (0..nodes).map(move |node| (arc, node)))
-        .filter(|&(arc, node)| holds(arc, nodes, node))
-        .filter(|&(arc, node)| node == nodes - 1 || !holds(arc, nodes - 1, node))
+    (0..ranges)
+        .flat_map(|range| (0..nodes).map(move |node| (range, node)))
+        .filter(|&(range, node)| holds(range, nodes, node))
+        .filter(|&(range, node)| node == nodes - 1 || !holds(range, nodes - 1, node))
         .count()
 }

@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn arcs_and_positions_divide_the_ring_evenly() {
+    fn ranges_and_positions_divide_the_ring_evenly() {
         assert_eq!(range_of_slot(SLOTS - 1), RANGE_COUNT - 1);
         assert_eq!(range_of_slot(63), 0);
         assert_eq!(range_of_slot(64), 1);

@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn who_asked_first_is_first_however_long_it_takes() {
+    fn a_request_that_asked_first_is_first_however_long_it_takes() {
         let lock = Lock::new(0);
         let mut first = is_ready(pin!(lock.lock())).unwrap();
         *first += 1;

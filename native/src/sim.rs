@@ -49,7 +49,8 @@ pub struct SimArgs {
     pub r: u8,
 
     /// Ranges.
-    #[arg(long, default_value_t = 8)]
+    #[arg(long = "ranges", alias = "arcs", value_name = "RANGES")]
+    #[arg(default_value_t = 8)]
     pub arcs: u32,
 
     /// Clients, each of which asks one thing at a time.

@@ -98,13 +98,13 @@ impl Client {
         self.writer.set_read_timeout(Some(limit))
     }
 
-    /// The two directions apart, for who sends more before it has read the replies.
+    /// The two directions apart, for a caller that sends more before it has read the replies.
     pub fn split(self) -> (TcpStream, Replies) {
         (self.writer, Replies(self.reader))
     }
 }
 
-/// A connection that has been used, and takes one descriptor and no memory here: for who needs very many.
+/// A connection that has been used, and takes one descriptor and no memory here: for a caller that needs very many.
 pub fn connect_idle(address: SocketAddr) -> io::Result<TcpStream> {
     const PONG: &[u8] = b"+PONG\r\n";
     let mut stream = TcpStream::connect(address)?;

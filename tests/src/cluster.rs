@@ -365,7 +365,7 @@ impl Cluster {
             return Ok(false);
         };
         let members = first["members"].as_array().map_or(&[][..], Vec::as_slice);
-        let arcs: u64 = members
+        let ranges: u64 = members
             .iter()
             .filter_map(|member| member["masters"].as_u64())
             .sum();
@@ -379,7 +379,7 @@ impl Cluster {
         };
         let joined = running.iter().all(known);
         // Meta is one range more.
-        Ok(agree && joined && sum("mastered") == arcs + 1 && sum("in_place") == arcs + 1)
+        Ok(agree && joined && sum("mastered") == ranges + 1 && sum("in_place") == ranges + 1)
     }
 
     /// Runs `trilith cluster ARGUMENTS --at` a node.

@@ -10,7 +10,7 @@ use crate::server::binary;
 /// Set where a test has been run again.
 const INSIDE: &str = "TRILITH_TEST_INSIDE";
 
-/// Set by who wants to see what tests do where there are no namespaces.
+/// Set in order to see what tests do where there are no namespaces.
 const WITHOUT: &str = "TRILITH_TEST_NO_NAMESPACES";
 
 /// Where a test finds itself.
@@ -49,7 +49,7 @@ pub fn enter(test: &str) -> io::Result<Place> {
     Err(io::Error::other(text))
 }
 
-/// `unshare` with what works: as root, or as anybody who may play root.
+/// `unshare` with what works: as root, or as a user that may act as root.
 fn namespaces() -> Option<Command> {
     let all = "--net --mount --pid --mount-proc --fork --kill-child";
     let user = format!("--user --map-root-user {all}");

@@ -60,7 +60,7 @@ pub fn allow_descriptors(wanted: u64) -> io::Result<u64> {
     if soft >= wanted {
         return Ok(soft);
     }
-    // As with signals, one call is not worth a dependency. Who may not raise the hard limit may go up to it.
+    // As with signals, one call is not worth a dependency. A process that may not raise the hard limit may go up to it.
     for (soft, hard) in [(wanted, hard.max(wanted)), (hard.min(wanted), hard)] {
         let mut prlimit = Command::new("prlimit");
         prlimit.args(["--pid", &pid.to_string()]);

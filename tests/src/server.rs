@@ -239,7 +239,7 @@ impl Server {
         self.kill_now()
     }
 
-    /// As [`Server::kill`], for who still wants to read what it printed.
+    /// As [`Server::kill`], for a caller that still wants to read what it printed.
     pub fn kill_now(&mut self) -> io::Result<()> {
         self.child.kill()?;
         self.child.wait().map(drop)

@@ -44,24 +44,24 @@ fn held(cluster: &Cluster, nodes: &[usize]) -> BTreeSet<u64> {
     copies.map(|row| row["range"].as_u64().unwrap()).collect()
 }
 
-/// Waits until every copy that a range wants is there, with all that its master has, and none besides.
+/// Waits until every copy that a range wants is there, with all that its leader has, and none besides.
 fn await_rest(cluster: &Cluster) {
     let len = |list: &Value| list.as_array().map_or(0, Vec::len);
     await_some("copies at rest", PATIENCE, || {
         let copies = copies(cluster, &cluster.running());
-        let masters = copies.iter().filter(|row| row["role"] == "master");
-        let masters: BTreeMap<u64, &Value> = masters
+        let leaders = copies.iter().filter(|row| row["role"] == "master");
+        let leaders: BTreeMap<u64, &Value> = leaders
             .filter_map(|row| Some((row["range"].as_u64()?, row)))
             .collect();
-        let wanted = masters.values();
+        let wanted = leaders.values();
         let wanted: usize = wanted
             .map(|row| len(&row["voters"]) + len(&row["learners"]))
             .sum();
         let has_all = |row: &Value| {
-            let master = row["range"].as_u64().and_then(|range| masters.get(&range));
-            master.is_some_and(|master| master["last"] == row["last"])
+            let leader = row["range"].as_u64().and_then(|range| leaders.get(&range));
+            leader.is_some_and(|leader| leader["last"] == row["last"])
         };
-        let is_all = masters.len() == usize::from(RANGE_COUNT) + 1 && copies.len() == wanted;
+        let is_all = leaders.len() == usize::from(RANGE_COUNT) + 1 && copies.len() == wanted;
         (is_all && copies.iter().all(has_all)).then_some(())
     })
     .unwrap();
@@ -172,7 +172,7 @@ fn a_cluster_of_two_goes_on_without_the_node_that_led_all_keys() {
 }
 
 #[test]
-fn who_removes_a_node_too_early_is_told_what_comes_first() {
+fn an_operator_that_removes_a_node_too_early_is_told_what_comes_first() {
     let directory = tempfile::tempdir().unwrap();
     let mut cluster = start(directory.path(), 2, true);
     let lost = cluster.id(0).to_owned();

@@ -151,9 +151,9 @@ fn what_asynchronous_ranges_lose_is_found_and_named() {
     assert!(total("unnamed") < total("lost"));
 }
 
-/// The price of fast writes: what a master that was cut off acknowledged alone is lost with its disk.
+/// The price of fast writes: what a leader that was cut off acknowledged alone is lost with its disk.
 #[test]
-fn what_fast_writes_lose_with_a_masters_disk_is_found() {
+fn what_fast_writes_lose_with_a_leaders_disk_is_found() {
     let first = first_seed().to_string();
     let args =
         "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seeds 60 --seed";

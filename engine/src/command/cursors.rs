@@ -76,7 +76,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_that_was_forgotten_leads_to_the_start_of_its_arc() {
+    fn a_cursor_that_was_forgotten_leads_to_the_start_of_its_range() {
         let mut cursors = Cursors::default();
         let old = cursors.remember(9, Some(Bytes::from_static(b"k")));
         for _ in 0..PLACES {

@@ -25,7 +25,7 @@ const SHARDS: usize = 32;
 /// Tables may keep blocks in up to half of the capacity.
 const PINNED_SHARE: u64 = 2;
 /// Reserved memory is taken from the cache in so many steps, as each locks all its shards.
-const LOAN_STEPS: u64 = 256;
+const PIN_STEPS: u64 = 256;
 
 /// A block as the cache holds it.
 #[derive(Clone, Debug)]
@@ -162,11 +162,11 @@ impl BlockCache {
         }
         let mut set_aside = self.set_aside.lock();
         let pinned = self.pinned.load(Ordering::Relaxed);
-        let lent = fits(pinned);
-        if lent {
+        let granted = fits(pinned);
+        if granted {
             self.set_pinned(&mut set_aside, pinned + bytes);
         }
-        lent
+        granted
     }
 
     /// Counts `bytes` that an open table takes in any case.
@@ -186,7 +186,7 @@ impl BlockCache {
     fn set_pinned(&self, set_aside: &mut u64, pinned: u64) {
         self.pinned.store(pinned, Ordering::Relaxed);
         let capacity = self.capacity();
-        let rounded = pinned.next_multiple_of((capacity / LOAN_STEPS).max(1));
+        let rounded = pinned.next_multiple_of((capacity / PIN_STEPS).max(1));
         if rounded != *set_aside {
             *set_aside = rounded;
             self.blocks.set_capacity(capacity.saturating_sub(rounded));
@@ -267,23 +267,26 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lent_is_taken_from_the_blocks_and_comes_back() {
+    fn what_is_pinned_is_taken_from_the_blocks_and_comes_back() {
         let cache = BlockCache::new(1 << 20);
         let fill = || (0..4096).for_each(|block| cache.insert(1, block * 4096, filter(4096)));
         fill();
         let before = cache.stats();
-        let mut lent = 0;
+        let mut granted = 0;
         while cache.pin(10_000) {
-            lent += 10_000;
+            granted += 10_000;
         }
-        assert!(((1 << 19) - 10_000..=1 << 19).contains(&lent), "{lent}");
+        assert!(
+            ((1 << 19) - 10_000..=1 << 19).contains(&granted),
+            "{granted}"
+        );
         cache.take(100_000);
         fill();
         let stats = cache.stats();
-        assert_eq!(stats.pinned_bytes, lent + 100_000);
+        assert_eq!(stats.pinned_bytes, granted + 100_000);
         assert!(stats.bytes <= 1 << 20, "{stats:?}");
         assert!(stats.blocks < before.blocks / 2, "{stats:?}");
-        cache.give_back(lent + 100_000);
+        cache.give_back(granted + 100_000);
         fill();
         assert_eq!(cache.stats().pinned_bytes, 0);
         assert_eq!(cache.stats().blocks, before.blocks);

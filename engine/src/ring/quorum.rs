@@ -164,17 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn two_masters_are_never_elected_in_one_term() {
+    fn two_leaders_are_never_elected_in_one_term() {
         assert!(all().all(|quorum| 2 * quorum.elect() > quorum.replicas()));
     }
 
     #[test]
-    fn whoever_is_confirmed_has_no_successor() {
+    fn a_confirmed_leader_has_no_successor() {
         assert!(all().all(|quorum| quorum.confirm() + quorum.elect() > quorum.replicas()));
     }
 
     #[test]
-    fn where_reads_are_strong_an_elected_master_knows_what_was_committed() {
+    fn where_reads_are_strong_an_elected_leader_knows_what_was_committed() {
         let strong = all().filter(|quorum| quorum.reads_are_strong());
         for quorum in strong {
             let overlap = quorum.elect() + quorum.acknowledge();

@@ -5,7 +5,7 @@ use super::checkers::{History, OpId, Outcome as Ended};
 use super::keys::Keys;
 use super::machine::Machine;
 use super::wire::{Node, Said, Wire};
-use super::workload::{Ask, Wish, Workload};
+use super::workload::{Ask, Intent, Workload};
 use super::world::{Answer, Event, World};
 use crate::archive::rdb;
 use crate::command::{Command, Reply};
@@ -28,7 +28,7 @@ struct Client {
 }
 
 struct Asking {
-    wish: Wish,
+    intent: Intent,
     /// None for a request that is not judged.
     op: Option<OpId>,
     /// The open request and its machine; none while the client looks for another.
@@ -121,17 +121,17 @@ impl Clients {
             if self.ended {
                 return;
             }
-            let wish = self.workload.draw(&mut this.random);
-            let is_judged = !wish.how.weak;
+            let intent = self.workload.draw(&mut this.random);
+            let is_judged = !intent.how.weak;
             let op = is_judged.then(|| {
                 self.history
-                    .invoke(client as u32, wish.slot, wish.op.clone(), world.now_us)
+                    .invoke(client as u32, intent.slot, intent.op.clone(), world.now_us)
             });
             this.serial += 1;
             self.operations += 1;
             let serial = this.serial;
             this.asking = Some(Asking {
-                wish,
+                intent,
                 op,
                 request: None,
                 place: 0,
@@ -149,10 +149,10 @@ impl Clients {
         let Some(asking) = &mut this.asking else {
             return;
         };
-        let Wish { range, how, .. } = asking.wish;
+        let Intent { range, how, .. } = asking.intent;
         let anywhere = this.random.index(machines.len());
         // Some requests leave it to the node to find the leader.
-        let is_plain = match asking.wish.is_write {
+        let is_plain = match asking.intent.is_write {
             false => this.random.coin(),
             true => this.random.below(5) == 0,
         };
@@ -178,7 +178,7 @@ impl Clients {
             .digest
             .add_all([world.now_us, client as u64, request, place as u64]);
         let wire = Wire::new(&world.gathered, place, machine.life);
-        let ask = asking.wish.ask.clone();
+        let ask = asking.intent.ask.clone();
         machine.process.spawn(Work::Ring, async move {
             let reply = match ask {
                 Ask::Command(command) => node.execute(vec![command], how).await.pop(),
@@ -226,14 +226,14 @@ impl Clients {
         };
         asking.request = None;
         asking.heard = Some(answer.clone());
-        let is_write = asking.wish.is_write;
+        let is_write = asking.intent.is_write;
         match answer {
             Answer::Reply(reply) if !reply.is_error() => {
                 if let (Some(op), true, Ask::Command(command)) =
-                    (asking.op, is_write, &asking.wish.ask)
+                    (asking.op, is_write, &asking.intent.ask)
                 {
                     self.written
-                        .insert(op, (asking.wish.range, command.clone()));
+                        .insert(op, (asking.intent.range, command.clone()));
                 }
                 self.done(client, &reply, world);
             }
@@ -244,12 +244,12 @@ impl Clients {
             Answer::Moved(place) => {
                 self.redirected += 1;
                 asking.hint = Some(place);
-                self.leaders.insert(asking.wish.range, place);
+                self.leaders.insert(asking.intent.range, place);
                 world.after(1_000, Event::Client { client, serial });
             }
             _ => {
                 self.redirected += 1;
-                self.leaders.remove(&asking.wish.range);
+                self.leaders.remove(&asking.intent.range);
                 let delay_us = 1_000 + this.random.below(AGAIN_US);
                 world.after(delay_us, Event::Client { client, serial });
             }
@@ -265,7 +265,7 @@ impl Clients {
         let Some(asking) = &this.asking else {
             return;
         };
-        let is_open = asking.request.is_some() && asking.wish.is_write;
+        let is_open = asking.request.is_some() && asking.intent.is_write;
         if let Some(request) = asking.request {
             self.requests.remove(&request);
         }
@@ -281,7 +281,7 @@ impl Clients {
         let Some(asking) = &self.clients[client].asking else {
             return;
         };
-        let op = &asking.wish.op;
+        let op = &asking.intent.op;
         match self.workload.seen(op, reply) {
             Some(seen) => {
                 self.acknowledged += 1;
@@ -301,13 +301,13 @@ impl Clients {
             && !matches!(outcome, Ended::Ok(_))
         {
             self.failed += 1;
-            let (wish, waits) = (&asking.wish, asking.request.is_some());
+            let (intent, waits) = (&asking.intent, asking.request.is_some());
             self.failures.push(format!(
                 "at {} ms: range {} at machine {}, {:?}: {outcome:?}, waiting {waits}, last heard {:?}",
                 world.now_ms(),
-                wish.range,
+                intent.range,
                 asking.place,
-                wish.how,
+                intent.how,
                 asking.heard
             ));
         }

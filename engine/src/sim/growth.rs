@@ -294,7 +294,12 @@ impl Simulation {
             copies: copies as u64,
             moved: moved as u64,
             share: moved as f64 / copies.max(1) as f64,
-            naive_share: naive_share(current.table.arcs(), current.table.copies(), before, after),
+            naive_share: naive_share(
+                current.table.range_count(),
+                current.table.copies(),
+                before,
+                after,
+            ),
             begun,
             seconds: (ended_ms - current.since_ms) as f64 / 1000.0,
             bytes,
@@ -315,13 +320,13 @@ impl Simulation {
 /// The share of replicas that move if each range's replicas are on consecutive nodes, from its hash modulo their number
 /// on.
 fn naive_share(arcs: u16, copies: usize, before: usize, after: usize) -> f64 {
-    let holders = |arc: u16, nodes: usize| {
-        let hash = usize::from(arc) * 7919;
+    let holders = |range: u16, nodes: usize| {
+        let hash = usize::from(range) * 7919;
         (0..copies.min(nodes)).map(move |copy| (hash + copy) % nodes)
     };
-    let moved = |arc: u16| {
-        holders(arc, after)
-            .filter(|node| !holders(arc, before).any(|old| old == *node))
+    let moved = |range: u16| {
+        holders(range, after)
+            .filter(|node| !holders(range, before).any(|old| old == *node))
             .count()
     };
     let total = usize::from(arcs) * copies;

@@ -157,7 +157,7 @@ impl Invariants {
                 let committed = facts.committed;
                 if first != node {
                     self.violate(format!(
-                        "range {range} has two masters in term {term}: {first} and {node}"
+                        "range {range} has two leaders in term {term}: {first} and {node}"
                     ));
                 }
                 let knows = committed.index <= last.index

@@ -277,7 +277,7 @@ fn first_map(founding: &Founding, machines: &[Machine]) -> Result<Map> {
         .filter_map(|machine| Some((machine.id?, address_of(machine.number))));
     let (first, address) = nodes.next().unwrap_or_default();
     let mut map = Map::alone(first, address, zone(), founding.quorum);
-    map.table = Table::with_arcs(first, founding.arcs)?;
+    map.table = Table::with_ranges(first, founding.arcs)?;
     for (node, address) in nodes {
         // A node that joins for the first time is never refused.
         let _ = map.apply(&Proposal::join(node, address, zone()));

@@ -124,7 +124,7 @@ impl Setup {
             Sync::No => "no",
         };
         let mut line = format!(
-            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --arcs {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
+            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
             self.seed,
             self.millis as f64 / 1000.0,
             self.nodes,

@@ -198,8 +198,8 @@ impl Simulation {
     pub(super) fn is_placed(&self, range: RangeId) -> Result<(), String> {
         let map = newest_map(&self.machines).ok_or("there is no map")?;
         let replicas = replicas(&self.machines, range);
-        let no_master = || format!("range {range} has no leader: {replicas:#?}");
-        let leader = leader_of(&self.machines, range).ok_or_else(no_master)?;
+        let no_leader = || format!("range {range} has no leader: {replicas:#?}");
+        let leader = leader_of(&self.machines, range).ok_or_else(no_leader)?;
         let (target, quorum) = map.wanted(range);
         let configuration = &leader.configuration;
         if !is_in_place(configuration, &target, quorum) {

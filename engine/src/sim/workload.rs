@@ -24,7 +24,7 @@ pub(super) enum Ask {
 
 /// A client's next request.
 #[derive(Clone, Debug)]
-pub(super) struct Wish {
+pub(super) struct Intent {
     pub(super) range: RangeId,
     pub(super) slot: u16,
     pub(super) op: Op,
@@ -62,7 +62,7 @@ impl Workload {
         self.next_value
     }
 
-    pub(super) fn draw(&mut self, random: &mut Random) -> Wish {
+    pub(super) fn draw(&mut self, random: &mut Random) -> Intent {
         let slot = random.index(self.keys.slots.len());
         let place = random.index(KINDS.len());
         let key = self.keys.take(slot, place);
@@ -105,7 +105,7 @@ impl Workload {
             false => Consistency::default(),
         };
         let slot = &self.keys.slots[slot];
-        Wish {
+        Intent {
             range: slot.range,
             slot: slot.slot,
             op,

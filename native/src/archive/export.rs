@@ -71,7 +71,7 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     let fail = |error: Error| {
         Problem::failed(
             format!("{} cannot be exported: {error}.", args.from.display()),
-            "Look at the room that is left, and at who may write there",
+            "Look at the room that is left, and at the permissions",
         )
     };
     let exported = exported.map_err(fail)?;

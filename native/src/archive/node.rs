@@ -128,6 +128,6 @@ impl Drop for Draft {
 fn cannot_make(path: &Path, error: &std::io::Error) -> Problem {
     Problem::failed(
         format!("{} cannot be made: {error}.", path.display()),
-        "Look at the path, at who may write there, and at the room that is left",
+        "Look at the path, at the permissions, and at the room that is left",
     )
 }

@@ -124,6 +124,6 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 fn unreadable(path: &Path, why: &str) -> Problem {
     Problem::failed(
         format!("{} cannot be read: {why}.", path.display()),
-        "Look at the path, and at who may read it",
+        "Look at the path, and at the permissions",
     )
 }

@@ -109,7 +109,7 @@ impl BusConfig {
         }
         Err(Failure::new(
             format!(
-                "The bus between nodes may not listen on {} without a secret or a certificate: whoever reaches it \
+                "The bus between nodes may not listen on {} without a secret or a certificate: anyone that reaches it \
                  could change everything.",
                 self.listen
             ),

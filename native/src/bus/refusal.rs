@@ -112,10 +112,10 @@ impl Refusal {
                 "if it has the address of a node that is gone, take that one out: trilith cluster remove; else see whether \
                  two nodes announce the same address"
             }
-            Self::Malformed => "see who speaks to this port: it is for nodes of this cluster only",
-            Self::Crowded => "see who holds connections to this port open",
+            Self::Malformed => "see what speaks to this port: it is for nodes of this cluster only",
+            Self::Crowded => "see what holds connections to this port open",
             Self::Silent => {
-                "see whether the network loses what is sent, or who connects and says nothing"
+                "see whether the network loses what is sent, or what connects and says nothing"
             }
             Self::TooLong | Self::Damaged | Self::Packet => {
                 "see whether it is a node of this cluster and of this version"

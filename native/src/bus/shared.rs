@@ -76,16 +76,16 @@ pub(super) struct Shared {
     /// Hears what clients of other nodes publish.
     pub(super) listener: Listener,
     pub(super) handle: Handle,
-    book: Mutex<Book>,
+    registry: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Book {
+struct Registry {
     peers: BTreeMap<NodeId, Arc<Peer>>,
     is_closed: bool,
 }
 
-impl Book {
+impl Registry {
     fn add(&mut self, node: NodeId, queue_bytes: usize) -> Arc<Peer> {
         let peer = self.peers.entry(node);
         Arc::clone(peer.or_insert_with(|| Peer::new(node, queue_bytes)))
@@ -109,7 +109,7 @@ impl Shared {
             unaddressed: AtomicU64::new(0),
             listener: Listener::default(),
             handle,
-            book: Mutex::default(),
+            registry: Mutex::default(),
         }
     }
 
@@ -129,12 +129,12 @@ impl Shared {
 
     /// A node that is known.
     pub(super) fn peer(&self, node: NodeId) -> Option<Arc<Peer>> {
-        self.book.lock().peers.get(&node).cloned()
+        self.registry.lock().peers.get(&node).cloned()
     }
 
     /// All nodes that are known.
     pub(super) fn peers(&self) -> Vec<Arc<Peer>> {
-        self.book.lock().peers.values().cloned().collect()
+        self.registry.lock().peers.values().cloned().collect()
     }
 
     /// A node that has just been heard of; `None` if there are too many of the kind, or the bus is closed. `with`
@@ -144,26 +144,26 @@ impl Shared {
         node: NodeId,
         with: impl FnOnce(&Peer) -> T,
     ) -> Option<(Arc<Peer>, T)> {
-        let mut book = self.book.lock();
-        if !book.peers.contains_key(&node) {
-            book.sweep();
-            let strangers = book.peers.values().filter(|peer| !peer.is_member());
+        let mut registry = self.registry.lock();
+        if !registry.peers.contains_key(&node) {
+            registry.sweep();
+            let strangers = registry.peers.values().filter(|peer| !peer.is_member());
             if strangers.count() >= STRANGERS_MOST {
                 return None;
             }
         }
-        if book.is_closed {
+        if registry.is_closed {
             return None;
         }
-        let peer = book.add(node, self.limits.queue_bytes);
+        let peer = registry.add(node, self.limits.queue_bytes);
         let known = with(&peer);
         Some((peer, known))
     }
 
     /// Records the members and drops those that are none any more.
     pub(super) fn learn(self: &Arc<Self>, map: &Map) {
-        let mut book = self.book.lock();
-        if book.is_closed {
+        let mut registry = self.registry.lock();
+        if registry.is_closed {
             return;
         }
         self.oldest_protocol
@@ -171,7 +171,7 @@ impl Shared {
         if map.members.contains_key(&self.identity.node) {
             self.is_member.store(true, Relaxed);
         }
-        for peer in book.peers.values() {
+        for peer in registry.peers.values() {
             if !map.members.contains_key(&peer.node) {
                 if peer.is_member() {
                     peer.stop_sending();
@@ -183,11 +183,11 @@ impl Shared {
             if node == self.identity.node {
                 continue;
             }
-            let peer = book.add(node, self.limits.queue_bytes);
+            let peer = registry.add(node, self.limits.queue_bytes);
             peer.set_mapped(Some(member.address.clone()));
             self.keep_sending(&peer);
         }
-        book.sweep();
+        registry.sweep();
     }
 
     /// Starts to send a node's packets. Returns whether there is an address to send them to.
@@ -208,14 +208,14 @@ impl Shared {
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        self.book.lock().is_closed
+        self.registry.lock().is_closed
     }
 
     /// Ends all connections; no new ones are made.
     pub(super) fn close(&self) {
-        let mut book = self.book.lock();
-        book.is_closed = true;
-        for peer in std::mem::take(&mut book.peers).into_values() {
+        let mut registry = self.registry.lock();
+        registry.is_closed = true;
+        for peer in std::mem::take(&mut registry.peers).into_values() {
             peer.stop();
         }
     }

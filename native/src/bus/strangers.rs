@@ -10,11 +10,11 @@ use tokio::sync::oneshot;
 /// See the module.
 pub(super) struct Strangers {
     most: usize,
-    book: Mutex<Book>,
+    registry: Mutex<Registry>,
 }
 
 #[derive(Default)]
-struct Book {
+struct Registry {
     admitted: u64,
     /// By when they came. Dropped, it ends one.
     ends: BTreeMap<u64, oneshot::Sender<()>>,
@@ -31,20 +31,20 @@ impl Strangers {
     pub(super) fn new(most: usize) -> Arc<Self> {
         Arc::new(Self {
             most,
-            book: Mutex::default(),
+            registry: Mutex::default(),
         })
     }
 
     /// A place, for which the oldest has to go if there is none.
     pub(super) fn admit(self: &Arc<Self>) -> Stranger {
-        let mut book = self.book.lock();
-        if book.ends.len() >= self.most {
-            book.ends.pop_first();
+        let mut registry = self.registry.lock();
+        if registry.ends.len() >= self.most {
+            registry.ends.pop_first();
         }
-        let number = book.admitted;
-        book.admitted += 1;
+        let number = registry.admitted;
+        registry.admitted += 1;
         let (keep, end) = oneshot::channel();
-        book.ends.insert(number, keep);
+        registry.ends.insert(number, keep);
         Stranger {
             number,
             end,
@@ -63,6 +63,6 @@ impl Stranger {
 
 impl Drop for Stranger {
     fn drop(&mut self) {
-        self.strangers.book.lock().ends.remove(&self.number);
+        self.strangers.registry.lock().ends.remove(&self.number);
     }
 }

@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn one_sync_serves_all_who_came_before_it() {
+    fn one_sync_serves_all_writes_that_came_before_it() {
         let file = tempfile::NamedTempFile::new().unwrap();
         let syncs = Workers::new("test", 1);
         let mut writer = writer_on(file.path(), &syncs);
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_full_to_everyone_who_waits() {
+    fn a_full_disk_is_full_to_every_waiter() {
         let syncs = Workers::new("test", 1);
         let mut writer = writer_on("/dev/full", &syncs);
         let first = writer.append(b"one").unwrap();

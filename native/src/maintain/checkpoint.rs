@@ -49,7 +49,7 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         let fail = |error: trilith::Error| {
             Problem::failed(
                 format!("{from} cannot be copied to {to}: {error}."),
-                "Look at the room that is left, and at who may write there",
+                "Look at the room that is left, and at the permissions",
             )
         };
         made.map_err(fail)?;

@@ -40,7 +40,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         let fail = |error: trilith::Error| {
             Problem::failed(
                 format!("{shown} cannot be read: {error}."),
-                "Look at the disk, and at who may read there",
+                "Look at the disk, and at the permissions",
             )
         };
         let verified = verified.map_err(fail)?;

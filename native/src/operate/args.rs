@@ -35,7 +35,7 @@ pub enum ClusterAction {
     Pause(At),
     /// Go on moving copies.
     Resume(At),
-    /// Hand a range to another master for now; which copies there are does not change.
+    /// Hand a range to another leader for now; which copies there are does not change.
     Transfer(TransferArgs),
     /// Change N, W and R.
     Set(SetArgs),
@@ -212,13 +212,13 @@ pub struct RebalanceArgs {
     pub wait: Wait,
 }
 
-/// Another master for a range.
+/// Another leader for a range.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TransferArgs {
     /// The range: its number, or `meta`.
     pub range: RangeName,
 
-    /// The node that is to be its master: an id or the beginning of one, or an address. Without it, any node that is
+    /// The node that is to be its leader: an id or the beginning of one, or an address. Without it, any node that is
     /// fit.
     #[arg(value_name = "ID")]
     pub to: Option<String>,
@@ -275,7 +275,7 @@ pub struct RateArgs {
 /// A range that has lost too many copies.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
-    /// The range: its number, `meta`, or `all` that have no master.
+    /// The range: its number, `meta`, or `all` that have no leader.
     #[arg(value_name = "RANGE", value_parser = parse_lost)]
     pub range: Lost,
 
@@ -315,7 +315,7 @@ pub struct PasswordArgs {
 pub enum Lost {
     /// This range.
     One(RangeName),
-    /// Every range without a master.
+    /// Every range without a leader.
     All,
 }
 

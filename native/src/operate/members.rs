@@ -157,7 +157,7 @@ impl<'a> Loss<'a> {
         }
         if !self.stuck.is_empty() {
             text.push_str(&format!(
-                "\nOut of service without it: range {}, of which too few others are at hand to elect a master.",
+                "\nOut of service without it: range {}, of which too few others are at hand to elect a leader.",
                 name_some(&self.stuck)
             ));
         }
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn who_does_not_wait_is_answered_at_once() {
+    fn a_request_that_does_not_wait_is_answered_at_once() {
         let cluster = FakeCluster::new(3);
         cluster.unsettle(1000);
         let wait = Wait {
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn who_waits_in_vain_fails() {
+    fn a_request_that_waits_in_vain_fails() {
         let cluster = FakeCluster::new(3);
         cluster.unsettle(1000);
         let wait = Wait {

@@ -9,7 +9,7 @@ use super::show::count;
 pub fn promise(quorum: Quorum) -> &'static str {
     match (quorum.reads_are_strong(), quorum.writes_survive()) {
         (true, _) => "linearizable: reads see every acknowledged write",
-        (false, true) => "acknowledged writes outlive their master; reads may be stale",
+        (false, true) => "acknowledged writes outlive their leader; reads may be stale",
         (false, false) => "speed; reads may be stale",
     }
 }
@@ -30,12 +30,12 @@ pub fn price(quorum: Quorum) -> String {
         ),
     };
     let elected = match may.elections {
-        0 => "no other master is elected while any node is away, so that a range whose master is away answers nothing until it is back".to_owned(),
-        away => format!("another master is elected with {} away", count(away.into(), "node")),
+        0 => "no other leader is elected while any node is away, so that a range whose leader is away answers nothing until it is back".to_owned(),
+        away => format!("another leader is elected with {} away", count(away.into(), "node")),
     };
     let lost = match may.disks {
         0 if quorum.writes_survive() => "a lost disk takes acknowledged writes with it".to_owned(),
-        0 => "acknowledged writes may be lost with a master, even if its disk is not".to_owned(),
+        0 => "acknowledged writes may be lost with a leader, even if its disk is not".to_owned(),
         1 => "a lost disk takes no acknowledged write with it".to_owned(),
         disks => format!("{disks} lost disks take no acknowledged write with them"),
     };

@@ -26,7 +26,7 @@ pub struct Ranges {
     pub lost: Vec<RangeName>,
     /// Members that did not answer, and why.
     silent: Vec<(Id, String)>,
-    arcs: u64,
+    range_count: u64,
     digits: usize,
 }
 
@@ -58,12 +58,14 @@ impl Ranges {
                 Err(why) => silent.push((node, why)),
             }
         }
-        let masters: u64 = status.members.iter().map(|member| member.masters).sum();
+        let leaders: u64 = status.members.iter().map(|member| member.leaders).sum();
         let last = by_range.keys().rfind(|name| **name != RangeName::META);
         let seen = last.map_or(0, |name| u64::from(name.0) + 1);
         // A range is a part of the slots, so their number is a power of two.
-        let arcs = masters.max(seen).clamp(1, SLOTS).next_power_of_two();
-        let expected = (0..arcs as u32).map(RangeName).chain([RangeName::META]);
+        let range_count = leaders.max(seen).clamp(1, SLOTS).next_power_of_two();
+        let expected = (0..range_count as u32)
+            .map(RangeName)
+            .chain([RangeName::META]);
         let lost = expected
             .filter(|name| !by_range.contains_key(name))
             .collect();
@@ -72,7 +74,7 @@ impl Ranges {
             all: by_range.into_iter().map(view).collect(),
             lost,
             silent,
-            arcs,
+            range_count,
             digits: digits_needed(status.members.iter().map(|member| member.id)),
         }
     }
@@ -112,7 +114,7 @@ impl Ranges {
 
     /// The first and the last slot of a range.
     pub fn slots(&self, name: RangeName) -> Option<(u64, u64)> {
-        let width = SLOTS / self.arcs;
+        let width = SLOTS / self.range_count;
         let first = u64::from(name.0) * width;
         (first < SLOTS).then(|| (first, first + width - 1))
     }
@@ -143,7 +145,7 @@ impl Ranges {
         ]);
         for range in &self.all {
             let told = range.told();
-            let master = match range.master() {
+            let leader = match range.leader() {
                 Some((id, _)) => plain(self.short(id)),
                 None => Cell::new("none", Tone::Bad),
             };
@@ -153,7 +155,7 @@ impl Ranges {
             table.row(vec![
                 plain(range.name),
                 plain(slots.map_or_else(String::new, |(first, last)| format!("{first}-{last}"))),
-                master,
+                leader,
                 plain(told.map_or(0, |told| told.term)),
                 plain(self.short_list(range.voters())),
                 Cell::new(self.short_list(range.learners()), Tone::Warn),
@@ -195,7 +197,7 @@ impl Ranges {
             json!({
                 "range": range.name,
                 "slots": self.slots(range.name),
-                "master": range.master().map(|(id, _)| id),
+                "master": range.leader().map(|(id, _)| id),
                 "voters": range.voters(),
                 "learners": range.learners(),
                 "quorum": told.map(|told| told.quorum),
@@ -218,9 +220,9 @@ impl Ranges {
 
 impl RangeView {
     /// The node that answers for it: of two that believe so, the one of the later term.
-    pub fn master(&self) -> Option<(Id, &CopyStatus)> {
-        let masters = self.copies.iter().filter(|(_, copy)| copy.is_master());
-        let (id, copy) = masters.max_by_key(|(_, copy)| copy.term)?;
+    pub fn leader(&self) -> Option<(Id, &CopyStatus)> {
+        let leaders = self.copies.iter().filter(|(_, copy)| copy.is_leader());
+        let (id, copy) = leaders.max_by_key(|(_, copy)| copy.term)?;
         Some((*id, copy))
     }
 
@@ -231,7 +233,7 @@ impl RangeView {
                 .values()
                 .max_by_key(|copy| (copy.commit, copy.last, copy.term))
         };
-        self.master().map(|(_, copy)| copy).or_else(best)
+        self.leader().map(|(_, copy)| copy).or_else(best)
     }
 
     /// The voters, the preferred leader first.
@@ -258,7 +260,7 @@ impl RangeView {
 
     /// What is wrong with it, if anything.
     pub fn trouble(&self) -> Option<String> {
-        if self.master().is_none() {
+        if self.leader().is_none() {
             return Some("no master".to_owned());
         }
         let at_hand = self.voters_at_hand().len();
@@ -310,7 +312,7 @@ impl RangeView {
                 plain(copy.commit),
                 plain(copy.applied),
                 plain(
-                    copy.master
+                    copy.leader
                         .map_or_else(|| "nobody".to_owned(), |id| ranges.short(id)),
                 ),
                 plain(copy.writes),
@@ -368,7 +370,7 @@ mod tests {
         change(&mut answers);
         let mut status = testing::survey().status;
         for member in &mut status.members {
-            member.masters = 0;
+            member.leaders = 0;
         }
         Ranges::of(&status, answers)
     }
@@ -401,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_without_a_master_is_in_trouble() {
+    fn a_range_without_a_leader_is_in_trouble() {
         let ranges = ranges(|answers| {
             answers.insert(NODES[0], Err("nobody listens there".into()));
         });
@@ -433,11 +435,11 @@ mod tests {
     fn a_copy_that_is_far_behind_is_not_caught_up() {
         let with_last = |last: u64| {
             ranges(|answers| {
-                let mut master = copy(0, "master", last);
-                master.voters.truncate(2);
+                let mut leader = copy(0, "master", last);
+                leader.voters.truncate(2);
                 let mut meta = copy(u32::MAX, "master", 4);
                 meta.voters.truncate(1);
-                answers.insert(NODES[0], Ok(vec![master, meta]));
+                answers.insert(NODES[0], Ok(vec![leader, meta]));
             })
         };
         assert!(with_last(20).are_caught_up());
@@ -445,14 +447,14 @@ mod tests {
     }
 
     #[test]
-    fn of_two_who_believe_to_be_masters_the_later_one_is() {
+    fn of_two_that_claim_to_lead_the_later_one_is() {
         let ranges = ranges(|answers| {
             let mut later = copy(0, "master", 12);
             later.term = 4;
             answers.insert(NODES[1], Ok(vec![later]));
         });
         let range = ranges.of_name(RangeName(0)).unwrap();
-        assert_eq!(range.master().map(|(id, _)| id), Some(NODES[1]));
+        assert_eq!(range.leader().map(|(id, _)| id), Some(NODES[1]));
     }
 
     #[test]

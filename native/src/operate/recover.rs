@@ -18,7 +18,7 @@ use super::ranges::{RangeView, Ranges, name_some};
 use super::show::count;
 use super::status::Status;
 use super::survey::Cluster;
-use super::transfer::{SOON, address_of, await_master};
+use super::transfer::{SOON, address_of, await_leader};
 
 /// A leader that too few nodes follow has noticed it by then, and every range that can elect one has.
 const QUIET: Duration = Duration::from_millis(1500);
@@ -48,7 +48,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Answer, Problem> {
         if !args.yes {
             return Err(Problem::usage(
                 loss(&plans, &ranges, &status),
-                "If those who are missing will not come back: the same with --yes",
+                "If the missing nodes will not come back: the same with --yes",
             ));
         }
         for plan in &plans {
@@ -64,7 +64,7 @@ pub fn recover(args: &RecoverArgs) -> Result<Answer, Problem> {
             cluster.order(&address, words, &doing)?;
         }
         for plan in &plans {
-            await_master(&cluster, &status, plan.name, |_| true)?;
+            await_leader(&cluster, &status, plan.name, |_| true)?;
         }
         recovered.extend(plans.iter().map(|plan| plan.name));
         if let Lost::One(_) = args.range {
@@ -93,7 +93,7 @@ fn settled(cluster: &Cluster, status: &Status) -> Ranges {
 }
 
 fn leaderless(ranges: &Ranges) -> impl Iterator<Item = RangeName> + '_ {
-    let without = ranges.iter().filter(|range| range.master().is_none());
+    let without = ranges.iter().filter(|range| range.leader().is_none());
     without.map(|range| range.name)
 }
 
@@ -102,7 +102,7 @@ fn summary(cluster: &Cluster, status: &Status, ranges: &Ranges, recovered: &[Ran
     let json = json!({"recovered": recovered});
     if recovered.is_empty() {
         let text =
-            "Every range that was found has a master: there is nothing to recover.".to_owned();
+            "Every range that was found has a leader: there is nothing to recover.".to_owned();
         return Answer { text, json };
     }
     let mut text = format!(
@@ -150,7 +150,7 @@ impl<'a> Planner<'a> {
         match what {
             Lost::All => {
                 let mut plans = Vec::new();
-                for range in self.ranges.iter().filter(|range| range.master().is_none()) {
+                for range in self.ranges.iter().filter(|range| range.leader().is_none()) {
                     plans.push(self.plan_from_copies(range)?);
                 }
                 for &name in &self.ranges.lost {
@@ -164,10 +164,10 @@ impl<'a> Planner<'a> {
                 let Some(range) = self.ranges.of_name(name) else {
                     return Ok(vec![self.anew(name)?]);
                 };
-                if let Some((master, _)) = range.master() {
+                if let Some((leader, _)) = range.leader() {
                     return Err(Problem::failed(
                         format!(
-                            "{} has a master, {master}: there is nothing to recover.",
+                            "{} has a leader, {leader}: there is nothing to recover.",
                             self.ranges.title(name)
                         ),
                         "Nothing has to be done",
@@ -280,7 +280,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
             let told = range.told();
             let voters = told.map_or(0, |told| told.voters.len() as u64);
             text.push_str(&format!(
-                "{} has no master; at hand: {} of {}.",
+                "{} has no leader; at hand: {} of {}.",
                 ranges.title(range.name),
                 range.voters_at_hand().len(),
                 count(voters, "voter")
@@ -288,7 +288,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
         }
         _ => {
             let names: Vec<RangeName> = plans.iter().map(|plan| plan.name).collect();
-            text.push_str(&format!("Without a master: range {}.", name_some(&names)));
+            text.push_str(&format!("Without a leader: range {}.", name_some(&names)));
         }
     }
     let mut kept: BTreeMap<Id, u64> = BTreeMap::new();
@@ -324,7 +324,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
     let electable = copies.filter(|range| could_elect(range)).count();
     if electable > 0 {
         text.push_str(&format!(
-            "\nOf {} enough voters are at hand to elect a master without loss: wait some seconds first, and read what their logs say.",
+            "\nOf {} enough voters are at hand to elect a leader without loss: wait some seconds first, and read what their logs say.",
             count(electable as u64, "range")
         ));
     }
@@ -353,7 +353,7 @@ mod tests {
     }
 
     #[test]
-    fn a_range_with_a_master_is_not_recovered() {
+    fn a_range_with_a_leader_is_not_recovered() {
         let cluster = FakeCluster::new(3);
         let one = Lost::One(RangeName(1));
         let problem = recovered(&cluster, one, true).map(drop).unwrap_err();
@@ -374,7 +374,7 @@ mod tests {
         assert_eq!(problem.exit_code(), 2);
         let what = problem.failure.what;
         assert!(
-            what.contains("range 1 (slots 8192-16383) has no master; at hand: 2 of 3 voters."),
+            what.contains("range 1 (slots 8192-16383) has no leader; at hand: 2 of 3 voters."),
             "{what}"
         );
         assert!(what.contains("LOST, for good"), "{what}");

@@ -193,7 +193,7 @@ mod tests {
         let (told, loses_more, _) = set_by(&cluster, [1, 3]).unwrap();
         assert!(loses_more);
         for part in [
-            "no other master is elected while any node is away",
+            "no other leader is elected while any node is away",
             "a lost disk takes acknowledged writes with it",
         ] {
             assert!(told.contains(part), "{told}");
@@ -207,7 +207,7 @@ mod tests {
         let answer = setting(&cluster, 1, 1).unwrap();
         assert_eq!(cluster.orders(), ["0: RING QUORUM 3 1 1"]);
         let price = answer.json["price"].as_str().unwrap();
-        assert!(price.contains("may be lost with a master"), "{price}");
+        assert!(price.contains("may be lost with a leader"), "{price}");
         let speed = RateArgs {
             bytes_per_second: None,
             at_once: Some(9),

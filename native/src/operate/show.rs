@@ -42,7 +42,7 @@ pub fn status(survey: &Survey, paint: Paint) -> String {
 /// One sentence on where the ranges are.
 pub fn verdict(survey: &Survey) -> (String, Tone) {
     let (ranges, progress) = (survey.ranges(), survey.progress());
-    let lost = survey.without_master();
+    let lost = survey.without_leader();
     let troubled = survey.troubled();
     let but = match troubled {
         0 => String::new(),
@@ -61,7 +61,7 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
         text.push_str(", paused");
     }
     if lost > 0 {
-        let _ = write!(text, "; {lost} without a master that answers");
+        let _ = write!(text, "; {lost} without a leader that answers");
     }
     text.push_str(&but);
     let is_bad = lost > 0 || troubled > 0;
@@ -90,7 +90,7 @@ fn brief_table(survey: &Survey) -> Table {
             .and_then(|heard| heard.as_ref().ok());
         let (in_place, sent) = match progress.map(|status| status.progress) {
             Some(progress) => (
-                format!("{} of {}", progress.in_place, progress.mastered),
+                format!("{} of {}", progress.in_place, progress.led),
                 human(progress.sent_bytes),
             ),
             None => ("-".to_owned(), "-".to_owned()),
@@ -100,7 +100,7 @@ fn brief_table(survey: &Survey) -> Table {
             plain(&member.address),
             plain(&member.zone),
             state(survey, member),
-            plain(member.masters),
+            plain(member.leaders),
             plain(member.copies),
             plain(in_place),
             plain(sent),
@@ -130,7 +130,7 @@ pub fn nodes(survey: &Survey, paint: Paint) -> String {
             plain(&member.zone),
             plain(member.weight),
             state(survey, member),
-            plain(member.masters),
+            plain(member.leaders),
             plain(member.copies),
             plain(version),
             remark,
@@ -174,12 +174,12 @@ fn remarks(survey: &Survey) -> Vec<String> {
     // Where so many are away, nodes are more likely to be elsewhere than lost, and none could be removed.
     let is_cut_off = dead > 0 && 2 * dead >= status.members.len();
     let mut remarks = Vec::new();
-    let lost = survey.without_master();
+    let lost = survey.without_leader();
     if is_cut_off {
         remarks.push(missing(dead, status.members.len()));
     } else if lost > 0 && dead > 0 {
         remarks.push(format!(
-            "{} without a master: if that lasts, too many of their copies are away. Bring the silent nodes back; if they are gone for good: trilith cluster recover all",
+            "{} without a leader: if that lasts, too many of their copies are away. Bring the silent nodes back; if they are gone for good: trilith cluster recover all",
             count(lost, "range")
         ));
     }
@@ -310,7 +310,7 @@ pub fn status_json(survey: &Survey) -> Value {
         "moving": status.moving,
         "members": members,
         "ranges": survey.ranges(),
-        "without_master": survey.without_master(),
+        "without_master": survey.without_leader(),
         "progress": survey.progress(),
         "settled": survey.is_settled(),
         "complete": survey.is_complete(),
@@ -347,7 +347,7 @@ mod tests {
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains(
-                "172 of 257 ranges are in place, 0 moving; 85 without a master that answers\n"
+                "172 of 257 ranges are in place, 0 moving; 85 without a leader that answers\n"
             ),
             "{text}"
         );

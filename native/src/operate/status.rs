@@ -110,7 +110,8 @@ pub struct Member {
     pub silent: bool,
     /// Ranges that it leads or should lead.
     #[serde(default)]
-    pub masters: u64,
+    #[serde(rename = "masters")]
+    pub leaders: u64,
     /// Replicas that it should hold.
     #[serde(default)]
     pub copies: u64,
@@ -131,7 +132,8 @@ impl Member {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// Ranges that have a leader, meta among them.
-    pub mastered: u64,
+    #[serde(rename = "mastered")]
+    pub led: u64,
     /// Those of them that are where the map wants them.
     pub in_place: u64,
     /// Those of them that have replicas which are catching up.
@@ -143,7 +145,7 @@ pub struct Progress {
 
 impl std::ops::AddAssign for Progress {
     fn add_assign(&mut self, other: Self) {
-        self.mastered += other.mastered;
+        self.led += other.led;
         self.in_place += other.in_place;
         self.moving += other.moving;
         self.sent_bytes += other.sent_bytes;
@@ -158,7 +160,8 @@ pub struct CopyStatus {
     /// `master`, `voter`, `learner`, `candidate` or `void`.
     pub role: String,
     /// Its leader, as far as this replica knows.
-    pub master: Option<Id>,
+    #[serde(rename = "master")]
+    pub leader: Option<Id>,
     /// The term.
     pub term: u64,
     /// The index of the last entry.
@@ -185,7 +188,7 @@ pub struct CopyStatus {
 
 impl CopyStatus {
     /// Whether it answers for the range.
-    pub fn is_master(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.role == "master"
     }
 

@@ -218,13 +218,13 @@ pub struct Survey {
 impl Survey {
     /// How many ranges there are: every one of the ring has a node that is asked for it, and meta comes on top.
     pub fn ranges(&self) -> u64 {
-        let arcs: u64 = self
+        let of_keys: u64 = self
             .status
             .members
             .iter()
-            .map(|member| member.masters)
+            .map(|member| member.leaders)
             .sum();
-        arcs + 1
+        of_keys + 1
     }
 
     /// All nodes' progress. A range that is just passing from one leader to another, and is told of by both, counts
@@ -234,17 +234,17 @@ impl Survey {
         for status in self.heard.values().flatten() {
             total += status.progress;
         }
-        let twice = total.mastered.saturating_sub(self.ranges());
+        let twice = total.led.saturating_sub(self.ranges());
         Progress {
-            mastered: total.mastered - twice,
+            led: total.led - twice,
             in_place: total.in_place.saturating_sub(twice),
             ..total
         }
     }
 
     /// Ranges whose leader is not among the nodes that answer.
-    pub fn without_master(&self) -> u64 {
-        self.ranges().saturating_sub(self.progress().mastered)
+    pub fn without_leader(&self) -> u64 {
+        self.ranges().saturating_sub(self.progress().led)
     }
 
     /// The newest map that any node knows.
@@ -263,9 +263,9 @@ impl Survey {
             .all(|status| status.version == version);
         let progress = self.progress();
         agreed
-            && self.without_master() == 0
+            && self.without_leader() == 0
             && progress.moving == 0
-            && progress.in_place >= progress.mastered
+            && progress.in_place >= progress.led
     }
 
     /// What keeps a member from taking writes, if it says so.
@@ -308,13 +308,13 @@ mod tests {
     }
 
     #[test]
-    fn a_range_that_two_say_to_master_counts_once() {
-        let status = |me: &str, mastered: u64| {
+    fn a_range_that_two_claim_to_lead_counts_once() {
+        let status = |me: &str, led: u64| {
             let json = format!(
                 r#"{{"me":"{me}","version":7,"quorum":{{"n":3,"w":2,"r":2}},
                 "moving":{{"paused":false,"bytes_per_second":1,"at_once":4}},
                 "members":[{{"id":"{me}","address":"127.0.0.1:7001","masters":256}}],
-                "progress":{{"mastered":{mastered},"in_place":{mastered},"moving":0,"sent_bytes":9}}}}"#
+                "progress":{{"mastered":{led},"in_place":{led},"moving":0,"sent_bytes":9}}}}"#
             );
             serde_json::from_str::<Status>(&json).unwrap()
         };
@@ -327,7 +327,7 @@ mod tests {
             status: one,
         };
         let progress = survey.progress();
-        assert_eq!((progress.mastered, progress.in_place), (257, 257));
+        assert_eq!((progress.led, progress.in_place), (257, 257));
         assert_eq!(progress.sent_bytes, 18);
     }
 

@@ -38,7 +38,7 @@ pub fn member(id: u64, address: &str) -> Member {
         weight: 1,
         state: "active".into(),
         silent: false,
-        masters: 0,
+        leaders: 0,
         copies: 0,
     }
 }
@@ -48,13 +48,13 @@ pub fn survey() -> Survey {
     let members: Vec<Member> = (0..3)
         .map(|at| Member {
             zone: ["a", "b", "c"][at].into(),
-            masters: [86, 85, 85][at],
+            leaders: [86, 85, 85][at],
             copies: 256,
             ..member(NODES[at].0, &format!("127.0.0.1:{}", 7001 + at))
         })
         .collect();
     let status = |at: usize| {
-        let mastered = [87, 85, 85][at];
+        let led = [87, 85, 85][at];
         Status {
             me: NODES[at],
             version: 7,
@@ -62,8 +62,8 @@ pub fn survey() -> Survey {
             moving: MOVING,
             members: members.clone(),
             progress: Progress {
-                mastered,
-                in_place: mastered,
+                led,
+                in_place: led,
                 moving: 0,
                 sent_bytes: 1024,
             },
@@ -89,7 +89,7 @@ pub fn copy(range: u32, role: &str, applied: u64) -> CopyStatus {
     CopyStatus {
         range: RangeName(range),
         role: role.into(),
-        master: Some(NODES[0]),
+        leader: Some(NODES[0]),
         term: 3,
         last: applied,
         commit: applied,
@@ -113,7 +113,7 @@ struct State {
     version: u64,
     moving: Moving,
     /// The leader of each range.
-    masters: BTreeMap<u32, Option<usize>>,
+    leaders: BTreeMap<u32, Option<usize>>,
     /// How often the first node will still say that something moves.
     unsettled: u32,
     last: [u64; 3],
@@ -134,7 +134,7 @@ impl FakeCluster {
             stopped: BTreeSet::new(),
             version: 7,
             moving: MOVING,
-            masters: BTreeMap::from([(0, Some(0)), (1, Some(1)), (u32::MAX, Some(0))]),
+            leaders: BTreeMap::from([(0, Some(0)), (1, Some(1)), (u32::MAX, Some(0))]),
             unsettled: 0,
             last: [12; 3],
             commit: [12; 3],
@@ -187,8 +187,8 @@ impl FakeCluster {
 
     /// No range has a leader any more.
     pub fn depose(&self) {
-        for master in self.state.lock().masters.values_mut() {
-            *master = None;
+        for leader in self.state.lock().leaders.values_mut() {
+            *leader = None;
         }
     }
 
@@ -275,10 +275,10 @@ impl State {
             ["RING", "MOVING", "RESUME"] => self.moving.paused = false,
             ["RING", "TRANSFER", range, to] => {
                 let to = NODES.iter().position(|id| id.to_string() == to);
-                self.masters.insert(range.parse().unwrap(), to);
+                self.leaders.insert(range.parse().unwrap(), to);
             }
             ["RING", "RECOVER", range] => {
-                self.masters.insert(range.parse().unwrap(), Some(node));
+                self.leaders.insert(range.parse().unwrap(), Some(node));
             }
             _ => {}
         }
@@ -286,11 +286,11 @@ impl State {
     }
 
     fn status(&self, node: usize) -> Status {
-        let mastered = self
-            .masters
+        let led = self
+            .leaders
             .values()
-            .filter(|master| **master == Some(node));
-        let mastered = mastered.count() as u64;
+            .filter(|leader| **leader == Some(node));
+        let led = led.count() as u64;
         let moving = u64::from(node == 0 && self.unsettled > 0);
         let members = self
             .addresses
@@ -298,7 +298,7 @@ impl State {
             .enumerate()
             .map(|(at, address)| Member {
                 // Clients always have a node to ask.
-                masters: [1, 1, 0][at],
+                leaders: [1, 1, 0][at],
                 copies: 2,
                 ..member(NODES[at].0, address)
             });
@@ -309,8 +309,8 @@ impl State {
             moving: self.moving,
             members: members.collect(),
             progress: Progress {
-                mastered,
-                in_place: mastered - moving,
+                led,
+                in_place: led - moving,
                 moving,
                 sent_bytes: 0,
             },
@@ -322,14 +322,14 @@ impl State {
     }
 
     fn copies(&self, node: usize) -> Vec<CopyStatus> {
-        let copies = self.masters.iter().map(|(&range, &master)| CopyStatus {
-            role: if master == Some(node) {
+        let copies = self.leaders.iter().map(|(&range, &leader)| CopyStatus {
+            role: if leader == Some(node) {
                 "master"
             } else {
                 "voter"
             }
             .into(),
-            master: master.map(|master| NODES[master]),
+            leader: leader.map(|leader| NODES[leader]),
             last: self.last[node],
             commit: self.commit[node],
             ..copy(range, "", 12)

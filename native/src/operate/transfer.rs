@@ -25,9 +25,9 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
     let ranges = Ranges::ask(&cluster, &status);
     let title = ranges.title(args.range);
     let range = ranges.of_name(args.range);
-    let Some((master, copy)) = range.and_then(RangeView::master) else {
+    let Some((leader, copy)) = range.and_then(RangeView::leader) else {
         return Err(Problem::failed(
-            format!("{title} cannot be handed over: no node that answers is its master."),
+            format!("{title} cannot be handed over: no node that answers is its leader."),
             format!(
                 "See its copies: trilith cluster ranges {} --at {}",
                 args.range, cluster.at
@@ -46,9 +46,9 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
             format!("Name one of {}", voters.join(", ")),
         ));
     }
-    if to == Some(master) {
-        let text = format!("{master} is the master of {title} already.");
-        let json = json!({"range": args.range, "master": master});
+    if to == Some(leader) {
+        let text = format!("{leader} is the leader of {title} already.");
+        let json = json!({"range": args.range, "master": leader});
         return Ok(Answer { text, json });
     }
     let number = args.range.0.to_string();
@@ -58,9 +58,9 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
         .chain(to_text.as_deref())
         .collect();
     let doing = format!("Handing over {title}");
-    cluster.order(&address_of(&cluster, &status, master), &words, &doing)?;
-    let now = await_master(&cluster, &status, args.range, |now| now != master)?;
-    let mut text = format!("{now} is the master of {title} now.");
+    cluster.order(&address_of(&cluster, &status, leader), &words, &doing)?;
+    let now = await_leader(&cluster, &status, args.range, |now| now != leader)?;
+    let mut text = format!("{now} is the leader of {title} now.");
     match copy.voters.first() {
         Some(first) if *first != now => {
             text.push_str(&format!(
@@ -83,7 +83,7 @@ pub fn address_of(cluster: &Cluster, status: &Status, node: Id) -> String {
 }
 
 /// Waits until the range has a leader that will do.
-pub fn await_master(
+pub fn await_leader(
     cluster: &Cluster,
     status: &Status,
     name: RangeName,
@@ -92,8 +92,8 @@ pub fn await_master(
     let start = Instant::now();
     loop {
         let ranges = Ranges::ask(cluster, status);
-        let master = ranges.of_name(name).and_then(RangeView::master);
-        if let Some((id, _)) = master
+        let leader = ranges.of_name(name).and_then(RangeView::leader);
+        if let Some((id, _)) = leader
             && will_do(id)
         {
             return Ok(id);
@@ -101,7 +101,7 @@ pub fn await_master(
         if start.elapsed() > SOON {
             return Err(Problem::failed(
                 format!(
-                    "{} has not got another master within {} s.",
+                    "{} has not got another leader within {} s.",
                     ranges.title(name),
                     SOON.as_secs()
                 ),
@@ -129,14 +129,14 @@ mod tests {
     }
 
     #[test]
-    fn a_range_is_handed_over_by_its_master() {
+    fn a_range_is_handed_over_by_its_leader() {
         let cluster = FakeCluster::new(3);
         let answer = handed(&cluster, 1, Some("3c")).unwrap();
         assert_eq!(cluster.orders(), ["1: RING TRANSFER 1 3c00000000000003"]);
         assert!(
             answer
                 .text
-                .starts_with("3c00000000000003 is the master of range 1 (slots 8192-16383) now."),
+                .starts_with("3c00000000000003 is the leader of range 1 (slots 8192-16383) now."),
             "{}",
             answer.text
         );
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_made_a_master_who_is_one_or_who_is_unknown() {
+    fn the_lead_is_not_given_to_the_leader_or_to_an_unknown_node() {
         let cluster = FakeCluster::new(3);
         assert!(
             handed(&cluster, 1, Some("2b"))

@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lets_others_go_is_woken_at_once_and_goes_on() {
+    fn a_task_that_yields_is_woken_at_once_and_goes_on() {
         struct Woken(AtomicBool);
         impl Wake for Woken {
             fn wake(self: Arc<Self>) {

@@ -145,7 +145,7 @@ pub struct Config {
     #[cfg(unix)]
     #[arg(long, value_name = "PATH", env = "TRILITH_UNIXSOCKET")]
     pub unixsocket: Option<PathBuf>,
-    /// Who may use it, in octal digits.
+    /// Its permissions, in octal digits.
     #[cfg(unix)]
     #[arg(long, value_name = "MODE", default_value = "700", value_parser = parse_mode, env = "TRILITH_UNIXSOCKETPERM")]
     pub unixsocketperm: u32,

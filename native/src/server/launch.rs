@@ -69,7 +69,7 @@ fn banner(config: &Config, port: u16, node: NodeId) {
     println!("  stop     Ctrl-C");
     if !ip.is_loopback() && config.access.is_open_to_all() {
         println!(
-            "There is no password and no protected mode: whoever reaches {ip}:{port} can read and change everything."
+            "There is no password and no protected mode: anyone that reaches {ip}:{port} can read and change everything."
         );
     }
 }

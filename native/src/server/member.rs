@@ -338,7 +338,7 @@ impl Backend for Member {
         stats.more.extend([
             counter(
                 "elections",
-                "Ranges that this node became the master of.",
+                "Ranges that this node became the leader of.",
                 driven.elections,
             ),
             counter(
@@ -348,7 +348,7 @@ impl Backend for Member {
             ),
             counter(
                 "quorum_waits",
-                "Requests asked again for want of a master or of replicas.",
+                "Requests asked again for want of a leader or of replicas.",
                 driven.quorum_waits,
             ),
             counter(
@@ -428,7 +428,7 @@ impl Cluster for Member {
         self.remembers_map
     }
 
-    fn masters(&self, range: RangeId) -> bool {
+    fn leads(&self, range: RangeId) -> bool {
         self.driver.leads(range)
     }
 
@@ -516,7 +516,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_from_elsewhere_reaches_the_bus_of_who_knows_nobody() {
+    fn nobody_from_elsewhere_reaches_the_bus_of_a_node_that_knows_nobody() {
         assert_eq!(bus_of(""), "127.0.0.1:17000");
         assert_eq!(bus_of("--bind 0.0.0.0"), "127.0.0.1:17000");
         assert_eq!(bus_of("--bind ::"), "[::1]:17000");

@@ -350,7 +350,7 @@ fn a_full_disk_is_told_before_writes_are_refused() {
 }
 
 #[tokio::test]
-async fn who_comes_from_elsewhere_needs_a_password() {
+async fn a_client_that_comes_from_elsewhere_needs_a_password() {
     let keeps_out = |options: &[&str], address: &str| {
         let shared = shared::Shared::new(config(options), 0);
         shared.know_users(Standing::Current, 0, Default::default());

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_write_is_seen_by_all_who_watched_before_it() {
+    fn a_write_is_seen_by_all_clients_that_watched_before_it() {
         let keys = Arc::new(WatchedKeys::default());
         let watch = || keys.watch(1, Bytes::from_static(b"k"));
         let before = watch();

@@ -1,4 +1,4 @@
-//! The arrows between the engine's modules run one way: who may use whom.
+//! The arrows between the engine's modules run one way: which may use which.
 
 use crate::source::SourceFile;
 

@@ -93,7 +93,7 @@ fn write_everywhere(cluster: &Cluster, pairs: &mut Pairs) -> io::Result<()> {
     all_done(cluster, pairs, keys.into_values().map(set).collect())
 }
 
-/// Removes all keys. A node removes those that it masters, which may change meanwhile.
+/// Removes all keys. A node removes those that it leads, which may change meanwhile.
 fn flush(cluster: &Cluster) -> io::Result<()> {
     await_some("a cluster without keys", LIMIT, || {
         for node in cluster.running() {

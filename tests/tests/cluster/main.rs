@@ -25,7 +25,7 @@ fn set(i: usize) -> Vec<String> {
     vec!["SET".into(), format!("key:{i:06}"), format!("value of {i}")]
 }
 
-/// Three nodes, each range of which takes writes: those who follow a master have stored its term by then, which takes as
+/// Three nodes, each range of which takes writes: followers have stored its term by then, which takes as
 /// long as their disks do.
 fn start(directory: &Path) -> Cluster {
     let cluster = Cluster::start(directory).unwrap();
@@ -166,11 +166,11 @@ fn nodes_stopped_one_after_the_other_fail_no_request() {
 
 #[cfg(unix)]
 #[test]
-fn a_client_of_a_node_that_stops_is_told_who_has_taken_over_before_it_is_cut_off() {
+fn a_client_of_a_node_that_stops_is_told_which_node_has_taken_over_before_it_is_cut_off() {
     let directory = scratch();
     let mut cluster = start(directory.path());
     let mut client = cluster.connect(1).unwrap();
-    // Who knows of slots is sent elsewhere; for anybody else the node asks there itself.
+    // A client that knows of slots is sent elsewhere; for anybody else the node asks there itself.
     client.call(&["CLUSTER", "SLOTS"]).unwrap();
     let led_here = (0..KEYS)
         .map(set)
@@ -237,7 +237,7 @@ fn a_dead_node_is_replaced_by_a_new_one() {
     let dead = cluster.id(1).to_owned();
     cluster.kill(1).unwrap();
     let new = cluster.add().unwrap();
-    // Not before it is noticed: who is alive and not drained is not removed.
+    // Not before it is noticed: a node that is alive and not drained is not removed.
     await_some("silence", PATIENCE, || {
         let status = cluster.status(0).ok()?;
         (row(&status, &dead)["silent"] == true).then_some(())
@@ -272,7 +272,7 @@ fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
         "{}",
         text(&asked)
     );
-    // Ranges lose their masters one by one.
+    // Ranges lose their leaders one by one.
     await_some("a recovery", PATIENCE, || {
         let output = cluster
             .trilith(0, &["recover", "all", "--yes", "--json"])
@@ -301,7 +301,7 @@ fn settings_are_changed_and_ranges_are_handed_over() {
         &["rate", "--bytes-per-second", "32mb", "--at-once", "2"],
     );
     let wanted = serde_json::json!({"paused": true, "bytes_per_second": 32 << 20, "at_once": 2});
-    // The news travels from the meta range's master.
+    // The news travels from the meta range's leader.
     await_some("the settings", PATIENCE, || {
         (cluster.status(1).ok()?["moving"] == wanted).then_some(())
     })
@@ -313,11 +313,11 @@ fn settings_are_changed_and_ranges_are_handed_over() {
 
     let ranges: Value =
         serde_json::from_str(&run(&cluster, 0, &["ranges", "17", "--json"])).unwrap();
-    let master = ranges[0]["master"].as_str().unwrap().to_owned();
+    let leader = ranges[0]["master"].as_str().unwrap().to_owned();
     let other = cluster
         .running()
         .into_iter()
-        .find(|&node| cluster.id(node) != master);
+        .find(|&node| cluster.id(node) != leader);
     let other = cluster.id(other.unwrap());
     assert!(run(&cluster, 0, &["transfer", "17", other]).contains(other));
 }

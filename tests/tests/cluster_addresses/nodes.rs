@@ -121,7 +121,7 @@ impl Nodes {
         assert!(server.terminate(PATIENCE).unwrap().success());
     }
 
-    /// Stops all at once, as who scales a set to nothing does.
+    /// Stops all at once, as scaling a set to zero does.
     pub fn stop_all(&mut self) {
         thread::scope(|scope| {
             for server in self.servers.iter_mut().filter_map(Option::take) {

@@ -1,4 +1,4 @@
-//! Clients of a cluster: one kind knows the map and goes to the master of a slot, the other asks whom it is
+//! Clients of a cluster: one kind knows the map and goes to the leader of a slot, the other asks whom it is
 //! connected to.
 //!
 //! A caller must never ask twice for what may have been done already. It asks again only where nothing had left, or
@@ -21,7 +21,7 @@ const CONNECT_WITHIN: Duration = Duration::from_millis(500);
 /// How long an answer may take before it is given up.
 const ANSWER_WITHIN: Duration = Duration::from_millis(1500);
 
-/// How long somebody is looked for who takes a request.
+/// How long a client looks for a node that takes a request.
 const TAKEN_WITHIN: Duration = Duration::from_secs(3);
 
 /// How long before somebody else is tried.
@@ -30,7 +30,7 @@ const BACKOFF: Duration = Duration::from_millis(10);
 /// How long a node is left alone that was of no use.
 const AVOIDED_FOR: Duration = Duration::from_secs(1);
 
-/// First slot, last slot, and who masters them.
+/// First slot, last slot, and their leader.
 type Slots = Vec<(i64, i64, SocketAddr)>;
 
 pub struct Caller {
@@ -120,7 +120,7 @@ impl Caller {
         let slot = i64::from(slot);
         let mut rows = self.map.iter().flatten();
         let row = rows.find(|(first, last, _)| (*first..=*last).contains(&slot));
-        row.map(|&(_, _, master)| master)
+        row.map(|&(_, _, leader)| leader)
     }
 
     /// Asks one node; none if the connection broke or nothing came, and it is closed then.
@@ -187,13 +187,13 @@ pub fn slots(reply: &Reply) -> Option<Slots> {
         let [
             Reply::Integer(first),
             Reply::Integer(last),
-            Reply::Array(master),
+            Reply::Array(leader),
             ..,
         ] = &row[..]
         else {
             return None;
         };
-        let [Reply::Bulk(host), Reply::Integer(port), ..] = &master[..] else {
+        let [Reply::Bulk(host), Reply::Integer(port), ..] = &leader[..] else {
             return None;
         };
         let host = std::str::from_utf8(host).ok()?.parse().ok()?;

@@ -27,16 +27,16 @@ fn a_node_whose_disk_is_full_loses_nothing_and_comes_back_by_itself() {
         1,
         ClusterOptions::default(),
         |trial, ballast| {
-            let led = trial.mastered_by(1);
+            let led = trial.led_by(1);
             fill_the_disk(&trial, 1, ballast);
             trial.await_progress_meanwhile();
-            await_masters(&trial, "the others lead", |masters| masters == 0);
+            await_leaders(&trial, "the others lead", |leaders| leaders == 0);
             // It serves all the same, what is here and what is elsewhere, and takes writes for others.
             trial.read_every_key();
             say_what_is_wrong(&trial, 1);
             std::fs::remove_file(ballast).unwrap();
             trial.note("made room");
-            await_masters(&trial, "it leads again", |masters| masters > 0);
+            await_leaders(&trial, "it leads again", |leaders| leaders > 0);
             let writes = trial.load.await_writes("writes to what it led", &led, 1);
             writes.unwrap();
             trial.finish();
@@ -180,7 +180,7 @@ fn fill_the_disk(trial: &Trial, node: usize, ballast: &Path) {
     trial.note(&format!("full: {}", told.unwrap()));
 }
 
-/// The node, and who asks by way of it, tell of the full disk and what to do.
+/// The node, and a client that asks by way of it, tell of the full disk and what to do.
 fn say_what_is_wrong(trial: &Trial, node: usize) {
     let output = trial.cluster.trilith(node, &["status"]).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
@@ -199,8 +199,8 @@ fn say_what_is_wrong(trial: &Trial, node: usize) {
     }
 }
 
-/// Waits until node 1 masters so many ranges.
-fn await_masters(trial: &Trial, what: &str, is_it: impl Fn(u64) -> bool) {
+/// Waits until node 1 leads so many ranges.
+fn await_leaders(trial: &Trial, what: &str, is_it: impl Fn(u64) -> bool) {
     let seen = await_some(what, NOTICED_WITHIN, || {
         let status = trial.cluster.status(1).ok()?;
         is_it(status["progress"]["mastered"].as_u64()?).then_some(())

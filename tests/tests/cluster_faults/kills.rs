@@ -4,12 +4,12 @@ use trilith_tests::{ClusterOptions, ServerOptions};
 
 use crate::trial::Trial;
 
-/// Kills the node that masters most of a load, and starts it again.
+/// Kills the node that leads most of a load, and starts it again.
 fn kill_one(mut trial: Trial) {
-    let mastered = trial.mastered_by(1);
+    let led = trial.led_by(1);
     trial.cluster.kill(1).unwrap();
     trial.note("killed");
-    let writes = trial.load.await_writes("a new master", &mastered, 1);
+    let writes = trial.load.await_writes("a new leader", &led, 1);
     writes.unwrap();
     trial.await_progress_meanwhile();
     trial.cluster.restart(1).unwrap();
@@ -18,12 +18,12 @@ fn kill_one(mut trial: Trial) {
 }
 
 #[test]
-fn a_master_that_is_killed_is_replaced_and_comes_back() {
+fn a_leader_that_is_killed_is_replaced_and_comes_back() {
     kill_one(Trial::start(ClusterOptions::default()));
 }
 
 #[test]
-fn a_master_that_is_killed_under_everysec_takes_nothing_along() {
+fn a_leader_that_is_killed_under_everysec_takes_nothing_along() {
     let server = ServerOptions::default().appendfsync("everysec");
     kill_one(Trial::start(ClusterOptions::default().server(server)));
 }

@@ -12,9 +12,9 @@ use crate::trial::Trial;
 use crate::turn::Turn;
 
 #[test]
-fn a_master_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
+fn a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
     let turn = Turn::wait();
-    let test = "partition::a_master_that_is_cut_off_serves_nothing_stale_and_is_taken_back";
+    let test = "partition::a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back";
     match enter(test).unwrap() {
         Place::Done => {}
         Place::Inside => in_namespaces(turn),
@@ -24,7 +24,7 @@ fn a_master_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
 
 /// The same where there are no namespaces. What was on its way arrives late instead of never.
 #[test]
-fn a_master_whose_proxies_hold_everything_back_is_taken_back() {
+fn a_leader_whose_proxies_hold_everything_back_is_taken_back() {
     let turn = Turn::wait();
     let proxies = Proxies::new(3).unwrap();
     let options = ClusterOptions::default().machines(proxies.machines());
@@ -33,10 +33,10 @@ fn a_master_whose_proxies_hold_everything_back_is_taken_back() {
     trial.finish();
 }
 
-/// So that it is known that what is lost would be noticed: with W 1 and R 1 a master that is cut off acknowledges what
+/// So that it is known that what is lost would be noticed: with W 1 and R 1 a leader that is cut off acknowledges what
 /// nobody else has.
 #[test]
-fn where_w_and_r_are_one_what_a_master_acknowledges_that_is_cut_off_is_seen_to_be_lost() {
+fn where_w_and_r_are_one_what_a_leader_acknowledges_that_is_cut_off_is_seen_to_be_lost() {
     let turn = Turn::wait();
     let proxies = Proxies::new(3).unwrap();
     let options = ClusterOptions::default()
@@ -71,10 +71,10 @@ fn in_namespaces(turn: Turn) {
 }
 
 fn through(trial: &Trial, cut: impl Fn(), mend: impl Fn()) {
-    let mastered = trial.mastered_by(1);
+    let led = trial.led_by(1);
     cut();
     trial.note("cut off");
-    let writes = trial.load.await_writes("a new master", &mastered, 1);
+    let writes = trial.load.await_writes("a new leader", &led, 1);
     writes.unwrap();
     trial.await_progress_meanwhile();
     trial.await_silence(0, 1);

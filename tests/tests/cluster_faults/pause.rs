@@ -11,13 +11,13 @@ use crate::trial::Trial;
 const PAUSE: Duration = Duration::from_secs(3);
 
 #[test]
-fn a_master_that_was_paused_finds_that_others_have_gone_on() {
+fn a_leader_that_was_paused_finds_that_others_have_gone_on() {
     let trial = Trial::start(ClusterOptions::default());
-    let mastered = trial.mastered_by(1);
+    let led = trial.led_by(1);
     trial.cluster.pause(1).unwrap();
     let began = Instant::now();
     trial.note("paused");
-    let writes = trial.load.await_writes("a new master", &mastered, 1);
+    let writes = trial.load.await_writes("a new leader", &led, 1);
     writes.unwrap();
     trial.await_progress_meanwhile();
     sleep(PAUSE.saturating_sub(began.elapsed()));

@@ -1,7 +1,7 @@
 //! Proxies before the ports of nodes, which can hold back what one node and the others say to each other.
 //!
 //! A node sends on connections that it makes itself. So one is cut off by holding back what comes to its bus, and what it
-//! sends to others' buses: who connects is known from the address that each announces when it connects.
+//! sends to others' buses: the sender is known from the address that each announces when it connects.
 
 use std::io::{self, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use trilith_tests::server::{BUS_OFFSET, cluster_port};
 /// How often what waits looks whether it still has to.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
 
-/// Who connects has said so within so many bytes.
+/// A connecting node has named itself within so many bytes.
 const HELLO_BYTES: usize = 512;
 
 /// The number of no node.

@@ -16,7 +16,7 @@ const REFUSALS: [&str; 5] = ["MOVED", "TRYAGAIN", "NOREPLICAS", "CLUSTERDOWN", "
 /// Errors that leave open what was done.
 const UNCERTAIN: [&str; 2] = ["UNKNOWN", "IOERR"];
 
-/// How one request ended, for who sent it.
+/// How one request ended, for its sender.
 #[derive(Debug)]
 pub enum Ended {
     /// The server answered.

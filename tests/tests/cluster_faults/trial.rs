@@ -64,21 +64,21 @@ impl Trial {
         trial
     }
 
-    /// Says how far it is, for who reads the output.
+    /// Says how far it is, for the reader of the output.
     pub fn note(&self, what: &str) {
         println!("{:6.2} s {what}", self.began.elapsed().as_secs_f64());
     }
 
-    /// The keys that a node masters: not all, and not none.
-    pub fn mastered_by(&self, node: usize) -> Vec<Key> {
+    /// The keys that a node leads: not all, and not none.
+    pub fn led_by(&self, node: usize) -> Vec<Key> {
         let reply = self.cluster.connect(node).unwrap();
         let reply = { reply }.call(&["CLUSTER", "SLOTS"]).unwrap();
         let rows = slots(&reply).unwrap();
         let is_there = |&key: &Key| {
             let slot = i64::from(keys::slot(key));
             let mut rows = rows.iter();
-            rows.any(|(first, last, master)| {
-                (*first..=*last).contains(&slot) && *master == self.cluster.address(node)
+            rows.any(|(first, last, leader)| {
+                (*first..=*last).contains(&slot) && *leader == self.cluster.address(node)
             })
         };
         let keys: Vec<Key> = (0..KEYS).filter(is_there).collect();
@@ -95,7 +95,7 @@ impl Trial {
         self.note("written and read meanwhile");
     }
 
-    /// Reads every key by way of each node that runs, for who cannot wait for clients that mostly write.
+    /// Reads every key by way of each node that runs, for a caller that cannot wait for clients that mostly write.
     pub fn read_every_key(&self) {
         let running = self.cluster.running();
         let nodes: Vec<_> = running

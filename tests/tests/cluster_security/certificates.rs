@@ -16,7 +16,7 @@ use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureSch
 
 use super::intruder;
 
-/// Who signs certificates.
+/// An authority that signs certificates.
 pub struct Authority(CertifiedIssuer<'static, KeyPair>);
 
 /// A connection within TLS.
@@ -51,7 +51,7 @@ impl Authority {
         std::fs::write(directory.join(format!("{name}.key")), key).unwrap();
     }
 
-    /// The options of who has a certificate of this authority, which is put in files.
+    /// The options of a node that has a certificate of this authority, which is put in files.
     pub fn option(&self, directory: &Path, name: &str) -> Vec<String> {
         self.write(directory, name, 2900);
         std::fs::write(directory.join(format!("{name}.ca")), self.pem()).unwrap();
@@ -69,7 +69,7 @@ impl Authority {
     }
 }
 
-/// Connects with a certificate and its key, or without any, and believes whoever is there.
+/// Connects with a certificate and its key, or without any, and trusts any peer.
 pub fn connect(bus: SocketAddr, shown: Option<[String; 2]>) -> io::Result<Private> {
     let provider = Arc::new(ring::default_provider());
     let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
@@ -96,7 +96,7 @@ pub fn connect(bus: SocketAddr, shown: Option<[String; 2]>) -> io::Result<Privat
     Ok(StreamOwned::new(tls, stream))
 }
 
-/// Who is there is not asked.
+/// Accepts any certificate.
 #[derive(Debug)]
 struct Anybody(Arc<CryptoProvider>);
 

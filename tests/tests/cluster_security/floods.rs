@@ -1,4 +1,4 @@
-//! Those who announce much, and those who say nothing.
+//! Peers that announce much, and peers that say nothing.
 #![cfg(target_os = "linux")]
 
 use std::io::Write;
@@ -47,7 +47,7 @@ fn a_frame_of_four_gigabytes_is_refused_and_takes_no_memory() {
     let trial = guarded();
     let before = memory(&trial);
     for _ in 0..50 {
-        // From somebody who is believed to be a node, and from somebody who is not.
+        // From a peer that is believed to be a node, and from a peer that is not.
         let mut stream = connect(trial.bus(0));
         assert_eq!(shake_hands(&mut stream, Some(SECRET)).unwrap(), 0);
         stream.write_all(&FOUR_GIGABYTES).unwrap();

@@ -1,4 +1,4 @@
-//! Somebody who speaks the bus's protocol as docs/format.md draws it, by other code than the nodes'.
+//! A peer that speaks the bus's protocol as docs/format.md draws it, by other code than the nodes'.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -35,7 +35,7 @@ pub fn head(version: u16, status: u8) -> Vec<u8> {
     [&b"TRILBUS\n"[..], &version.to_le_bytes(), &[status]].concat()
 }
 
-/// The first words of who has a secret, or has none.
+/// The first words of a node that has a secret, or has none.
 pub fn hello(version: u16, has_secret: bool) -> Vec<u8> {
     let mut hello = head(version, 0);
     hello.push(has_secret.into());

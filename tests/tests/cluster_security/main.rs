@@ -1,5 +1,5 @@
-//! A cluster of real processes, at work, and those who have no business with it: without credentials, with wrong ones, of
-//! another version, and those who only hold connections open. They are refused, the log says so, and nothing is harmed.
+//! A cluster of real processes, at work, and peers with no business with it: without credentials, with wrong ones, of
+//! another version, and peers that hold connections open. They are refused, the log says so, and nothing is harmed.
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 

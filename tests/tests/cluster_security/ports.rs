@@ -36,7 +36,7 @@ fn http_is_on_loopback_unless_told_otherwise() {
 }
 
 #[test]
-fn who_joins_without_credentials_does_not_open_the_bus_to_others() {
+fn a_node_that_joins_without_credentials_does_not_open_the_bus_to_others() {
     let directory = tempfile::tempdir().unwrap();
     // In a network of its own, where nobody reaches it whatever it does.
     let output = Command::new("unshare")

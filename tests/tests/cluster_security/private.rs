@@ -10,7 +10,7 @@ fn guarded(authority: &Authority) -> Trial {
 }
 
 #[test]
-fn who_shows_no_certificate_of_the_cluster_is_refused() {
+fn a_peer_that_shows_no_certificate_of_the_cluster_is_refused() {
     let [ours, other] = ["cluster", "other"].map(Authority::new);
     let trial = guarded(&ours);
     for (node, shown, why) in [

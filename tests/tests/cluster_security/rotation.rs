@@ -9,7 +9,7 @@ use super::trial::{PATIENCE, Trial};
 
 const NEXT: &str = "f96b697d7cb7938d525a2f31aaf161d0";
 
-/// Waits until a node answers so to who knows this secret.
+/// Waits until a node answers so to a peer that knows this secret.
 fn answers(trial: &Trial, node: usize, secret: &str, status: u8) {
     await_some("another answer", PATIENCE, || {
         let answer = shake_hands(&mut connect(trial.bus(node)), Some(secret));

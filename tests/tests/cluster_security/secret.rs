@@ -11,7 +11,7 @@ use super::trial::{Trial, names};
 pub const SECRET: &str = "5eb63bbbe01eeed093cb22bb8f5acdc3";
 const OTHER: &str = "2aae6c35c94fcfb415dbe95f408b9ce9";
 
-/// The options of who has a secret, which is put in a file.
+/// The options of a node that has a secret, which is put in a file.
 pub fn option(directory: &Path, secret: &str) -> Vec<String> {
     let file = directory.join(format!("secret-{}", &secret[..4]));
     std::fs::write(&file, secret).unwrap();
@@ -23,7 +23,7 @@ pub fn guarded() -> Trial {
 }
 
 #[test]
-fn who_has_no_secret_or_another_is_refused() {
+fn a_peer_that_has_no_secret_or_another_is_refused() {
     let trial = guarded();
     let status = shake_hands(&mut connect(trial.bus(0)), None).unwrap();
     assert_eq!(status, NO_SECRET);
@@ -114,7 +114,7 @@ fn text(reply: &Reply) -> String {
 }
 
 #[test]
-fn who_knows_the_secret_is_let_in() {
+fn a_peer_that_knows_the_secret_is_let_in() {
     // Or the others would be refused for some other reason.
     let mut trial = guarded();
     let status = shake_hands(&mut connect(trial.bus(0)), Some(SECRET)).unwrap();

@@ -186,7 +186,7 @@ fn a_subscriber_ends_with_the_right_to_hear() {
 }
 
 #[test]
-fn the_tools_show_who_they_are() {
+fn the_tools_authenticate() {
     let trial = Trial::new(&["--requirepass", "pw"]);
     let status = |variables: &[(&str, &str)]| {
         let output = std::process::Command::new(server::binary().unwrap())

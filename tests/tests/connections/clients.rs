@@ -17,7 +17,7 @@ fn connections_are_listed_and_ended() {
         "{list}"
     );
     assert!(list.contains("cmd=get user=default"), "{list}");
-    // Of who asks, what it is at: as long as the request of 26 bytes is being answered.
+    // For the asking client, its progress: as long as the request of 26 bytes is being answered.
     assert!(list.contains("cmd=client|list user=default"), "{list}");
     assert!(list.contains(" multi=-1 qbuf=26 qbuf-free="), "{list}");
     assert!(!list.contains(" fd=-1 "), "{list}");
@@ -33,7 +33,7 @@ fn connections_are_listed_and_ended() {
         say(&mut first, "CLIENT KILL TYPE foo"),
         "ERR Unknown client type 'foo'"
     );
-    // Who asks is spared unless it says otherwise, and told before it ends.
+    // The asking client is spared unless it says otherwise, and told before it ends.
     assert_eq!(say(&mut first, "CLIENT KILL TYPE normal"), "0");
     assert_eq!(say(&mut first, "CLIENT KILL TYPE normal SKIPME no"), "1");
     assert!(first.call(&["PING"]).is_err());

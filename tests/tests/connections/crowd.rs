@@ -1,4 +1,4 @@
-//! Ten thousand clients who have nothing to say at present.
+//! Ten thousand clients that have nothing to say at present.
 #![cfg(target_os = "linux")]
 
 use std::io::{self, Write};

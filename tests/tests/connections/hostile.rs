@@ -70,7 +70,7 @@ fn lists_within_lists_are_refused_at_the_first() {
 }
 
 #[test]
-fn many_who_say_half_a_word_hinder_nobody() {
+fn many_clients_that_say_half_a_word_hinder_nobody() {
     let trial = Trial::new(&[]);
     let before = resident_mib(&trial);
     let mut slow: Vec<TcpStream> = (0..500)
@@ -98,7 +98,7 @@ fn many_who_say_half_a_word_hinder_nobody() {
 }
 
 #[test]
-fn who_never_reads_is_cut_off() {
+fn a_client_that_never_reads_is_cut_off() {
     let trial = Trial::new(&["--write-timeout", "1"]);
     let mut client = trial.connect();
     let value = vec![b'v'; 1 << 20];

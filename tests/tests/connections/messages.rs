@@ -78,7 +78,7 @@ fn messages_reach_the_subscribers_of_every_node() {
     for node in 0..3 {
         let mut publisher = cluster.connect(node).unwrap();
         let heard = say(&mut publisher, &format!("PUBLISH news {node}"));
-        // Who is told counts the subscribers of its own node.
+        // PUBLISH counts the subscribers of its own node.
         assert_eq!(heard, if node == 1 { "1" } else { "0" });
         let message = super::trial::shown(subscriber.receive().unwrap());
         assert_eq!(message, format!("[message news {node}]"));

@@ -20,7 +20,7 @@ impl Authority {
     pub fn new(directory: &Path, name: &str) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        // OpenSSL takes who is named like what it has signed for the same.
+        // OpenSSL takes an issuer that is named like what it has signed for the same.
         let named = &mut params.distinguished_name;
         named.push(DnType::CommonName, format!("the authority {name}"));
         let key = KeyPair::generate().unwrap();

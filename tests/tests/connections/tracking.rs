@@ -1,4 +1,4 @@
-//! CLIENT TRACKING: who keeps what it has read hears when it changes.
+//! CLIENT TRACKING: a client that keeps what it has read hears when it changes.
 
 use std::net::TcpStream;
 use std::time::Duration;
@@ -127,7 +127,7 @@ fn another_connection_may_hear_of_it_in_the_old_protocol() {
     let told = super::trial::shown(listener.receive().unwrap());
     assert_eq!(told, "[message __redis__:invalidate [a]]");
     expect_silence(&mut reader);
-    // Once that one is gone, who reads hears that, if its protocol allows it.
+    // Once that one is gone, the reading client hears that, if its protocol allows it.
     drop(listener);
     await_that("the end of a connection", || {
         !say(&mut writer, "CLIENT LIST").contains("sub=1")

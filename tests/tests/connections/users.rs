@@ -23,7 +23,7 @@ fn users_are_the_same_on_every_node() {
         await_that("the user on a node", || is_alex(&cluster, node));
         let mut alex = cluster.connect(node).unwrap();
         assert_eq!(say(&mut alex, "AUTH alex pw"), "OK");
-        // Wherever the key is mastered: nodes do not ask each other for passwords.
+        // Wherever the key is led: nodes do not ask each other for passwords.
         for key in 0..20 {
             assert_eq!(say(&mut alex, &format!("SET a:{key} {node}")), "OK");
         }

@@ -27,7 +27,7 @@ fn replace(data: &Path, arguments: &[&str], line: &str) -> Output {
 }
 
 #[test]
-fn a_lost_password_is_replaced_on_all_nodes_by_who_has_the_files_of_one() {
+fn a_lost_password_is_replaced_on_all_nodes_by_an_operator_with_the_files_of_one() {
     let trial = Trial::guarded(3);
     let output = replace(&trial.data(1), &[], "");
     let said = String::from_utf8(output.stdout).unwrap();
@@ -49,7 +49,7 @@ fn a_lost_password_is_replaced_on_all_nodes_by_who_has_the_files_of_one() {
 }
 
 #[test]
-fn who_has_lost_the_password_and_most_nodes_gets_in_where_one_is_left() {
+fn an_operator_that_has_lost_the_password_and_most_nodes_gets_in_where_one_is_left() {
     let mut trial = Trial::guarded(3);
     trial.cluster.kill_all().unwrap();
     // Before it is started, which is what an operator may do first.

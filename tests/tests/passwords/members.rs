@@ -87,7 +87,7 @@ fn a_node_by_itself_takes_its_new_password_alone_from_the_first_moment_on() {
     server.kill().unwrap();
     let is_there = AtomicBool::new(false);
     thread::scope(|scope| {
-        let knocking = scope.spawn(|| {
+        let probing = scope.spawn(|| {
             while !is_there.load(Relaxed) {
                 assert!(!is_taken(address, "outdated"));
             }
@@ -95,7 +95,7 @@ fn a_node_by_itself_takes_its_new_password_alone_from_the_first_moment_on() {
         let _server = start(PASSWORD);
         assert!(is_taken(address, PASSWORD));
         is_there.store(true, Relaxed);
-        knocking.join().unwrap();
+        probing.join().unwrap();
     });
 }
 
@@ -123,7 +123,7 @@ fn a_node_that_joins_lets_nobody_in_before_it_knows_the_users() {
 }
 
 #[test]
-fn a_member_that_cannot_tell_who_the_users_are_lets_nobody_in_until_others_do() {
+fn a_member_that_cannot_tell_the_users_lets_nobody_in_until_others_do() {
     let mut trial = Trial::guarded(3);
     trial.cluster.kill_all().unwrap();
     let map = trial.data(2).join("cluster.json");

@@ -1,4 +1,4 @@
-//! Nodes that are started again and again, alone and together, while strangers knock.
+//! Nodes that are started again and again, alone and together, while strangers try to connect.
 
 use trilith_tests::Reply;
 

@@ -1,4 +1,4 @@
-//! Clients without a password, who try to get in as fast as they can.
+//! Clients without a password, which try to get in as fast as they can.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -38,7 +38,7 @@ impl Strangers {
         let (stop, heard) = (Arc::default(), Arc::default());
         let threads = addresses.into_iter().map(|address| {
             let (stop, heard) = (Arc::clone(&stop), Arc::clone(&heard));
-            spawn(move || knock(address, &stop, &heard))
+            spawn(move || probe(address, &stop, &heard))
         });
         Self {
             threads: threads.collect(),
@@ -73,7 +73,7 @@ impl Drop for Strangers {
     }
 }
 
-fn knock(address: SocketAddr, stop: &AtomicBool, heard: &Mutex<Heard>) {
+fn probe(address: SocketAddr, stop: &AtomicBool, heard: &Mutex<Heard>) {
     let mut kept: Vec<Client> = Vec::new();
     for count in 0.. {
         if stop.load(Relaxed) {

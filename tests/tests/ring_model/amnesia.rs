@@ -76,7 +76,7 @@ impl Step {
 
 impl Replica {
     fn restart(&mut self, kept: Log) {
-        self.lose_office();
+        self.step_down();
         self.ballot = self.disk;
         self.log = kept;
         self.stored = kept.last_index();

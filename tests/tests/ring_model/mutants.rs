@@ -144,7 +144,7 @@ fn rule_8_both_sides_count() {
     is_caught(NewSideOnly, changing(), CHANGING, NOTHING_LOST);
 }
 
-/// Who has both entries of the change, and forgets in a crash that they were committed, is still bound by
+/// A replica that has both entries of the change, and forgets in a crash that they were committed, is still bound by
 /// them.
 #[test]
 fn rule_8_a_configuration_is_in_effect_when_it_is_appended() {

@@ -16,7 +16,7 @@ pub enum Mutation {
     ReadBeforeOwnTerm,
     /// Rule 4: entries are applied when they are stored.
     ApplyBeforeCommit,
-    /// Rule 5: a master answers without asking whether it still is one.
+    /// Rule 5: a leader answers without asking whether it still is one.
     ReadUnconfirmed,
     /// Rule 5: confirmations from before the read's arrival count.
     OldConfirmation,

@@ -86,7 +86,7 @@ impl Config {
         self.w.min(self.n() - self.n() / 2)
     }
 
-    /// K: a master that this many still follow has no successor.
+    /// K: a leader that this many still follow has no successor.
     pub fn confirmation(self) -> u8 {
         self.n() - self.election() + 1
     }

@@ -7,7 +7,7 @@ use crate::state::{Message, Read};
 use crate::step::Step;
 
 impl Step {
-    /// Rule 5: the master notes its commit index when the read arrives, and asks who still follows it.
+    /// Rule 5: the leader notes its commit index when the read arrives, and asks which replicas still follow it.
     pub fn begin_read(&mut self, id: Id, read: u8) {
         let replica = self.replica(id);
         let (term, index) = (replica.ballot.term, self.applied(id));

@@ -116,9 +116,9 @@ fn row_3_1_3_keeps_its_promise() {
     holds_in("3 1 3", 1, 3, bounds(3, [1, 1, 0, 0]), 14);
 }
 
-/// What its name warns of: the master alone had the write, and its machine forgot it.
+/// What its name warns of: the leader alone had the write, and its machine forgot it.
 #[test]
-fn row_3_1_3_loses_writes_with_the_disk_of_the_master() {
+fn row_3_1_3_loses_writes_with_the_disk_of_the_leader() {
     let ring = Ring {
         start: led(row(1, 3)),
         bounds: bounds(2, [1, 0, 0, 1]),

@@ -39,7 +39,7 @@ pub struct Replica {
 
     // What follows is lost in a crash.
     pub role: Role,
-    /// Of a candidate: who votes for it, and which of them are flagged.
+    /// Of a candidate: its voters, and which of them are flagged.
     pub votes: Set,
     pub flagged_votes: Set,
     /// Of a leader: how much of its log each replica has stored.
@@ -107,7 +107,7 @@ pub enum Read {
     Ready {
         index: Index,
     },
-    /// Its leader lost office: it is never answered.
+    /// Its leader was deposed: it is never answered.
     Lost,
     Done,
 }
@@ -119,7 +119,7 @@ pub struct Seen {
     pub committed: Log,
     /// Two replicas took different entries for committed at one index.
     pub diverged: bool,
-    /// Who has led, term by term.
+    /// The leaders, term by term.
     pub leaders: [Set; 8],
     /// How many were flagged at once, at most: rule 9 survives one, and acknowledged writes fewer than W.
     pub flagged_at_once: u8,

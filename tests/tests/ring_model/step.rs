@@ -52,7 +52,7 @@ impl Step {
         let synced = !self.breaks(Mutation::VoteBeforeSync);
         let replica = self.replica_mut(id);
         if term > replica.ballot.term {
-            replica.lose_office();
+            replica.step_down();
         }
         replica.ballot = Ballot { term, vote };
         if synced {
@@ -99,7 +99,7 @@ impl Step {
             false => replica.votes = replica.votes.with(from),
         }
         if self.is_elected(id) {
-            self.take_office(id);
+            self.become_leader(id);
         }
     }
 
@@ -116,7 +116,7 @@ impl Step {
         })
     }
 
-    fn take_office(&mut self, id: Id) {
+    fn become_leader(&mut self, id: Id) {
         let replica = self.replica_mut(id);
         let term = replica.ballot.term;
         replica.role = Role::Leader;
@@ -237,7 +237,7 @@ impl Step {
                 };
                 side.members_among(holders) >= needed
             });
-            // Who took the write, and still leads that term, knows whom to tell.
+            // The replica that took the write, and still leads that term, knows whom to tell.
             if is_held && replica.log.term_at(index) == replica.ballot.term {
                 self.state.history.acknowledge(value);
             }
@@ -315,8 +315,8 @@ impl Step {
 }
 
 impl Replica {
-    /// Becomes a follower and forgets what only an office needs.
-    pub fn lose_office(&mut self) {
+    /// Becomes a follower and forgets what only a leader needs.
+    pub fn step_down(&mut self) {
         self.role = Role::Follower;
         (self.votes, self.flagged_votes) = Default::default();
         self.matched = Default::default();
@@ -338,7 +338,7 @@ impl Replica {
         self.log = log;
     }
 
-    /// Who has stored the entry at `index`, as far as this leader knows.
+    /// The replicas that have stored the entry at `index`, as far as this leader knows.
     pub fn holders(&self, index: Index) -> Set {
         Set::where_(|id| self.matched[usize::from(id)] >= index)
     }

@@ -1,4 +1,4 @@
-//! Replicas are alike: two states that differ only in who is called what are one. The checker tells states
+//! Replicas are alike: two states that differ only in their names are one. The checker tells states
 //! apart by their hash, so the hash is that of a representative, while traces keep their names.
 
 use std::hash::{Hash, Hasher};

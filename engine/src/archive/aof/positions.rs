@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_less_of_one_range_does_not_have_everything() {
+    fn a_node_that_has_less_of_one_range_does_not_have_everything() {
         let positions = |text: &str| Positions::parse(text.as_bytes()).unwrap();
         let some = positions("1=5,2=9");
         for (others, has_all) in [

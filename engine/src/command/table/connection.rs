@@ -5,7 +5,7 @@ use super::prelude::*;
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
     Spec { name: "auth", arity: -2, group: Group::Connection, flags: &[NoScript, Loading, Stale, Fast, NoAuth, AllowBusy], keys: NO_KEY, since: "1.0.0", complexity: "O(N), N the number of the user's passwords", handler: ForSession(Session::Auth),
-        arguments: "[username] password", summary: "Shows who the connection is. Without a name: the user default.", ..ROW },
+        arguments: "[username] password", summary: "Authenticates the connection. Without a name: the user default.", ..ROW },
     Spec { name: "client", arity: -2, group: Group::Connection, flags: &[], keys: NO_KEY, since: "2.4.0", complexity: "O(1)", handler: ForSession(Session::Client),
         arguments: "subcommand [argument ...]", summary: "Tells the server about the client, or the client about its connection.", ..ROW },
     Spec { name: "echo", arity: 2, group: Group::Connection, flags: &[Loading, Stale, Fast], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Echo),

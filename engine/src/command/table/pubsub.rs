@@ -9,7 +9,7 @@ pub(super) const ROWS: &[Spec] = &[
     Spec { name: "publish", arity: 3, group: Group::PubSub, flags: &[Messages, Loading, Stale, Fast], keys: NO_KEY, since: "2.0.0", complexity: "O(N), N the number of subscribers and patterns", handler: ForSession(Session::Publish),
         arguments: "channel message", summary: "Sends a message to the subscribers of a channel, on all nodes. Answers how many there are on this node.", ..ROW },
     Spec { name: "pubsub", arity: -2, group: Group::PubSub, flags: &[], keys: NO_KEY, since: "2.8.0", complexity: "O(N), N the number of channels", handler: ForSession(Session::PubSub),
-        arguments: "subcommand [argument ...]", summary: "Answers who is subscribed to what on this node.", ..ROW },
+        arguments: "subcommand [argument ...]", summary: "Lists the subscriptions on this node.", ..ROW },
     Spec { name: "punsubscribe", arity: -1, group: Group::PubSub, flags: &[Messages, NoScript, Loading, Stale], keys: NO_KEY, since: "2.0.0", complexity: "O(N), N the number of patterns", handler: ForSession(Session::PUnsubscribe),
         arguments: "[pattern ...]", summary: "Takes PSUBSCRIBE back, for all patterns if none is named.", ..ROW },
     Spec { name: "spublish", arity: 3, group: Group::PubSub, flags: &[Messages, Loading, Stale, Fast], keys: ONE_KEY, since: "7.0.0", uses: &[SHARD_CHANNEL], semantics: 3, complexity: "O(N), N the number of subscribers", handler: ForSession(Session::SPublish),

@@ -6,7 +6,7 @@ use crate::command::keys;
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
     Spec { name: "acl", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "6.0.0", complexity: "O(N), N the number of users", handler: ForSession(Session::Acl),
-        arguments: "subcommand [argument ...]", summary: "Says who may do what: users, their passwords, and the commands, keys and channels that are theirs. The same on every node.", ..ROW },
+        arguments: "subcommand [argument ...]", summary: "Controls access: users, their passwords, and the commands, keys and channels that are theirs. The same on every node.", ..ROW },
     Spec { name: "bgrewriteaof", arity: 1, group: Group::Server, flags: &[Admin, NoScript, NoAsyncLoading], keys: NO_KEY, since: "1.0.0", complexity: "O(N), N the number of keys, in the background", handler: ForSession(Session::BgRewriteAof),
         arguments: "", summary: "Rewrites this node's AOF in the background: a base with the keys as they are, and what comes since.", ..ROW },
     Spec { name: "bgsave", arity: -1, group: Group::Server, flags: &[Admin, NoScript, NoAsyncLoading], keys: NO_KEY, since: "1.0.0", complexity: "O(N), N the number of keys, in the background", handler: ForSession(Session::BgSave),

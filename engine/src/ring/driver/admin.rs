@@ -267,7 +267,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             }
             Outcome::Changed(_) => Ok(()),
             Outcome::Refused(Refusal::Led) => {
-                failed(ErrorKind::Invalid, "it has a master, so nothing is lost")
+                failed(ErrorKind::Invalid, "it has a leader, so nothing is lost")
             }
             Outcome::Refused(_) | Outcome::NotLeader(_) => {
                 failed(ErrorKind::Invalid, "this copy holds nothing of it")

@@ -42,7 +42,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             }
         }
         if self.is_led(range) {
-            return failed(ErrorKind::Invalid, "it has a master, so nothing is lost");
+            return failed(ErrorKind::Invalid, "it has a leader, so nothing is lost");
         }
         let now = self.now();
         let me = Member {

@@ -343,7 +343,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_sent_to_who_was_the_master_before() {
+    fn nobody_is_sent_to_the_former_leader() {
         let mut known = Known::default();
         let looked = |term| Looked {
             terms: vec![(7, term)],

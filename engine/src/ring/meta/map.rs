@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_wish_to_join_undoes_nothing() {
+    fn a_late_request_to_join_undoes_nothing() {
         let mut map = map(4);
         map.apply(&Proposal::Drain(NodeId(3))).unwrap();
         let late = Proposal::join(NodeId(3), "3:6379".into(), "a".into());

@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_votes_who_has_not_caught_up() {
+    fn a_replica_does_not_vote_before_it_has_caught_up() {
         let mut configuration = Configuration::founding(&nodes(&[1, 2, 3]), balanced());
         let target = nodes(&[1, 2, 4]);
         let learn = next_change(&configuration, &target, balanced(), |_| false);

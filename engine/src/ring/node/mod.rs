@@ -224,11 +224,11 @@ impl Node {
         for range in touched.drain(..) {
             let mut effects = std::mem::take(&mut self.effects);
             if let Some(replica) = self.ranges.get_mut(&range) {
-                let was_master = replica.is_leader();
+                let was_leader = replica.is_leader();
                 replica.feed_learners(self.throttle.left());
                 replica.flush(now, &mut effects);
                 self.throttle.charge(replica.take_fed());
-                self.leader_changed |= replica.is_leader() != was_master;
+                self.leader_changed |= replica.is_leader() != was_leader;
             }
             self.sort_out(range, effects, out);
         }
@@ -277,9 +277,9 @@ impl Node {
         }
         let mut effects = std::mem::take(&mut self.effects);
         if let Some(replica) = self.ranges.get_mut(&range) {
-            let was_master = replica.is_leader();
+            let was_leader = replica.is_leader();
             replica.step(now, input, &mut effects);
-            self.leader_changed |= replica.is_leader() != was_master;
+            self.leader_changed |= replica.is_leader() != was_leader;
             self.touched.push(range);
         }
         self.sort_out(range, effects, out);
@@ -343,7 +343,7 @@ impl Node {
 
     /// Begins a replica if a leader wants one here and there is none yet.
     fn begin_copy(&mut self, message: &Message, out: &mut Vec<NodeEffect>) {
-        let from_master = matches!(message.body, Body::Append(_) | Body::Chunk(_));
+        let from_leader = matches!(message.body, Body::Append(_) | Body::Chunk(_));
         let (range, me) = (message.range, message.to);
         let was_destroyed = self
             .destroyed
@@ -357,7 +357,7 @@ impl Node {
         }
         // A founding member has its replica from the beginning, or has lost it for good.
         if self.is_read_only
-            || !from_master
+            || !from_leader
             || was_destroyed
             || me.incarnation == LogId::default()
             || me.node != self.id

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn who_always_waits_long_waits_no_longer_because_of_moves() {
+    fn a_client_that_always_waits_long_waits_no_longer_because_of_moves() {
         let pace_after = |usual_ms| {
             let mut pace = Pace::default();
             for step in 0..1000 {
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn who_allows_more_at_once_is_in_a_hurry() {
+    fn a_cluster_that_allows_more_at_once_is_in_a_hurry() {
         let begun_in_ten_seconds = |at_once| {
             let mut pace = Pace::default();
             let begun = (0..=10_000).map(|now_ms| {

@@ -36,9 +36,9 @@ impl<'a> Plan<'a> {
             |(old, row): (&OldRow, &Vec<usize>)| old.leader.filter(|leader| row.contains(leader));
         let leaders: Vec<Option<usize>> = old.iter().zip(rows).map(still_holds).collect();
         let mut led = vec![Vec::new(); roster.len()];
-        for (arc, leader) in leaders.iter().enumerate() {
+        for (range, leader) in leaders.iter().enumerate() {
             if let Some(leader) = *leader {
-                led[leader].push(arc);
+                led[leader].push(range);
             }
         }
         let held: Vec<usize> = led.iter().map(Vec::len).collect();
@@ -64,19 +64,19 @@ impl<'a> Plan<'a> {
     }
 
     /// The number of changes that it takes to have the member lead the range.
-    fn cost(&self, arc: usize, member: usize) -> i32 {
-        i32::from(self.old[arc].leader != Some(member))
+    fn cost(&self, range: usize, member: usize) -> i32 {
+        i32::from(self.old[range].leader != Some(member))
     }
 
-    fn appoint(&mut self, arc: usize, member: usize) {
-        self.dismiss(arc);
-        self.leaders[arc] = Some(member);
-        self.led[member].push(arc);
+    fn appoint(&mut self, range: usize, member: usize) {
+        self.dismiss(range);
+        self.leaders[range] = Some(member);
+        self.led[member].push(range);
     }
 
-    fn dismiss(&mut self, arc: usize) {
-        if let Some(leader) = self.leaders[arc].take() {
-            self.led[leader].retain(|&other| other != arc);
+    fn dismiss(&mut self, range: usize) {
+        if let Some(leader) = self.leaders[range].take() {
+            self.led[leader].retain(|&other| other != range);
         }
     }
 
@@ -86,38 +86,38 @@ impl<'a> Plan<'a> {
             if self.led[member].len() <= self.shares[member] {
                 continue;
             }
-            let mut arcs = self.led[member].clone();
-            arcs.sort_by_cached_key(|&arc| self.roster.scatter(arc, member));
-            let mut surplus = arcs.len() - self.shares[member];
-            for &arc in &arcs {
+            let mut ranges = self.led[member].clone();
+            ranges.sort_by_cached_key(|&range| self.roster.scatter(range, member));
+            let mut surplus = ranges.len() - self.shares[member];
+            for &range in &ranges {
                 if surplus > 0
-                    && let Some(successor) = self.freest(arc)
+                    && let Some(successor) = self.freest(range)
                 {
-                    self.appoint(arc, successor);
+                    self.appoint(range, successor);
                     surplus -= 1;
                 }
             }
-            arcs.retain(|&arc| self.leaders[arc] == Some(member));
-            arcs.truncate(surplus);
-            arcs.into_iter().for_each(|arc| self.dismiss(arc));
+            ranges.retain(|&range| self.leaders[range] == Some(member));
+            ranges.truncate(surplus);
+            ranges.into_iter().for_each(|range| self.dismiss(range));
         }
     }
 
     /// Finds leaders for ranges that have none, by paths that change at most `limit` leaders. Returns whether every
     /// range has one.
     fn fill(&mut self, limit: i32) -> bool {
-        for arc in 0..self.rows.len() {
-            if self.leaders[arc].is_some() {
+        for range in 0..self.rows.len() {
+            if self.leaders[range].is_some() {
                 continue;
             }
-            if let Some(member) = self.freest(arc) {
-                self.appoint(arc, member);
+            if let Some(member) = self.freest(range) {
+                self.appoint(range, member);
                 continue;
             }
-            let path = path::find(self, Point::Arc(arc), limit, &mut DeadEnds::default());
+            let path = path::find(self, Point::Range(range), limit, &mut DeadEnds::default());
             for step in path.unwrap_or_default().windows(2) {
                 match *step {
-                    [Point::Arc(arc), Point::Member(member)] => self.appoint(arc, member),
+                    [Point::Range(range), Point::Member(member)] => self.appoint(range, member),
                     [Point::Member(raised), Point::Member(lowered)] => {
                         self.shares[raised] += 1;
                         self.shares[lowered] -= 1;
@@ -130,11 +130,11 @@ impl<'a> Plan<'a> {
     }
 
     /// The holder of the range with most room to lead it.
-    fn freest(&self, arc: usize) -> Option<usize> {
-        let holders = self.rows[arc].iter().copied();
+    fn freest(&self, range: usize) -> Option<usize> {
+        let holders = self.rows[range].iter().copied();
         holders
             .filter(|&member| self.room(member) > 0)
-            .max_by_key(|&member| (self.room(member), self.roster.scatter(arc, member)))
+            .max_by_key(|&member| (self.room(member), self.roster.scatter(range, member)))
     }
 }
 
@@ -143,18 +143,18 @@ impl<'a> Plan<'a> {
 impl Ways for Plan<'_> {
     fn steps(&self, point: Point, free_only: bool, out: &mut Vec<Step>) {
         match point {
-            Point::Arc(arc) => {
-                let is_other = |&member: &usize| self.leaders[arc] != Some(member);
-                let others = self.rows[arc].iter().copied().filter(is_other);
+            Point::Range(range) => {
+                let is_other = |&member: &usize| self.leaders[range] != Some(member);
+                let others = self.rows[range].iter().copied().filter(is_other);
                 out.extend(others.map(|member| Step {
                     to: Point::Member(member),
-                    cost: self.cost(arc, member),
+                    cost: self.cost(range, member),
                 }));
             }
             Point::Member(member) => {
-                out.extend(self.led[member].iter().map(|&arc| Step {
-                    to: Point::Arc(arc),
-                    cost: -self.cost(arc, member),
+                out.extend(self.led[member].iter().map(|&range| Step {
+                    to: Point::Range(range),
+                    cost: -self.cost(range, member),
                 }));
                 if self.ideals[member].rest > 0 && !self.is_raised(member) {
                     let raised = (0..self.roster.len()).filter(|&other| self.is_raised(other));

@@ -162,8 +162,8 @@ impl Roster {
     /// The order in which ranges are taken from or given to a member where nothing else decides. It differs from member
     /// to member, so that a member shares its ranges with many others, and each of them takes over a little when it
     /// fails.
-    fn scatter(&self, arc: usize, member: usize) -> Reverse<u64> {
-        let seed = self.ids[member].0 ^ (arc as u64).rotate_left(48);
+    fn scatter(&self, range: usize, member: usize) -> Reverse<u64> {
+        let seed = self.ids[member].0 ^ (range as u64).rotate_left(48);
         Reverse(Random::new(seed).next())
     }
 }

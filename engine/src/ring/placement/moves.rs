@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moves_tell_what_is_copied_what_goes_and_who_takes_over() {
+    fn moves_tell_what_is_copied_what_goes_and_which_node_takes_over() {
         let table = |rows: [[u64; 2]; 2]| {
             Table::try_from(rows.map(|row| row.map(NodeId).to_vec()).to_vec()).unwrap()
         };

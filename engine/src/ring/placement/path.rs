@@ -13,9 +13,9 @@ type Hasher = foldhash::fast::FixedState;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Point {
     /// A range, before it is decided in which zone.
-    Arc(usize),
+    Range(usize),
     /// A range's part in a zone.
-    Spot { arc: usize, zone: usize },
+    Spot { range: usize, zone: usize },
     /// A member.
     Member(usize),
 }

@@ -82,12 +82,12 @@ impl<'a> Weights<'a> {
     }
 
     /// The ideal number of replicas of some members in total.
-    fn copies(&self, members: &[usize], arcs: usize, held: usize) -> Ideal {
+    fn copies(&self, members: &[usize], ranges: usize, held: usize) -> Ideal {
         let full = members.iter().filter(|&&member| self.is_full[member]);
         let others = members.iter().filter(|&&member| !self.is_full[member]);
         let weight: u128 = others.map(|&member| u128::from(self.all[member])).sum();
-        let numerator = arcs as u128 * self.rest_copies * weight;
-        Ideal::new(full.count() * arcs, numerator, self.rest_weight, held)
+        let numerator = ranges as u128 * self.rest_copies * weight;
+        Ideal::new(full.count() * ranges, numerator, self.rest_weight, held)
     }
 }
 
@@ -102,7 +102,7 @@ pub(super) struct CopyShares {
 /// Divides replicas among zones, and those of each zone among its members. A zone's replicas are spread evenly over the
 /// ranges, so that each range is in as many zones as possible.
 pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyShares {
-    let arcs = old.len();
+    let ranges = old.len();
     let weights = Weights::new(&roster.weights, copies);
     let mut held = vec![0; roster.len()];
     for &member in old.iter().flat_map(|row| &row.holders) {
@@ -111,13 +111,13 @@ pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyS
     let zone_ideals: Vec<Ideal> = roster
         .by_zone
         .iter()
-        .map(|zone| weights.copies(zone, arcs, zone.iter().map(|&member| held[member]).sum()))
+        .map(|zone| weights.copies(zone, ranges, zone.iter().map(|&member| held[member]).sum()))
         .collect();
-    let zone_shares = apportion(arcs * copies, &zone_ideals);
+    let zone_shares = apportion(ranges * copies, &zone_ideals);
 
     let mut shares = vec![0; roster.len()];
     for (zone, &total) in roster.by_zone.iter().zip(&zone_shares) {
-        let ideal_of = |&member: &usize| weights.copies(&[member], arcs, held[member]);
+        let ideal_of = |&member: &usize| weights.copies(&[member], ranges, held[member]);
         let ideals: Vec<Ideal> = zone.iter().map(ideal_of).collect();
         for (&member, share) in zone.iter().zip(apportion(total, &ideals)) {
             shares[member] = share;
@@ -127,7 +127,7 @@ pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyS
         members: shares,
         zones: zone_shares
             .iter()
-            .map(|share| share / arcs..=share.div_ceil(arcs))
+            .map(|share| share / ranges..=share.div_ceil(ranges))
             .collect(),
     }
 }
@@ -135,7 +135,7 @@ pub(super) fn of_copies(roster: &Roster, old: &[OldRow], copies: usize) -> CopyS
 /// The ideal number of ranges that each member leads: a full member's by its weight, another's by the replicas that it
 /// holds.
 pub(super) fn of_leaders(roster: &Roster, rows: &[Vec<usize>], held: &[usize]) -> Vec<Ideal> {
-    let arcs = rows.len() as u128;
+    let ranges = rows.len() as u128;
     let weights = Weights::new(&roster.weights, rows[0].len());
     let total: u128 = roster.weights.iter().copied().map(u128::from).sum();
     let denominator = total * weights.rest_copies.max(1);
@@ -146,7 +146,7 @@ pub(super) fn of_leaders(roster: &Roster, rows: &[Vec<usize>], held: &[usize]) -
     (0..roster.len())
         .map(|member| {
             let numerator = if weights.is_full[member] {
-                arcs * u128::from(roster.weights[member]) * weights.rest_copies.max(1)
+                ranges * u128::from(roster.weights[member]) * weights.rest_copies.max(1)
             } else {
                 copies[member] * weights.rest_weight
             };

@@ -24,8 +24,8 @@ impl Table {
 
     /// The table of a cluster of one whose ring is cut into `ranges`. The number is fixed when the cluster is made, and
     /// has to divide the number of slots.
-    pub fn with_arcs(node: NodeId, arcs: u16) -> Result<Self> {
-        Self::try_from(vec![vec![node]; usize::from(arcs)])
+    pub fn with_ranges(node: NodeId, ranges: u16) -> Result<Self> {
+        Self::try_from(vec![vec![node]; usize::from(ranges)])
     }
 
     pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
@@ -36,8 +36,20 @@ impl Table {
 
     /// How many ranges the ring is cut into.
     #[must_use]
-    pub fn arcs(&self) -> u16 {
+    pub fn range_count(&self) -> u16 {
         self.rows.len() as u16
+    }
+
+    /// The former name of [`Table::with_ranges`].
+    #[doc(hidden)]
+    pub fn with_arcs(node: NodeId, ranges: u16) -> Result<Self> {
+        Self::with_ranges(node, ranges)
+    }
+
+    /// The former name of [`Table::range_count`].
+    #[doc(hidden)]
+    pub fn arcs(&self) -> u16 {
+        self.range_count()
     }
 
     /// How many replicas each range has.
@@ -54,7 +66,7 @@ impl Table {
     /// The range of a slot. Slots are counted modulo [`SLOTS`].
     #[must_use]
     pub fn range_of_slot(&self, slot: u16) -> u16 {
-        slot % SLOTS / (SLOTS / self.arcs())
+        slot % SLOTS / (SLOTS / self.range_count())
     }
 
     /// The nodes that hold replicas of a slot, the preferred leader first.
@@ -74,24 +86,28 @@ impl Table {
     pub fn check(&self) -> Result<()> {
         let invalid =
             |detail| Error::new(ErrorKind::Invalid, "checking a table of placement", detail);
-        let arcs = self.rows.len();
-        if arcs == 0 || arcs > usize::from(SLOTS) || usize::from(SLOTS) % arcs != 0 {
-            return Err(invalid(format!("{arcs} arcs do not divide {SLOTS} slots")));
+        let ranges = self.rows.len();
+        if ranges == 0 || ranges > usize::from(SLOTS) || usize::from(SLOTS) % ranges != 0 {
+            return Err(invalid(format!(
+                "{ranges} ranges do not divide {SLOTS} slots"
+            )));
         }
         let copies = self.rows[0].len();
         let mut sorted = Vec::new();
-        for (arc, row) in self.rows.iter().enumerate() {
+        for (range, row) in self.rows.iter().enumerate() {
             if row.is_empty() || row.len() != copies {
                 let has = row.len();
                 return Err(invalid(format!(
-                    "arc {arc} has {has} copies, arc 0 {copies}"
+                    "range {range} has {has} copies, range 0 {copies}"
                 )));
             }
             sorted.clone_from(row);
             sorted.sort_unstable();
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
                 let node = twice[0].0;
-                return Err(invalid(format!("node {node} has two copies of arc {arc}")));
+                return Err(invalid(format!(
+                    "node {node} has two copies of range {range}"
+                )));
             }
         }
         Ok(())
@@ -128,13 +144,13 @@ mod tests {
     #[test]
     fn a_cluster_of_one_owns_every_slot() {
         let table = Table::new_single(NodeId(7));
-        assert_eq!((table.arcs(), table.copies()), (RANGE_COUNT, 1));
+        assert_eq!((table.range_count(), table.copies()), (RANGE_COUNT, 1));
         assert!((0..SLOTS).all(|slot| table.owner(slot) == NodeId(7)));
         assert!((0..SLOTS).all(|slot| table.range_of_slot(slot) == range_of_slot(slot)));
     }
 
     #[test]
-    fn the_owner_of_a_slot_is_the_first_of_its_arc() {
+    fn the_owner_of_a_slot_is_the_first_of_its_range() {
         let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
         assert_eq!(table.owner(8191), NodeId(1));
         assert_eq!(table.owner(8192), NodeId(2));
@@ -144,16 +160,16 @@ mod tests {
     #[test]
     fn what_is_no_table_is_refused() {
         for (bad, why) in [
-            (&[][..], "0 arcs"),
-            (&[&[1][..], &[1], &[1]], "3 arcs"),
+            (&[][..], "0 ranges"),
+            (&[&[1][..], &[1], &[1]], "3 ranges"),
             (&[&[][..], &[]], "0 copies"),
-            (&[&[1][..], &[1, 2]], "arc 1 has 2 copies"),
-            (&[&[1, 2][..], &[3, 3]], "node 3 has two copies of arc 1"),
+            (&[&[1][..], &[1, 2]], "range 1 has 2 copies"),
+            (&[&[1, 2][..], &[3, 3]], "node 3 has two copies of range 1"),
         ] {
             let error = Table::try_from(rows(bad)).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");
         }
-        assert!(Table::with_arcs(NodeId(1), 3).is_err());
+        assert!(Table::with_ranges(NodeId(1), 3).is_err());
     }
 
     #[test]

@@ -21,8 +21,8 @@ fn cluster(nodes: u64, zones: u64) -> Vec<Member> {
     (1..=nodes).map(|id| member(id, id % zones, 1)).collect()
 }
 
-fn single(arcs: u16) -> Table {
-    Table::with_arcs(NodeId(1), arcs).unwrap()
+fn single(ranges: u16) -> Table {
+    Table::with_ranges(NodeId(1), ranges).unwrap()
 }
 
 fn count<'a>(nodes: impl Iterator<Item = &'a NodeId>) -> BTreeMap<NodeId, usize> {
@@ -81,7 +81,11 @@ fn the_fifth_node_takes_one_fifth_and_nothing_else_moves() {
 #[test]
 fn hash_modulo_nodes_moves_most_of_what_placement_leaves() {
     let naive = |nodes: u64| {
-        let row = move |arc: u64| (0..3).map(|at| NodeId((arc * 7919 + at) % nodes)).collect();
+        let row = move |range: u64| {
+            (0..3)
+                .map(|at| NodeId((range * 7919 + at) % nodes))
+                .collect()
+        };
         Table::try_from((0..256).map(row).collect::<Vec<Vec<NodeId>>>()).unwrap()
     };
     let moved = moves(&naive(9), &naive(10)).added.len();
@@ -106,7 +110,7 @@ fn a_node_that_leaves_moves_what_it_held_and_no_more() {
 }
 
 #[test]
-fn loads_are_even_to_the_integer_at_256_arcs_from_one_node_to_200() {
+fn loads_are_even_to_the_integer_at_256_ranges_from_one_node_to_200() {
     let mut table = single(256);
     for nodes in 1..=200 {
         table = place(&table, &cluster(nodes as u64, 1), 3);
@@ -116,7 +120,7 @@ fn loads_are_even_to_the_integer_at_256_arcs_from_one_node_to_200() {
 }
 
 #[test]
-fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_arcs() {
+fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_ranges() {
     let mut table = single(8192);
     for nodes in [3, 4, 5, 7, 10, 16, 29, 60, 120, 200] {
         table = place(&table, &cluster(nodes, 3), 3);
@@ -131,14 +135,14 @@ fn no_node_has_more_than_three_percent_beyond_the_mean_at_8192_arcs() {
 }
 
 #[test]
-fn three_even_zones_have_a_copy_of_every_arc_each() {
+fn three_even_zones_have_a_copy_of_every_range_each() {
     let mut table = single(256);
     for nodes in 3..=30 {
         let members = cluster(nodes, 3);
         table = place(&table, &members, 3);
         if nodes % 3 == 0 {
             assert!(
-                zones_of_arcs(&table, &members)
+                zones_of_ranges(&table, &members)
                     .iter()
                     .all(|&zones| zones == 3),
                 "{nodes}"
@@ -148,13 +152,13 @@ fn three_even_zones_have_a_copy_of_every_arc_each() {
 }
 
 #[test]
-fn a_zone_too_small_for_every_arc_is_in_as_many_as_it_can_hold() {
+fn a_zone_too_small_for_every_range_is_in_as_many_as_it_can_hold() {
     // One node of nine in the first zone: its third of ranges has three zones, the rest two.
     let members: Vec<Member> = (0..9)
         .map(|id| member(id, (id > 0) as u64 + (id > 4) as u64, 1))
         .collect();
     let table = place(&single(256), &members, 3);
-    let zones = zones_of_arcs(&table, &members);
+    let zones = zones_of_ranges(&table, &members);
     assert_eq!(zones.iter().filter(|&&zones| zones == 3).count(), 86);
     assert!(zones.iter().all(|&zones| zones >= 2));
 }
@@ -179,7 +183,7 @@ fn loads_follow_weights() {
 }
 
 #[test]
-fn a_node_heavier_than_all_others_holds_one_copy_of_each_arc() {
+fn a_node_heavier_than_all_others_holds_one_copy_of_each_range() {
     let members = [
         member(1, 1, 100),
         member(2, 1, 1),
@@ -192,7 +196,7 @@ fn a_node_heavier_than_all_others_holds_one_copy_of_each_arc() {
 }
 
 #[test]
-fn who_drains_joins_or_weighs_nothing_holds_nothing() {
+fn a_node_that_drains_joins_or_weighs_nothing_holds_nothing() {
     let four = place(&single(256), &cluster(4, 1), 3);
     for change in [
         |member: &mut Member| member.state = State::Draining,
@@ -229,16 +233,16 @@ fn with_nobody_to_move_to_the_table_stays() {
 }
 
 #[test]
-fn those_who_share_arcs_with_a_node_are_all_the_others() {
+fn nodes_that_share_ranges_with_a_node_are_all_the_others() {
     let table = place(&single(256), &cluster(10, 1), 3);
     let shared = table.rows().filter(|row| row.contains(&NodeId(4)));
     let peers = count(shared.flatten());
     assert_eq!(peers.len(), 10);
-    assert!(peers.values().all(|&arcs| arcs >= 5), "{peers:?}");
+    assert!(peers.values().all(|&ranges| ranges >= 5), "{peers:?}");
 }
 
 /// In how many zones each range is.
-fn zones_of_arcs(table: &Table, members: &[Member]) -> Vec<usize> {
+fn zones_of_ranges(table: &Table, members: &[Member]) -> Vec<usize> {
     let zones: BTreeMap<NodeId, &str> = members
         .iter()
         .map(|member| (member.id, &*member.zone))

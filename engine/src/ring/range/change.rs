@@ -254,7 +254,7 @@ impl Range {
             .rev()
             .max_by_key(stored)
             .copied();
-        self.tell_those_who_left();
+        self.tell_removed_replicas();
         self.heartbeat();
         if let Some(successor) = successor {
             self.send(successor, Body::Handover);
@@ -263,7 +263,7 @@ impl Range {
     }
 
     /// Tells members that a committed change has removed that their replicas are not needed any more.
-    pub(super) fn tell_those_who_left(&mut self) {
+    pub(super) fn tell_removed_replicas(&mut self) {
         let Some(at) = self.secured_configuration() else {
             return;
         };

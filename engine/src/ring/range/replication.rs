@@ -97,7 +97,7 @@ impl Range {
             }
         }
         self.drive_snapshots();
-        self.tell_those_who_left();
+        self.tell_removed_replicas();
     }
 
     /// Sends again what was not answered for some time, to followers that answer heartbeats: others would get the same

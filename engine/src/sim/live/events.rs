@@ -122,7 +122,7 @@ pub(super) struct Events {
 }
 
 /// A range's number in the trace and in frames.
-pub(super) fn arc_number(range: RangeId) -> f64 {
+pub(super) fn range_number(range: RangeId) -> f64 {
     match range {
         META => f64::from(RANGE_COUNT),
         range => f64::from(range),
@@ -142,7 +142,7 @@ impl Events {
             f64::from(kind as u8),
             f64::from(row.node),
             f64::from(row.peer),
-            row.range.map_or(-1.0, arc_number),
+            row.range.map_or(-1.0, range_number),
             row.term as f64,
             row.index as f64,
             row.id as f64,

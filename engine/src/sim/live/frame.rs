@@ -8,7 +8,7 @@
 //! | packets under way | 8 | id, from, to, kind (a message kind), sent_ms, arrives_ms, range (-1 for none), index |
 //! | requests without an answer | 4 | id, node, asked_ms, 1 for a write |
 
-use super::events::arc_number;
+use super::events::range_number;
 use super::ring::Ring;
 
 /// The layout's version.
@@ -27,14 +27,17 @@ impl Ring {
                 .filter(|(_, flight)| with_heartbeats || flight.news.is_some())
                 .take(SHOWN_MOST)
         };
-        let offices = self.offices.all();
-        let leaderless = offices.iter().filter(|office| office.master == 0).count();
+        let leaderships = self.leaderships.all();
+        let leaderless = leaderships
+            .iter()
+            .filter(|leadership| leadership.master == 0)
+            .count();
         let requests = self.clients.requests.iter().take(SHOWN_MOST);
         let mut frame = vec![
             LAYOUT,
             self.now_us as f64 / 1e3,
             self.machines.len() as f64,
-            offices.len() as f64,
+            leaderships.len() as f64,
             shown().count() as f64,
             requests.len() as f64,
             counts.acknowledged as f64,
@@ -50,11 +53,11 @@ impl Ring {
         ];
         self.add_nodes(&mut frame);
         let preferred = self.preferred();
-        for (place, office) in offices.iter().enumerate() {
+        for (place, leadership) in leaderships.iter().enumerate() {
             frame.extend([
-                f64::from(office.master),
-                office.term as f64,
-                office.holders as f64,
+                f64::from(leadership.master),
+                leadership.term as f64,
+                leadership.holders as f64,
                 preferred.get(place).copied().unwrap_or(0.0),
             ]);
         }
@@ -67,7 +70,7 @@ impl Ring {
                 news.map_or(0.0, |said| said.kind as f64),
                 flight.sent_us as f64 / 1e3,
                 flight.arrives_us as f64 / 1e3,
-                news.and_then(|said| said.range).map_or(-1.0, arc_number),
+                news.and_then(|said| said.range).map_or(-1.0, range_number),
                 news.map_or(0.0, |said| said.index as f64),
             ]);
         }
@@ -83,17 +86,18 @@ impl Ring {
     }
 
     fn add_nodes(&self, frame: &mut Vec<f64>) {
-        let led = self.offices.led();
+        let led = self.leaderships.led();
         for machine in &self.machines {
-            let held =
-                |office: &&super::offices::Office| office.holders >> (machine.number - 1) & 1 == 1;
+            let held = |leadership: &&super::leaderships::Leadership| {
+                leadership.holders >> (machine.number - 1) & 1 == 1
+            };
             let store = machine.node.as_ref().map(|node| node.store());
             let stats = store.map(|store| store.db().stats());
             frame.extend([
                 f64::from(machine.number),
                 f64::from(machine.state() as u8),
                 f64::from(led.get(&machine.number).copied().unwrap_or(0)),
-                self.offices.all().iter().filter(held).count() as f64,
+                self.leaderships.all().iter().filter(held).count() as f64,
                 machine.skew_ms as f64,
                 stats
                     .as_ref()

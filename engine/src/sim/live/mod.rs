@@ -23,17 +23,17 @@ mod clients;
 mod events;
 mod frame;
 mod inspect;
-mod offices;
+mod leaderships;
 mod operate;
 mod options;
 mod packets;
+mod proposals;
 mod record;
 mod ring;
 mod script;
 #[cfg(test)]
 mod tests;
 mod verdict;
-mod wishes;
 
 pub use action::{Action, Load, Number, Pattern};
 pub use clients::Answer;

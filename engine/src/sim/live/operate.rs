@@ -56,14 +56,14 @@ impl Ring {
         };
         let machine = self.machine(number).ok()?;
         let led = self
-            .offices
+            .leaderships
             .led()
             .get(&machine.number)
             .copied()
             .unwrap_or(0);
         if !self.is_whole() {
             return Some(
-                "another disk or node is away: where this one holds the last copies of a majority, ranges are left without a master, and acknowledged writes may be lost".into(),
+                "another disk or node is away: where this one holds the last copies of a majority, ranges are left without a leader, and acknowledged writes may be lost".into(),
             );
         }
         if self.quorum.acknowledge() < 2 && led > 0 {
@@ -202,7 +202,7 @@ impl Ring {
             true => CrashMode::PowerLoss,
             false => CrashMode::ProcessKilled,
         });
-        self.offices.vacate(number);
+        self.leaderships.vacate(number);
         if was_there {
             self.note(Kind::Killed, number);
         }
@@ -256,7 +256,7 @@ impl Ring {
         self.kill(place, true);
         let machine = &mut self.machines[place];
         if let Some(old) = machine.wipe(contacts) {
-            self.wish(Proposal::Remove(old));
+            self.pending(Proposal::Remove(old));
         }
         self.note(Kind::Wiped, node);
         self.boot(place);
@@ -360,7 +360,7 @@ impl Ring {
             return Err(refuse(format!("N is {n}: so many nodes have to stay")));
         }
         self.machines[node as usize - 1].is_draining = true;
-        self.wish(Proposal::Drain(id));
+        self.pending(Proposal::Drain(id));
         Ok(())
     }
 
@@ -373,7 +373,7 @@ impl Ring {
         }
         self.quorum = quorum;
         self.has_promised &= promises(quorum);
-        self.wish(Proposal::Quorum(quorum));
+        self.pending(Proposal::Quorum(quorum));
         Ok(())
     }
 }

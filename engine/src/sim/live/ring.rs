@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::action::{Action, Number};
 use super::clients::Clients;
 use super::events::{Events, Kind, Row, row_of};
-use super::offices::Offices;
+use super::leaderships::Leaderships;
 use super::operate::Weather;
 use super::options::RingOptions;
 use super::packets::{Gist, MESSAGES_MOST, PacketView, Reported, gist, view};
@@ -94,7 +94,7 @@ pub struct Ring {
     pub(super) found: SortedMap<u16, Found>,
     /// Ranges that were recovered or have elected a leader since a check last found them calm.
     pub(super) shaken: SortedSet<RangeId>,
-    pub(super) offices: Offices,
+    pub(super) leaderships: Leaderships,
     pub(super) invariants: Invariants,
     pub(super) events: Events,
     pub(super) digest: Digest,
@@ -140,7 +140,7 @@ impl Ring {
             record: Record::default(),
             found: SortedMap::new(),
             shaken: SortedSet::new(),
-            offices: Offices::new(&map, number_of),
+            leaderships: Leaderships::new(&map, number_of),
             invariants: Invariants::new(false),
             events: Events::default(),
             digest: Digest::default(),
@@ -151,7 +151,7 @@ impl Ring {
             gathered,
             machines,
         };
-        ring.after(super::wishes::TEND_US, Due::Tend);
+        ring.after(super::proposals::TEND_US, Due::Tend);
         ring.run_to(ring.now_us);
         Ok(ring)
     }
@@ -300,7 +300,7 @@ impl Ring {
             Said::Event(range, event) => self.saw(place, range, &event),
             Said::Started(started) => self.has_started(place, started),
             Said::Answered(id, reply) => self.take_answer(id, reply),
-            Said::Proposed(wish, outcome) => self.take_proposed(wish, outcome),
+            Said::Proposed(pending, outcome) => self.take_proposed(pending, outcome),
             // Not needed here.
             Said::Restored(_)
             | Said::Begun(_)
@@ -442,7 +442,7 @@ impl Ring {
             };
             self.events.add(self.now_us, kind, row);
         }
-        self.offices.saw(number, range, event, number_of);
+        self.leaderships.saw(number, range, event, number_of);
         if let Some(node) = node {
             self.invariants.saw(node, range, event, |_| None);
         }

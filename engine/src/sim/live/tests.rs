@@ -63,7 +63,7 @@ fn a_ring_serves_through_any_node() {
 }
 
 #[test]
-fn a_killed_master_costs_a_moment_and_no_acknowledged_write() {
+fn a_killed_leader_costs_a_moment_and_no_acknowledged_write() {
     let mut ring = ring("nodes=5 seed=2");
     ring.advance(1_500_000);
     play(
@@ -143,13 +143,13 @@ fn nodes_come_and_go_and_a_lost_disk_is_made_anew() {
 
 /// With W = 1 the leader acknowledges alone; it is cut off before the others have heard of the write.
 #[test]
-fn at_3_1_1_a_master_that_is_cut_off_loses_what_it_acknowledged() {
+fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
     let mut ring = ring("nodes=3 quorum=3,1,1 seed=5");
     ring.advance(1_500_000);
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
-    let arc = crate::slot::range_of_slot(crate::slot::slot_of(b"user:001"));
-    let master = ring.offices.all()[usize::from(arc)].master;
+    let range = crate::slot::range_of_slot(crate::slot::slot_of(b"user:001"));
+    let master = ring.leaderships.all()[usize::from(range)].master;
     let other = master % 3 + 1;
     play(
         &mut ring,

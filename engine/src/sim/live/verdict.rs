@@ -221,8 +221,8 @@ impl Ring {
     /// A leader counts if every running replica follows it, if these include enough voters to rule out a newer leader,
     /// and if it has applied an entry of its own term: then its state is the range's.
     fn standing(&self, range: RangeId, copies: &[(usize, RangeStatus)]) -> Standing {
-        let masters = copies.iter().filter(|(_, copy)| copy.role == "master");
-        let Some((place, master)) = masters.max_by_key(|(_, copy)| copy.term) else {
+        let leaders = copies.iter().filter(|(_, copy)| copy.role == "master");
+        let Some((place, master)) = leaders.max_by_key(|(_, copy)| copy.term) else {
             return Standing::Open;
         };
         let follows = |copy: &RangeStatus| copy.term == master.term && copy.leader == master.leader;
@@ -235,7 +235,7 @@ impl Ring {
         let Ok(quorum) = Quorum::new(master.n, master.w, master.r) else {
             return Standing::Open;
         };
-        let began_at = self.offices.began_at(range, master.term);
+        let began_at = self.leaderships.began_at(range, master.term);
         if !all_follow || voting < usize::from(quorum.confirm()) || master.applied < began_at {
             return Standing::Open;
         }

@@ -92,7 +92,7 @@ fn growing_goes_on_through_crashes_and_loss() {
 }
 
 #[test]
-fn a_move_survives_the_end_of_metas_master() {
+fn a_move_survives_the_end_of_metas_leader() {
     let mut simulation = Simulation::new(Setup {
         arcs: 16,
         ..growing(5, &[])

@@ -40,7 +40,7 @@ fn a_forwarded_write_that_arrives_twice_counts_once() {
 
 /// A leader lost writes that it had applied alone and no longer held in memory, without listing them.
 #[test]
-fn what_a_lone_master_loses_is_named() {
+fn what_a_lone_leader_loses_is_named() {
     let mut lost = 0;
     for seed in 1..13 {
         let setup = Setup {
@@ -58,7 +58,7 @@ fn what_a_lone_master_loses_is_named() {
 /// A replica that had been removed, of a range whose writes need not survive, asked only followers whether it was still
 /// a member. They cannot tell.
 #[test]
-fn a_stranger_is_passed_on_to_the_master() {
+fn a_stranger_is_passed_on_to_the_leader() {
     let setup = Setup {
         sync: Sync::EverySecond,
         millis: 60_000,

@@ -134,7 +134,7 @@ fn a_failing_run_is_made_small() {
             ..broken.clone()
         })
         .find(|setup| !run(setup.clone()).is_clean())
-        .expect("masters elected by too few are noticed");
+        .expect("leaders elected by too few are noticed");
     let (small, report) = shrink(&failing, |_| {}).expect("it fails again");
     assert!(!report.is_clean());
     assert!(small.schedule.unwrap().len() <= failing.faults_to_come().len());

@@ -45,7 +45,7 @@ impl Holders {
             for copy in copies.iter().flatten().filter(|copy| !copy.is_void()) {
                 let holders = by_range.entry(copy.range.0).or_default();
                 // The leader first: it need not ask another.
-                let place = if copy.is_master() { 0 } else { holders.len() };
+                let place = if copy.is_leader() { 0 } else { holders.len() };
                 holders.insert(place, node.clone());
             }
             nodes.push(node);

@@ -38,7 +38,7 @@ impl Settings {
         match users(address) {
             Ok(users) => this.users = Some(users),
             Err(why) => this.remarks.push(format!(
-                "The cluster's users are NOT in the backup: {why}. Who backs up needs +acl|list."
+                "The cluster's users are NOT in the backup: {why}. The backup's user needs +acl|list."
             )),
         }
         let defaults = defaults();
@@ -57,7 +57,7 @@ impl Settings {
                 },
                 Err(why) => {
                     this.remarks.push(format!(
-                        "What CONFIG SET has changed is not in the backup: {why}. Who backs up needs +config|get."
+                        "What CONFIG SET has changed is not in the backup: {why}. The backup's user needs +config|get."
                     ));
                     return this;
                 }

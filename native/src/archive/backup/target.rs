@@ -159,7 +159,7 @@ pub fn ending(path: &Path) -> io::Result<String> {
 pub fn cannot_write(folder: &Path, error: &io::Error) -> Problem {
     Problem::failed(
         format!("{} cannot be written: {error}.", folder.display()),
-        "Look at the room that is left, and at who may write there; the same command goes on with what is there",
+        "Look at the room that is left, and at the permissions; the same command goes on with what is there",
     )
 }
 

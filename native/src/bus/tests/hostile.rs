@@ -70,7 +70,7 @@ async fn members(one: BusConfig, two: BusConfig) -> [TestNode; 2] {
 }
 
 #[tokio::test]
-async fn who_has_another_secret_is_refused() {
+async fn a_peer_that_has_another_secret_is_refused() {
     let other = Secret::new(b"what the nodes of another know").unwrap();
     let [one, two] = members(config(1, Some(other)), config(2, Some(secret()))).await;
     until("a refusal", || two.refused(Refusal::Proof) > 0).await;
@@ -79,7 +79,7 @@ async fn who_has_another_secret_is_refused() {
 }
 
 #[tokio::test]
-async fn who_has_no_secret_is_refused_by_who_has_one() {
+async fn a_peer_that_has_no_secret_is_refused_by_one_that_has_one() {
     let [one, two] = members(config(1, None), config(2, Some(secret()))).await;
     until("a refusal", || two.refused(Refusal::Secret) > 0).await;
     assert!(two.heard().is_empty() && !one.is_connected(2));
@@ -87,7 +87,7 @@ async fn who_has_no_secret_is_refused_by_who_has_one() {
 }
 
 #[tokio::test]
-async fn who_has_a_secret_is_refused_by_who_has_none() {
+async fn a_peer_that_has_a_secret_is_refused_by_one_that_has_none() {
     let [one, two] = members(config(1, Some(secret())), config(2, None)).await;
     until("a refusal", || two.refused(Refusal::Secret) > 0).await;
     assert!(two.heard().is_empty() && !one.is_connected(2));
@@ -105,7 +105,7 @@ async fn another_version_is_refused_by_name() {
 }
 
 #[tokio::test]
-async fn a_node_of_another_version_is_named_to_who_meets_it() {
+async fn a_node_of_another_version_is_named_to_a_node_that_meets_it() {
     let old = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = own_address(old.local_addr().unwrap()).unwrap();
     let answering = tokio::spawn(async move {
@@ -167,7 +167,7 @@ async fn a_damaged_frame_is_refused() {
 }
 
 #[tokio::test]
-async fn who_speaks_for_another_is_refused() {
+async fn a_peer_that_speaks_for_another_is_refused() {
     let node = TestNode::new(1, Some(secret()));
     let (mut stream, session) = acquainted(&node).await;
     let bytes = postcard::to_allocvec(&packet_of(8, 1, 1)).unwrap();
@@ -214,7 +214,7 @@ async fn a_handshake_that_was_overheard_is_worth_nothing() {
 }
 
 #[tokio::test]
-async fn who_echoes_a_node_does_not_pass_for_one() {
+async fn a_peer_that_echoes_a_node_does_not_pass_for_one() {
     let echo = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = own_address(echo.local_addr().unwrap()).unwrap();
     let echoing = tokio::spawn(async move {
@@ -275,7 +275,7 @@ async fn another_node_than_the_one_that_was_looked_for_is_refused() {
 }
 
 #[tokio::test]
-async fn who_says_nothing_is_not_waited_for() {
+async fn a_peer_that_says_nothing_is_not_waited_for() {
     let mut config = config(1, Some(secret()));
     config.limits.handshake = Duration::from_millis(200);
     config.limits.silence = Duration::from_millis(300);

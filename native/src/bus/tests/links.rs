@@ -51,7 +51,7 @@ async fn a_long_packet_arrives_whole() {
 }
 
 #[tokio::test]
-async fn who_joins_is_heard_and_answered_before_a_map_tells_of_it() {
+async fn a_node_that_joins_is_heard_and_answered_before_a_map_tells_of_it() {
     let (old, new) = (
         TestNode::new(1, Some(secret())),
         TestNode::new(2, Some(secret())),
@@ -60,7 +60,7 @@ async fn who_joins_is_heard_and_answered_before_a_map_tells_of_it() {
     let met = new.bus.meet(&old.address()).await.unwrap();
     assert_eq!(met, NodeId(1));
     new.bus.send(packet_of(2, 1, 5));
-    until("the knock", || old.heard() == [packet_of(2, 1, 5)]).await;
+    until("the probe", || old.heard() == [packet_of(2, 1, 5)]).await;
     old.bus.send(packet_of(1, 2, 6));
     until("the answer", || new.heard() == [packet_of(1, 2, 6)]).await;
 }
@@ -130,7 +130,7 @@ async fn a_queue_that_is_full_drops_and_counts_and_never_blocks() {
 }
 
 #[tokio::test]
-async fn who_has_left_the_map_is_dropped() {
+async fn a_node_that_has_left_the_map_is_dropped() {
     let [one, two] = pair(None);
     until("the connection", || one.is_connected(2)).await;
     two.bus.close().await;

@@ -162,7 +162,7 @@ async fn a_certificate_that_has_expired_is_refused() {
 }
 
 #[tokio::test]
-async fn who_speaks_in_the_clear_is_refused_by_who_has_a_certificate() {
+async fn a_peer_that_speaks_in_the_clear_is_refused_by_one_that_has_a_certificate() {
     let authority = Authority::new();
     let [one, two] = pair(
         config(1, Some(secret())),
@@ -176,7 +176,7 @@ async fn who_speaks_in_the_clear_is_refused_by_who_has_a_certificate() {
 }
 
 #[tokio::test]
-async fn who_has_a_certificate_does_not_speak_in_the_clear() {
+async fn a_peer_that_has_a_certificate_does_not_speak_in_the_clear() {
     let authority = Authority::new();
     let [one, two] = pair(
         private(1, Some(secret()), shown(&authority)),
@@ -191,7 +191,7 @@ async fn who_has_a_certificate_does_not_speak_in_the_clear() {
 }
 
 #[tokio::test]
-async fn who_has_a_certificate_and_not_the_secret_is_refused() {
+async fn a_peer_that_has_a_certificate_and_not_the_secret_is_refused() {
     let authority = Authority::new();
     let other = Secret::new(b"what the nodes of another know").unwrap();
     let [one, two] = pair(

@@ -96,7 +96,7 @@ async fn remember(cluster: &impl Cluster, shared: &Shared) {
 async fn offer(cluster: &impl Cluster, shared: &Shared) {
     loop {
         if let Some(map) = &cluster.view().map {
-            let is_alone = map.members.len() == 1 && cluster.masters(META);
+            let is_alone = map.members.len() == 1 && cluster.leads(META);
             let changes = offered(map, is_alone, &shared.config.access);
             if changes.is_empty() {
                 return;

@@ -180,7 +180,7 @@ fn channels_are_allowed_by_pattern_and_patterns_as_they_are() {
 }
 
 #[test]
-fn passwords_show_who_is_there() {
+fn passwords_identify_users() {
     let shows = |user: &User, password: &[u8]| user.is_shown_by(&Digest::of(password));
     let one = user("on >one >two");
     assert!(shows(&one, b"one") && shows(&one, b"two"));
@@ -207,7 +207,7 @@ fn refused(shared: &Shared, pass: &mut super::Pass, line: &str) -> Option<String
 }
 
 #[test]
-fn nobody_is_let_in_before_it_is_known_who_the_users_are() {
+fn nobody_is_let_in_before_the_users_are_known() {
     let shared = starting();
     let mut pass = shared.access.stranger();
     for line in ["PING", "AUTH outdated", "GET k", "ACL WHOAMI"] {

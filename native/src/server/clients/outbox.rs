@@ -207,7 +207,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_does_not_read_is_cut_off_and_nothing_is_kept() {
+    fn a_client_that_does_not_read_is_cut_off_and_nothing_is_kept() {
         let outbox = Outbox::default();
         let push = Push::Line(vec![b'x'; 1000].into());
         for _ in 0..3 {

@@ -122,7 +122,7 @@ fn refusal(subcommand: &[u8]) -> Option<Reply> {
                 "ERR slots are placed by the ring: RING DRAIN empties a node, RING TRANSFER hands a range to another"
             }
             b"failover" => {
-                "ERR masters are elected by themselves: RING TRANSFER hands a range to another node"
+                "ERR leaders are elected by themselves: RING TRANSFER hands a range to another node"
             }
             b"replicate" => {
                 "ERR copies are placed by the ring: RING QUORUM says how many there are"
@@ -224,7 +224,7 @@ fn nodes(topology: &Topology<'_>) -> String {
 
 fn info(topology: &Topology<'_>) -> String {
     let (runs, nodes) = (topology.runs(), topology.nodes());
-    let masters = nodes
+    let leaders = nodes
         .iter()
         .filter(|&&node| runs_of(&runs, node).next().is_some());
     let suspected: u16 = runs
@@ -239,7 +239,7 @@ fn info(topology: &Topology<'_>) -> String {
         ("cluster_slots_pfail", suspected.into()),
         ("cluster_slots_fail", 0),
         ("cluster_known_nodes", nodes.len() as u64),
-        ("cluster_size", masters.count() as u64),
+        ("cluster_size", leaders.count() as u64),
         ("cluster_current_epoch", topology.version()),
         ("cluster_my_epoch", topology.version()),
     ];
@@ -278,7 +278,7 @@ async fn keys_in<B: Backend>(
     backend: &B,
 ) -> Result<Vec<Bytes>, Reply> {
     let mut found = Vec::new();
-    if topology.master(slot) != topology.me() {
+    if topology.leader(slot) != topology.me() {
         return Ok(found);
     }
     let mut cursor = 0;

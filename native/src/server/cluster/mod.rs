@@ -55,7 +55,7 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     }
 
     /// Whether this node leads a range at this very moment; the view may be a little older.
-    fn masters(&self, range: RangeId) -> bool;
+    fn leads(&self, range: RangeId) -> bool;
 
     /// Whether this node has a replica of a range, and so sees all changes of its keys.
     fn holds(&self, range: RangeId) -> bool;
@@ -214,7 +214,7 @@ impl Cluster for Infallible {
         match *self {}
     }
 
-    fn masters(&self, _: RangeId) -> bool {
+    fn leads(&self, _: RangeId) -> bool {
         match *self {}
     }
 

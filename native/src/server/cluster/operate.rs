@@ -185,16 +185,18 @@ fn transfer(
     let known = cluster.ranges().into_iter().find(|row| row.range == range);
     let Some(copy) = known.filter(|copy| copy.role == "master") else {
         let topology = Topology::new(view, cluster.address(), &cluster_session.reached);
-        let asked = u16::try_from(range).ok().filter(|arc| *arc < RANGE_COUNT);
-        let master = asked
-            .map(|arc| topology.master_of_arc(arc))
+        let asked = u16::try_from(range)
+            .ok()
+            .filter(|number| *number < RANGE_COUNT);
+        let leader = asked
+            .map(|number| topology.leader_of_range(number))
             .filter(|&node| node != view.me);
-        let hint = master.map_or_else(
-            || "RING RANGES of the other nodes says who does".to_owned(),
+        let hint = leader.map_or_else(
+            || "RING RANGES of the other nodes says which one does".to_owned(),
             |node| format!("ask {} at {}", short_id(node), topology.endpoint(node)),
         );
         return Err(refused(format!(
-            "this node does not master the range: {hint}"
+            "this node does not lead the range: {hint}"
         )));
     };
     let to = match (to, &view.map) {
@@ -205,7 +207,7 @@ fn transfer(
     if let Some(node) = to.filter(|node| !copy.voters.contains(node)) {
         let voters: Vec<_> = copy.voters.iter().copied().map(short_id).collect();
         return Err(refused(format!(
-            "node {} has no copy of the range that could master it: choose one of {}",
+            "node {} has no copy of the range that could lead it: choose one of {}",
             short_id(node),
             voters.join(", ")
         )));

@@ -11,7 +11,7 @@ use super::{Cluster, ClusterSession, Topology};
 const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
 
 /// The reply to a command that is not to be run here. `None` for all that are: a command without keys, one
-/// whose slot is mastered here, and any of a client that does not know the map: for it, keys may be in any slots.
+/// whose slot is led here, and any of a client that does not know the map: for it, keys may be in any slots.
 ///
 /// `view` is the one that the commands before it in the batch were judged by; it is taken if need be.
 pub fn redirect(
@@ -30,15 +30,15 @@ pub fn redirect(
     }
     let view = view.get_or_insert_with(|| cluster.view());
     let topology = Topology::new(view, cluster.address(), &cluster_session.reached);
-    let master = topology.master(slot);
+    let leader = topology.leader(slot);
     let reads_here =
         cluster_session.reads_copies && !command.is_write() && topology.is_held_here(slot);
     // Where the leader has just changed, two views may name each other: the node that leads serves, and one that only
-    // guesses at the master forwards.
-    let is_elsewhere = master != topology.me() && topology.has_master(slot);
-    if !is_elsewhere || reads_here || cluster.masters(range_of_slot(slot).into()) {
+    // guesses at the leader forwards.
+    let is_elsewhere = leader != topology.me() && topology.has_leader(slot);
+    if !is_elsewhere || reads_here || cluster.leads(range_of_slot(slot).into()) {
         return None;
     }
-    let endpoint = topology.endpoint(master);
+    let endpoint = topology.endpoint(leader);
     Some(Reply::Error(format!("MOVED {slot} {endpoint}").into()))
 }

@@ -43,7 +43,8 @@ struct MemberStatus {
     state: &'static str,
     silent: bool,
     /// Ranges that clients are sent to it for.
-    masters: usize,
+    #[serde(rename = "masters")]
+    leaders: usize,
     /// Replicas that the map wants on it.
     copies: usize,
 }
@@ -51,7 +52,8 @@ struct MemberStatus {
 /// How far the ranges that this node leads are.
 #[derive(Serialize)]
 struct ProgressStatus {
-    mastered: usize,
+    #[serde(rename = "mastered")]
+    led: usize,
     in_place: usize,
     moving: usize,
     sent_bytes: u64,
@@ -61,7 +63,8 @@ struct ProgressStatus {
 struct RangeRow<'a> {
     range: RangeId,
     role: &'a str,
-    master: Option<String>,
+    #[serde(rename = "master")]
+    leader: Option<String>,
     term: u64,
     last: u64,
     commit: u64,
@@ -85,7 +88,7 @@ pub fn status(view: &View, topology: &Topology<'_>, cluster: &impl Cluster) -> S
         moving: map.map(|map| map.moving),
         members: map.map_or_else(Vec::new, |map| members(map, topology)),
         progress: ProgressStatus {
-            mastered: view.progress.led,
+            led: view.progress.led,
             in_place: view.progress.in_place,
             moving: view.progress.moving,
             sent_bytes: view.progress.sent_bytes,
@@ -106,7 +109,7 @@ fn quorum(quorum: Quorum) -> QuorumStatus {
 
 fn members(map: &Map, topology: &Topology<'_>) -> Vec<MemberStatus> {
     let runs = topology.runs();
-    let masters = |node: NodeId| {
+    let leaders = |node: NodeId| {
         let slots = runs.iter().filter(|run| run.node == node);
         let slots: u16 = slots.map(|run| run.last - run.first + 1).sum();
         usize::from(slots / (SLOTS / RANGE_COUNT))
@@ -123,7 +126,7 @@ fn members(map: &Map, topology: &Topology<'_>) -> Vec<MemberStatus> {
             State::Draining => "draining",
         },
         silent: topology.is_silent(node),
-        masters: masters(node),
+        leaders: leaders(node),
         copies: copies(node),
     };
     map.members.iter().map(member).collect()
@@ -137,7 +140,7 @@ pub fn ranges(ranges: &[RangeStatus]) -> String {
         .map(|range| RangeRow {
             range: range.range,
             role: &range.role,
-            master: range.leader.map(short_id),
+            leader: range.leader.map(short_id),
             term: range.term,
             last: range.last,
             commit: range.commit,

@@ -58,14 +58,14 @@ pub fn map() -> Map {
     map
 }
 
-/// What A knows: its map, and neighbouring ranges mastered by different nodes.
+/// What A knows: its map, and neighbouring ranges led by different nodes.
 pub fn interleaved() -> View {
     let nodes = [A, B, C];
     View {
         me: A,
         map: Some(map()),
         routes: (0..RANGE_COUNT)
-            .map(|arc| nodes[usize::from(arc % 3)])
+            .map(|range| nodes[usize::from(range % 3)])
             .collect(),
         led: vec![true; usize::from(RANGE_COUNT)],
         silent: [].into(),
@@ -73,9 +73,9 @@ pub fn interleaved() -> View {
     }
 }
 
-/// As [`interleaved`], with the first half of the ring mastered by A, then a quarter each.
+/// As [`interleaved`], with the first half of the ring led by A, then a quarter each.
 pub fn in_blocks() -> View {
-    let of = |arc| match arc {
+    let of = |range| match range {
         0..128 => A,
         128..192 => B,
         _ => C,
@@ -193,7 +193,7 @@ impl Cluster for Strings {
         Arc::new(self.lock().view.clone())
     }
 
-    fn masters(&self, range: RangeId) -> bool {
+    fn leads(&self, range: RangeId) -> bool {
         let held = self.lock();
         let mut ranges = held.ranges.iter();
         ranges.any(|status| status.range == range && status.role == "master")

@@ -42,12 +42,12 @@ fn covered(slots: &Reply) -> Vec<(u16, String)> {
 }
 
 #[tokio::test]
-async fn the_bytes_of_slots_are_masters_only_run_by_run() {
+async fn the_bytes_of_slots_are_leaders_only_run_by_run() {
     let reply = Puppet::new(interleaved()).ask("CLUSTER SLOTS").await;
     let mut expected = "*256\r\n".to_owned();
-    for arc in 0..256 {
-        let (port, id) = [(7000, A_ID), (7001, B_ID), (7002, C_ID)][arc % 3];
-        let (first, last) = (arc * 64, arc * 64 + 63);
+    for range in 0..256 {
+        let (port, id) = [(7000, A_ID), (7001, B_ID), (7002, C_ID)][range % 3];
+        let (first, last) = (range * 64, range * 64 + 63);
         expected += &format!(
             "*3\r\n:{first}\r\n:{last}\r\n*4\r\n$9\r\n127.0.0.1\r\n:{port}\r\n$40\r\n{id}\r\n*0\r\n"
         );
@@ -56,7 +56,7 @@ async fn the_bytes_of_slots_are_masters_only_run_by_run() {
 }
 
 #[tokio::test]
-async fn neighbours_of_one_master_are_one_run() {
+async fn neighbours_of_one_leader_are_one_run() {
     let reply = Puppet::new(in_blocks()).ask("CLUSTER SLOTS").await;
     let run = |first, last, port, id| {
         format!(
@@ -82,7 +82,7 @@ async fn every_slot_is_covered_whatever_is_not_known() {
             routes: Vec::new(),
             ..interleaved()
         },
-        // A master that is no member any more.
+        // A leader that is no member any more.
         View {
             routes: vec![NodeId(99); 256],
             ..interleaved()
@@ -115,7 +115,7 @@ async fn every_slot_is_covered_whatever_is_not_known() {
 }
 
 #[tokio::test]
-async fn the_lines_of_nodes_name_slots_and_who_is_silent() {
+async fn the_lines_of_nodes_name_slots_and_which_node_is_silent() {
     let view = View {
         silent: [C].into(),
         ..in_blocks()
@@ -145,7 +145,7 @@ async fn shards_are_one_a_node() {
 }
 
 #[tokio::test]
-async fn the_state_is_ok_even_with_a_silent_master() {
+async fn the_state_is_ok_even_with_a_silent_leader() {
     let view = View {
         silent: [C].into(),
         ..in_blocks()
@@ -171,23 +171,23 @@ async fn moved_says_for_every_slot_what_slots_says() {
         let topology = Topology::new(&view, "127.0.0.1:7000", &reached);
         let slots = covered(&puppet.ask("CLUSTER SLOTS").await);
         for (slot, address) in slots {
-            let endpoint = topology.endpoint(topology.master(slot));
+            let endpoint = topology.endpoint(topology.leader(slot));
             assert_eq!(endpoint.to_string(), address);
         }
     }
 }
 
-/// A key of a slot that the node masters by this view.
+/// A key of a slot that the node leads by this view.
 fn key_of(node: NodeId, view: &View) -> String {
     let reached = Reached::default();
     let topology = Topology::new(view, "", &reached);
     let mut keys = (0..).map(|number| format!("key{number}"));
-    keys.find(|key| topology.master(slot_of(key.as_bytes())) == node)
+    keys.find(|key| topology.leader(slot_of(key.as_bytes())) == node)
         .unwrap()
 }
 
 #[tokio::test]
-async fn plain_clients_are_forwarded_and_those_who_know_the_map_are_moved_in_order() {
+async fn plain_clients_are_forwarded_and_clients_that_know_the_map_are_moved_in_order() {
     let view = interleaved();
     let (own, other) = (key_of(A, &view), key_of(B, &view));
     let slot = slot_of(other.as_bytes());
@@ -231,12 +231,12 @@ async fn learn_the_map(client: &mut TcpStream) {
 }
 
 #[tokio::test]
-async fn who_has_just_taken_office_serves_whatever_the_view_says() {
+async fn a_node_that_has_just_taken_the_lead_serves_whatever_the_view_says() {
     let view = interleaved();
     let other = key_of(B, &view);
     let puppet = Puppet::new(view);
-    let arc = range_of_slot(slot_of(other.as_bytes()));
-    puppet.held().ranges.push(copy(arc.into(), "master"));
+    let range = range_of_slot(slot_of(other.as_bytes()));
+    puppet.held().ranges.push(copy(range.into(), "master"));
     let server = start(puppet, &[]).await;
     let mut client = server.connect().await;
     learn_the_map(&mut client).await;
@@ -245,7 +245,7 @@ async fn who_has_just_taken_office_serves_whatever_the_view_says() {
 }
 
 #[tokio::test]
-async fn who_only_guesses_at_the_master_forwards() {
+async fn a_node_that_only_guesses_at_the_leader_forwards() {
     let mut view = interleaved();
     let other = key_of(B, &view);
     view.led[usize::from(range_of_slot(slot_of(other.as_bytes())))] = false;
@@ -257,7 +257,7 @@ async fn who_only_guesses_at_the_master_forwards() {
 }
 
 #[tokio::test]
-async fn keys_of_several_slots_are_refused_to_those_who_know_of_slots() {
+async fn keys_of_several_slots_are_refused_to_clients_that_know_of_slots() {
     let server = start(Puppet::new(interleaved()), &[]).await;
     let mut client = server.connect().await;
     send(

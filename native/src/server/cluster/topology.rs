@@ -1,4 +1,4 @@
-//! Which node masters which slots, as clients are told.
+//! Which node leads which slots, as clients are told.
 
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
@@ -14,14 +14,14 @@ pub struct Topology<'a> {
     reached: &'a Reached,
 }
 
-/// Neighbouring slots of one master.
+/// Neighbouring slots of one leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Run {
     /// The first slot.
     pub first: u16,
     /// The last slot.
     pub last: u16,
-    /// Their master.
+    /// Their leader.
     pub node: NodeId,
 }
 
@@ -79,12 +79,12 @@ impl<'a> Topology<'a> {
 
     /// The node that clients should ask for a slot. Always one that can be reached by an address: where the map does
     /// not say, this node, which forwards.
-    pub fn master(&self, slot: u16) -> NodeId {
-        self.master_of_arc(range_of_slot(slot))
+    pub fn leader(&self, slot: u16) -> NodeId {
+        self.leader_of_range(range_of_slot(slot))
     }
 
     /// Likewise for all slots of a range.
-    pub fn master_of_arc(&self, arc: u16) -> NodeId {
+    pub fn leader_of_range(&self, range: u16) -> NodeId {
         let view = self.view;
         let Some(map) = &view.map else {
             return view.me;
@@ -93,19 +93,19 @@ impl<'a> Topology<'a> {
             let member = map.members.get(node);
             member.is_some_and(|member| **node == view.me || names_host(&member.address))
         };
-        let route = view.routes.get(usize::from(arc));
+        let route = view.routes.get(usize::from(range));
         if let Some(route) = route.filter(is_reached) {
             return *route;
         }
-        let mut holders = map.holders(arc.into()).iter();
+        let mut holders = map.holders(range.into()).iter();
         holders
             .find(|node| is_reached(node) && !view.silent.contains(node))
             .copied()
             .unwrap_or(view.me)
     }
 
-    /// Whether a slot is known to have the master that clients are told of.
-    pub fn has_master(&self, slot: u16) -> bool {
+    /// Whether a slot is known to have the leader that clients are told of.
+    pub fn has_leader(&self, slot: u16) -> bool {
         let known = self.view.led.get(usize::from(range_of_slot(slot)));
         known.copied().unwrap_or(false)
     }
@@ -119,13 +119,13 @@ impl<'a> Topology<'a> {
         })
     }
 
-    /// All slots in order, neighbours of one master joined.
+    /// All slots in order, neighbours of one leader joined.
     pub fn runs(&self) -> Vec<Run> {
-        let slots_per_arc = SLOTS / RANGE_COUNT;
+        let slots_per_range = SLOTS / RANGE_COUNT;
         let mut runs: Vec<Run> = Vec::new();
-        for arc in 0..RANGE_COUNT {
-            let (node, first) = (self.master_of_arc(arc), arc * slots_per_arc);
-            let last = first + (slots_per_arc - 1);
+        for range in 0..RANGE_COUNT {
+            let (node, first) = (self.leader_of_range(range), range * slots_per_range);
+            let last = first + (slots_per_range - 1);
             match runs.last_mut() {
                 Some(run) if run.node == node => run.last = last,
                 _ => runs.push(Run { first, last, node }),

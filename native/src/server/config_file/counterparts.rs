@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_change_who_is_let_in_is_refused_and_not_left_out() {
+    fn what_would_change_access_is_refused_and_not_left_out() {
         for (text, what) in [
             ("user default on >pw ~* +@all", "`aclfile`"),
             ("include other.conf", "put what it says"),

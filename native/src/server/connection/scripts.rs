@@ -50,7 +50,7 @@ impl<B: Backend> Connection<B> {
             let range = range_of_slot(slot_of(command.keys().next()?));
             match self.backend.cluster()?.holds(range.into()) {
                 true => None,
-                false => self.move_to_master(command),
+                false => self.move_to_leader(command),
             }
         })
     }

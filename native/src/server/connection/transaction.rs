@@ -235,7 +235,7 @@ impl<B: Backend> Connection<B> {
             .collect();
         if let Some(reply) = asked
             .iter()
-            .find_map(|command| self.move_to_master(command))
+            .find_map(|command| self.move_to_leader(command))
         {
             return Ok(reply);
         }
@@ -263,7 +263,7 @@ impl<B: Backend> Connection<B> {
 
     /// Changes of a key are seen on the leader of its range: a client that watches it has to go there, also if it does
     /// not know the map.
-    pub(super) fn move_to_master(&mut self, command: &Command) -> Option<Reply> {
+    pub(super) fn move_to_leader(&mut self, command: &Command) -> Option<Reply> {
         let mut cluster_session = ClusterSession::new(self.client.cluster_session.reached.clone());
         cluster_session.knows_map = true;
         cluster::redirect(
@@ -277,7 +277,7 @@ impl<B: Backend> Connection<B> {
     /// Whether a key was written to since it was watched, or may have been.
     fn has_changed(&self, seen: &Seen) -> bool {
         let range = range_of_slot(slot_of(seen.watch.key())).into();
-        let is_elsewhere = |cluster: &B::Cluster| !cluster.masters(range);
+        let is_elsewhere = |cluster: &B::Cluster| !cluster.leads(range);
         seen.watch.is_touched() || self.backend.cluster().is_some_and(is_elsewhere)
     }
 

@@ -48,7 +48,7 @@ pub fn is_at(path: &str) -> bool {
 }
 
 /// What a page asks for that is let in.
-struct Wish {
+struct Handshake {
     /// The key that the answer is derived from, by which the browser knows that the server speaks its protocol.
     key: HeaderValue,
     /// Where the other node is that the page wants to speak to, if it is not this one.
@@ -62,8 +62,8 @@ pub fn open<B: Backend>(
     backend: &B,
     shared: &Arc<Shared>,
 ) -> Response<Full<Bytes>> {
-    let Wish { key, other } = match admit(&request, backend, shared) {
-        Ok(wish) => wish,
+    let Handshake { key, other } = match admit(&request, backend, shared) {
+        Ok(handshake) => handshake,
         Err((status, why)) => {
             tracing::debug!(from = %origin, why, "a page was refused");
             return text(status, format!("{why}\n"));
@@ -97,7 +97,7 @@ fn admit<B: Backend>(
     request: &Request<Incoming>,
     backend: &B,
     shared: &Shared,
-) -> Result<Wish, (StatusCode, &'static str)> {
+) -> Result<Handshake, (StatusCode, &'static str)> {
     if shared.config.tls.tls_port == Some(shared.config.port) {
         return Err((
             StatusCode::FORBIDDEN,
@@ -124,7 +124,7 @@ fn admit<B: Backend>(
         StatusCode::UPGRADE_REQUIRED,
         "this is for the console, by WebSocket: open / in a browser",
     ))?;
-    Ok(Wish { key, other })
+    Ok(Handshake { key, other })
 }
 
 /// Where clients reach another node of the cluster.

@@ -12,12 +12,12 @@ use crate::server::tracking::TrackedKeys;
 use crate::server::watched_keys::WatchedKeys;
 
 /// Whether this node leads a range: followers see the same changes, and stay silent.
-type Masters = Box<dyn Fn(u32) -> bool + Send + Sync>;
+type Leads = Box<dyn Fn(u32) -> bool + Send + Sync>;
 
 /// A server's subscription to what the store tells of changes of keys.
 pub struct KeyEvents {
     notifier: Arc<Notifier>,
-    masters: Masters,
+    leads: Leads,
 }
 
 /// Turns what the store tells into messages.
@@ -34,7 +34,7 @@ impl KeyEvents {
     /// For the clients of a server. The notifier is what the store is to tell.
     pub fn new(
         shared: &Arc<Shared>,
-        masters: impl Fn(u32) -> bool + Send + Sync + 'static,
+        leads: impl Fn(u32) -> bool + Send + Sync + 'static,
     ) -> (Self, Arc<Notifier>) {
         let notifier = Arc::new(Notifier {
             is_on: AtomicBool::new(false),
@@ -44,7 +44,7 @@ impl KeyEvents {
         });
         let this = Self {
             notifier: Arc::clone(&notifier),
-            masters: Box::new(masters),
+            leads: Box::new(leads),
         };
         (this, notifier)
     }
@@ -97,7 +97,7 @@ impl Watcher for Notifier {
             return;
         };
         let wanted = Events::of_bits(shared.live.get(Setting::NotifyKeyspaceEvents));
-        if !wanted.has(event.class) || !(events.masters)(range) {
+        if !wanted.has(event.class) || !(events.leads)(range) {
             return;
         }
         let most = shared.live.size(Setting::PubSubBufferLimit);

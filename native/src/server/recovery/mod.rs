@@ -227,7 +227,7 @@ impl Lost<'_> {
         let of_finish = |error: Error| {
             Failure::new(
                 format!("The recovered store is complete and cannot be put in its place: {error}."),
-                "Look at who may write in the directory, and start again: that goes on with it",
+                "Look at the permissions, and start again: that goes on with it",
             )
         };
         tracing::warn!(error = %self.error, "the store is recovered from its archive");

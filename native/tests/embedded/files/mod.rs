@@ -145,7 +145,7 @@ fn one_settle_writes_for_all() {
 }
 
 #[test]
-fn all_who_wait_are_served_whether_they_block_or_not() {
+fn all_waiters_are_served_whether_they_block_or_not() {
     type Settle = std::pin::Pin<Box<dyn Future<Output = Result<()>> + Send>>;
     let blocking = block_on as fn(Settle) -> Result<()>;
     for waits in [[blocking, blocking], [wait, wait], [blocking, wait]] {
@@ -371,14 +371,14 @@ fn this_test_again(name: &str, path: &Path) -> Command {
 }
 
 #[test]
-fn another_process_is_told_who_holds_the_store() {
+fn another_process_is_told_which_one_holds_the_store() {
     if let Some(path) = std::env::var_os(CHILD) {
         let error = block_on(FileStorage::new(path).load()).unwrap_err();
         println!("{error}");
         return;
     }
     let (directory, _storage) = store();
-    let name = "another_process_is_told_who_holds_the_store";
+    let name = "another_process_is_told_which_one_holds_the_store";
     let output = this_test_again(name, directory.path()).output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     let expected = if cfg!(windows) {

@@ -1,4 +1,4 @@
-//! How far a measurement is, on the standard error: a bar for who watches, lines for a log.
+//! How far a measurement is, on the standard error: a bar for a terminal, lines for a log.
 
 use std::io::{IsTerminal, stderr};
 use std::time::Duration;

@@ -16,22 +16,22 @@ const REDIRECTS_MOST: u64 = 8;
 /// How long it rests then: two nodes that point at each other may both be about to learn better.
 const REST: Duration = Duration::from_millis(1);
 
-/// How many arcs a cluster has.
+/// How many ranges a cluster has.
 pub const RANGE_COUNT: usize = 256;
 
-/// The arc of a key.
-pub fn arc(key: &[u8]) -> usize {
+/// The range of a key.
+pub fn range_of_key(key: &[u8]) -> usize {
     usize::from(range_of_slot(slot_of(key)))
 }
 
-/// One key for each arc, by their arcs.
+/// One key for each range, by their ranges.
 pub fn key_of_each_range(name: &str) -> Vec<Vec<u8>> {
     let mut keys = vec![Vec::new(); RANGE_COUNT];
     let mut missing = RANGE_COUNT;
     let mut number = 0;
     while missing > 0 {
         let key = format!("{name}:{number}").into_bytes();
-        let place = &mut keys[arc(&key)];
+        let place = &mut keys[range_of_key(&key)];
         if place.is_empty() {
             *place = key;
             missing -= 1;
@@ -41,7 +41,7 @@ pub fn key_of_each_range(name: &str) -> Vec<Vec<u8>> {
     keys
 }
 
-/// Who masters each arc.
+/// The leader of each range.
 pub type Map = Vec<SocketAddr>;
 
 /// Asks for the map. The connection counts as one that knows it from now on.
@@ -135,18 +135,18 @@ impl Router {
         Ok(())
     }
 
-    /// Sends a command to who masters its key, and follows redirects. When a connection fails, the next attempt goes
+    /// Sends a command to its key's leader, and follows redirects. When a connection fails, the next attempt goes
     /// to another node.
     pub fn call(&mut self, key: &[u8], command: &[&[u8]]) -> io::Result<Reply> {
-        let arc = arc(key);
+        let range = range_of_key(key);
         let start = Instant::now();
         for redirects in 1.. {
-            let node = self.map[arc];
+            let node = self.map[range];
             let reply = self.ask(node, command).inspect_err(|_| self.lose(node))?;
             let Some(other) = moved_to(&reply) else {
                 return Ok(reply);
             };
-            self.map[arc] = other;
+            self.map[range] = other;
             self.redirects += 1;
             if redirects % REDIRECTS_MOST == 0 {
                 self.loops += u64::from(redirects == REDIRECTS_MOST);
@@ -157,7 +157,7 @@ impl Router {
             }
         }
         Err(io::Error::other(format!(
-            "range {arc}: redirected in a circle"
+            "range {range}: redirected in a circle"
         )))
     }
 
@@ -184,7 +184,7 @@ impl Router {
         }
     }
 
-    /// A connection has failed: another node may know who takes its place. Where it does not, it is asked itself.
+    /// A connection has failed: another node may know which one takes its place. Where it does not, it is asked itself.
     fn lose(&mut self, node: SocketAddr) {
         self.connections.remove(&node);
         let other = self.next_after(node);

@@ -40,19 +40,19 @@ pub fn status(cluster: &Cluster) -> io::Result<Value> {
     )?)?)
 }
 
-/// The voters of each arc, the master first.
+/// The voters of each range, the leader first.
 pub fn holders(cluster: &Cluster) -> io::Result<BTreeMap<u64, Vec<String>>> {
     let ranges: Value = serde_json::from_slice(&run(cluster, &["ranges", "--json"])?)?;
     let ranges = ranges.as_array().map_or(&[][..], Vec::as_slice);
     let holders = ranges.iter().filter_map(|range| {
         // Meta has a name in place of a number.
-        let arc = range["range"].as_u64()?;
-        let master = range["master"].as_str().unwrap_or_default().to_owned();
+        let number = range["range"].as_u64()?;
+        let leader = range["master"].as_str().unwrap_or_default().to_owned();
         let voters = range["voters"].as_array()?.iter();
         let others = voters.filter_map(Value::as_str).map(str::to_owned);
-        let others = others.filter(|id| *id != master);
-        let all = std::iter::once(master.clone()).filter(|id| !id.is_empty());
-        Some((arc, all.chain(others).collect()))
+        let others = others.filter(|id| *id != leader);
+        let all = std::iter::once(leader.clone()).filter(|id| !id.is_empty());
+        Some((number, all.chain(others).collect()))
     });
     Ok(holders.collect())
 }

@@ -74,7 +74,7 @@ fn a_second_backup_has_only_what_has_changed_from_nodes() -> io::Result<()> {
     };
     let moved = source.trilith(0, &["transfer", &unchanged.to_string()])?;
     assert!(moved.status.success(), "{moved:?}");
-    // Another master begins its term with an entry of its own.
+    // Another leader begins its term with an entry of its own.
     let before = index_of(&first)?.unwrap_or(0);
     await_some("another term", LIMIT, || {
         let rows = source.running().into_iter().flat_map(|node| {

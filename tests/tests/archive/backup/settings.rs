@@ -112,7 +112,7 @@ fn a_new_cluster_gets_the_users_and_settings_of_the_backup() -> io::Result<()> {
 }
 
 #[test]
-fn a_password_comes_back_only_with_who_knows_it() -> io::Result<()> {
+fn a_password_comes_back_only_with_a_client_that_knows_it() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let source = cluster_of(1, root.path(), "source")?;
     call(&source, &["SET", "k", "v"])?;

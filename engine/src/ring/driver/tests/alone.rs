@@ -32,7 +32,7 @@ fn a_cluster_of_one_takes_writes_and_reads() {
     assert_eq!(cluster.ask(0, "INCR a"), Reply::Int(2));
     assert_eq!(cluster.ask(0, "GET a"), bulk("2"));
     assert_eq!(cluster.ask(0, "GET b"), Reply::Null);
-    let status = cluster.range(0, arc("a")).unwrap();
+    let status = cluster.range(0, range_of_key("a")).unwrap();
     assert_eq!(
         (status.role.as_str(), status.writes, status.reads),
         ("master", 2, 1)
@@ -206,7 +206,7 @@ fn at_once(cluster: &Cluster, key: &'static str) -> Option<String> {
 }
 
 #[test]
-fn who_is_alone_reads_without_asking() {
+fn a_node_that_is_alone_reads_without_asking() {
     let cluster = alone();
     cluster.ask(0, "SET k v");
     assert_eq!(at_once(&cluster, "k").unwrap(), "$1\r\nv\r\n");
@@ -220,7 +220,7 @@ fn who_is_alone_reads_without_asking() {
 }
 
 #[test]
-fn who_is_not_alone_asks() {
+fn a_node_that_is_not_alone_asks() {
     let cluster = Cluster::of(3, BALANCED);
     cluster.ask(0, "SET k v");
     assert_eq!(at_once(&cluster, "k"), None);

@@ -32,13 +32,13 @@ fn mget(cluster: &Cluster) -> Vec<Reply> {
 }
 
 #[test]
-fn the_keys_are_in_several_arcs() {
-    let arcs: std::collections::BTreeSet<u32> = KEYS.into_iter().map(arc).collect();
-    assert_eq!(arcs.len(), KEYS.len());
+fn the_keys_are_in_several_ranges() {
+    let ranges: std::collections::BTreeSet<u32> = KEYS.into_iter().map(range_of_key).collect();
+    assert_eq!(ranges.len(), KEYS.len());
 }
 
 #[test]
-fn who_is_alone_takes_keys_of_any_slots() {
+fn a_node_that_is_alone_takes_keys_of_any_slots() {
     let cluster = Cluster::founded(BALANCED, 3);
     for (line, reply) in [
         ("MSETNX apple 1 banana 2", Reply::Int(1)),
@@ -86,7 +86,7 @@ fn a_transaction_may_be_about_all_keys() {
 }
 
 #[test]
-fn who_is_not_alone_wants_one_slot() {
+fn a_node_that_is_not_alone_wants_one_slot() {
     let mut cluster = Cluster::founded(BALANCED, 1);
     let contacts = vec![cluster.node(0).id()];
     cluster.add(Start::Join { contacts });

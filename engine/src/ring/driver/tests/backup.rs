@@ -7,7 +7,7 @@ use crate::ring::META;
 /// The value of a key in a backup of its range that is read on a node.
 fn backed_up(cluster: &Cluster, place: usize, key: &str) -> Option<Vec<u8>> {
     cluster.runtime.block_on(async {
-        let mut backup = cluster.node(place).backup(arc(key)).await.unwrap();
+        let mut backup = cluster.node(place).backup(range_of_key(key)).await.unwrap();
         loop {
             let part = backup.next(100).await.unwrap();
             if part.is_empty() {
@@ -41,9 +41,9 @@ fn any_copy_gives_what_was_acknowledged_just_before() {
 #[test]
 fn a_node_that_is_alone_gives_it_without_calling_its_ranges_back() {
     let cluster = Cluster::founded(BALANCED, 3);
-    let range = arc("key");
+    let range = range_of_key("key");
     let is_granted = |cluster: &Cluster| cluster.node(0).inner.local.has(range);
-    cluster.await_that("the range is lent", is_granted);
+    cluster.await_that("the range is owned exclusively", is_granted);
     for n in 0..50 {
         let value = n.to_string();
         assert_eq!(cluster.ask(0, &format!("SET key {value}")), Reply::OK);
@@ -58,13 +58,16 @@ fn a_copy_that_may_be_behind_gives_none() {
     assert_eq!(cluster.ask(0, "SET key 1"), Reply::OK);
     cluster.kill(1);
     cluster.kill(2);
-    assert_eq!(refusal(&cluster, 0, arc("key")), Some(ErrorKind::Failed));
+    assert_eq!(
+        refusal(&cluster, 0, range_of_key("key")),
+        Some(ErrorKind::Failed)
+    );
 }
 
 #[test]
 fn a_node_without_a_copy_says_so() {
     let cluster = Cluster::of(4, BALANCED);
-    let range = arc("key");
+    let range = range_of_key("key");
     let without = (0..4).find(|&place| cluster.range(place, range).is_none());
     let without = without.expect("three of four hold it");
     assert_eq!(refusal(&cluster, without, range), Some(ErrorKind::Invalid));

@@ -199,7 +199,7 @@ fn clients_wait_at_any_node_and_log_nothing_meanwhile() {
     let consumers = everywhere("XREADGROUP GROUP g c COUNT 1 BLOCK 0 STREAMS {k}s >");
     let last = || {
         cluster
-            .range(cluster.leader_of(arc("k")), arc("k"))
+            .range(cluster.leader_of(range_of_key("k")), range_of_key("k"))
             .unwrap()
             .last
     };
@@ -222,7 +222,7 @@ fn clients_wait_at_any_node_and_log_nothing_meanwhile() {
 #[test]
 fn a_cancelled_client_gets_the_element_of_a_pop_that_is_under_way() {
     let cluster = Cluster::of(3, BALANCED);
-    let leader = cluster.leader_of(arc("k"));
+    let leader = cluster.leader_of(range_of_key("k"));
     let mut outcomes = Vec::new();
     for delay_ms in 0..8 {
         let client = cluster.block(leader, "BLPOP k 0");

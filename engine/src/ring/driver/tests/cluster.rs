@@ -56,7 +56,7 @@ fn three_nodes_that_join_hold_everything_and_any_of_them_serves() {
     }
     assert_eq!(cluster.ask(1, "GET key7"), Reply::Null);
     // Leadership moves to the preferred nodes, and every node hears of it.
-    cluster.await_that("clients are sent to the preferred masters", |cluster| {
+    cluster.await_that("clients are sent to the preferred leaders", |cluster| {
         cluster.nodes().all(|node| {
             let view = node.view();
             let preferred: Vec<NodeId> = view.map.iter().flat_map(preferred).collect();
@@ -72,10 +72,10 @@ fn three_nodes_that_join_hold_everything_and_any_of_them_serves() {
 }
 
 #[test]
-fn writes_go_on_when_a_master_is_gone_and_it_catches_up_when_it_is_back() {
+fn writes_go_on_when_a_leader_is_gone_and_it_catches_up_when_it_is_back() {
     let mut cluster = three();
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
-    let gone = cluster.leader_of(arc("k"));
+    let gone = cluster.leader_of(range_of_key("k"));
     let dead = cluster.node(gone).id();
     let others: Vec<usize> = (0..3).filter(|&place| place != gone).collect();
     cluster.kill(gone);
@@ -111,7 +111,7 @@ fn a_node_without_a_copy_serves_through_the_others() {
     for n in 0..40 {
         let key = format!("key{n}");
         for place in 0..5 {
-            without += usize::from(cluster.range(place, arc(&key)).is_none());
+            without += usize::from(cluster.range(place, range_of_key(&key)).is_none());
             let (set, get) = (format!("SET {key} {place}"), format!("GET {key}"));
             assert_eq!(cluster.ask(place, &set), Reply::OK);
             let read = cluster.ask((place + 2) % 5, &get);
@@ -138,7 +138,7 @@ fn a_planned_stop_hands_over_first() {
     let mut cluster = three();
     // The founder is still the leader of everything, or nearly so.
     cluster.ask(0, "SET k 1");
-    let leaver = cluster.leader_of(arc("k"));
+    let leaver = cluster.leader_of(range_of_key("k"));
     let other = (leaver + 1) % 3;
     let before = cluster.runtime.monotonic();
     cluster.runtime.block_on(cluster.node(leaver).step_down());
@@ -160,7 +160,7 @@ fn a_planned_stop_hands_over_first() {
 }
 
 #[test]
-fn a_master_that_stood_still_for_a_moment_stays_in_office() {
+fn a_leader_that_stood_still_for_a_moment_keeps_the_lead() {
     let cluster = three();
     let led = |place: usize| {
         let ranges = cluster.node(place).ranges().into_iter();
@@ -208,7 +208,7 @@ fn a_node_that_is_drained_gives_up_all_it_holds() {
 }
 
 #[test]
-fn a_change_of_office_is_known_everywhere_at_once() {
+fn a_change_of_leadership_is_known_everywhere_at_once() {
     let cluster = three();
     let leader = cluster.leader_of(9);
     let other = cluster.node((leader + 1) % 3).id();
@@ -228,14 +228,14 @@ fn a_change_of_office_is_known_everywhere_at_once() {
 }
 
 #[test]
-fn where_nobody_is_known_to_be_the_master_none_is_named() {
+fn where_nobody_is_known_to_be_the_leader_none_is_named() {
     let mut cluster = three();
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
-    let gone = cluster.leader_of(arc("k"));
+    let gone = cluster.leader_of(range_of_key("k"));
     cluster.kill(gone);
     let other = (gone + 1) % 3;
-    let place = arc("k") as usize;
-    cluster.await_that("its master is known to be gone", |cluster| {
+    let place = range_of_key("k") as usize;
+    cluster.await_that("its leader is known to be gone", |cluster| {
         !cluster.node(other).view().led[place]
     });
     cluster.await_that("there is another one", |cluster| {
@@ -246,7 +246,7 @@ fn where_nobody_is_known_to_be_the_master_none_is_named() {
 #[test]
 fn writes_go_on_while_copies_are_compared() {
     let cluster = Cluster::of(3, BALANCED);
-    let range = arc("k");
+    let range = range_of_key("k");
     let leader = cluster.leader_of(range);
     assert_eq!(cluster.ask(leader, "SET k 1"), Reply::OK);
     for node in cluster.nodes() {

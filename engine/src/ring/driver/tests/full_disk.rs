@@ -129,9 +129,12 @@ fn the_others_lead_while_a_disk_is_full_and_it_comes_back_by_itself() {
             read_all(&cluster, at, &format!("b{by}"));
         }
     }
-    let behind = cluster.range(1, arc("key0")).unwrap();
+    let behind = cluster.range(1, range_of_key("key0")).unwrap();
     let leader = cluster
-        .range(cluster.leader_of(arc("key0")), arc("key0"))
+        .range(
+            cluster.leader_of(range_of_key("key0")),
+            range_of_key("key0"),
+        )
         .unwrap();
     assert!(behind.last < leader.last, "it stores nothing: {behind:?}");
     // No node goes on sending it what it cannot take.
@@ -223,10 +226,13 @@ fn a_disk_that_is_full_for_long_is_caught_up_with_by_snapshots() {
     let before = cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;
     cluster.make_room(2);
     let upto = cluster
-        .range(cluster.leader_of(arc("key0")), arc("key0"))
+        .range(
+            cluster.leader_of(range_of_key("key0")),
+            range_of_key("key0"),
+        )
         .unwrap();
     cluster.await_that("it has caught up", |cluster| {
-        let copy = cluster.range(2, arc("key0"));
+        let copy = cluster.range(2, range_of_key("key0"));
         copy.is_some_and(|copy| copy.applied >= upto.applied)
     });
     let after = cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;

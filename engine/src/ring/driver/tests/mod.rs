@@ -289,7 +289,7 @@ impl Drop for Cluster {
 }
 
 /// The range of a key.
-fn arc(key: &str) -> u32 {
+fn range_of_key(key: &str) -> u32 {
     u32::from(crate::slot::range_of_slot(crate::slot::slot_of(
         key.as_bytes(),
     )))

@@ -8,7 +8,7 @@ use crate::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 fn too_few_replicas_refuse_a_write_before_it_is_logged() {
     let mut cluster = Cluster::of(3, (3, 3, 1));
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
-    let gone = (cluster.leader_of(arc("k")) + 1) % 3;
+    let gone = (cluster.leader_of(range_of_key("k")) + 1) % 3;
     let at = (gone + 1) % 3;
     cluster.kill(gone);
     cluster.pass(3_000);
@@ -21,10 +21,10 @@ fn too_few_replicas_refuse_a_write_before_it_is_logged() {
 }
 
 #[test]
-fn what_was_never_sent_to_a_dead_master_goes_to_the_next() {
+fn what_was_never_sent_to_a_dead_leader_goes_to_the_next() {
     let mut cluster = Cluster::of(3, BALANCED);
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
-    let leader = cluster.leader_of(arc("k"));
+    let leader = cluster.leader_of(range_of_key("k"));
     cluster.kill(leader);
     assert_eq!(cluster.ask((leader + 1) % 3, "SET k 2"), Reply::OK);
     assert_eq!(cluster.ask((leader + 2) % 3, "GET k"), bulk("2"));
@@ -32,7 +32,7 @@ fn what_was_never_sent_to_a_dead_master_goes_to_the_next() {
 
 /// A new leader has heard from no follower at first, and a write that had waited for it for a second was refused.
 #[test]
-fn who_has_waited_for_a_new_master_is_not_told_that_replicas_are_missing() {
+fn a_request_that_has_waited_for_a_new_leader_is_not_told_that_replicas_are_missing() {
     let mut cluster = Cluster::of(3, BALANCED);
     let come_back = |cluster: &mut Cluster, gone: usize, contact: usize| {
         let machine = &mut cluster.machines[gone];
@@ -41,7 +41,7 @@ fn who_has_waited_for_a_new_master_is_not_told_that_replicas_are_missing() {
         cluster.boot(gone, Start::Join { contacts });
     };
     for n in 0..15 {
-        let leader = cluster.leader_of(arc("k"));
+        let leader = cluster.leader_of(range_of_key("k"));
         let (left, other) = ((leader + 1) % 3, (leader + 2) % 3);
         cluster.kill(leader);
         cluster.kill(other);
@@ -64,7 +64,7 @@ fn who_has_waited_for_a_new_master_is_not_told_that_replicas_are_missing() {
 fn a_node_says_which_of_its_writes_are_lost() {
     let mut cluster = Cluster::of(3, (3, 1, 1));
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
-    let leader = cluster.leader_of(arc("k"));
+    let leader = cluster.leader_of(range_of_key("k"));
     let other = (leader + 1) % 3;
     // No other node hears of the next write, which W = 1 allows.
     let queues = std::mem::take(&mut *cluster.wire.queues.lock());
@@ -106,10 +106,13 @@ fn without_a_majority_a_request_waits_and_is_told_to_try_again() {
     assert!(took < Duration::from_secs(12), "{took:?}");
     // An operator can recover the range all the same.
     let node = cluster.node(0).clone();
-    cluster.runtime.block_on(node.recover(arc("k"))).unwrap();
+    cluster
+        .runtime
+        .block_on(node.recover(range_of_key("k")))
+        .unwrap();
     assert_eq!(cluster.ask(0, "SET k 3"), Reply::OK);
     assert_eq!(cluster.ask(0, "GET k"), bulk("3"));
-    let led = cluster.runtime.block_on(node.recover(arc("k")));
+    let led = cluster.runtime.block_on(node.recover(range_of_key("k")));
     assert_eq!(led.unwrap_err().kind(), ErrorKind::Invalid);
 }
 

@@ -5,7 +5,7 @@ use super::*;
 
 /// How many replicas any table has to add to `old`, if it is to have the loads of `new` and its spread over zones.
 pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usize {
-    let arcs = usize::from(new.arcs());
+    let ranges = usize::from(new.range_count());
     let loads = copies_of(new);
     let members: Vec<&Member> = members
         .iter()
@@ -19,67 +19,67 @@ pub(super) fn fewest_moves(old: &Table, new: &Table, members: &[Member]) -> usiz
         .collect();
 
     let (source, sink) = (0, 1);
-    let arc_node = |arc: usize| 2 + arc;
-    let spot_node = |arc: usize, zone: usize| 2 + arcs + arc * zones.len() + zone;
-    let member_node = |member: usize| 2 + arcs + arcs * zones.len() + member;
+    let range_node = |range: usize| 2 + range;
+    let spot_node = |range: usize, zone: usize| 2 + ranges + range * zones.len() + zone;
+    let member_node = |member: usize| 2 + ranges + ranges * zones.len() + member;
     let mut flow = Flow::new(member_node(members.len()));
-    for (arc, row) in old.rows().enumerate() {
-        flow.edge(source, arc_node(arc), new.copies() as i64, 0);
+    for (range, row) in old.rows().enumerate() {
+        flow.edge(source, range_node(range), new.copies() as i64, 0);
         for (at, zone) in zones.iter().enumerate() {
             let of_zone = members.iter().filter(|member| member.zone == **zone);
             let load: usize = of_zone.map(|member| loads[&member.id]).sum();
             // What has to flow here is rewarded more than everything else.
             flow.edge(
-                arc_node(arc),
-                spot_node(arc, at),
-                (load / arcs) as i64,
+                range_node(range),
+                spot_node(range, at),
+                (load / ranges) as i64,
                 -1_000_000,
             );
             flow.edge(
-                arc_node(arc),
-                spot_node(arc, at),
-                (load.div_ceil(arcs) - load / arcs) as i64,
+                range_node(range),
+                spot_node(range, at),
+                (load.div_ceil(ranges) - load / ranges) as i64,
                 0,
             );
         }
         for (at, member) in members.iter().enumerate() {
             let zone = zones.iter().position(|zone| **zone == member.zone).unwrap();
             let moves = !row.contains(&member.id);
-            flow.edge(spot_node(arc, zone), member_node(at), 1, moves.into());
+            flow.edge(spot_node(range, zone), member_node(at), 1, moves.into());
         }
     }
     for (at, member) in members.iter().enumerate() {
         flow.edge(member_node(at), sink, loads[&member.id] as i64, 0);
     }
     let (amount, cost) = flow.run(source, sink);
-    assert_eq!(amount as usize, arcs * new.copies());
+    assert_eq!(amount as usize, ranges * new.copies());
     cost.rem_euclid(1_000_000) as usize
 }
 
 /// How many leaders any table has to change, if it is to have the replicas of `new` and give each member as many ranges
 /// to lead.
 pub(super) fn fewest_leader_changes(old: &Table, new: &Table) -> usize {
-    let arcs = usize::from(new.arcs());
+    let ranges = usize::from(new.range_count());
     let led = leaders_of(new);
     let members: Vec<NodeId> = copies_of(new).into_keys().collect();
     let (source, sink) = (0, 1);
-    let arc_node = |arc: usize| 2 + arc;
-    let member_node = |member: usize| 2 + arcs + member;
+    let range_node = |range: usize| 2 + range;
+    let member_node = |member: usize| 2 + ranges + member;
     let mut flow = Flow::new(member_node(members.len()));
-    for (arc, (old, new)) in old.rows().zip(new.rows()).enumerate() {
-        flow.edge(source, arc_node(arc), 1, 0);
+    for (range, (old, new)) in old.rows().zip(new.rows()).enumerate() {
+        flow.edge(source, range_node(range), 1, 0);
         for holder in new {
             let at = members.iter().position(|member| member == holder).unwrap();
             let changes = old[0] != *holder;
-            flow.edge(arc_node(arc), member_node(at), 1, changes.into());
+            flow.edge(range_node(range), member_node(at), 1, changes.into());
         }
     }
     for (at, member) in members.iter().enumerate() {
-        let arcs = led.get(member).copied().unwrap_or(0);
-        flow.edge(member_node(at), sink, arcs as i64, 0);
+        let ranges = led.get(member).copied().unwrap_or(0);
+        flow.edge(member_node(at), sink, ranges as i64, 0);
     }
     let (amount, cost) = flow.run(source, sink);
-    assert_eq!(amount as usize, arcs);
+    assert_eq!(amount as usize, ranges);
     cost as usize
 }
 

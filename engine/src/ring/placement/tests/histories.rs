@@ -38,11 +38,11 @@ struct Cluster {
 }
 
 impl Cluster {
-    fn new(arcs: u16) -> Self {
+    fn new(ranges: u16) -> Self {
         Self {
             members: cluster(1, 1),
             copies: 3,
-            table: single(arcs),
+            table: single(ranges),
             last_id: 1,
         }
     }
@@ -75,7 +75,7 @@ impl Cluster {
     fn place(&mut self) {
         let new = place(&self.table, &self.members, self.copies);
         new.check().unwrap();
-        assert_eq!(new.arcs(), self.table.arcs());
+        assert_eq!(new.range_count(), self.table.range_count());
         let backwards: Vec<Member> = self.members.iter().rev().cloned().collect();
         assert_eq!(
             place(&self.table, &backwards, self.copies),
@@ -98,7 +98,7 @@ impl Cluster {
             assert_eq!(made, fewest, "copies made, and the fewest");
             let changed = moves(&self.table, &new).masters.len();
             let fewest = fewest_leader_changes(&self.table, &new);
-            assert_eq!(changed, fewest, "masters changed, and the fewest");
+            assert_eq!(changed, fewest, "leaders changed, and the fewest");
         }
         self.table = new;
     }
@@ -106,7 +106,7 @@ impl Cluster {
     /// Replicas are the floor or ceiling of a member's share by weight, where no member has more than one of each
     /// range; leaders are less than two off theirs.
     fn assert_shares(&self, table: &Table) {
-        let arcs = f64::from(table.arcs());
+        let ranges = f64::from(table.range_count());
         let (copies, leaders) = (copies_of(table), leaders_of(table));
         assert!(
             copies
@@ -121,13 +121,13 @@ impl Cluster {
         let fill = self.fill(table.copies());
         for member in self.active() {
             let weight = f64::from(member.weight);
-            let ideal = arcs * (fill * weight).min(1.0);
+            let ideal = ranges * (fill * weight).min(1.0);
             let has = copies.get(&member.id).copied().unwrap_or(0) as f64;
             assert!(
                 (ideal - 1e-6).floor() <= has && has <= (ideal + 1e-6).ceil(),
                 "{has} of {ideal}"
             );
-            let ideal = arcs * weight / weights;
+            let ideal = ranges * weight / weights;
             let leads = leaders.get(&member.id).copied().unwrap_or(0) as f64;
             assert!((leads - ideal).abs() < 2.0, "leads {leads}, not {ideal}");
         }
@@ -155,7 +155,7 @@ impl Cluster {
 
     /// The replicas in each zone are spread evenly over ranges, so ranges are in as many zones as they can be.
     fn assert_spread(&self, table: &Table) {
-        let arcs = usize::from(table.arcs());
+        let ranges = usize::from(table.range_count());
         let zones: BTreeMap<NodeId, &str> = self
             .members
             .iter()
@@ -169,12 +169,12 @@ impl Cluster {
             assert!(
                 counts
                     .iter()
-                    .all(|&count| (total / arcs..=total.div_ceil(arcs)).contains(&count))
+                    .all(|&count| (total / ranges..=total.div_ceil(ranges)).contains(&count))
             );
-            most += total.min(arcs);
+            most += total.min(ranges);
         }
         assert_eq!(
-            zones_of_arcs(table, &self.members).iter().sum::<usize>(),
+            zones_of_ranges(table, &self.members).iter().sum::<usize>(),
             most
         );
     }

@@ -259,7 +259,7 @@ impl Checks {
         {
             let first = *self.leaders.entry(term).or_insert(me);
             self.expect(first == me, "election safety", || {
-                format!("{} and {} are masters of term {term}", first.node, me.node)
+                format!("{} and {} are leaders of term {term}", first.node, me.node)
             });
             self.is_complete(me, mirror, term);
         }
@@ -289,7 +289,7 @@ impl Checks {
             let has = mirror.before.index >= id.index || mirror.id_at(id.index) == Some(id);
             self.expect(has, "leader completeness", || {
                 format!(
-                    "{} is master of term {term} without {id}, committed in {in_term}",
+                    "{} is leader of term {term} without {id}, committed in {in_term}",
                     me.node
                 )
             });

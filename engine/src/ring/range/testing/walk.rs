@@ -392,7 +392,7 @@ impl Walker {
         }
         if !cluster.run_until(5_000, |cluster| cluster.leader().is_some()) {
             let what = cluster.describe();
-            return cluster.checks.violate("no master", what);
+            return cluster.checks.violate("no leader", what);
         }
         // A leader that is left out waits a while for writes that too few replicas are left to acknowledge, and one
         // change may follow another.
@@ -433,7 +433,7 @@ impl Cluster {
                 && !flags.void
                 && !flags.amnesiac
         };
-        let holding = self.who_can_learn_of(&members);
+        let holding = self.nodes_that_can_learn_of(&members);
         let is_like = |node: &NodeId| is_like(&self.nodes[node.0 as usize - 1]);
         !range.configuration().is_joint()
             && range.applied() == range.last()
@@ -444,7 +444,7 @@ impl Cluster {
     /// The nodes whose replicas are members, or would hear of the members by asking the voters that they know, and so
     /// on. Replicas that have no node left to ask are not among them: their nodes have to remove these, by the
     /// placement.
-    fn who_can_learn_of(&self, members: &SortedSet<Member>) -> SortedSet<NodeId> {
+    fn nodes_that_can_learn_of(&self, members: &SortedSet<Member>) -> SortedSet<NodeId> {
         let copy = |node: NodeId| {
             let disk = self.nodes[node.0 as usize - 1].disk.as_ref();
             disk.map(super::disk::Disk::me)

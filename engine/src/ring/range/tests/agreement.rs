@@ -100,7 +100,7 @@ fn a_strong_read_sees_what_was_acknowledged_at_any_replica() {
 }
 
 #[test]
-fn a_read_at_a_deposed_master_is_not_answered() {
+fn a_read_at_a_deposed_leader_is_not_answered() {
     assert_noticed(Mutation::ReadUnconfirmed, "stale read", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
@@ -165,7 +165,7 @@ fn a_weak_read_says_how_old_it_may_be() {
 }
 
 #[test]
-fn losing_office_makes_pending_writes_unknown() {
+fn losing_leadership_makes_pending_writes_unknown() {
     assert_noticed(Mutation::CallItNotWritten, "not written", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
@@ -182,7 +182,7 @@ fn losing_office_makes_pending_writes_unknown() {
 }
 
 #[test]
-fn a_master_without_followers_steps_down() {
+fn a_leader_without_followers_steps_down() {
     for mutation in [None, Some(Mutation::NeverStepDown)] {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.isolate(1);
@@ -193,7 +193,7 @@ fn a_master_without_followers_steps_down() {
 }
 
 #[test]
-fn a_master_whose_disk_stands_still_steps_down() {
+fn a_leader_whose_disk_stands_still_steps_down() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.hold_settles(1);
     cluster.push(1);
@@ -216,7 +216,7 @@ fn a_handover_takes_less_than_an_election() {
 }
 
 #[test]
-fn candidates_who_split_the_votes_take_turns() {
+fn candidates_that_split_the_votes_take_turns() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.crash(1);
     // Both election timeouts are over before either node hears of the other.
@@ -229,7 +229,7 @@ fn candidates_who_split_the_votes_take_turns() {
 }
 
 #[test]
-fn time_never_goes_back_over_masters() {
+fn time_never_goes_back_over_leaders() {
     assert_noticed(Mutation::TrustWallClock, "time", |mutation| {
         let mut cluster = cluster((3, 2, 2), 3, mutation);
         cluster.skew(2, -400);

@@ -27,7 +27,7 @@ fn heartbeats_of_a_second(cluster: &mut Cluster, writes: bool) -> [usize; 2] {
 }
 
 #[test]
-fn who_is_sent_entries_all_the_time_is_sent_no_heartbeats() {
+fn a_follower_that_is_sent_entries_all_the_time_is_sent_no_heartbeats() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(300);
     assert_eq!(heartbeats_of_a_second(&mut cluster, false), [10, 10]);
@@ -41,7 +41,7 @@ fn who_is_sent_entries_all_the_time_is_sent_no_heartbeats() {
 }
 
 #[test]
-fn who_does_not_answer_is_sent_heartbeats_however_many_entries_there_are() {
+fn a_follower_that_does_not_answer_is_sent_heartbeats_however_many_entries_there_are() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.run(300);
     cluster.hold_settles(3);

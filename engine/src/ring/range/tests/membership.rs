@@ -42,7 +42,7 @@ fn voters_are_replaced_and_the_old_copies_destroyed() {
 }
 
 #[test]
-fn a_master_that_leaves_hands_over_first() {
+fn a_leader_that_leaves_hands_over_first() {
     let mut cluster = with_learners(None);
     cluster.change(1, voters(&[2, 4, 5], (3, 2, 2)));
     assert!(
@@ -53,7 +53,7 @@ fn a_master_that_leaves_hands_over_first() {
 }
 
 #[test]
-fn a_master_that_will_not_vote_knows_who_can_take_office_before() {
+fn a_leader_that_will_not_vote_knows_which_node_can_take_the_lead_before() {
     let cluster = with_learners(None);
     let nodes = |ids: [u64; 3]| ids.map(NodeId);
     let successor = |of: u64, ids| cluster.range(of).successor_among(&nodes(ids));
@@ -61,7 +61,7 @@ fn a_master_that_will_not_vote_knows_who_can_take_office_before() {
     assert_eq!(successor(1, [4, 2, 5]), Some(NodeId(2)));
     assert_eq!(successor(1, [4, 5, 3]), Some(NodeId(3)));
     assert_eq!(successor(1, [4, 5, 1]), None, "it stays");
-    assert_eq!(successor(2, [3, 4, 5]), None, "it is not the master");
+    assert_eq!(successor(2, [3, 4, 5]), None, "it is not the leader");
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_first_copy_that_loses_power_does_not_forget_the_others() {
 /// Node 1 is the only voter, and loses power before its log is synced. A learner has applied entries that are gone, and
 /// holds none from before them.
 #[test]
-fn a_learner_takes_back_what_a_lone_master_forgot() {
+fn a_learner_takes_back_what_a_lone_leader_forgot() {
     let mut cluster = cluster_with((1, 1, 1), 2, None, Policy::EverySecond);
     cluster.change(1, learners(&[2], &[]));
     cluster.run(1_500);
@@ -271,7 +271,7 @@ fn learners_are_sent_no_more_than_they_may_be() {
 /// While clients wrote a lot, snapshots were made again and again, each of them too old by the time that entries could
 /// follow it: entries were allowed only the bytes that other learners' snapshots left.
 #[test]
-fn a_snapshot_is_not_sent_again_to_one_who_waits_for_entries() {
+fn a_snapshot_is_not_sent_again_to_one_that_waits_for_entries() {
     let options = Options {
         keep_bytes: 600,
         trace: true,
@@ -306,7 +306,7 @@ fn a_snapshot_is_not_sent_again_to_one_who_waits_for_entries() {
 
 /// A replica that took ten seconds to begin was sent, ten times a second, everything that had been written since.
 #[test]
-fn who_says_nothing_is_not_sent_the_same_again_and_again() {
+fn a_follower_that_says_nothing_is_not_sent_the_same_again_and_again() {
     let mut cluster = cluster((3, 2, 2), 4, None);
     cluster.isolate(4);
     cluster.change(1, learners(&[4], &[]));
@@ -343,7 +343,7 @@ fn with_leader_left_out() -> (Cluster, RequestId) {
 }
 
 #[test]
-fn a_master_that_leaves_answers_what_it_is_slow_to_apply() {
+fn a_leader_that_leaves_answers_what_it_is_slow_to_apply() {
     let (mut cluster, write) = with_leader_left_out();
     cluster.run(300);
     assert!(cluster.is_done(write), "{:?}", cluster.outcome(write));
@@ -355,7 +355,7 @@ fn a_master_that_leaves_answers_what_it_is_slow_to_apply() {
 
 /// The leader waited for ever for a change that the others, which had another leader by then, did not commit.
 #[test]
-fn a_master_that_is_left_out_changes_nothing_any_more() {
+fn a_leader_that_is_left_out_changes_nothing_any_more() {
     let (mut cluster, _) = with_leader_left_out();
     let change = cluster.change(1, voters(&[4, 2, 5], (3, 2, 2)));
     let refused = Outcome::Refused(Refusal::Changing);

@@ -14,7 +14,7 @@ fn reads(cluster: &mut Cluster, node: u64) -> bool {
 }
 
 #[test]
-fn a_master_whose_disk_is_full_hands_over_and_takes_office_back() {
+fn a_leader_whose_disk_is_full_hands_over_and_takes_the_lead_back() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.hold_settles(1);
     let pending = cluster.push(1);
@@ -84,7 +84,7 @@ fn a_vote_that_cannot_be_stored_is_not_given() {
 }
 
 #[test]
-fn where_nobody_could_take_over_a_master_stays_and_reads_go_on() {
+fn where_nobody_could_take_over_a_leader_stays_and_reads_go_on() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [2, 3] {
         cluster.fill(node);
@@ -123,7 +123,7 @@ fn where_nobody_could_take_over_a_master_stays_and_reads_go_on() {
 /// The follower that was to take over had entered a newer term, alone, and counted as silent from then on: so a full
 /// leader never handed over, though two of three had room again.
 #[test]
-fn a_full_master_hands_over_to_one_that_has_the_vote_of_who_left_for_a_newer_term() {
+fn a_full_leader_hands_over_to_one_that_has_the_vote_of_a_replica_that_left_for_a_newer_term() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.hold_settles(2);
     cluster.fill(1);
@@ -142,7 +142,7 @@ fn a_full_master_hands_over_to_one_that_has_the_vote_of_who_left_for_a_newer_ter
 /// All disks were full, and only the leader's was known to be: the successor that it asked to take over entered a term
 /// that could not be stored, and told the leader of it, which then stepped down as well.
 #[test]
-fn office_is_not_left_to_one_whose_disk_is_full_unnoticed() {
+fn leadership_is_not_left_to_one_whose_disk_is_full_unnoticed() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [2, 3] {
         cluster.hold_settles(node);

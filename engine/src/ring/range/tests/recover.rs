@@ -34,7 +34,7 @@ fn a_copy_that_is_left_over_is_made_the_whole_range() {
 }
 
 #[test]
-fn it_grows_again_and_those_who_come_back_begin_anew() {
+fn it_grows_again_and_nodes_that_come_back_begin_anew() {
     let (mut cluster, _) = alone();
     cluster.recover(3);
     cluster.run(100);
@@ -82,7 +82,7 @@ fn nothing_counts_before_it_is_synced() {
 }
 
 #[test]
-fn while_there_is_a_master_it_is_refused() {
+fn while_there_is_a_leader_it_is_refused() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     for node in [1, 3] {
         let asked = cluster.recover(node);

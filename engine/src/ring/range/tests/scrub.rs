@@ -42,7 +42,7 @@ fn a_rotten_copy_is_found_and_replaced() {
 }
 
 #[test]
-fn a_master_that_has_rotted_gives_way() {
+fn a_leader_that_has_rotted_gives_way() {
     for row in [(3, 2, 2), (3, 3, 1), (3, 1, 3)] {
         let mut cluster = watched(row);
         cluster.rot(1);
@@ -83,7 +83,7 @@ fn a_follower_that_lags_is_skipped() {
 }
 
 #[test]
-fn who_is_told_too_late_says_nothing() {
+fn a_node_that_is_told_too_late_says_nothing() {
     let mut cluster = watched((3, 2, 2));
     cluster.rot(2);
     cluster.scrub(1);

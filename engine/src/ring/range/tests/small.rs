@@ -28,7 +28,7 @@ fn a_read_that_cannot_tell_the_time_moves_the_log_on_once_for_all() {
 }
 
 #[test]
-fn a_master_whose_storage_fails_leaves_everything_unknown() {
+fn a_leader_whose_storage_fails_leaves_everything_unknown() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.isolate(1);
     let write = cluster.push(1);

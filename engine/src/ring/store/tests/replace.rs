@@ -386,7 +386,7 @@ fn copies_that_go_together_cost_two_flushes_and_not_one_each() {
 }
 
 #[test]
-fn who_cannot_go_does_not_keep_others() {
+fn a_node_that_cannot_go_does_not_keep_others() {
     let process = Process::with(&[1, 2]);
     let store = &process.store;
     let results = parking_lot::Mutex::new(Vec::new());

@@ -63,7 +63,7 @@ fn a_settle_outlives_its_writer() {
 }
 
 #[test]
-fn a_crash_wakes_those_who_wait() {
+fn a_crash_wakes_all_waiters() {
     let runtime = TestRuntime::new(1);
     let (storage, writer) = segment(b"", b"", b"bytes");
     storage.set_plan(held_syncs());
@@ -79,7 +79,7 @@ fn a_crash_wakes_those_who_wait() {
 }
 
 #[test]
-fn a_failed_sync_fails_all_who_wait_for_more() {
+fn a_failed_sync_fails_all_later_waiters() {
     let runtime = TestRuntime::new(1);
     let (storage, mut writer) = segment(b"", b"", b"");
     let first = When::kind(OpKind::SettleSynced);

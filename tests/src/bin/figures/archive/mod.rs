@@ -1,4 +1,4 @@
-//! What append-only files and snapshots cost who writes, and how fast a snapshot is read back: Trilith, and the system's
+//! What append-only files and snapshots cost a writer, and how fast a snapshot is read back: Trilith, and the system's
 //! redis-server where it can do the same.
 
 mod latency;

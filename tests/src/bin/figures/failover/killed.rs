@@ -1,4 +1,4 @@
-//! `kill -9`: from the kill to the first acknowledged write in each range that the node mastered.
+//! `kill -9`: from the kill to the first acknowledged write in each range that the node led.
 //!
 //! Each range has a client of its own that writes one key through the nodes that are left, one after the other, until
 //! one acknowledges it.
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use trilith_tests::{Client, Cluster, Reply};
 
-use super::{Round, mastered};
+use super::{Round, led_ranges};
 use crate::router::key_of_each_range;
 
 /// How long a node may keep a write before the client asks the other one.
@@ -26,12 +26,12 @@ const REST: Duration = Duration::from_millis(5);
 
 /// Kills the node and measures.
 pub fn round(cluster: &mut Cluster, victim: usize) -> io::Result<Round> {
-    let arcs = mastered(cluster, victim)?;
+    let led = led_ranges(cluster, victim)?;
     let keys = key_of_each_range("probe");
     let others = cluster.running().into_iter().filter(|node| *node != victim);
     let others: Vec<SocketAddr> = others.map(|node| cluster.address(node)).collect();
-    let connect = |(i, &arc): (usize, &usize)| Probe::new(&keys[arc], &others, i);
-    let probes = arcs.iter().enumerate().map(connect);
+    let connect = |(i, &range): (usize, &usize)| Probe::new(&keys[range], &others, i);
+    let probes = led.iter().enumerate().map(connect);
     let probes: Vec<Probe<'_>> = probes.collect::<io::Result<_>>()?;
 
     let barrier = Barrier::new(probes.len() + 1);

@@ -188,11 +188,11 @@ fn measure(
     Ok((rounds, load.stop()))
 }
 
-/// Starts the node again and waits until all is in place and masters are spread as before, in milliseconds.
+/// Starts the node again and waits until all is in place and leaders are spread as before, in milliseconds.
 fn take_back(cluster: &mut Cluster, victim: usize) -> io::Result<f64> {
     let start = Instant::now();
     cluster.restart(victim)?;
-    survey::await_settled(cluster, start, masters_are_even, |_| {})?;
+    survey::await_settled(cluster, start, leaders_are_even, |_| {})?;
     let took = start.elapsed();
     // A copy that is behind would make the next round another measurement.
     survey::run(cluster, &["status", "--watch"])?;
@@ -200,7 +200,7 @@ fn take_back(cluster: &mut Cluster, victim: usize) -> io::Result<f64> {
 }
 
 /// Whether every member leads its share. Ranges go back to whom placement prefers some time after all is in place.
-fn masters_are_even(status: &Value) -> bool {
+fn leaders_are_even(status: &Value) -> bool {
     let members = status["members"].as_array().map_or(&[][..], Vec::as_slice);
     let led: Vec<u64> = members
         .iter()
@@ -212,12 +212,12 @@ fn masters_are_even(status: &Value) -> bool {
         .is_some_and(|(least, most)| most - least <= 2)
 }
 
-/// The arcs that a node masters, by its own word.
-fn mastered(cluster: &Cluster, node: usize) -> io::Result<Vec<usize>> {
+/// The ranges that a node leads, by its own word.
+fn led_ranges(cluster: &Cluster, node: usize) -> io::Result<Vec<usize>> {
     let ranges = cluster.ranges(node)?;
     let ranges = ranges.as_array().map_or(&[][..], Vec::as_slice);
-    let mastered = ranges.iter().filter(|range| range["role"] == "master");
-    let arcs = mastered.filter_map(|range| usize::try_from(range["range"].as_u64()?).ok());
+    let led_ranges = ranges.iter().filter(|range| range["role"] == "master");
+    let numbers = led_ranges.filter_map(|range| usize::try_from(range["range"].as_u64()?).ok());
     // Meta is one range more.
-    Ok(arcs.filter(|arc| *arc < RANGE_COUNT).collect())
+    Ok(numbers.filter(|number| *number < RANGE_COUNT).collect())
 }

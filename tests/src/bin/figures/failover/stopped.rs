@@ -1,4 +1,4 @@
-//! SIGTERM: the longest time in which a range that the node mastered took no writes.
+//! SIGTERM: the longest time in which a range that the node led took no writes.
 //!
 //! Each range has a writer of its own, which writes one key over and over.
 
@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use trilith_tests::Cluster;
 
-use super::{Round, mastered};
+use super::{Round, led_ranges};
 use crate::figures::median_and_worst;
 use crate::router::{Router, key_of_each_range};
 
@@ -40,7 +40,7 @@ struct Seen {
 
 /// Stops the node and measures.
 pub fn round(cluster: &mut Cluster, victim: usize, pause_ms: u64) -> io::Result<Round> {
-    let arcs = mastered(cluster, victim)?;
+    let led = led_ranges(cluster, victim)?;
     let keys = key_of_each_range("writer");
     let nodes: Vec<SocketAddr> = cluster
         .running()
@@ -48,15 +48,15 @@ pub fn round(cluster: &mut Cluster, victim: usize, pause_ms: u64) -> io::Result<
         .map(|node| cluster.address(node))
         .collect();
     let pause = Duration::from_millis(pause_ms);
-    let routers = arcs.iter().map(|_| Router::connect(&nodes, LIMIT));
+    let routers = led.iter().map(|_| Router::connect(&nodes, LIMIT));
     let routers: Vec<Router> = routers.collect::<io::Result<_>>()?;
     let phase = AtomicU8::new(CALM);
     let (seen, took) = scope(|scope| {
-        let start = |(router, &arc): (Router, &usize)| {
-            let (key, phase) = (&keys[arc], &phase);
+        let start = |(router, &range): (Router, &usize)| {
+            let (key, phase) = (&keys[range], &phase);
             scope.spawn(move || write(router, key, pause, phase))
         };
-        let writers: Vec<_> = routers.into_iter().zip(&arcs).map(start).collect();
+        let writers: Vec<_> = routers.into_iter().zip(&led).map(start).collect();
         sleep(BEFORE);
         phase.store(STOPPING, Relaxed);
         let start = Instant::now();

@@ -13,7 +13,7 @@ use trilith::random::Random;
 use trilith_tests::{Client, Cluster, Reply};
 
 use crate::figures::thousands;
-use crate::router::{arc, ask_map};
+use crate::router::{ask_map, range_of_key};
 
 /// How many commands are sent in one piece.
 const BATCH: usize = 256;
@@ -83,7 +83,7 @@ pub fn name(key: u32) -> Vec<u8> {
     format!("key:{key:010}").into_bytes()
 }
 
-/// Writes every key, straight to who masters it.
+/// Writes every key, straight to the node that leads it.
 pub fn fill(keys: &Keys, nodes: &[SocketAddr]) -> io::Result<()> {
     scope(|scope| {
         let fill = |number| scope.spawn(move || fill_part(keys, nodes, number));
@@ -102,8 +102,8 @@ fn fill_part(keys: &Keys, nodes: &[SocketAddr], number: u32) -> io::Result<()> {
     let mut batches = vec![Vec::new(); nodes.len()];
     for key in (number..keys.count()).step_by(FILLERS as usize) {
         let name = name(key);
-        let master = map[arc(&name)];
-        let node = nodes.iter().position(|node| *node == master).unwrap_or(0);
+        let leader = map[range_of_key(&name)];
+        let node = nodes.iter().position(|node| *node == leader).unwrap_or(0);
         batches[node].push(vec![b"SET".to_vec(), name, keys.value(key, 0)]);
         if batches[node].len() == BATCH {
             fill_batch(&mut clients[node], &mut batches[node])?;

@@ -17,7 +17,7 @@ use trilith_tests::{Client, Reply};
 use super::keys::{Keys, name};
 use super::node::{Node, Request};
 use super::phase::Figures;
-use crate::router::{Map, arc, ask_map, moved_to};
+use crate::router::{Map, ask_map, moved_to, range_of_key};
 
 /// How often what is due is sent.
 const TICK: Duration = Duration::from_millis(1);
@@ -88,7 +88,7 @@ impl Load {
         Ok(())
     }
 
-    /// Ends the connections to a node that masters nothing any more.
+    /// Ends the connections to a node that leads nothing any more.
     pub fn forget(&self, address: SocketAddr) {
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let (gone, left) = nodes.drain(..).partition(|node| node.address == address);
@@ -142,7 +142,7 @@ impl Load {
         }
         let threads = std::mem::take(&mut *lock(&self.threads));
         for thread in threads {
-            // Who panicked has said so.
+            // A thread that panicked has said so.
             let _ = thread.join();
         }
     }
@@ -184,15 +184,15 @@ impl Load {
         }
     }
 
-    /// Sends each to who masters it, by the map as it is known.
+    /// Sends each to the node that leads it, by the map as it is known.
     fn send(&self, requests: Vec<Request>) {
         let nodes = self.nodes();
         let mut batches: HashMap<(usize, usize), Vec<Request>> = HashMap::new();
         let map = lock(&self.map);
         for request in requests {
-            let arc = arc(&name(request.key));
-            let node = nodes.iter().position(|node| node.address == map[arc]);
-            let line = arc % self.connections;
+            let range = range_of_key(&name(request.key));
+            let node = nodes.iter().position(|node| node.address == map[range]);
+            let line = range % self.connections;
             let place = (node.unwrap_or(0), line);
             batches.entry(place).or_default().push(request);
         }
@@ -243,7 +243,7 @@ impl Load {
 
     fn settle(&self, mut request: Request, reply: &Reply) {
         if let Some(address) = moved_to(reply) {
-            lock(&self.map)[arc(&name(request.key))] = address;
+            lock(&self.map)[range_of_key(&name(request.key))] = address;
             request.redirects += 1;
             match request.redirects > REDIRECTS_MOST {
                 true => self.fail(&request, "redirected too often"),

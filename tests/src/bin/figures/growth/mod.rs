@@ -88,7 +88,7 @@ struct Moved {
     expected: Expected,
     /// Copies that are where none was before.
     copies: usize,
-    /// Ranges with another master than before.
+    /// Ranges with another leader than before.
     masters: usize,
     bytes: u64,
     looks: Vec<Look>,

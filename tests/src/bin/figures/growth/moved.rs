@@ -7,7 +7,7 @@ use serde_json::Value;
 use trilith::ring::NodeId;
 use trilith::ring::placement::{Member, State, Table, moves, place};
 
-/// The voters of each arc, the master first.
+/// The voters of each range, the leader first.
 pub type Holders = BTreeMap<u64, Vec<String>>;
 
 /// What placement says must move.
@@ -16,7 +16,7 @@ pub struct Expected {
     pub masters: usize,
 }
 
-/// What leads from who held copies to the members of `status`.
+/// What leads from the nodes that held copies to the members of `status`.
 pub fn expected(before: &Holders, status: &Value, copies: usize) -> io::Result<Expected> {
     let rows = before
         .values()
@@ -56,14 +56,14 @@ fn members(status: &Value) -> io::Result<Vec<Member>> {
     members.iter().map(member).collect()
 }
 
-/// How many copies are where none was, and how many masters are others.
+/// How many copies are where none was, and how many leaders are others.
 pub fn differences(before: &Holders, after: &Holders) -> (usize, usize) {
     let (mut copies, mut masters) = (0, 0);
-    for (arc, now) in after {
-        let then: BTreeSet<&String> = before.get(arc).into_iter().flatten().collect();
+    for (range, now) in after {
+        let then: BTreeSet<&String> = before.get(range).into_iter().flatten().collect();
         copies += now.iter().filter(|id| !then.contains(id)).count();
-        let master = before.get(arc).and_then(|ids| ids.first());
-        masters += usize::from(master != now.first());
+        let leader = before.get(range).and_then(|ids| ids.first());
+        masters += usize::from(leader != now.first());
     }
     (copies, masters)
 }

@@ -10,7 +10,7 @@ use trilith_tests::{Client, Reply};
 
 use super::{Options, Row};
 use crate::figures::Latencies;
-use crate::router::{arc, ask_map};
+use crate::router::{ask_map, range_of_key};
 
 /// How long the clients run before they are measured.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -18,7 +18,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 /// How long WAIT may take, in milliseconds.
 const WAIT_MS: &str = "5000";
 
-/// Every client stays with one node and writes keys that it masters.
+/// Every client stays with one node and writes keys that it leads.
 pub fn run(options: &Options, server: &'static str, nodes: &[SocketAddr]) -> io::Result<Row> {
     let keys = keys_by_node(options, nodes)?;
     let start = Instant::now() + WARM_UP;
@@ -47,7 +47,7 @@ pub fn run(options: &Options, server: &'static str, nodes: &[SocketAddr]) -> io:
     })
 }
 
-/// The keys that each node masters; all of them if there is one node.
+/// The keys that each node leads; all of them if there is one node.
 fn keys_by_node(options: &Options, nodes: &[SocketAddr]) -> io::Result<Vec<Vec<String>>> {
     let names = (0..options.keys).map(|number| format!("key:{number:012}"));
     if nodes.len() == 1 {
@@ -56,8 +56,8 @@ fn keys_by_node(options: &Options, nodes: &[SocketAddr]) -> io::Result<Vec<Vec<S
     let map = ask_map(&mut Client::connect(nodes[0])?)?;
     let mut keys = vec![Vec::new(); nodes.len()];
     for name in names {
-        let master = map[arc(name.as_bytes())];
-        let node = nodes.iter().position(|node| *node == master);
+        let leader = map[range_of_key(name.as_bytes())];
+        let node = nodes.iter().position(|node| *node == leader);
         keys[node.unwrap_or(0)].push(name);
     }
     Ok(keys)

@@ -56,7 +56,7 @@ pub struct Options {
     repeat: usize,
 }
 
-/// One figure: who did what, and how well.
+/// One figure: which server did what, and how well.
 pub struct Row {
     /// The servers.
     pub server: &'static str,

@@ -1,6 +1,6 @@
 //! One node beside the system's redis-server, with the same persistence, in one run: what it is to reach, and what it does.
 //!
-//! A fresh server is filled for each round, and the two take turns in who is first, so that a slow minute of the machine
+//! A fresh server is filled for each round, and the two take turns in going first, so that a slow minute of the machine
 //! falls on both. Ratios are taken within rounds.
 
 mod idle;

@@ -9,7 +9,7 @@ use crate::sorted::SortedMap;
 
 /// Leader and replicas of one range.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Office {
+pub(super) struct Leadership {
     /// The latest term with an elected leader.
     pub(super) term: Term,
     /// The machine that leads; 0 for none.
@@ -22,8 +22,8 @@ pub(super) struct Office {
 }
 
 /// See the module. The meta range comes last.
-pub(super) struct Offices {
-    all: Vec<Office>,
+pub(super) struct Leaderships {
+    all: Vec<Leadership>,
 }
 
 fn bits(nodes: impl Iterator<Item = NodeId>, number_of: impl Fn(NodeId) -> Number) -> u64 {
@@ -38,15 +38,15 @@ fn place_of(range: RangeId) -> usize {
     }
 }
 
-impl Offices {
+impl Leaderships {
     pub(super) fn new(map: &Map, number_of: impl Fn(NodeId) -> Number) -> Self {
         let ranges = (0..RangeId::from(RANGE_COUNT)).chain([META]);
-        let office = |range| Office {
+        let leadership = |range| Leadership {
             holders: bits(map.wanted(range).0.iter().copied(), &number_of),
-            ..Office::default()
+            ..Leadership::default()
         };
         Self {
-            all: ranges.map(office).collect(),
+            all: ranges.map(leadership).collect(),
         }
     }
 
@@ -58,25 +58,25 @@ impl Offices {
         event: &Event,
         number_of: impl Fn(NodeId) -> Number,
     ) {
-        let Some(office) = self.all.get_mut(place_of(range)) else {
+        let Some(leadership) = self.all.get_mut(place_of(range)) else {
             return;
         };
         match event {
-            Event::Elected { term, last, .. } if *term >= office.term => {
-                office.term = *term;
-                office.master = node;
-                office.began_at = last.index + 1;
+            Event::Elected { term, last, .. } if *term >= leadership.term => {
+                leadership.term = *term;
+                leadership.master = node;
+                leadership.began_at = last.index + 1;
             }
-            Event::SteppedDown { .. } if office.master == node => office.master = 0,
+            Event::SteppedDown { .. } if leadership.master == node => leadership.master = 0,
             Event::Configured {
                 at,
                 voters,
                 outgoing,
                 learners,
-            } if *at >= office.configured_at => {
+            } if *at >= leadership.configured_at => {
                 let all = voters.iter().chain(outgoing).chain(learners);
-                office.configured_at = *at;
-                office.holders = bits(all.copied(), number_of);
+                leadership.configured_at = *at;
+                leadership.holders = bits(all.copied(), number_of);
             }
             _ => {}
         }
@@ -84,9 +84,9 @@ impl Offices {
 
     /// Records that a machine's process has ended.
     pub(super) fn vacate(&mut self, node: Number) {
-        for office in &mut self.all {
-            if office.master == node {
-                office.master = 0;
+        for leadership in &mut self.all {
+            if leadership.master == node {
+                leadership.master = 0;
             }
         }
     }
@@ -94,21 +94,21 @@ impl Offices {
     /// The first entry of a term; `Index::MAX` if that is not the latest known term.
     pub(super) fn began_at(&self, range: RangeId, term: Term) -> Index {
         match self.all.get(place_of(range)) {
-            Some(office) if office.term == term => office.began_at,
+            Some(leadership) if leadership.term == term => leadership.began_at,
             _ => Index::MAX,
         }
     }
 
     /// Every range in order, then the meta range.
-    pub(super) fn all(&self) -> &[Office] {
+    pub(super) fn all(&self) -> &[Leadership] {
         &self.all
     }
 
     /// How many ranges each machine leads.
     pub(super) fn led(&self) -> SortedMap<Number, u32> {
         let mut led = SortedMap::new();
-        for office in &self.all {
-            *led.entry(office.master).or_default() += 1;
+        for leadership in &self.all {
+            *led.entry(leadership.master).or_default() += 1;
         }
         led
     }

@@ -13,7 +13,7 @@ pub(super) const TEND_US: u64 = 100_000;
 const RANGES: usize = crate::slot::RANGE_COUNT as usize + 1;
 
 impl Ring {
-    pub(super) fn wish(&mut self, proposal: Proposal) {
+    pub(super) fn pending(&mut self, proposal: Proposal) {
         self.proposals.add(proposal, self.now_us);
         self.tend_proposals();
     }
@@ -58,7 +58,7 @@ impl Ring {
             } else if map.is_draining(id) && is_whole && is_empty {
                 let remove = Proposal::Remove(id);
                 if !self.proposals.has(&remove) {
-                    self.wish(remove);
+                    self.pending(remove);
                 }
             }
         }
@@ -78,15 +78,15 @@ impl Ring {
             .machines
             .iter()
             .filter_map(|machine| machine.node.as_ref());
-        let mut mastered = 0;
+        let mut led = 0;
         for node in nodes {
             let progress = node.view().progress;
             if progress.in_place != progress.led {
                 return false;
             }
-            mastered += progress.led;
+            led += progress.led;
         }
-        mastered == RANGES
+        led == RANGES
     }
 
     /// Whether every machine runs, every change has been made, and every range is in place.
