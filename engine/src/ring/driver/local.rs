@@ -34,10 +34,6 @@ use crate::slot::RANGE_COUNT;
 use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 
-/// So many entries are worth a write to the log of their own. Applied at once, they and their prefetched records are
-/// still in the processor's cache, which the pipelines of all connections together would not be.
-const OWN_WRITE_ENTRIES: usize = 8;
-
 /// See the module.
 pub(super) struct LocalPath {
     /// By range.
@@ -342,7 +338,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Waits until an atomic batch is applied. False if its outcome is not known: it may still take effect.
     pub(super) async fn is_finished(self: &Arc<Self>, ticket: Ticket) -> bool {
-        match self.finish_or_give_up(ticket, 1).await {
+        match self.finish_or_give_up(ticket).await {
             Ok(Finished::Applied) => return true,
             Ok(Finished::Interrupted) => self.finish_later(ticket),
             Err(error) => self.fail(error),
@@ -357,9 +353,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         appended: Appended,
         outcomes: &mut [Option<Outcome>],
     ) {
-        let finished = self
-            .finish_or_give_up(appended.ticket, appended.places.len())
-            .await;
+        let finished = self.finish_or_give_up(appended.ticket).await;
         let is_applied = matches!(finished, Ok(Finished::Applied));
         let replies = appended.replies.take().into_iter();
         // The last command may be followed by entries that are not commands.
@@ -381,11 +375,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 
-    async fn finish_or_give_up(&self, ticket: Ticket, entries: usize) -> Result<Finished> {
-        if entries < OWN_WRITE_ENTRIES {
-            // Yields: what other tasks log meanwhile is written and applied in the same batch.
-            self.runtime.let_others_go().await;
-        }
+    async fn finish_or_give_up(&self, ticket: Ticket) -> Result<Finished> {
+        // Yields: what other tasks log meanwhile is written and applied in the same batch.
+        self.runtime.let_others_go().await;
         let mut finish = pin!(self.store.finish_local(ticket));
         let mut interrupt = pin!(self.store.is_interrupted(ticket));
         poll_fn(|context| match finish.as_mut().poll(context) {
