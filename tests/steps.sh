@@ -25,11 +25,13 @@ NORMAL=(
   "console     300 node                  console"
   "web        1800 node,chromium         web"
   "web-lints  1800 node                  web_lints"
+  "test-lints  300 node                  test_lints"
 )
 
 LONG=(
   "release    1800 -                     cargo build --release -p trilith-server"
   "failover   1800 redis                 failover"
+  "redis-long 7200 -                     tests/redis-suite/run --long target/release/trilith"
   "upgrade    3600 -                     cargo test --release -p trilith-tests --test released -- --ignored"
   "fuzz      20000 -                     fuzz 600"
   "rules      1800 -                     cargo test --workspace --test ring_model"
@@ -195,6 +197,14 @@ web_lints() {
   (cd web && npm ci --no-audit --no-fund)
   (cd www && npm ci --no-audit --no-fund && node build/need-package.mjs --quick && npx tsc --noEmit)
   (cd web && npm run lint)
+}
+
+# The tests that are written in Python and JavaScript.
+test_lints() {
+  [ -x target/ruff/bin/ruff ] || python3 -m pip install --quiet --target target/ruff ruff==0.17.8
+  target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/libraries tests/follow-timing tests/redis-suite/run
+  [ -x web/node_modules/.bin/oxlint ] || (cd web && npm ci --no-audit --no-fund)
+  web/node_modules/.bin/oxlint --deny-warnings tests/clients/libraries
 }
 
 # Apps with bundlers, and the suites of others whose stores the package can stand for, with the modules that users load:

@@ -67,7 +67,7 @@ impl Census {
         out.into()
     }
 
-    /// The databases that may have keys with a deadline.
+    /// The databases whose index of deadlines may have entries. That of 0 always may: blind writes leave some behind.
     pub(crate) fn expiring(&self) -> Vec<u8> {
         let may_have =
             |&database: &u8| database == 0 || self.counts[usize::from(database)].with_deadline > 0;

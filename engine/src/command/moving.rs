@@ -157,6 +157,6 @@ mod tests {
             store.run("COPY b b"),
             "-ERR source and destination objects are the same"
         );
-        assert_eq!(store.run("COPY b c DB 3"), "-ERR DB index is out of range");
+        assert_eq!(store.run("COPY b c DB 16"), "-ERR DB index is out of range");
     }
 }

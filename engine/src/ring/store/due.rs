@@ -22,15 +22,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// Those of storage.
     pub async fn due(&self, range: RangeId, now_ms: u64) -> Result<(Vec<Bytes>, Option<u64>)> {
-        let any_expires = self.db().core().ranges.counts(&[range]).with_deadline > 0;
         let range = number_of(range)?;
         let census = self.census(range).await?;
         let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
-        for database in if any_expires {
-            census.expiring()
-        } else {
-            Vec::new()
-        } {
+        for database in census.expiring() {
             let (expired, later_ms) = self.expired(Home { range, database }, now_ms).await?;
             payloads.extend((!expired.is_empty()).then(|| expire_payload(database, &expired)));
             next_ms.extend(later_ms);
