@@ -167,7 +167,8 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             return;
         }
         if self.log.applied.load(Relaxed) != slice.applied {
-            self.runtime.sleep(took * PAUSE).await;
+            // A slice that took much longer has waited for a processor. That was a pause already.
+            self.runtime.sleep(took.min(2 * SLICE) * PAUSE).await;
         }
         *slice = self.begin_slice();
     }
