@@ -154,7 +154,8 @@ fn soak(data: &Path, ballast: Option<PathBuf>) {
             let told = &told;
             scope.spawn(move || load.run(address, told));
         }
-        while soak.began.elapsed() < all {
+        // On a busy machine three lives take longer.
+        while soak.began.elapsed() < all || lives < 3 {
             soak.live(life);
             soak.kill();
             lives += 1;
@@ -166,7 +167,6 @@ fn soak(data: &Path, ballast: Option<PathBuf>) {
     for load in &loads {
         load.check_all(&mut client).unwrap();
     }
-    assert!(lives >= 3, "{lives}");
 }
 
 #[test]
