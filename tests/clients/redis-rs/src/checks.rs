@@ -1,4 +1,4 @@
-//! The plain phase: what the library offers, run by whoever sends the commands.
+//! The plain phase: what the library offers, over any kind of connection.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

@@ -134,7 +134,7 @@ fn a_password_comes_back_only_with_a_client_that_knows_it() -> io::Result<()> {
     assert!(matches!(call(&closed, &["GET", "k"])?, Reply::Error(_)));
     assert!(is_let_in(&closed, "default", PASSWORD)?);
 
-    // A directory gets them as they were: whoever has its files has a way in.
+    // A directory gets them as they were: access to its files is a way in.
     let alone = root.path().join("alone");
     let said = succeeds(&["restore", "--from", text(&to), "--into", text(&alone)]);
     assert!(
