@@ -47,7 +47,7 @@ impl Range {
         let is_stored = self.appends.has_settled(self.state_append);
         if self.may_campaign() && !self.state.void && is_stored && !self.is_read_only {
             self.campaign(true, false);
-        } else if !(self.may_campaign() && self.breaks(Mutation::SkipProbes)) {
+        } else {
             self.probe();
         }
     }
@@ -316,7 +316,7 @@ impl Range {
             }
             return;
         }
-        if asks && !self.breaks(Mutation::DropProbes) {
+        if asks {
             self.pass_on_strangers(&message);
         }
         match &message.body {

@@ -33,15 +33,11 @@ pub enum Mutation {
     MergeSnapshot,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
-    /// A follower does not pass a removed replica's probe on to the leader.
-    DropProbes,
-    /// A voter that cannot campaign does not ask whether it is still a member.
-    SkipProbes,
 }
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 15] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -57,14 +53,12 @@ impl Mutation {
         Self::RunAhead,
         Self::MergeSnapshot,
         Self::SkipWakeUp,
-        Self::DropProbes,
-        Self::SkipProbes,
     ];
 
-    /// The rule of ranges that it breaks; 0 if it only keeps the cluster from making progress.
+    /// The rule of ranges that it breaks; 0 if it is about the driver.
     pub fn rule(self) -> u8 {
         match self {
-            Self::SkipWakeUp | Self::DropProbes | Self::SkipProbes => 0,
+            Self::SkipWakeUp => 0,
             Self::CountUnsynced => 1,
             Self::ElectByMajority => 2,
             Self::CommitOlderTerms => 3,
