@@ -22,6 +22,8 @@ use crate::{Result, Runtime, db};
 
 /// Time after the last fault until every range must have a leader.
 const LED_MS: u64 = 5_000;
+/// How long a range may be without one after that: a leader that hands over steps down before its successor is elected.
+const HANDOVER_MS: u64 = 150;
 /// Time until ranges must be in place, with equal replicas: the scrubber has to find differences first.
 const HEAL_MS: u64 = 15_000;
 /// Time after which the run is given up.
@@ -312,14 +314,18 @@ impl Simulation {
     /// Waits until every range is in place with equal replicas. Returns how long that took.
     fn await_peace(&mut self) -> u64 {
         let since_ms = self.world.now_ms();
+        let mut led_ms = 0;
         loop {
             self.run_to(self.world.now_ms() + 50);
             let took_ms = self.world.now_ms() - since_ms;
+            if self.are_led() {
+                led_ms = took_ms;
+            }
             let peace = self.is_at_peace();
             match peace {
                 Ok(()) if self.clients.are_idle() => return took_ms,
                 Err(why) if self.world.invariants.violations().is_empty() => {
-                    let is_led = took_ms < LED_MS || self.are_led();
+                    let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
                     if !is_led || took_ms >= HEAL_MS {
                         let what = format!("{took_ms} ms after the last fault: {why}");
                         self.world.invariants.violate(what);
