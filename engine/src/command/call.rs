@@ -25,7 +25,7 @@ pub struct Call {
     gathered_keys: Box<[Bytes]>,
 }
 
-/// The functions that read and run a row's command. [`call!`] makes it.
+/// The functions that read and run a row's command. `call!` makes it.
 #[derive(Clone, Copy, Debug)]
 pub struct Functions {
     pub(super) check: fn(&mut Args<'_>) -> Result<(), Reply>,

@@ -1,7 +1,7 @@
 //! Commands: what a client may ask for, as data, and what each does to a store.
 //!
 //! A [`Command`] is parsed from words by the one [`table`], encoded into a log entry, and run by
-//! [`apply`] at the moment the entry is applied: a deterministic function of the state, the entry's
+//! [`apply()`] at the moment the entry is applied: a deterministic function of the state, the entry's
 //! time and the entry's seed. It therefore gives the same result on every replica and again on replay.
 //! Nothing here may read a clock, draw a random number or depend on the host.
 

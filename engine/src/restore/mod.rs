@@ -7,7 +7,7 @@
 //! the files that make the newest state.
 //!
 //! Files may be Redis's own. Trilith's table of commands then interprets them (`interpret`): unsupported data is an
-//! error that names it and its offset, or is counted and skipped. Nothing here changes a file, except for [`mend`].
+//! error that names it and its offset, or is counted and skipped. Nothing here changes a file, except for [`mend()`].
 
 mod export;
 mod gather;
