@@ -1,7 +1,7 @@
 //! `trilith follow`: copies a running Redis or Valkey (the *source*) to a server (the *target*), until it takes over.
 //!
-//! A [`Feed`] tells what changes: the replication stream ([`replica`]), or keyspace events ([`scan`]). Wherever the
-//! effect of a change is in doubt, its key is copied anew ([`copier`]). So no command is ever sent twice, and the
+//! A `Feed` tells what changes: the replication stream (`replica`), or keyspace events (`scan`). Wherever the
+//! effect of a change is in doubt, its key is copied anew (`copier`). So no command is ever sent twice, and the
 //! program may be ended at any moment. The only change to the source is the fence of a takeover.
 
 mod args;
