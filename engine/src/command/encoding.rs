@@ -19,7 +19,7 @@ use crate::{Error, ErrorKind, Result};
 
 /// The version of the commands' meaning. Raised when the same bytes get another meaning, and only once every member of
 /// a cluster knows the new one.
-pub const SEMANTICS: u8 = 3;
+pub const SEMANTICS: u8 = 4;
 
 /// Operations from here on came with semantics 2. The others are written as 1, for programs that know no more.
 const SINCE_2: u8 = operation::WORDS;

@@ -72,7 +72,7 @@ use crate::storage::Object;
 use crate::{Error, ErrorKind, Result};
 
 /// The newest format this engine reads, which it writes for stores whose records may have types.
-pub const FORMAT_VERSION: u32 = 2;
+pub const FORMAT_VERSION: u32 = 3;
 
 /// The format of stores whose values are all plain bytes.
 const UNTYPED_VERSION: u32 = 1;

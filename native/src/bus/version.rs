@@ -1,6 +1,6 @@
 //! The versions of the protocol, and the semantics of commands that come with each.
 //!
-//! A node speaks the older version too, so that a cluster can be upgraded node by node, until the cluster's map has
+//! A node speaks the older versions too, so that a cluster can be upgraded node by node, until the cluster's map has
 //! semantics that nodes of that version do not know.
 
 use trilith::ring::meta::OLDEST_SEMANTICS;
@@ -8,7 +8,7 @@ use trilith::ring::meta::OLDEST_SEMANTICS;
 use super::refusal::{Broken, Refusal};
 
 /// The newest version of the protocol that this node speaks.
-pub const PROTOCOL: u16 = 3;
+pub const PROTOCOL: u16 = 4;
 
 /// The oldest one.
 pub(super) const OLDEST_PROTOCOL: u16 = 2;
@@ -17,7 +17,8 @@ pub(super) const OLDEST_PROTOCOL: u16 = 2;
 pub(super) fn semantics_of(protocol: u16) -> u8 {
     match protocol {
         ..=OLDEST_PROTOCOL => OLDEST_SEMANTICS,
-        _ => 3,
+        3 => 3,
+        _ => 4,
     }
 }
 

@@ -33,7 +33,7 @@ fn a_node_of_another_version_that_is_connected_to_is_refused() {
     let old = std::thread::spawn(move || {
         let (mut stream, _) = bus.accept().unwrap();
         stream.read_exact(&mut [0; 53]).unwrap();
-        stream.write_all(&head(VERSION - 2, OTHER_VERSION)).unwrap();
+        stream.write_all(&head(1, OTHER_VERSION)).unwrap();
         last_words(&mut stream);
     });
     let said = fails_to_join(
@@ -41,7 +41,7 @@ fn a_node_of_another_version_that_is_connected_to_is_refused() {
         &directory.path().join("new"),
         &option(directory.path(), SECRET),
     );
-    let speaks = format!("speaks version {}, and this node {VERSION}", VERSION - 2);
+    let speaks = format!("speaks version 1, and this node {VERSION}");
     names(&said, &[&speaks, "run the same version"]);
     old.join().unwrap();
 }

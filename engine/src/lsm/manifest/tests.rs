@@ -116,8 +116,8 @@ fn a_new_store_round_trips() {
 }
 
 #[test]
-fn only_a_store_with_types_has_version_2() {
-    for (typed, version) in [(false, 1), (true, 2)] {
+fn only_a_store_with_types_has_the_newest_version() {
+    for (typed, version) in [(false, 1), (true, 3)] {
         let manifest = Manifest {
             typed,
             ..Manifest::default()

@@ -44,14 +44,16 @@ async fn a_node_that_refuses_the_newest_version_is_dialled_in_the_older_one() {
     let older = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = own_address(older.local_addr().unwrap()).unwrap();
     let answering = tokio::spawn(async move {
-        let (mut first, _) = older.accept().await.unwrap();
-        first
-            .write_all(&head(OLDEST_PROTOCOL, Refusal::Version as u8))
-            .await
-            .unwrap();
-        linger(&mut first).await;
-        let mut second = Stream::Plain(older.accept().await.unwrap().0);
-        accept(&mut second, &identity(9, None))
+        for _ in OLDEST_PROTOCOL..PROTOCOL {
+            let (mut newer, _) = older.accept().await.unwrap();
+            newer
+                .write_all(&head(OLDEST_PROTOCOL, Refusal::Version as u8))
+                .await
+                .unwrap();
+            linger(&mut newer).await;
+        }
+        let mut last = Stream::Plain(older.accept().await.unwrap().0);
+        accept(&mut last, &identity(9, None))
             .await
             .unwrap()
             .protocol
