@@ -102,9 +102,10 @@ impl Commands {
         self.due_ms.load(Relaxed) <= now_ms
     }
 
-    /// Called before the deadlines are scanned: later writes lower the bound again.
-    pub(crate) fn begin_sweep(&self) {
-        self.due_ms.store(u64::MAX, Relaxed);
+    /// Called before the deadlines are scanned: later writes lower the bound again. Returns the bound, before which
+    /// there is no deadline to look for.
+    pub(crate) fn begin_sweep(&self) -> u64 {
+        self.due_ms.swap(u64::MAX, Relaxed)
     }
 
     /// Records a future deadline.

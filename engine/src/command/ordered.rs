@@ -86,14 +86,14 @@ impl Heap {
     }
 }
 
-/// Merges the ranges: `open` begins a scan of internal keys. Keys that have expired by `now_ms` are left out.
+/// Merges the ranges: `open` begins a scan of internal keys. Keys that have expired by the time of their range are
+/// left out.
 ///
 /// # Errors
 /// Those of storage.
 pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
     range: &KeyRange,
-    homes: impl IntoIterator<Item = Home>,
-    now_ms: u64,
+    homes: impl IntoIterator<Item = (Home, u64)>,
     open: impl Fn(Range) -> Result<Scan<S, R, Commands>>,
 ) -> Result<Reply> {
     let limit = range.limit.unwrap_or(u64::MAX);
@@ -104,11 +104,11 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
         Heap::Rising(BinaryHeap::new())
     };
     let is_empty = !range.end.is_empty() && range.start >= range.end;
-    for home in homes.into_iter().filter(|_| !is_empty) {
+    for (home, now_ms) in homes.into_iter().filter(|_| !is_empty) {
         let mut walk = open(range.within(home))?;
         if let Some(key) = next_alive(&mut walk, now_ms).await? {
             heap.push((key, walks.len() as u16));
-            walks.push(walk);
+            walks.push((walk, now_ms));
         }
     }
     let mut found = Vec::new();
@@ -116,7 +116,8 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
         && let Some((key, walk)) = heap.pop()
     {
         found.push(Reply::Bulk(key));
-        if let Some(key) = next_alive(&mut walks[usize::from(walk)], now_ms).await? {
+        let (scan, now_ms) = &mut walks[usize::from(walk)];
+        if let Some(key) = next_alive(scan, *now_ms).await? {
             heap.push((key, walk));
         }
     }
@@ -129,13 +130,12 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
 /// # Errors
 /// Those of storage.
 pub(crate) async fn key_of_rank<S: Storage, R: Runtime>(
-    homes: impl IntoIterator<Item = Home>,
+    homes: impl IntoIterator<Item = (Home, u64)>,
     mut rank: u64,
-    now_ms: u64,
     open: impl Fn(Range) -> Result<Scan<S, R, Commands>>,
 ) -> Result<Option<Bytes>> {
     let mut last = None;
-    for home in homes {
+    for (home, now_ms) in homes {
         let (start, end) = keys_of(home);
         let mut walk = open(Range::between(&start, &end))?;
         while let Some(key) = next_alive(&mut walk, now_ms).await? {

@@ -8,6 +8,7 @@
 //!           6 · sweep*                                nodes to be removed
 //!           7 · effects                               a range's part of an atomic cross-range batch
 //!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
+//!           11                                         a step back of the range's clock; it removes nothing
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
 //! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
@@ -17,14 +18,15 @@ use bytes::Bytes;
 
 use super::Command;
 use super::keyspace::DATABASES;
+use super::step_back::STEP_BACK;
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::collection::Limits;
 use crate::{Error, Result};
 
 const COMMAND: u8 = 2;
-const EXPIRE: u8 = 3;
+pub(super) const EXPIRE: u8 = 3;
 const BOUNDED_COMMAND: u8 = 4;
-const EXPIRE_IN: u8 = 5;
+pub(super) const EXPIRE_IN: u8 = 5;
 const SWEEP: u8 = 6;
 pub(super) const EFFECTS: u8 = 7;
 const CONDITIONAL: u8 = 8;
@@ -94,6 +96,7 @@ impl<'a> Payload<'a> {
             EXPIRE => Self::Expire(0, read_all(from, expired)?),
             EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
             SWEEP => Self::Sweep(read_all(from, read_sweep)?),
+            STEP_BACK if from.is_empty() => Self::Sweep(Vec::new()),
             EFFECTS => Self::Effects(&[], from.rest()),
             CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
             _ => return None,

@@ -116,15 +116,15 @@ pub(crate) struct Ticket {
 }
 
 impl<S: Storage, M: Machine> Commit<S, M> {
-    /// The next entry of a store that is one range.
+    /// The next entry of a store that is one range. Its time is the host's even after a step back, as reads go by that
+    /// clock too.
     pub(crate) fn next_entry(&mut self, now_ms: u64, seed: u64, payload: Bytes) -> Entry {
-        self.last_time_ms = self.last_time_ms.max(now_ms);
         let index = self.next_index;
         self.next_index += 1;
         Entry {
             term: 1,
             index,
-            time_ms: self.last_time_ms,
+            time_ms: now_ms,
             seed,
             content: Content::Command(payload),
         }
@@ -136,7 +136,7 @@ impl<S: Storage, M: Machine> Commit<S, M> {
         let (mut atomic, mut bytes) = (Vec::new(), 0);
         while let Some(mut pending) = entries.next() {
             bytes += pending.entry.payload().len();
-            self.last_time_ms = self.last_time_ms.max(pending.entry.time_ms);
+            self.last_time_ms = pending.entry.time_ms;
             if M::HAS_RANGES {
                 pending.goes_on &= entries.peek().is_some();
                 if pending.goes_on || !atomic.is_empty() {

@@ -125,7 +125,29 @@ impl<S: Storage, R: Runtime> Db<S, R, BatchesOnly> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+    use crate::sim::TestRuntime;
+    use crate::{MemoryStorage, Options};
+
+    #[test]
+    fn a_lock_is_not_taken_twice_after_the_clock_has_stepped_back() {
+        let (runtime, storage) = (TestRuntime::new(1), MemoryStorage::new());
+        runtime.block_on(async {
+            let opening = Db::open(storage, runtime.clone(), Options::default());
+            let db = opening.await.unwrap();
+            db.put(b"before", b"the step").await.unwrap();
+            runtime.skew_wall(-3_600_000);
+            let ttl = Duration::from_secs(30);
+            db.put_for(b"lock", b"first", ttl).await.unwrap();
+            let second = || db.compare_and_set(b"lock", None, Some(b"second"), 0);
+            assert!(!second().await.unwrap());
+            runtime.sleep(ttl).await;
+            assert!(second().await.unwrap());
+            db.close().await.unwrap();
+        });
+    }
 
     #[test]
     fn what_was_encoded_is_decoded_and_nothing_else() {

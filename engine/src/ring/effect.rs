@@ -25,6 +25,15 @@ pub struct Now {
     pub wall_ms: u64,
 }
 
+/// Where a range's clock stands still until it steps back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The last entry of the log, which is applied.
+    pub last: LogId,
+    /// The clock's time, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+}
+
 /// What a replica must find again after a crash, besides its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
@@ -113,6 +122,8 @@ pub enum Input {
         /// The client's request.
         request: RequestId,
     },
+    /// No key is left that has expired where the clock stands: it may step back.
+    StepBack(Hold),
     /// Entries have been applied.
     Applied {
         /// The last of them.

@@ -198,6 +198,12 @@ impl Configuration {
             .all(|side| side.reached(side.quorum.replicas() / 2 + 1, granted))
     }
 
+    /// The value that a simple majority of the voters has reached, on every side.
+    pub(crate) fn reached_by_majority(&self, value: impl Fn(Member) -> u64 + Copy) -> u64 {
+        let reached = |side: &Voters| side.reached_by((side.members.len() / 2 + 1) as u8, value);
+        self.sides().map(reached).min().unwrap_or(0)
+    }
+
     /// Whether every voter `granted`.
     pub fn is_unanimous(&self, granted: impl Fn(Member) -> bool + Copy) -> bool {
         self.sides()

@@ -124,6 +124,13 @@ pub enum Body {
         /// The index of the entry that showed it.
         at: Index,
     },
+    /// The leader reports the range's clock. Sent under semantics 4 and later only.
+    Clock {
+        /// Milliseconds since the Unix epoch.
+        time_ms: u64,
+        /// The index of the leader's last entry at that time.
+        last: Index,
+    },
 }
 
 /// Entries for a follower.
@@ -224,6 +231,7 @@ impl Body {
             Self::Scrub { .. } => "scrub",
             Self::Digested { .. } => "digested",
             Self::Replace { .. } => "replace",
+            Self::Clock { .. } => "clock",
         }
     }
 }

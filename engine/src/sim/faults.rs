@@ -42,6 +42,8 @@ pub enum FaultKind {
     ClockJump,
     /// A wall clock runs fast or slow.
     ClockSkew,
+    /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
+    ClockStep,
     /// A machine loses its disk, and comes back as a new node.
     DiskSwap,
     /// Members, leaders or quorums change.
@@ -50,7 +52,7 @@ pub enum FaultKind {
 
 impl FaultKind {
     /// Every kind.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 20] = [
         Self::Loss,
         Self::Delay,
         Self::Duplicate,
@@ -68,6 +70,7 @@ impl FaultKind {
         Self::SlowDisk,
         Self::ClockJump,
         Self::ClockSkew,
+        Self::ClockStep,
         Self::DiskSwap,
         Self::Members,
     ];
@@ -92,6 +95,7 @@ impl FaultKind {
             Self::SlowDisk => "slow-disk",
             Self::ClockJump => "clock-jump",
             Self::ClockSkew => "clock-skew",
+            Self::ClockStep => "clock-step",
             Self::DiskSwap => "disk-swap",
             Self::Members => "members",
         }
@@ -105,7 +109,7 @@ impl FaultKind {
             Self::Pause => 1_500,
             Self::Crash | Self::Power | Self::DiskSwap | Self::Eio => 800,
             Self::Enospc | Self::SlowDisk => 1_200,
-            Self::ClockJump | Self::ClockSkew => 3_000,
+            Self::ClockJump | Self::ClockSkew | Self::ClockStep => 3_000,
             Self::BitRot | Self::StateRot | Self::Members => 100,
         }
     }
@@ -120,6 +124,8 @@ impl FaultKind {
         match self {
             Self::Power | Self::Crash | Self::Members => 4,
             Self::BitRot | Self::StateRot | Self::Eio | Self::Enospc => 1,
+            // These have a schedule of their own.
+            Self::ClockStep => 0,
             _ => 2,
         }
     }
@@ -155,6 +161,8 @@ pub struct Fault {
 const QUIET_MS: u64 = 600;
 /// The mean time from one fault to the next.
 const BETWEEN_MS: u64 = 600;
+/// The least time from the end of one step of clocks to the next, in which leaders forget what clocks showed before.
+const BETWEEN_STEPS_MS: u64 = 1_500;
 
 impl Fault {
     /// A schedule of faults of these kinds.
@@ -181,7 +189,27 @@ impl Fault {
             }
             at_ms += 1 + random.below(2 * BETWEEN_MS);
         }
+        if kinds.contains(&FaultKind::ClockStep) {
+            Self::add_clock_steps(&mut faults, seed, millis);
+        }
         faults
+    }
+
+    /// Adds steps of clocks, one after the other.
+    fn add_clock_steps(faults: &mut Vec<Self>, seed: u64, millis: u64) {
+        let (mut random, kind) = (Random::new(seed ^ 0xc10c), FaultKind::ClockStep);
+        let mut at_ms = QUIET_MS + random.below(2 * BETWEEN_STEPS_MS);
+        while at_ms < millis {
+            let for_ms = 50 + random.below(kind.most_ms());
+            let step = Self {
+                at_ms,
+                for_ms,
+                kind,
+                seed: random.next() >> 32,
+            };
+            faults.insert(faults.partition_point(|fault| fault.at_ms <= at_ms), step);
+            at_ms += for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
+        }
     }
 }
 

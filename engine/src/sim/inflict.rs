@@ -25,6 +25,7 @@ pub(super) enum Undo {
     Resume(usize, u64),
     Disk(usize),
     Drift(usize),
+    ClockStep,
     /// A machine with a damaged disk restarts, so that it reads its files.
     Reread(usize),
     Nothing,
@@ -109,6 +110,7 @@ impl Simulation {
                 self.drifts_ms.insert(place, drift_ms);
                 Some(Undo::Drift(place))
             }
+            FaultKind::ClockStep => self.step_clocks(random),
             FaultKind::DiskSwap => {
                 let is_whole = self.is_whole();
                 is_whole.then(|| {
@@ -141,6 +143,7 @@ impl Simulation {
             Some(Undo::Drift(place)) => {
                 self.drifts_ms.remove(&place);
             }
+            Some(Undo::ClockStep) => self.align_clocks(),
             Some(Undo::Reread(place)) => {
                 if self.machines[place].node.is_some() {
                     self.kill(place, CrashMode::ProcessKilled, 100);
@@ -317,6 +320,7 @@ impl Simulation {
         self.undo.clear();
         self.world.clear_up();
         self.drifts_ms.clear();
+        self.end_clock_steps();
         for place in 0..self.machines.len() {
             self.mend_disk(place);
             let machine = &mut self.machines[place];

@@ -7,6 +7,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::rot::Rot;
 use crate::command::Reply;
+use crate::command::is_step_back;
 use crate::ring::effect::{HardState, Record};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::range::Recovered;
@@ -218,7 +219,7 @@ impl Invariants {
                     let Some(before) = before else {
                         continue;
                     };
-                    if entry.time_ms < before_ms {
+                    if entry.time_ms < before_ms && !is_step_back(entry.payload()) {
                         wrong.push(format!(
                             "range {range}: time goes back in the log of {node} at {}",
                             entry.id()

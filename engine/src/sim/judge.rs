@@ -3,7 +3,6 @@
 use super::checkers::{
     Key, Op, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry, linearizable,
 };
-use super::faults::FaultKind;
 use super::invariants::Invariants;
 use super::keys::Kind;
 use super::machine::{Machine, poll_now};
@@ -16,8 +15,6 @@ use crate::sorted::{SortedMap, SortedSet};
 
 /// Choices that a search for an order may make.
 const BUDGET: u64 = 2_000_000;
-/// How far a key's expiry may be off, in microseconds, if no clock is tampered with.
-const TOLERANCE_US: u64 = 1_500_000;
 /// The client that reads everything in the end.
 const LAST_CLIENT: u32 = u32::MAX;
 
@@ -33,14 +30,6 @@ impl Simulation {
         let keys = self.clients.workload.keys();
         stale.retain(|read| keys.all[read.key as usize].1 != Kind::Fleeting);
         let verdict = linearizable::check(history, BUDGET);
-        let tampers = |fault: &super::Fault| {
-            matches!(fault.kind, FaultKind::ClockJump | FaultKind::ClockSkew)
-        };
-        let tolerance_us = if self.world.faults.iter().any(tampers) {
-            u64::MAX
-        } else {
-            TOLERANCE_US
-        };
         let mut wrong = Vec::new();
         if promises {
             wrong.extend(
@@ -50,7 +39,7 @@ impl Simulation {
             if let Verdict::Violation(violation) = &verdict {
                 wrong.push(violation.to_string());
             }
-            let faults = expiry::check(history, tolerance_us);
+            let faults = expiry::check(history, self.expected_clock());
             wrong.extend(faults.iter().map(|fault| {
                 let of = |op: usize| history.operations().get(op);
                 let (expiry::Fault::AliveAgain {

@@ -18,6 +18,7 @@
 mod apps;
 pub mod checkers;
 mod clients;
+mod clock_steps;
 mod digest;
 mod disk;
 mod faults;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::apps::Apps;
 use super::clients::Clients;
+use super::clock_steps::ClockSteps;
 use super::growth::Growth;
 use super::inflict::Undo;
 use super::machine::{Founding, Machine, contacts, poll_now};
@@ -58,6 +59,7 @@ pub struct Simulation {
     /// By how many milliseconds a second a machine's clock drifts.
     pub(super) drifts_ms: SortedMap<usize, i64>,
     last_drift_ms: u64,
+    pub(super) clock_steps: ClockSteps,
     /// The growth scenario, if the run has one.
     pub(super) growth: Option<Growth>,
 }
@@ -136,6 +138,7 @@ impl Simulation {
             inflicted: SortedMap::new(),
             drifts_ms: SortedMap::new(),
             last_drift_ms: 0,
+            clock_steps: ClockSteps::default(),
         };
         for fault in 0..simulation.world.faults.len() {
             let at_ms = simulation.world.faults[fault].at_ms;

@@ -69,7 +69,9 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             time_ms: match time_ms {
                 0 => self.runtime.wall_ms(),
                 time_ms => time_ms,
-            },
+            }
+            // Clocks may step back, and the archive's time may not.
+            .max(self.archive.feed.time_ms()),
         })
     }
 

@@ -78,7 +78,7 @@ impl<S: Storage, M: Machine> Commit<S, M> {
                     self.append_operation(range, state, LogOperation::Truncate(entry.index));
                 }
                 let position = self.log_record(&entry.record(range));
-                self.last_time_ms = self.last_time_ms.max(entry.time_ms);
+                self.last_time_ms = entry.time_ms;
                 state.hold(entry, position);
             }
             LogOperation::HardState(hard_state) => {

@@ -174,13 +174,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         &self,
         ranges: impl ExactSizeIterator<Item = RangeId>,
     ) -> Result<Option<(Standing, u64)>> {
-        let Some(standing) = self.local.standing(ranges) else {
+        let Some(standing) = self.local.standing(ranges, || self.now()) else {
             return Ok(None);
         };
         if let Some(ticket) = standing.ticket {
             self.store.finish_local(ticket).await?;
         }
-        let now_ms = self.runtime.wall_ms().max(standing.time_ms);
+        let now_ms = standing.time_ms;
         Ok(Some((standing, now_ms)))
     }
 

@@ -190,6 +190,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 .skip(1)
                 .for_each(|op| op.goes_on = is_all);
         }
+        if is_all && !all_scattered.is_empty() {
+            self.await_clocks(&ops).await;
+        }
         self.run_ops(ops, how, &mut replies).await;
         let mut replies = replies.into_iter().map(|reply| reply.unwrap_or(UNKNOWN));
         let first = out.len();

@@ -25,6 +25,7 @@ use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::store::RangeStore;
+use crate::sorted::SortedSet;
 use crate::turns::Turns;
 use crate::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
 
@@ -65,6 +66,8 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     pub(super) keeps_expired: AtomicBool,
     /// A sweep for expired keys is in progress.
     pub(super) is_sweeping: AtomicBool,
+    /// Ranges whose clocks are being stepped back.
+    pub(super) stepping_back: Mutex<SortedSet<RangeId>>,
     /// A proposal to join, or to complete an upgrade, is in progress.
     pub(super) is_updating_map: AtomicBool,
     /// When the ranges were last looked at, by the monotonic clock.
@@ -109,6 +112,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             serving: AtomicUsize::new(0),
             keeps_expired: AtomicBool::new(false),
             is_sweeping: AtomicBool::new(false),
+            stepping_back: Mutex::default(),
             is_updating_map: AtomicBool::new(false),
             looked_ms: AtomicU64::new(0),
             must_look: AtomicBool::new(false),

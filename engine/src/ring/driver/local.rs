@@ -5,11 +5,13 @@
 //! a cluster. A read needs no lock: it is valid if the range was under exclusive ownership throughout. Ticks grant
 //! ownership, and it is reclaimed when a replica has input to process.
 
+mod clock;
+
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{
-    AtomicU64,
+    AtomicBool, AtomicU64,
     Ordering::{AcqRel, Acquire, Relaxed},
 };
 use std::task::Poll;
@@ -52,8 +54,10 @@ struct Owned {
 struct Slot {
     /// Counts up when ownership is granted and when it is reclaimed: odd while the range is under exclusive ownership.
     turn: AtomicU64,
-    /// The time of its last entry.
+    /// The time of its clock when that was last read.
     time_ms: AtomicU64,
+    /// It has left the local path for a step back of its clock.
+    steps_back: AtomicBool,
     writes: AtomicU64,
     reads: AtomicU64,
 }
@@ -68,7 +72,7 @@ pub(super) struct Appended {
 /// The last entries of several ranges, all of them under exclusive ownership.
 pub(super) struct Standing {
     last: Vec<(RangeId, LogId)>,
-    /// The time of the newest of their last entries.
+    /// The time that all of their clocks show.
     pub(super) time_ms: u64,
     /// The ticket of the last append to any of them.
     pub(super) ticket: Option<Ticket>,
@@ -118,7 +122,8 @@ impl LocalPath {
         ) else {
             return;
         };
-        slot.time_ms.store(ownership.last_time_ms(), Relaxed);
+        slot.time_ms.store(ownership.time_ms(), Relaxed);
+        slot.steps_back.store(false, Relaxed);
         *place = Some(Owned {
             ownership,
             ticket: None,
@@ -127,10 +132,13 @@ impl LocalPath {
     }
 
     /// Ends the ownership of a range: nothing more is appended here.
-    fn give_up(&self, range: RangeId) -> Option<Owned> {
+    fn give_up(&self, range: RangeId, now: Now) -> Option<Owned> {
         let mut table = self.table.lock();
         let owned = table.get_mut(range as usize)?.take()?;
-        self.slots[range as usize].turn.fetch_add(1, AcqRel);
+        let slot = &self.slots[range as usize];
+        slot.steps_back
+            .store(owned.ownership.is_ahead(now), Relaxed);
+        slot.turn.fetch_add(1, AcqRel);
         Some(owned)
     }
 
@@ -163,22 +171,30 @@ impl LocalPath {
         Some(owned.ownership.last())
     }
 
-    /// The last entries of these ranges, if all are under exclusive ownership.
+    /// The last entries of these ranges, if all are under exclusive ownership and no clock has to step back.
     pub(super) fn standing(
         &self,
         ranges: impl ExactSizeIterator<Item = RangeId>,
+        now: impl FnOnce() -> Now,
     ) -> Option<Standing> {
-        let table = self.table.lock();
+        let mut table = self.table.lock();
+        let now = now();
         let mut standing = Standing {
             last: Vec::with_capacity(ranges.len()),
-            time_ms: 0,
+            time_ms: now.wall_ms,
             ticket: None,
         };
         for range in ranges {
             let owned = table.get(range as usize)?.as_ref()?;
+            if owned.ownership.is_ahead(now) {
+                return None;
+            }
             standing.last.push((range, owned.ownership.last()));
-            standing.time_ms = standing.time_ms.max(owned.ownership.last_time_ms());
+            standing.time_ms = standing.time_ms.max(owned.ownership.time_ms());
             standing.ticket = standing.ticket.max(owned.ticket);
+        }
+        for &(range, _) in &standing.last {
+            self.advance_clock(&mut table, range, standing.time_ms, now);
         }
         Some(standing)
     }
@@ -188,13 +204,6 @@ impl LocalPath {
         self.slots.get(range as usize).map_or((0, 0), |slot| {
             (slot.writes.load(Relaxed), slot.reads.load(Relaxed))
         })
-    }
-
-    /// Adjusts the clocks of all ranges under exclusive ownership; once a second.
-    pub(super) fn slew(&self, now: Now) {
-        for owned in self.table.lock().iter_mut().flatten() {
-            owned.ownership.slew(now);
-        }
     }
 }
 
@@ -212,7 +221,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// Returns a range to its replica, once everything that was logged is applied.
     pub(super) fn reclaim(self: &Arc<Self>, range: RangeId) {
-        let Some(Owned { ownership, ticket }) = self.local.give_up(range) else {
+        let Some(Owned { ownership, ticket }) = self.local.give_up(range, self.now()) else {
             return;
         };
         let this = Arc::clone(self);
@@ -248,6 +257,10 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return None;
         }
         let now = self.now();
+        if ops.iter().any(|op| clock::is_ahead(&table, op.range, now)) {
+            // The replicas hold these writes back until their clocks have stepped back.
+            return None;
+        }
         let mut places = Vec::with_capacity(ops.len());
         let entries = ops.iter_mut().enumerate().filter_map(|(place, op)| {
             if op.kind == Kind::Read {

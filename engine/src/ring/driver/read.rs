@@ -35,7 +35,7 @@ pub(super) enum Read {
     Answer(Reply),
     /// A key may have expired: the log's clock has to move forward first.
     Elapses,
-    /// The replica that was read is being replaced.
+    /// The replica that was read is being replaced, or a clock has just stepped back.
     Again,
 }
 
@@ -193,11 +193,10 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         has_elapsed: bool,
         streams: bool,
     ) -> Result<Read> {
-        let wall_ms = self.runtime.wall_ms();
         let at_least = strong_at.unwrap_or(0);
         let seen = self
             .store
-            .read_in(range, command, at_least, wall_ms, streams)
+            .read_in(range, command, at_least, || self.time_of(range), streams)
             .await?;
         let Some(seen) = seen else {
             return Ok(Read::Again);

@@ -4,13 +4,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::clients::Op;
 use super::inner::Inner;
 use super::options::Transport;
-use super::view::Consistency;
-use crate::command::Reply;
-use crate::ring::effect::{Input, Outcome};
-use crate::ring::ids::RangeId;
+use crate::ring::effect::Input;
 use crate::ring::node::NodeInput;
 use crate::{Runtime, Storage};
 
@@ -25,11 +21,8 @@ const LOOK: u64 = 4;
 const POLL: u64 = 4;
 /// Ticks between checks for late requests, expired keys and flushes.
 const UPKEEP: u64 = 10;
-/// Ticks between requests to join, and between adjustments of clocks: a second.
+/// Ticks between requests to join: a second.
 const JOIN: u64 = 40;
-
-/// Milliseconds until the next sweep, after one that was too early by the log's clock.
-const TOO_EARLY_MS: u64 = 1_000;
 
 /// Ticks until the driver is closed or dropped. One that has failed only keeps redirecting clients to other nodes.
 pub(super) async fn tick_forever<S: Storage, R: Runtime, T: Transport>(
@@ -60,6 +53,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         self.look_at_store();
         if tick.is_multiple_of(RANGES) {
             self.tick_ranges();
+            self.step_clocks_back();
         }
         if tick.is_multiple_of(LOOK) || self.must_look.load(SeqCst) {
             self.look();
@@ -73,7 +67,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             self.sweep();
         }
         if tick.is_multiple_of(JOIN) {
-            self.local.slew(self.now());
             self.update_map();
         }
         let scrub = (self.options.scrub_every.as_millis() / TICK.as_millis()).max(1) as u64;
@@ -127,66 +120,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             self.step(self.shard_of(range), |shard, now| {
                 shard.step(now, NodeInput::Range(range, Input::Scrub));
             });
-        }
-    }
-
-    /// Removes expired keys from the ranges led here.
-    fn sweep(self: &Arc<Self>) {
-        if self.keeps_expired.load(SeqCst) {
-            return;
-        }
-        let commands = self.store.db().machine();
-        let now_ms = self.runtime.wall_ms();
-        if !commands.may_have_expired(now_ms) || self.is_sweeping.swap(true, SeqCst) {
-            return;
-        }
-        commands.begin_sweep();
-        let this = Arc::clone(self);
-        self.run(async move {
-            for range in this.led() {
-                this.sweep_range(range, now_ms).await;
-            }
-            this.is_sweeping.store(false, SeqCst);
-        });
-    }
-
-    async fn sweep_range(self: &Arc<Self>, range: RangeId, now_ms: u64) {
-        let commands = self.store.db().machine();
-        loop {
-            let (payloads, next_ms) = match self.store.due(range, now_ms).await {
-                Ok(due) => due,
-                Err(error) => {
-                    tracing::warn!(%error, "could not look for expired keys");
-                    return commands.note_deadline(now_ms + TOO_EARLY_MS);
-                }
-            };
-            if let Some(next_ms) = next_ms {
-                commands.note_deadline(next_ms);
-            }
-            if payloads.is_empty() {
-                return;
-            }
-            let mut ops: Vec<Op<'_>> = payloads
-                .into_iter()
-                .map(|payload| Op::own(range, payload))
-                .collect();
-            let outcomes = self.ask(&mut ops, Consistency::default()).await;
-            let has_removed = |outcome: &Outcome| {
-                matches!(
-                    outcome,
-                    Outcome::Done {
-                        reply: Reply::Int(1..),
-                        ..
-                    }
-                )
-            };
-            if !outcomes.iter().all(has_removed) {
-                // By the log's clock they have not expired, or there is no leader any more.
-                return commands.note_deadline(now_ms + TOO_EARLY_MS);
-            }
-            if next_ms.is_none_or(|next_ms| next_ms > now_ms) {
-                return;
-            }
         }
     }
 }

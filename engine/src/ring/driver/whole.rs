@@ -38,10 +38,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             }
             Command::RandomKey => self.random_key(database).await,
             Command::ScanRange(range) => {
-                let now_ms = self.runtime.wall_ms();
-                self.store
-                    .in_order(range, &self.led(), database, now_ms)
-                    .await
+                let ranges = self.times_of(&self.led());
+                self.store.in_order(range, &ranges, database).await
             }
             Command::Explain { command, as_fields } => {
                 let command = command.clone().in_database(database);
@@ -134,12 +132,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             is_there
         });
         let (before, from) = ranges.split_at(first.unwrap_or(0));
-        let ranges = [from, before].concat();
-        let now_ms = self.runtime.wall_ms();
-        let key = self
-            .store
-            .key_of_rank(&ranges, database, rank, now_ms)
-            .await?;
+        let ranges = self.times_of(&[from, before].concat());
+        let key = self.store.key_of_rank(&ranges, database, rank).await?;
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 
@@ -170,7 +164,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         behind: Option<&[u8]>,
         most: usize,
     ) -> Result<Vec<(Bytes, Type)>> {
-        let now_ms = self.runtime.wall_ms();
+        let now_ms = self.time_of(range);
         self.store.keys(range, database, behind, most, now_ms).await
     }
 }

@@ -276,8 +276,10 @@ impl Node {
             self.throttle.charge(bytes.len());
         }
         let mut effects = std::mem::take(&mut self.effects);
+        let shares_clock = self.map().is_some_and(|map| map.semantics >= 4);
         if let Some(replica) = self.ranges.get_mut(&range) {
             let was_leader = replica.is_leader();
+            replica.share_clock(shares_clock);
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.touched.push(range);
@@ -385,6 +387,11 @@ impl Node {
     /// A range that it holds.
     pub fn range(&self, range: RangeId) -> Option<&Range> {
         self.ranges.get(&range)
+    }
+
+    /// The time of a range that it holds: see [`Range::read_clock`].
+    pub fn read_clock(&mut self, range: RangeId, now: Now) -> Option<u64> {
+        Some(self.ranges.get_mut(&range)?.read_clock(now))
     }
 
     /// The ranges that it holds, by number.

@@ -6,7 +6,7 @@
 //! order. Before anything else happens to the range, the driver returns the ownership, with everything that was logged
 //! applied.
 
-use super::clock::LogClock;
+use super::clock::{Reading, is_ahead};
 use super::{Range, Role};
 use crate::random::Random;
 use crate::ring::effect::Now;
@@ -19,7 +19,8 @@ pub struct Ownership {
     incarnation: LogId,
     last: LogId,
     last_time_ms: u64,
-    clock: LogClock,
+    /// The range's clock: the latest time that the host's wall clock has shown.
+    clock: Reading,
     random: Random,
 }
 
@@ -34,15 +35,27 @@ impl Ownership {
         self.last
     }
 
-    /// The time of the last entry, in milliseconds since the Unix epoch.
-    pub fn last_time_ms(&self) -> u64 {
-        self.last_time_ms
+    /// The range's time when its clock was last read, in milliseconds since the Unix epoch.
+    pub fn time_ms(&self) -> u64 {
+        self.clock.time_ms
+    }
+
+    /// Moves the range's clock forward to `time_ms`, unless it is later. Returns its time.
+    pub fn advance_clock(&mut self, time_ms: u64, now: Now) -> u64 {
+        self.clock = Reading::new(self.clock.time_ms.max(time_ms), now);
+        self.clock.time_ms
+    }
+
+    /// Whether the host's clock has stepped back. The range's has to follow before anything is written, and only its
+    /// replica can do that.
+    pub fn is_ahead(&self, now: Now) -> bool {
+        is_ahead(self.clock.time_ms, now.wall_ms)
     }
 
     /// The next entry, which has to be logged after those before it.
     pub fn next(&mut self, now: Now, content: Content) -> Entry {
         self.last.index += 1;
-        self.last_time_ms = self.clock.time_ms(now).max(self.last_time_ms);
+        self.last_time_ms = self.advance_clock(now.wall_ms, now);
         Entry {
             term: self.last.term,
             index: self.last.index,
@@ -50,11 +63,6 @@ impl Ownership {
             seed: self.random.next(),
             content,
         }
-    }
-
-    /// Moves the range's clock a little towards the host's; once a second, as a leader does.
-    pub fn slew(&mut self, now: Now) {
-        self.clock.slew(now, 0);
     }
 }
 
@@ -77,20 +85,20 @@ impl Range {
             && self.applied == last
             && self.appends.stored() == last.index
             && self.appends.outstanding_since_ms().is_none();
-        (goes_on && is_at_rest).then(|| Ownership {
+        (goes_on && is_at_rest && !self.is_clock_ahead(self.now)).then(|| Ownership {
             incarnation: self.me.incarnation,
             last,
             last_time_ms: self.log.last_time_ms(),
-            clock: leadership.clock,
+            clock: Reading::new(self.entry_time_ms(), self.now),
             random: Random::new(self.random.next()),
         })
     }
 
     /// Takes the ownership back: everything up to its last entry is applied.
     pub fn reclaim(&mut self, ownership: &Ownership) {
-        if let Role::Leader(leadership) = &mut self.role {
-            leadership.clock = ownership.clock;
-        }
+        // Reads may have moved the replica's own clock meanwhile.
+        let later = (self.clock).filter(|clock| clock.time_ms > ownership.clock.time_ms);
+        self.clock = later.or(Some(ownership.clock));
         if ownership.last == self.applied {
             return;
         }

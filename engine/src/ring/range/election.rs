@@ -380,6 +380,7 @@ impl Range {
             Body::Scrub { at } => self.take_scrub(at),
             Body::Digested { at, digest } => self.take_digest(from, at, digest),
             Body::Replace { at } => self.take_replace(at),
+            Body::Clock { time_ms, last } => self.take_clock(time_ms, last),
             Body::PreVote { .. }
             | Body::Vote { .. }
             | Body::Probe { .. }

@@ -499,6 +499,8 @@ impl Range {
         } = incoming.head;
         self.give_up_undecided();
         self.log = RangeLog::new(at, time_ms, vec![(configured_at, configuration)]);
+        // The clock may have stepped back in the entries that the snapshot replaces.
+        self.clock = None;
         self.appends.replace(at.index);
         self.unsecured_from = Index::MAX;
         self.state.void = false;

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
-use super::clock::LogClock;
 use super::reads::Rounds;
 use super::scrub::Findings;
 use super::snapshots::Outgoing;
+use super::voter_clocks::{FollowerClock, VoterClocks};
 use super::writes::Writes;
 use super::{Mutation, Range, Role};
 use crate::ring::effect::{Effect, Outcome};
@@ -22,7 +22,9 @@ pub(super) struct Leadership {
     /// The empty entry that began its term. Until that is committed, nothing is read strongly or changed (rule 3).
     pub began_at: Index,
     pub followers: SortedMap<NodeId, Follower>,
-    pub clock: LogClock,
+    pub clocks: VoterClocks,
+    /// Whether it has set the range's clock. Until then its entries repeat the time of the last one.
+    pub has_set_clock: bool,
     pub writes: Writes,
     pub rounds: Rounds,
     pub next_heartbeat_ms: u64,
@@ -72,6 +74,7 @@ pub(super) struct Follower {
     pub answered: Option<(u64, Index)>,
     /// Its clock minus this node's, in milliseconds.
     pub skew_ms: i64,
+    pub clock: FollowerClock,
 }
 
 /// How a follower is sent entries.
@@ -121,6 +124,7 @@ impl Follower {
             forgot_in: 0,
             answered: None,
             skew_ms: 0,
+            clock: FollowerClock::default(),
         }
     }
 
@@ -154,7 +158,8 @@ impl Range {
             since_ms: now_ms,
             began_at: last.index + 1,
             followers: SortedMap::new(),
-            clock: LogClock::begin(self.now, self.log.last_time_ms()),
+            clocks: VoterClocks::polling(now_ms + self.options.election_ms),
+            has_set_clock: false,
             writes: Writes::default(),
             rounds: Rounds::default(),
             next_heartbeat_ms: now_ms,
@@ -167,7 +172,10 @@ impl Range {
             out_since_ms: None,
         }));
         self.following = super::Following::new(None);
+        // Without reports from the leaders since, what this replica knows of the clock is out of date.
+        self.clock = self.clock.filter(|_| self.shares_clock);
         self.adopt_members();
+        self.review_clocks();
         self.append(Content::Empty);
         self.heartbeat();
         self.answer_own();
@@ -227,6 +235,7 @@ impl Range {
         } else if now_ms >= leadership.next_heartbeat_ms {
             self.regular_heartbeat();
         }
+        self.review_clocks();
         self.call_off_handover();
         self.leave_when_done();
         self.judge_copies();
@@ -416,8 +425,7 @@ impl Range {
 
     /// Once a second, hands leadership over if placement, the clocks or a full disk call for it.
     fn look_around(&mut self) {
-        let (now, skew_ms) = (self.now, self.options.skew_ms);
-        let now_ms = now.monotonic_ms;
+        let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.skew_ms);
         let last = self.log.last().index;
         let configuration = self.log.configuration().clone();
         let Role::Leader(leadership) = &mut self.role else {
@@ -428,7 +436,6 @@ impl Range {
         }
         leadership.next_look_ms = now_ms + 1000;
         let median = leadership.median_skew_ms();
-        leadership.clock.slew(now, median);
         if self.is_read_only {
             return self.hand_over_for_room();
         }

@@ -18,13 +18,14 @@ const TERMS_MOST: usize = 64;
 pub(super) struct RangeLog {
     /// The entry before the first that is held.
     before: LogId,
+    /// Its time, or that of a later entry which is applied.
+    before_time_ms: u64,
     entries: VecDeque<Arc<Entry>>,
     bytes: usize,
     /// Configurations and the indexes from which on they are in force, the oldest first; never empty.
     configurations: Vec<(Index, Configuration)>,
     /// Where terms began, the oldest first, as far back as is known.
     terms: Vec<LogId>,
-    last_time_ms: u64,
 }
 
 impl RangeLog {
@@ -35,11 +36,11 @@ impl RangeLog {
     ) -> Self {
         let mut log = Self {
             before,
+            before_time_ms: time_ms,
             entries: VecDeque::new(),
             bytes: 0,
             configurations,
             terms: Vec::new(),
-            last_time_ms: time_ms,
         };
         if log.configurations.is_empty() {
             log.configurations.push((0, Configuration::unknown()));
@@ -69,7 +70,8 @@ impl RangeLog {
 
     /// The time of the last entry.
     pub(super) fn last_time_ms(&self) -> u64 {
-        self.last_time_ms
+        let last = self.entries.back();
+        last.map_or(self.before_time_ms, |entry| entry.time_ms)
     }
 
     /// Bytes held, about.
@@ -124,7 +126,6 @@ impl RangeLog {
         debug_assert_eq!(entry.index, self.last().index + 1);
         self.note_term(entry.id());
         self.bytes += entry.bytes();
-        self.last_time_ms = self.last_time_ms.max(entry.time_ms);
         if let Some(configuration) = entry.configuration() {
             self.configurations.push((entry.index, configuration));
         }
@@ -140,9 +141,6 @@ impl RangeLog {
             .retain(|&(index, _)| index < from || index == 0);
         self.terms.retain(|began| began.index < from);
         self.note_term(self.last());
-        if let Some(last) = self.entries.back() {
-            self.last_time_ms = last.time_ms;
-        }
         cut
     }
 
@@ -152,7 +150,7 @@ impl RangeLog {
             && let Some(entry) = self.entries.pop_front()
         {
             self.bytes -= entry.bytes();
-            self.before = entry.id();
+            (self.before, self.before_time_ms) = (entry.id(), entry.time_ms);
         }
         let acting = self
             .configurations
@@ -165,7 +163,7 @@ impl RangeLog {
         self.forget_before(Index::MAX);
         self.before = last;
         self.note_term(last);
-        self.last_time_ms = self.last_time_ms.max(time_ms);
+        self.before_time_ms = time_ms;
     }
 
     /// The configuration in force: the newest, committed or not (rule 8).
@@ -266,6 +264,19 @@ mod tests {
         log.truncate(3);
         assert_eq!(log.configured_at(), 0);
         assert_eq!(log.last().index, 2);
+        assert_eq!(log.last_time_ms(), 20);
+    }
+
+    #[test]
+    fn a_step_back_that_is_cut_off_leaves_the_time_before_it() {
+        let mut log = log(&[1, 1]);
+        log.forget_before(3);
+        log.push(Arc::new(Entry {
+            time_ms: 5,
+            ..Entry::clone(&entry(1, 3))
+        }));
+        assert_eq!(log.last_time_ms(), 5);
+        log.truncate(3);
         assert_eq!(log.last_time_ms(), 20);
     }
 

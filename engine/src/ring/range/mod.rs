@@ -1,8 +1,9 @@
 //! One range: a replicated log and its members, as a replica that is stepped and does no I/O.
 //!
 //! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
-//! `leadership` and `replication` (the leader's side), `writes`, `reads`, `snapshots`, `change`, `clock`, `scrub`,
-//! `recover`, `read_only`; `alone` grants a driver exclusive ownership of a range with a single replica.
+//! `leadership` and `replication` (the leader's side), `writes`, `reads`, `snapshots`, `change`, `clock` and
+//! `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a range with a single
+//! replica.
 //!
 //! The replica is stepped with inputs and gathers log records; [`Range::flush`] hands them out after a batch of inputs,
 //! so that many writes are one append and one message to each follower.
@@ -26,6 +27,7 @@ mod replication;
 mod scrub;
 mod snapshots;
 mod undecided;
+mod voter_clocks;
 mod writes;
 
 use std::sync::Arc;
@@ -39,6 +41,7 @@ use super::trace::Event;
 use crate::random::Random;
 
 use appends::Appends;
+use clock::Reading;
 use election::Ballots;
 use follower::Following;
 use leadership::Leadership;
@@ -91,6 +94,10 @@ pub struct Range {
     options: Options,
     random: Random,
     now: Now,
+    /// The range's clock: as this replica keeps it, or as a leader last reported it.
+    clock: Option<Reading>,
+    /// Whether leaders report the clock, and may step it back.
+    shares_clock: bool,
 
     state: HardState,
     log: RangeLog,
@@ -203,6 +210,8 @@ impl Range {
             options,
             random,
             now: Now::default(),
+            clock: None,
+            shares_clock: false,
             state,
             log,
             appends: Appends::new(last),
@@ -258,8 +267,12 @@ impl Range {
             self.now = now;
             self.begin_waiting();
         }
-        self.now = now;
+        let before = std::mem::replace(&mut self.now, now);
         std::mem::swap(&mut self.out, out);
+        if before != now {
+            self.watch_own_clock(before);
+            self.advance_clock(now);
+        }
         act(self);
         std::mem::swap(&mut self.out, out);
     }
@@ -290,6 +303,7 @@ impl Range {
             } => self.propose(request, payload, at_least),
             Input::Read { request, level } => self.read(request, level),
             Input::Elapse { request } => self.elapse(request),
+            Input::StepBack(swept) => self.step_back(swept),
             Input::Applied { upto, replies } => self.note_applied(upto, replies),
             Input::Flushed { upto } => self.note_flushed(upto),
             Input::Change { request, change } => self.change(request, change),
@@ -539,6 +553,7 @@ impl Range {
         if let Some(next) = entry.configuration() {
             self.records_decide |= !next.decides_like(self.log.configuration());
         }
+        self.note_entry_time(entry.time_ms);
         self.record(Record::Entry(Arc::clone(&entry)));
         let configured = self.log.configured_at();
         self.log.push(entry);

@@ -27,6 +27,12 @@ pub enum Mutation {
     KeepDiverged,
     /// Rule 11: an entry's time is the host's clock.
     TrustWallClock,
+    /// Rule 11: the range's clock does not follow the steps of a majority.
+    IgnoreClockSteps,
+    /// Rule 11: the range's clock follows the steps of the leader's alone.
+    FollowOwnClock,
+    /// Rule 11: the clock steps back while expired keys are still there.
+    StepBackUnswept,
     /// Rule 12: after a restart everything in the log counts as committed.
     RunAhead,
     /// Rule 13: a snapshot is installed over what is there.
@@ -37,7 +43,7 @@ pub enum Mutation {
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 18] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -50,6 +56,9 @@ impl Mutation {
         Self::ForgetAmnesia,
         Self::KeepDiverged,
         Self::TrustWallClock,
+        Self::IgnoreClockSteps,
+        Self::FollowOwnClock,
+        Self::StepBackUnswept,
         Self::RunAhead,
         Self::MergeSnapshot,
         Self::SkipWakeUp,
@@ -69,7 +78,10 @@ impl Mutation {
             Self::ChangeAtOnce | Self::IgnoreIncarnation => 8,
             Self::ForgetAmnesia => 9,
             Self::KeepDiverged => 10,
-            Self::TrustWallClock => 11,
+            Self::TrustWallClock
+            | Self::IgnoreClockSteps
+            | Self::FollowOwnClock
+            | Self::StepBackUnswept => 11,
             Self::RunAhead => 12,
             Self::MergeSnapshot => 13,
         }

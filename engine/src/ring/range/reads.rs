@@ -343,6 +343,9 @@ impl Range {
         if let Err(refusal) = self.check_writable() {
             return self.reply(request, refusal);
         }
+        if self.polls_clocks() {
+            return self.reply(request, Outcome::Refused(Refusal::Busy));
+        }
         let last = self.log.last().index;
         // An entry that is new enough serves every such read.
         let is_new_enough = last > self.commit && self.log.last_time_ms() >= time_ms;

@@ -55,7 +55,7 @@ impl Range {
         }
     }
 
-    fn followers(&self) -> Vec<NodeId> {
+    pub(super) fn followers(&self) -> Vec<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return Vec::new();
         };
@@ -90,7 +90,9 @@ impl Range {
         };
         leadership.next_heartbeat_ms = next_ms;
         leadership.rounds.begin();
+        let round = leadership.rounds.newest();
         for node in self.followers() {
+            self.exchange_clocks(node, round);
             self.unstall(node);
             if self.follower(node).is_some_and(&must_hear) {
                 self.send_heartbeat(node);
@@ -255,6 +257,7 @@ impl Range {
         follower.applied = report.applied;
         follower.nonce = report.nonce;
         follower.skew_ms = report.wall_ms.wrapping_sub(wall_ms) as i64;
+        self.sample_clock(from.node, report);
         self.note_followers_store(from, report.is_read_only);
         if let Some(missing) = report.missing {
             self.take_missing(from.node, missing, report.nonce.is_some());

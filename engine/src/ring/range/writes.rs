@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::leadership::Leadership;
 use super::{Mutation, Range, Role};
-use crate::command::Reply;
+use crate::command::{Reply, removes_expired};
 use crate::ring::effect::{Invalid, Outcome, Refusal};
 use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{Index, LogId, RequestId};
@@ -56,7 +56,7 @@ impl Writes {
 
 impl Range {
     pub(super) fn propose(&mut self, request: RequestId, payload: Bytes, at_least: u8) {
-        if let Err(refusal) = self.may_propose(at_least) {
+        if let Err(refusal) = self.may_propose(&payload, at_least) {
             return self.reply(request, refusal);
         }
         let at = self.append(Content::Command(payload));
@@ -79,7 +79,7 @@ impl Range {
     }
 
     /// Checks everything for which a write can be refused, before it is appended.
-    fn may_propose(&self, at_least: u8) -> Result<(), Outcome> {
+    fn may_propose(&self, payload: &[u8], at_least: u8) -> Result<(), Outcome> {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
@@ -101,6 +101,9 @@ impl Range {
         }
         if !configuration.can_acknowledge(at_least, |member| self.reaches(leadership, member)) {
             return Err(Outcome::Refused(Refusal::TooFewReplicas));
+        }
+        if self.doubts_clock(self.now) && !removes_expired(payload) {
+            return Err(Outcome::Refused(Refusal::Busy));
         }
         Ok(())
     }

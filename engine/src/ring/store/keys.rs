@@ -86,38 +86,31 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(found)
     }
 
-    /// The reply of SCANRANGE for a database in these ranges.
+    /// The reply of SCANRANGE for a database in these ranges, each at its own time.
     ///
     /// # Errors
     /// Those of storage.
     pub async fn in_order(
         &self,
         keys: &KeyRange,
-        ranges: &[RangeId],
+        ranges: &[(RangeId, u64)],
         database: u8,
-        now_ms: u64,
     ) -> Result<Reply> {
-        keys_in_order(keys, homes(ranges, database), now_ms, |range| {
-            self.scan(range)
-        })
-        .await
+        keys_in_order(keys, homes(ranges, database), |range| self.scan(range)).await
     }
 
-    /// The live key of this rank, counted through the ranges one after the other; the last one if there are fewer.
+    /// The live key of this rank, counted through the ranges one after the other, each at its own time; the last one if
+    /// there are fewer.
     ///
     /// # Errors
     /// Those of storage.
     pub async fn key_of_rank(
         &self,
-        ranges: &[RangeId],
+        ranges: &[(RangeId, u64)],
         database: u8,
         rank: u64,
-        now_ms: u64,
     ) -> Result<Option<Bytes>> {
-        key_of_rank(homes(ranges, database), rank, now_ms, |range| {
-            self.scan(range)
-        })
-        .await
+        key_of_rank(homes(ranges, database), rank, |range| self.scan(range)).await
     }
 
     /// Scans all records, expired ones included.
@@ -127,9 +120,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 }
 
-fn homes(ranges: &[RangeId], database: u8) -> Vec<Home> {
-    let ranges = ranges.iter().filter_map(|&range| number_of(range).ok());
-    ranges.map(|range| Home { range, database }).collect()
+fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Home, u64)> {
+    let home = |&(range, now_ms): &(RangeId, u64)| {
+        let range = number_of(range).ok()?;
+        Some((Home { range, database }, now_ms))
+    };
+    ranges.iter().filter_map(home).collect()
 }
 
 /// The number of a range that has keys.

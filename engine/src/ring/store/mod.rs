@@ -28,6 +28,7 @@ mod snapshot;
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -38,7 +39,7 @@ use super::ids::{Index, LogId, META, NodeId, RangeId};
 use super::membership::{Configuration, Member};
 use super::range::Recovered;
 use crate::collection::Limits;
-use crate::command::{Commands, Reply, command_in};
+use crate::command::{Commands, Reply, command_in, is_step_back};
 use crate::db::{
     Applied, Counts, Db, LogOperation, Machine as _, Options, RangeSpan, Replacement,
     StoredHardState,
@@ -52,6 +53,7 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 pub use alone::{LocalEntry, LocalReplies};
 pub(super) use anew::anew_at;
 pub use backup::{BackedUp, Position, RangeBackup};
+pub use due::SweepCursor;
 pub use lost::LOST_WRITES;
 pub use members::Named;
 use overlay::Overlay;
@@ -83,6 +85,8 @@ struct Inner<S: Storage, R: Runtime> {
     /// The sizes of collections that new entries state.
     limits: Mutex<Limits>,
     read_ahead: prepare::ReadAhead,
+    /// Counts the steps back of ranges' clocks, each before it is applied.
+    steps_back: AtomicU64,
 }
 
 /// Appended records, to wait for until they are durable.
@@ -135,6 +139,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             waits: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
+            steps_back: AtomicU64::new(0),
         });
         Ok((Self { inner }, recovered?))
     }
@@ -221,6 +226,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             }
             let mut applying = core.begin_apply().await?;
             for entry in entries {
+                if is_step_back(entry.payload()) {
+                    self.inner.steps_back.fetch_add(1, SeqCst);
+                }
                 if let Some(reply) = applying.apply(range, entry).await? {
                     replies.push((entry.index, reply));
                 }

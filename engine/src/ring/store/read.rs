@@ -1,5 +1,7 @@
 //! Runs reads on applied state. The caller gives the time: the log's, not the clock's.
 
+use std::sync::atomic::Ordering::SeqCst;
+
 use super::{Overlay, RangeStore, invalid};
 use crate::collection::{Home, Type};
 use crate::command::{Command, Reads, Reply, Scope, State, apply, internal_key, is_alive};
@@ -32,9 +34,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(self.overlay().read(command, &scope).await?.0)
     }
 
-    /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `wall_ms` is
-    /// the clock's time (rule 11). `None` if it has not: the replica is being replaced. With `streams` the reply may
-    /// be a [`Reply::Long`].
+    /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `clock`
+    /// reads the range's clock (rule 11). `None` if the read has to be repeated: the replica is being replaced, or a
+    /// clock has just stepped back. With `streams` the reply may be a [`Reply::Long`].
     ///
     /// # Errors
     /// As [`RangeStore::read`]; `Invalid` if the range is not here.
@@ -43,23 +45,30 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         range: RangeId,
         command: &Command,
         at_least: Index,
-        wall_ms: u64,
+        clock: impl FnOnce() -> u64,
         streams: bool,
     ) -> Result<Option<Seen>> {
+        let steps_back = self.inner.steps_back.load(SeqCst);
         let mut overlay = self.overlay();
         // Read after the state was pinned, which may be older than this time, and not newer.
         let (applied, _) = self.db().core().ranges.applied(range)?;
-        if applied.index < at_least {
+        // The state before a step back has keys that would be alive by the time after it.
+        if applied.index < at_least || self.inner.steps_back.load(SeqCst) != steps_back {
             return Ok(None);
         }
         let mut scope = self.scope_of_read(command, applied.time_ms, streams);
         let (reply, reads) = overlay.read(command, &scope).await?;
+        let tells_time = tells_time(command);
+        let now_ms = match tells_time || reads.first_deadline_ms.is_some() {
+            true => clock(),
+            false => 0,
+        };
         let elapses = reads
             .first_deadline_ms
-            .is_some_and(|deadline_ms| deadline_ms <= wall_ms);
+            .is_some_and(|deadline_ms| deadline_ms <= now_ms);
         let mut later = None;
-        if elapses || (tells_time(command) && wall_ms > scope.now_ms) {
-            scope.now_ms = wall_ms;
+        if elapses || (tells_time && now_ms > scope.now_ms) {
+            scope.now_ms = now_ms;
             later = Some(overlay.read(command, &scope).await?.0);
         }
         Ok(Some(Seen {

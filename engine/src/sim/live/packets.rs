@@ -73,6 +73,7 @@ impl Reported {
                     *before = report.stored;
                     is_more || report.missing.is_some()
                 }
+                Body::Clock { .. } => false,
                 _ => true,
             },
             Said::Greeting | Said::Led(_) => false,
@@ -244,6 +245,7 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             vec![("at", at.to_string()), ("digest", format!("{digest:016x}"))]
         }
         Body::Probe { passed_on } => vec![("passedOn", passed_on.to_string())],
+        Body::Clock { time_ms, .. } => vec![("timeMs", time_ms.to_string())],
         Body::Handover | Body::Gone => Vec::new(),
     }
 }

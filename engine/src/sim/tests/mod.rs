@@ -1,4 +1,5 @@
 mod apps;
+mod clocks;
 mod grow;
 mod regressions;
 mod rows;

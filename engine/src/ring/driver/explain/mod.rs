@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         if path.is_looked_up() && self.is_here(range) {
             let record = internal_key(home_of(database, key), key);
             path.found = Some(self.store.db().explain_steps(&record).await?);
-            let scope = Scope::at(self.runtime.wall_ms(), 0);
+            let scope = Scope::at(self.time_of(range), 0);
             let read = |state: &mut State<'_>| {
                 state.select(database);
                 Layout::read(key, state)

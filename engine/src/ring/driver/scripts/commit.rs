@@ -131,7 +131,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let Some(error) = self.store.trouble() else {
             return Ok(None);
         };
-        let (progress, payloads) = self.run_batch(batch, self.runtime.wall_ms()).await?;
+        let (progress, payloads) = self.run_batch(batch, self.latest_time()).await?;
         if payloads.is_empty() {
             Ok(Some(progress))
         } else {
@@ -139,7 +139,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 
-    /// `None` if something that the scripts have read has changed, or this node's replica is not up to date.
+    /// `None` if something that the scripts have read has changed, or this node's replica or its clock is not up to
+    /// date.
     async fn try_in_range(
         self: &Arc<Self>,
         batch: Batch<'_>,
@@ -173,6 +174,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 return Ok(None);
             };
         }
+        if self.doubts_clock(range) {
+            return Ok(None);
+        }
         let (applied, _) = self
             .store
             .db()
@@ -181,7 +185,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             .applied(range)
             .map_err(|_| NO_LEADER)?;
         let (progress, mut payloads) = self
-            .run_batch(batch, self.runtime.wall_ms().max(applied.time_ms))
+            .run_batch(batch, self.time_of(range).max(applied.time_ms))
             .await?;
         let replicas = batch.jobs.iter().map(|job| job.how.w).max().unwrap_or(0);
         let holds = match payloads.remove(&range) {

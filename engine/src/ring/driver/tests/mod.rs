@@ -4,6 +4,7 @@ mod alone;
 mod atomic;
 mod backup;
 mod blocking;
+mod clock;
 mod cluster;
 mod explain;
 mod full_disk;
@@ -159,8 +160,11 @@ impl Cluster {
 
     /// Starts a node on a machine as it is.
     fn boot(&mut self, place: usize, start: Start) {
+        self.boot_in(self.runtime.process(), place, start);
+    }
+
+    fn boot_in(&mut self, process: TestRuntime, place: usize, start: Start) {
         let options = self.options(place, start);
-        let process = self.runtime.process();
         let storage = self.machines[place].storage.clone();
         let wire = self.wire.clone();
         let opening = async {

@@ -66,6 +66,10 @@ fn every_broken_rule_is_noticed_by_walks() {
         Mutation::NeverStepDown,
         Mutation::ReadUnconfirmed,
         Mutation::CommitOlderTerms,
+        // These show only in keys that expire, which the simulator has.
+        Mutation::IgnoreClockSteps,
+        Mutation::FollowOwnClock,
+        Mutation::StepBackUnswept,
     ];
     let mutations = Mutation::ALL
         .iter()

@@ -215,7 +215,7 @@ fn a_copy_that_was_destroyed_stays_so() {
     let read = Command::Get(key(8, 1));
     assert!(
         process
-            .do_(process.store.read_in(8, &read, 0, NOW_MS, false))
+            .do_(process.store.read_in(8, &read, 0, || NOW_MS, false))
             .is_err()
     );
     assert_eq!(process.store.dbsize(), 1);

@@ -3,6 +3,7 @@
 use super::*;
 use crate::command::Deadline;
 use crate::ring::store::LOST_WRITES;
+use crate::ring::store::SweepCursor;
 use crate::storage::faulty::{Fault, OpKind, When};
 
 fn expiring(range: RangeId, index: u64, at_ms: u64) -> Arc<Entry> {
@@ -66,7 +67,11 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
         Reply::Bulk(Bytes::from_static(b"short"))
     );
     assert_eq!(read(NOW_MS + 500), Reply::Null);
-    let expired = |now_ms| process.do_(process.store.due(6, now_ms)).unwrap().0.pop();
+    let expired = |now_ms| {
+        let mut cursor = SweepCursor::default();
+        let due = process.do_(process.store.due(6, &mut cursor, now_ms));
+        due.unwrap().0.pop()
+    };
     assert_eq!(expired(NOW_MS + 499), None);
     let keys = |now_ms| {
         process
@@ -86,6 +91,24 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
     process.commit(6, &[removal]);
     assert_eq!(process.store.dbsize(), 1);
     assert_eq!(expired(NOW_MS + 600), None);
+}
+
+/// Starting each batch at the first deadline means walking over the tombstones of all batches before it.
+#[test]
+fn a_sweep_never_looks_at_a_deadline_twice() {
+    let process = Process::with(&[6]);
+    let deadline_ms = |index| NOW_MS + 500 + index / 1_000;
+    let entries = (1..1_200).map(|index| expiring(6, index, deadline_ms(index)));
+    process.commit(6, &entries.collect::<Vec<_>>());
+    let batches = |from_ms| {
+        let mut cursor = SweepCursor::from_deadline(from_ms);
+        let next = || {
+            let due = process.do_(process.store.due(6, &mut cursor, NOW_MS + 600));
+            due.unwrap().0.pop()
+        };
+        std::iter::from_fn(next).take(10).count()
+    };
+    assert_eq!([500, 501, 502].map(|ms| batches(NOW_MS + ms)), [3, 1, 0]);
 }
 
 #[test]

@@ -2,10 +2,13 @@
 //!
 //! Only keys that are ever written with a time to live are judged, and only by single reads and writes.
 //! That an expired key stays gone follows from the order of operations alone. The time of expiry
-//! depends on the ring's clocks, which may be skewed: the caller says by how much.
+//! depends on the ring's clocks, which may be skewed and stepped: the caller says by how much, and when.
 
+mod clock;
 #[cfg(test)]
 mod tests;
+
+pub use clock::{Clock, Step};
 
 use super::history::{History, Key, NEVER, Op, OpId, Reply, Ttl, Value};
 use crate::sorted::SortedMap;
@@ -66,15 +69,14 @@ struct Track {
     reads: Vec<(OpId, Sight)>,
 }
 
-/// Finds faults. Clocks may differ from virtual time by `tolerance_us`, delays of ticks included; with
-/// `u64::MAX` only [`Fault::AliveAgain`] is looked for.
-pub fn check(history: &History, tolerance_us: u64) -> Vec<Fault> {
+/// Finds faults. With a tolerance of `u64::MAX` only [`Fault::AliveAgain`] is looked for.
+pub fn check(history: &History, clock: Clock<'_>) -> Vec<Fault> {
     let mut faults = Vec::new();
     for (key, mut track) in gather(history) {
         if track.expires {
             track.credit_reads(history);
             track.find_alive_again(history, key, &mut faults);
-            track.find_mistimed(history, key, tolerance_us, &mut faults);
+            track.find_mistimed(history, key, clock, &mut faults);
         }
     }
     faults
@@ -194,7 +196,7 @@ impl Track {
         &self,
         history: &History,
         key: Key,
-        tolerance_us: u64,
+        clock: Clock<'_>,
         faults: &mut Vec<Fault>,
     ) {
         let ops = history.operations();
@@ -210,9 +212,12 @@ impl Track {
                         .filter(|write| write.value == Some(value));
                     let over = |write: &Write| {
                         let end = ops[write.op].reply().and(ops[write.op].returned_at);
-                        let deadline = end.zip(write.life_us);
-                        let deadline = deadline.map(|(end, life)| end.saturating_add(life));
-                        deadline.is_some_and(|at| read.invoked_at > at.saturating_add(tolerance_us))
+                        end.zip(write.life_us).is_some_and(|(end, life)| {
+                            let (_, written) = clock.between(ops[write.op].invoked_at, end);
+                            let until = read.returned_at.unwrap_or(u64::MAX);
+                            let (now, _) = clock.between(read.invoked_at, until);
+                            clock.is_later(now, written + i128::from(life))
+                        })
                     };
                     if let Some(first) = writers.next()
                         && over(first)
@@ -227,7 +232,7 @@ impl Track {
                     }
                 }
                 Sight::Gone => {
-                    if let Some(write) = self.still_due(history, id, tolerance_us) {
+                    if let Some(write) = self.still_due(history, id, clock) {
                         faults.push(Fault::Vanished {
                             key,
                             write,
@@ -240,7 +245,7 @@ impl Track {
     }
 
     /// A write that the read `gone` should have returned.
-    fn still_due(&self, history: &History, gone: OpId, tolerance_us: u64) -> Option<OpId> {
+    fn still_due(&self, history: &History, gone: OpId, clock: Clock<'_>) -> Option<OpId> {
         let ops = history.operations();
         let read = &ops[gone];
         let known = self.writes.iter().filter(|write| write.by < read.invoked);
@@ -249,10 +254,13 @@ impl Track {
         let replaced = self.writes.iter().any(|write| {
             write.op != last.op && write.by > last.invoked && write.invoked < read.returned
         });
-        let deadline = ops[last.op]
-            .invoked_at
-            .saturating_add(last.life_us.unwrap_or(u64::MAX));
-        let due = read.returned_at?.saturating_add(tolerance_us) < deadline;
+        // From the write to the read: a key that has expired at any moment stays gone.
+        let began = ops[last.op].invoked_at;
+        let (written, _) = clock.between(began, ops[last.op].returned_at.unwrap_or(u64::MAX));
+        let (_, latest) = clock.between(began, read.returned_at?);
+        let life = last.life_us.unwrap_or(u64::MAX);
+        let due =
+            clock.tolerance_us != u64::MAX && clock.is_later(written + i128::from(life), latest);
         (last.value.is_some() && !replaced && due).then_some(last.op)
     }
 }

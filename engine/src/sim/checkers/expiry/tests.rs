@@ -24,12 +24,19 @@ fn ttl(from: u64, to: u64, left: Ttl) -> Line {
     ok(from, to, Op::Ttl(0), Reply::Ttl(left))
 }
 
+fn steady(tolerance_us: u64) -> Clock<'static> {
+    Clock {
+        steps: &[],
+        tolerance_us,
+    }
+}
+
 fn faults(lines: Vec<Line>) -> Vec<Fault> {
-    check(&history(lines), MS)
+    check(&history(lines), steady(MS))
 }
 
 fn alive_again(lines: Vec<Line>) -> Vec<(OpId, OpId)> {
-    let faults = check(&history(lines), u64::MAX);
+    let faults = check(&history(lines), steady(u64::MAX));
     let ops = |fault| match fault {
         Fault::AliveAgain {
             key: 0,
@@ -165,4 +172,38 @@ fn a_value_set_to_stay_does_not_expire() {
 fn keys_without_a_time_to_live_are_not_judged_here() {
     let lines = vec![set(0, 1, 0, 5), get(2, 3, 0, None), get(4, 5, 0, Some(5))];
     assert_eq!(faults(lines), []);
+}
+
+#[test]
+fn deadlines_are_judged_by_the_clock_after_its_steps() {
+    let count = |at_us, offset_us, read: Line| {
+        let steps = &[Step {
+            at_us,
+            followed_us: at_us,
+            offset_us,
+        }];
+        let write = ok(10 * MS, 11 * MS, expiring(5), Reply::Done);
+        check(
+            &history(vec![write, read]),
+            Clock {
+                steps,
+                ..steady(MS)
+            },
+        )
+        .len()
+    };
+    let read = |at_ms, value: Option<u64>| {
+        let reply = Reply::Value(value.map(Value::Register));
+        ok(at_ms * MS, at_ms * MS + 1, Op::Get(0), reply)
+    };
+    let hour_us = 3_600_000_000;
+    // A step before the write changes nothing.
+    for offset_us in [hour_us, -hour_us] {
+        assert_eq!(count(MS, offset_us, read(15, None)), 1);
+        assert_eq!(count(MS, offset_us, read(30, Some(5))), 1);
+    }
+    // One after it shortens or lengthens the key's life.
+    assert_eq!(count(12 * MS, hour_us, read(15, None)), 0);
+    assert_eq!(count(12 * MS, hour_us, read(15, Some(5))), 1);
+    assert_eq!(count(12 * MS, -hour_us, read(30, Some(5))), 0);
 }

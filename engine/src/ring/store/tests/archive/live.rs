@@ -3,6 +3,7 @@
 use super::*;
 use crate::archive::aof::{Kind, names};
 use crate::db::{Began, Busy};
+use crate::ring::store::SweepCursor;
 
 #[test]
 fn the_archive_has_what_the_store_has() {
@@ -53,6 +54,22 @@ fn times_only_grow_and_are_those_of_the_entries() {
 }
 
 #[test]
+fn a_base_after_a_step_back_is_not_older_than_the_files_before_it() {
+    let mut store = Archiving::new();
+    store.set(0, 1, b"before");
+    store.settle();
+    let newest_s = store.process.runtime.wall_ms() / 1000 - 3;
+    store.process.runtime.skew_wall(-3_600_000);
+    store.set(0, 2, b"after");
+    store.rewrite();
+    store.set(0, 3, b"after");
+    store.check();
+    let files = store.files();
+    assert!(files.manifest.base.unwrap().time >= Some(newest_s));
+    assert!(files.times.iter().all(|&time_s| time_s >= newest_s));
+}
+
+#[test]
 fn commands_that_compute_are_archived_as_what_they_came_to() {
     let mut store = Archiving::new();
     let counter = key(RANGES[0], 1);
@@ -84,9 +101,11 @@ fn expired_keys_are_deleted_in_the_archive() {
     store.set(0, 2, b"stays");
     store.sleep(Duration::from_millis(600));
     let now_ms = store.process.runtime.wall_ms();
-    let due = store
-        .process
-        .do_(store.process.store.due(RANGES[0], now_ms));
+    let due = store.process.do_(store.process.store.due(
+        RANGES[0],
+        &mut SweepCursor::default(),
+        now_ms,
+    ));
     let (payload, _) = due.unwrap();
     store.index[0] += 1;
     let mut expiry = store.entry(0, &Command::DbSize);
