@@ -27,6 +27,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let from_ms = commands.begin_sweep();
         let this = Arc::clone(self);
         self.run(async move {
+            // An atomic batch notes its deadlines before it is visible, and no later sweep would look for them. An
+            // error here stops the node.
+            drop(this.store.db().core().begin_apply().await);
             for range in this.led() {
                 if let Some(next_ms) = this.sweep_range(range, from_ms).await {
                     this.store.db().machine().note_deadline(next_ms);
