@@ -1,5 +1,6 @@
 # The steps of `tests/all`, in order: name, seconds allowed, what it needs besides Rust (tests/needs.sh), command.
-# A command that ends with 77 was skipped; the last line that it printed says why.
+# A command that ends with 77 was skipped; the last line that it printed says why. A single test that is skipped
+# prints `SKIPPED name: why` (docs/testing.md).
 # shellcheck shell=bash disable=SC2034,SC2046
 
 FAST=(
@@ -140,7 +141,7 @@ deny() {
   if cargo deny fetch db; then
     cargo deny check --disable-fetch advisories
   else
-    echo "the list of known holes cannot be fetched here: advisories were not checked"
+    echo "SKIPPED advisories: their database cannot be fetched here"
   fi
 }
 

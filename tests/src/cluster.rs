@@ -329,6 +329,12 @@ impl Cluster {
         options.in_cluster().port(self.nodes[number].port)
     }
 
+    /// What a node that runs answers at `/readyz`.
+    pub fn readiness(&self, number: usize) -> io::Result<String> {
+        let server = self.nodes[number].server.as_ref();
+        server.ok_or(io::ErrorKind::NotConnected)?.readiness()
+    }
+
     /// What a node says of the cluster.
     pub fn status(&self, number: usize) -> io::Result<Value> {
         self.ring(number, &["RING", "STATUS"])

@@ -11,6 +11,7 @@ pub mod network;
 pub mod process;
 pub mod redis;
 pub mod server;
+mod skip;
 pub mod source;
 #[cfg(test)]
 mod tidy;
@@ -19,3 +20,4 @@ pub use client::{Client, Reply};
 pub use cluster::{Cluster, ClusterOptions};
 pub use redis::RedisServer;
 pub use server::{Server, ServerOptions};
+pub use skip::skip;

@@ -19,7 +19,7 @@ pub enum Place {
     Inside,
     /// It has been run again in namespaces, to its end, and has passed: nothing is left to do.
     Done,
-    /// There are none to be had here, and why.
+    /// There are none to be had here. The reason is for [`skip`](crate::skip).
     Outside(String),
 }
 
@@ -33,19 +33,26 @@ pub fn enter(test: &str) -> io::Result<Place> {
         return Ok(Place::Outside(format!("{WITHOUT} is set")));
     }
     let Some(mut unshare) = namespaces() else {
-        return Ok(Place::Outside("unshare can make none here".into()));
+        return Ok(Place::Outside(
+            "unshare cannot create namespaces here".into(),
+        ));
     };
-    let status = unshare
+    let output = unshare
         .arg(env::current_exe()?)
         .args(["--exact", test, "--include-ignored", "--nocapture"])
         .env(INSIDE, "1")
         .env("TRILITH_BIN", binary()?)
         .stdin(Stdio::null())
-        .status()?;
-    if status.success() {
-        return Ok(Place::Done);
-    }
-    let text = format!("{test} in namespaces ended with {status}");
+        .stderr(Stdio::inherit())
+        .output()?;
+    // Indented, or `tests/all` would count the test twice.
+    let printed = String::from_utf8_lossy(&output.stdout);
+    printed.lines().for_each(|line| println!("    {line}"));
+    let text = match output.status {
+        status if !status.success() => format!("{test} in namespaces ended with {status}"),
+        _ if printed.contains("running 0 tests") => format!("there is no test named {test}"),
+        _ => return Ok(Place::Done),
+    };
     Err(io::Error::other(text))
 }
 

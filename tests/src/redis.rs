@@ -1,14 +1,15 @@
 //! The system's redis-server as a child process, which never outlives its handle, and the tools that come with it.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::cluster::await_some;
-use crate::{Client, Reply};
+use crate::{Client, Reply, skip};
 
 /// How long it may take to start and to load what is there.
 const START: Duration = Duration::from_secs(60);
@@ -93,22 +94,37 @@ impl Drop for RedisServer {
     }
 }
 
-/// Redis's version, as major and minor number; `None`, which is said, where redis-server or one of the tools that check
-/// its files is not installed.
+/// Redis's version, as major and minor number. `None` if redis-server or one of the tools that check its files is not
+/// installed; the test is then reported as skipped.
 pub fn version() -> Option<(u32, u32)> {
-    for tool in ["redis-check-rdb", "redis-check-aof", "redis-server"] {
-        if Command::new(tool).arg("--version").output().is_err() {
-            // Not by a macro, whose output the test harness would keep to itself.
-            let _ = writeln!(io::stderr(), "SKIPPED: {tool} is not installed");
-            return None;
-        }
+    installed_version().map_err(skip).ok()
+}
+
+/// Whether the installed Redis has one of these versions. If not, the test is reported as skipped.
+pub fn has_version(wanted: impl RangeBounds<(u32, u32)>) -> bool {
+    let Some((major, minor)) = version() else {
+        return false;
+    };
+    let is_wanted = wanted.contains(&(major, minor));
+    if !is_wanted {
+        skip(format!(
+            "it does not work with redis-server {major}.{minor}"
+        ));
     }
-    let output = Command::new("redis-server")
-        .arg("--version")
-        .output()
-        .ok()?;
-    let text = String::from_utf8_lossy(&output.stdout).into_owned();
-    let (_, numbers) = text.split_once("v=")?;
-    let mut numbers = numbers.split(['.', ' ']).map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    is_wanted
+}
+
+fn installed_version() -> Result<(u32, u32), String> {
+    let ask = |tool: &str| {
+        let output = Command::new(tool).arg("--version").output();
+        output.map_err(|_| format!("{tool} is not installed"))
+    };
+    ask("redis-check-rdb")?;
+    ask("redis-check-aof")?;
+    let text = String::from_utf8_lossy(&ask("redis-server")?.stdout).into_owned();
+    let parsed = text.split_once("v=").and_then(|(_, numbers)| {
+        let mut numbers = numbers.split(['.', ' ']).map(str::parse);
+        Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    });
+    parsed.ok_or_else(|| "redis-server reports no version".to_owned())
 }

@@ -4,8 +4,8 @@
 //! in `TRILITH_BIN`, else the one that cargo builds in this workspace.
 
 use std::fs::File;
-use std::io;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
+use std::io::{self, Read, Write};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
@@ -222,6 +222,22 @@ impl Server {
     /// Where it speaks HTTP.
     pub fn http_address(&self) -> SocketAddr {
         self.http
+    }
+
+    /// The body of its response to `/readyz`: `ready`, or the reason why not.
+    pub fn readiness(&self) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.http)?;
+        stream
+            .write_all(b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+        match head.starts_with("HTTP/1.1 200") == (body == "ready\n") {
+            true => Ok(body.trim().to_owned()),
+            false => Err(io::Error::other(format!(
+                "status and body disagree: {response}"
+            ))),
+        }
     }
 
     /// The process's id.

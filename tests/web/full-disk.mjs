@@ -4,6 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { skip } from './skip.mjs';
 
 const MOUNTED = 'mount -t tmpfs -o size=8m tmpfs "$0" && exec "$@"';
 const CHILD = fileURLToPath(new URL('full-disk-child.mjs', import.meta.url));
@@ -18,7 +19,7 @@ export const a_store_on_a_full_disk_is_read_deleted_from_closed_and_opened = asy
   const folder = await mkdtemp(path.join(tmpdir(), 'trilith-full-'));
   try {
     const flags = unshare(folder);
-    if (!flags) return 'SKIPPED: no file system can be mounted here';
+    if (!flags) return skip('no file system can be mounted here');
     const given = [...flags, 'sh', '-c', MOUNTED, folder, process.execPath, CHILD, folder];
     const running = spawn('unshare', given, { stdio: ['ignore', 'pipe', 'pipe'] });
     let said = '';

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { NodeFiles } from '../../web/dist/host/node-fs.js';
+import { skip } from './skip.mjs';
 
 const program = process.env.TRILITH_BIN ?? fileURLToPath(new URL('../../target/debug/trilith', import.meta.url));
 const script = fileURLToPath(new URL('lock-child.mjs', import.meta.url));
@@ -148,7 +149,7 @@ export const of_several_that_start_at_once_one_gets_in = async () => {
 };
 
 export const containers_keep_each_other_out = async () => {
-  if (spawnSync(CONTAINER[0], [...CONTAINER.slice(1), 'true']).status !== 0) return 'SKIPPED: there are no namespaces to be had here';
+  if (spawnSync(CONTAINER[0], [...CONTAINER.slice(1), 'true']).status !== 0) return skip('unshare cannot create namespaces here');
   const contained = (folder) => start([...CONTAINER, process.execPath, script, folder, files]);
   const withoutLock = (folder) => start([...CONTAINER, 'env', 'PATH=', process.execPath, script, folder, files]);
   await keepsOut(contained, holders.native);

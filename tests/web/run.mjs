@@ -12,6 +12,7 @@ import * as nodeTests from './node.mjs';
 import * as portTests from './ports.mjs';
 import * as readmeTests from './readme.mjs';
 import * as releasedTests from './released.mjs';
+import { Skipped } from './skip.mjs';
 import * as tabsTests from './tabs.mjs';
 import * as traceTests from './traces.mjs';
 
@@ -19,6 +20,7 @@ const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
 const LIMIT_MS = 120_000;
 let passed = 0;
+let skipped = 0;
 const failures = [];
 
 const limited = (promise) => {
@@ -34,6 +36,11 @@ const run = async (name, test) => {
   const begun = performance.now();
   try {
     const said = await limited(test());
+    if (said instanceof Skipped) {
+      console.log(`SKIPPED ${name}: ${said.why}`);
+      skipped += 1;
+      return;
+    }
     console.log(`test ${name} ... ok, ${Math.round(performance.now() - begun)} ms${said ? `: ${said}` : ''}`);
     passed += 1;
   } catch (error) {
@@ -63,5 +70,5 @@ for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...po
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
 
-console.log(`test result: ${failures.length ? 'FAILED' : 'ok'}. ${passed} passed; ${failures.length} failed`);
-process.exitCode = failures.length || passed === 0 ? 1 : 0;
+console.log(`test result: ${failures.length ? 'FAILED' : 'ok'}. ${passed} passed; ${failures.length} failed; ${skipped} skipped`);
+process.exitCode = failures.length || passed + skipped === 0 ? 1 : 0;

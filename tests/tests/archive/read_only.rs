@@ -1,11 +1,12 @@
 //! A node's directory on a file system that cannot be written to.
 
-use std::io::{self, Write};
+use std::io;
 use std::path::Path;
 use std::process::{Command, Output};
 
 use trilith::random::Random;
 use trilith_tests::server::binary;
+use trilith_tests::skip;
 
 use crate::files::{encoded, folder_of, served, succeeds, text};
 use crate::keys::{assert_same, random_pairs};
@@ -33,7 +34,7 @@ fn trilith_over(directory: &Path, arguments: &[&str]) -> io::Result<Option<Outpu
             Ok(Some(output))
         }
         _ => {
-            let _ = writeln!(io::stderr(), "SKIPPED: nothing can be mounted here");
+            skip("nothing can be mounted here");
             Ok(None)
         }
     }

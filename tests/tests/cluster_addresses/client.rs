@@ -5,7 +5,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::process::{Command, Stdio};
 
-use trilith_tests::{Client, Reply};
+use trilith_tests::{Client, Reply, skip};
 
 const KEYS: usize = 200;
 
@@ -59,7 +59,7 @@ pub fn redis_cli_follows(published: [SocketAddr; 3]) {
             .stdout(Stdio::piped())
             .spawn();
         let Ok(mut cli) = started else {
-            return println!("SKIPPED, there is no redis-cli");
+            return skip("redis-cli is not installed");
         };
         let gets = (0..KEYS).map(|key| format!("get key:{key}\n"));
         let commands = format!("cluster slots\n{}", gets.collect::<String>());

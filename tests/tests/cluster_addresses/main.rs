@@ -9,6 +9,7 @@ mod packaging;
 
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter};
+use trilith_tests::skip;
 
 use nodes::{Nodes, PATIENCE};
 use packaging::{Setting, compose, stateful_set};
@@ -18,7 +19,7 @@ fn in_namespaces(name: &str, test: impl FnOnce()) {
     match enter(name).unwrap() {
         Place::Inside => test(),
         Place::Done => {}
-        Place::Outside(why) => println!("SKIPPED, there are no machines for it: {why}"),
+        Place::Outside(why) => skip(why),
     }
 }
 

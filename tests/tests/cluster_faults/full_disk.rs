@@ -2,14 +2,13 @@
 //! there is room.
 
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::net::TcpStream;
+use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
-use trilith_tests::{ClusterOptions, Reply, Server, ServerOptions};
+use trilith_tests::{ClusterOptions, Reply, ServerOptions, skip};
 
 use crate::trial::{Trial, all_keys};
 use crate::turn::Turn;
@@ -77,7 +76,7 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
     const TEST: &str = "full_disk::a_full_disk_is_told_while_writes_are_still_taken";
     match enter(TEST).unwrap() {
         Place::Done => return,
-        Place::Outside(why) => return println!("SKIPPED, as a small disk takes a mount: {why}"),
+        Place::Outside(why) => return skip(why),
         Place::Inside => {}
     }
     let directory = tempfile::tempdir().unwrap();
@@ -88,12 +87,12 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
     let options = ServerOptions::default().arguments(["--appendonly", "no", "--save", ""]);
     let server = options.start(&data).unwrap();
     let mut client = server.connect().unwrap();
-    assert_eq!(ready(&server), "ready");
+    assert_eq!(server.readiness().unwrap(), "ready");
 
     let ballast = data.join("ballast");
     fill(&ballast);
     let told = await_some("a full disk", NOTICED_WITHIN, || {
-        Some(ready(&server)).filter(|told| told != "ready")
+        Some(server.readiness().unwrap()).filter(|told| told != "ready")
     });
     let told = told.unwrap();
     assert!(
@@ -108,19 +107,8 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
     assert!(info.contains("disk_full:1\r\nread_only:0\r\n"), "{info}");
 
     std::fs::remove_file(&ballast).unwrap();
-    let ready_again = || (ready(&server) == "ready").then_some(());
+    let ready_again = || (server.readiness().unwrap() == "ready").then_some(());
     await_some("room", NOTICED_WITHIN, ready_again).unwrap();
-}
-
-/// What a server says at `/readyz`.
-fn ready(server: &Server) -> String {
-    let mut stream = TcpStream::connect(server.http_address()).unwrap();
-    let request = b"GET /readyz HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
-    stream.write_all(request).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    let (_, body) = answer.split_once("\r\n\r\n").unwrap();
-    body.trim().to_owned()
 }
 
 /// Runs a test on a cluster of which one node has a disk of its own, with the path of a file that may fill it.
@@ -133,7 +121,7 @@ fn with_a_small_disk(
     let turn = Turn::wait();
     match enter(test).unwrap() {
         Place::Done => {}
-        Place::Outside(why) => println!("SKIPPED, as a small disk takes a mount: {why}"),
+        Place::Outside(why) => skip(why),
         Place::Inside => {
             let directory = tempfile::tempdir().unwrap();
             let disk: PathBuf = directory.path().join(format!("node-{node}"));

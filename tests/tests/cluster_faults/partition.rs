@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use trilith_tests::namespaces::{Place, enter};
 use trilith_tests::network::Network;
-use trilith_tests::{ClusterOptions, ServerOptions};
+use trilith_tests::{ClusterOptions, ServerOptions, skip};
 
 use crate::proxies::Proxies;
 use crate::trial::Trial;
@@ -18,7 +18,7 @@ fn a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
     match enter(test).unwrap() {
         Place::Done => {}
         Place::Inside => in_namespaces(turn),
-        Place::Outside(why) => println!("SKIPPED, proxies must do, in the next test: {why}"),
+        Place::Outside(why) => skip(why),
     }
 }
 

@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 
 use trilith_tests::ServerOptions;
 use trilith_tests::server::{binary, cluster_port};
+use trilith_tests::skip;
 
 use super::trial::names;
 
@@ -56,13 +57,11 @@ fn a_node_that_joins_without_credentials_does_not_open_the_bus_to_others() {
         .stdin(Stdio::null())
         .output();
     let Ok(output) = output else {
-        eprintln!("NOT tested: unshare is not here");
-        return;
+        return skip("unshare is not installed");
     };
     let said = String::from_utf8_lossy(&output.stderr);
     if said.contains("unshare") {
-        eprintln!("NOT tested: {said}");
-        return;
+        return skip(said);
     }
     assert!(!output.status.success());
     names(

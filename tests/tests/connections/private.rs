@@ -9,7 +9,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use trilith_tests::{ServerOptions, server};
+use trilith_tests::{ServerOptions, server, skip};
 
 use super::trial::{Trial, say};
 
@@ -60,7 +60,7 @@ fn redis_cli(arguments: &[&str]) -> Option<String> {
     let output = match Command::new("redis-cli").args(arguments).output() {
         Ok(output) => output,
         Err(error) => {
-            eprintln!("SKIPPED: redis-cli: {error}");
+            skip(format!("redis-cli cannot be run: {error}"));
             return None;
         }
     };

@@ -140,7 +140,6 @@ fn another_connection_may_hear_of_it_in_the_old_protocol() {
 #[test]
 fn what_is_said_of_tracking_is_what_redis_says() {
     if redis::version().is_none() {
-        eprintln!("skipped: no redis-server");
         return;
     }
     let trial = Trial::new(&[]);

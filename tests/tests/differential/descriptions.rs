@@ -80,7 +80,7 @@ fn described(client: &mut Client) -> BTreeMap<String, Vec<String>> {
 #[test]
 fn shared_commands_are_described_as_redis_does() {
     // Later versions tell more.
-    if redis::version() != Some((7, 0)) {
+    if !redis::has_version((7, 0)..=(7, 0)) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();

@@ -57,7 +57,7 @@ fn pass_on(from: &mut Client, to: &mut Client, value: &str) {
 
 #[test]
 fn a_value_that_one_server_dumps_the_other_restores() {
-    if redis::version().is_none_or(|version| version < (7, 0)) {
+    if !redis::has_version((7, 0)..) {
         return;
     }
     let directory = tempfile::tempdir().unwrap();

@@ -43,7 +43,7 @@ struct Differences(BTreeMap<String, (usize, String)>);
 impl Run {
     pub fn assert_no_difference(&self) {
         // Later versions write doubles and some errors in other ways.
-        if redis::version() != Some((7, 0)) {
+        if !redis::has_version((7, 0)..=(7, 0)) {
             return;
         }
         let directory = tempfile::tempdir().unwrap();

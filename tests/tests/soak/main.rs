@@ -10,7 +10,7 @@ mod footprint;
 mod load;
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 use std::thread::{scope, sleep};
@@ -21,7 +21,7 @@ use load::{Load, Told};
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
 use trilith_tests::server::cluster_port;
-use trilith_tests::{Server, ServerOptions};
+use trilith_tests::{Server, ServerOptions, skip};
 
 const CLIENTS: usize = 3;
 
@@ -184,11 +184,7 @@ fn a_node_at_full_load_loses_nothing_and_does_not_grow_whatever_happens_to_it() 
             run(&format!("umount {disk}")).unwrap();
         }
         Place::Outside(why) => {
-            // Not by a macro, whose output the test harness would keep to itself.
-            let _ = writeln!(
-                io::stderr(),
-                "SKIPPED: the full disk, as a small one takes a mount: {why}"
-            );
+            skip(format!("the full disk was left out: {why}"));
             soak(&data, None);
         }
     }

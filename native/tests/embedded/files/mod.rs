@@ -429,8 +429,8 @@ fn without_room_a_write_is_cut_back_and_goes_on_when_there_is_room() {
     let Some(path) = std::env::var_os(CHILD) else {
         let directory = tempfile::tempdir().unwrap();
         let name = "without_room_a_write_is_cut_back_and_goes_on_when_there_is_room";
-        let status = this_test_again(name, directory.path()).status().unwrap();
-        assert!(status.success());
+        let output = this_test_again(name, directory.path()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
         return;
     };
     let (storage, _) = loaded(Path::new(&path));
