@@ -5,7 +5,7 @@ use std::sync::Arc;
 use trilith::archive::ArchiveStats;
 use trilith::collection::Limits;
 use trilith::command::{Command, Databases, Encoder, Reply};
-use trilith::ring::driver::Consistency;
+use trilith::ring::driver::{Consistency, Permit};
 
 use super::archive::Asked;
 use super::cluster::Cluster;
@@ -43,6 +43,19 @@ pub trait Backend: Clone + Send + Sync + 'static {
                 .pop()
                 .unwrap_or(Reply::NullArray)
         }
+    }
+
+    /// As [`execute_blocking`](Self::execute_blocking), but no element is taken once `permit` denies the command. A
+    /// store in which commands really wait must override this.
+    fn execute_blocking_with(
+        &self,
+        command: Command,
+        how: Consistency,
+        permit: Arc<dyn Permit>,
+        cancel: impl Future<Output = Reply> + Send,
+    ) -> impl Future<Output = Reply> + Send {
+        drop(permit);
+        self.execute_blocking(command, how, cancel)
     }
 
     /// Answers a read at once if memory suffices, and if that is as strong as `how` wants. False, and

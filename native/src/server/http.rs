@@ -2,6 +2,7 @@
 
 mod console;
 mod pages;
+mod readiness;
 #[cfg(test)]
 mod tests;
 
@@ -24,7 +25,9 @@ use super::clients::Origin;
 use super::cluster::Figures;
 use super::info;
 use super::shared::{Shared, stopped};
-use super::{standing, surroundings};
+use super::surroundings;
+
+pub(super) use readiness::Readiness;
 
 /// How many may watch at once.
 const CONNECTIONS_MAX: usize = 64;
@@ -34,6 +37,25 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until the server stops.
 pub async fn serve<B: Backend>(listener: TcpListener, backend: B, shared: Arc<Shared>) {
+    let readiness = Arc::new(Readiness::new(&backend));
+    let catching_up = async {
+        if let Some(cluster) = backend.cluster() {
+            readiness.catch_up(cluster).await;
+        }
+        std::future::pending().await
+    };
+    tokio::select! {
+        () = catching_up => {}
+        () = accept(listener, &readiness, &backend, &shared) => {}
+    }
+}
+
+async fn accept<B: Backend>(
+    listener: TcpListener,
+    readiness: &Arc<Readiness>,
+    backend: &B,
+    shared: &Arc<Shared>,
+) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut stopping = shared.stopping();
     loop {
@@ -54,9 +76,11 @@ pub async fn serve<B: Backend>(listener: TcpListener, backend: B, shared: Arc<Sh
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
             continue;
         };
-        let (backend, shared) = (backend.clone(), Arc::clone(&shared));
+        let (backend, shared) = (backend.clone(), Arc::clone(shared));
+        let readiness = Arc::clone(readiness);
         tokio::spawn(async move {
-            let service = service_fn(|request| answer(request, &origin, &backend, &shared));
+            let service =
+                service_fn(|request| answer(request, &origin, &readiness, &backend, &shared));
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEAD_TIMEOUT)
@@ -73,6 +97,7 @@ pub async fn serve<B: Backend>(listener: TcpListener, backend: B, shared: Arc<Sh
 async fn answer<B: Backend>(
     request: Request<Incoming>,
     origin: &Origin,
+    readiness: &Readiness,
     backend: &B,
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
@@ -85,7 +110,7 @@ async fn answer<B: Backend>(
     Ok(match request.uri().path() {
         "/healthz" => text(StatusCode::OK, "ok\n"),
         "/readyz" => {
-            let (status, why) = ready(backend, shared).await;
+            let (status, why) = readiness.answer(backend, shared).await;
             text(status, why)
         }
         "/metrics" => {
@@ -111,19 +136,4 @@ fn text(status: StatusCode, body: impl Into<Bytes>) -> Response<Full<Bytes>> {
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
     response
-}
-
-/// A node is ready if it takes writes: one that has not joined yet is not, nor one that was removed.
-pub(super) async fn ready<B: Backend>(backend: &B, shared: &Shared) -> (StatusCode, String) {
-    if shared.is_leaving() {
-        return (StatusCode::SERVICE_UNAVAILABLE, "stopping\n".to_owned());
-    }
-    match standing::unfit(backend, &backend.stats().await) {
-        Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
-        None if !shared.access.are_known() => {
-            let why = "starting: it is not known yet who the cluster's users are\n";
-            (StatusCode::SERVICE_UNAVAILABLE, why.to_owned())
-        }
-        None => (StatusCode::OK, "ready\n".to_owned()),
-    }
 }

@@ -9,7 +9,7 @@ use trilith::Result;
 use trilith::collection::Limits;
 use trilith::command::{Command, Databases, Encoder, Reply};
 use trilith::ring::driver::{
-    Consistency, Driver, DriverOptions, Opened, RangeStatus, Start, Transport, View,
+    Consistency, Driver, DriverOptions, Opened, Permit, RangeStatus, Start, Transport, View,
 };
 use trilith::ring::meta::Proposal;
 use trilith::ring::{META, NodeId, Quorum, RangeId};
@@ -251,6 +251,18 @@ impl Backend for Member {
         self.driver.execute_blocking(command, how, cancel).await
     }
 
+    async fn execute_blocking_with(
+        &self,
+        command: Command,
+        how: Consistency,
+        permit: Arc<dyn Permit>,
+        cancel: impl Future<Output = Reply> + Send,
+    ) -> Reply {
+        self.driver
+            .execute_blocking_with(command, how, permit, cancel)
+            .await
+    }
+
     fn execute_now(&self, command: &Command, how: Consistency, out: &mut Encoder<'_>) -> bool {
         self.driver.execute_now(command, how, out)
     }
@@ -422,6 +434,10 @@ impl Cluster for Member {
         let is_alone = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
         // There is no other node to ask.
         (is_alone && self.driver.leads(META)) || self.driver.confirm_map().await
+    }
+
+    async fn lagging(&self, ranges: Vec<RangeId>) -> Vec<RangeId> {
+        self.driver.lagging(ranges).await
     }
 
     fn remembers_map(&self) -> bool {

@@ -87,7 +87,7 @@ pub use signal::signalled;
 #[cfg(feature = "operate")]
 pub(crate) use units::parse_size;
 
-use access::Standing;
+use access::{Standing, StartupUsers};
 use listen::Entrance;
 use notify::{Notice, notify};
 use shared::Shared;
@@ -109,11 +109,13 @@ pub struct Server {
     bus: Option<net::TcpListener>,
     http: Option<TcpListener>,
     shared: Arc<Shared>,
+    users: StartupUsers,
 }
 
 impl Server {
     /// Takes the ports. Before the store is opened: a busy port is told at once.
     pub async fn bind(config: Config) -> Result<Self, Failure> {
+        let users = StartupUsers::read(&config.access)?;
         let tls = ClientTls::read(&config.tls)?.map(Arc::new);
         let (listener, bus) = listen_for_clients(&config).await?;
         let http = match config.http_port {
@@ -143,11 +145,14 @@ impl Server {
             let local = listen::local(path.clone(), config.unixsocketperm);
             entrances.push(local.map_err(|error| Failure::of_socket(&error, path))?);
         }
+        let shared = Arc::new(Shared::new(config, port));
+        shared.access.set_startup(Some(users.clone()));
         Ok(Self {
             entrances,
             bus,
             http,
-            shared: Arc::new(Shared::new(config, port)),
+            shared,
+            users,
         })
     }
 
@@ -159,9 +164,21 @@ impl Server {
     /// Opens the node that is to be served, on the bus's port that goes with this server's.
     ///
     /// # Errors
-    /// As [`Member::open`].
+    /// As [`Member::open`], or the ACL file is missing and nothing else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
-        Member::open(&self.shared.config, self.port(), self.bus.take()).await
+        let config = &self.shared.config;
+        // A new node must fail before it founds or joins a cluster.
+        let has_store = config.data.join("META").exists();
+        self.users.check_missing_file(has_store)?;
+        let member = Member::open(config, self.port(), self.bus.take()).await?;
+        let has_users = (member.view().map.as_ref()).is_some_and(|map| !map.users.is_empty());
+        if let Err(failure) = self.users.check_missing_file(has_users) {
+            if let Err(error) = member.close().await {
+                tracing::warn!(%error, "the store did not close cleanly");
+            }
+            return Err(failure);
+        }
+        Ok(member)
     }
 
     /// Serves until `stop` is ready or a client sends SHUTDOWN; then has others take over, lets connections finish what
@@ -175,6 +192,7 @@ impl Server {
             entrances,
             http,
             shared,
+            users,
             ..
         } = self;
         if backend.cluster().is_none() {
@@ -182,7 +200,7 @@ impl Server {
         }
         backend.serve(&shared);
         shared.heed_settings();
-        let following = tokio::spawn(access::follow(backend.clone(), Arc::clone(&shared)));
+        let following = tokio::spawn(access::follow(backend.clone(), Arc::clone(&shared), users));
         tokio::spawn(standing::follow(backend.clone(), Arc::clone(&shared)));
         tokio::spawn(clocks::follow(backend.clone(), Arc::clone(&shared)));
         let measuring = {

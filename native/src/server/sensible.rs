@@ -27,9 +27,40 @@ impl Config {
                 "Give all of --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or none",
             ));
         }
-        Ok(memory_note(self.memory, machine_bytes())
-            .into_iter()
-            .collect())
+        self.check_protection()?;
+        let mut notes = Vec::from_iter(memory_note(self.memory, machine_bytes()));
+        if self.access.has_empty_password() {
+            notes.push("--requirepass is empty: it sets no password and removes none".to_owned());
+        }
+        Ok(notes)
+    }
+
+    /// Rejects settings that ask for protection and would have no effect.
+    fn check_protection(&self) -> Result<(), Failure> {
+        let tls = &self.tls;
+        let files = [&tls.tls_cert_file, &tls.tls_key_file, &tls.tls_ca_cert_file];
+        if tls.tls_port.is_none() && files.iter().any(|file| file.is_some()) {
+            return Err(Failure::new(
+                "TLS files for clients are set without --tls-port, so no connection would use TLS.",
+                "Set --tls-port, to the value of --port if all clients must use TLS, or remove the files",
+            ));
+        }
+        let is_local =
+            self.bind.is_loopback() && (self.http_port == 0 || self.http_bind.is_loopback());
+        if self.access.has_empty_password() && self.access.is_open_to_all() && !is_local {
+            return Err(Failure::new(
+                "--requirepass or TRILITH_REQUIREPASS is empty and protected mode is off, so anyone could connect.",
+                "Give it a value, or remove it to run without a password",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Beside a TLS port, port 0 means what it does in Redis: no plain connections, instead of any free port.
+    pub(super) fn close_plain_port(&mut self) {
+        if let (0, Some(tls_port)) = (self.port, self.tls.tls_port) {
+            self.port = tls_port;
+        }
     }
 }
 
@@ -92,6 +123,24 @@ mod tests {
     #[test]
     fn the_system_tells_how_much_memory_there_is() {
         assert!(machine_bytes().unwrap() > 1 << 20);
+    }
+
+    #[test]
+    fn protection_that_would_have_no_effect_is_rejected() {
+        let check = |options: &str| config(&options.split(' ').collect::<Vec<_>>()).check();
+        assert!(check("--tls-ca-cert-file ca.crt").is_err());
+        assert!(check("--tls-ca-cert-file ca.crt --tls-port 6390").is_ok());
+        assert!(check("--requirepass= --protected-mode no --bind 0.0.0.0").is_err());
+        assert!(check("--requirepass= --bind 0.0.0.0").is_ok());
+        assert!(check("--protected-mode no --bind 0.0.0.0").is_ok());
+    }
+
+    #[test]
+    fn port_0_beside_a_tls_port_opens_no_plain_port() {
+        let mut config = config(&["--tls-port", "6390"]);
+        assert_eq!(config.port, 0);
+        config.close_plain_port();
+        assert_eq!(config.port, 6390);
     }
 
     #[test]

@@ -309,17 +309,24 @@ async fn a_node_that_has_not_joined_yet_is_not_ready() {
     view.map = None;
     let puppet = Puppet::new(view);
     let shared = shared::Shared::new(config(&[]), 0);
-    let joining = http::ready(&puppet, &shared).await;
+    let readiness = http::Readiness::new(&puppet);
+    let joining = readiness.answer(&puppet, &shared).await;
     assert_eq!(
         joining,
         (hyper::StatusCode::SERVICE_UNAVAILABLE, "joining\n".into())
     );
     puppet.held().view = interleaved();
-    let starting = http::ready(&puppet, &shared).await;
+    let starting = readiness.answer(&puppet, &shared).await;
     assert_eq!(starting.0, hyper::StatusCode::SERVICE_UNAVAILABLE);
     assert!(starting.1.contains("users"), "{}", starting.1);
     shared.know_users(Standing::Remembered, 0, Default::default());
-    assert_eq!(http::ready(&puppet, &shared).await.0, hyper::StatusCode::OK);
+    let (_, why) = readiness.answer(&puppet, &shared).await;
+    assert!(why.starts_with("catching up"), "{why}");
+    readiness.catch_up(puppet.cluster().unwrap()).await;
+    assert_eq!(
+        readiness.answer(&puppet, &shared).await.0,
+        hyper::StatusCode::OK
+    );
 }
 
 #[tokio::test]
@@ -329,7 +336,8 @@ async fn a_node_that_was_removed_is_not_ready() {
     map.members.remove(&view.me);
     map.removed.insert(view.me);
     let shared = shared::Shared::new(config(&[]), 0);
-    let (status, why) = http::ready(&Puppet::new(view), &shared).await;
+    let puppet = Puppet::new(view);
+    let (status, why) = http::Readiness::new(&puppet).answer(&puppet, &shared).await;
     assert_eq!(status, hyper::StatusCode::SERVICE_UNAVAILABLE);
     assert!(why.starts_with("removed from its cluster"), "{why}");
 }

@@ -6,7 +6,7 @@ use trilith_tests::Client;
 
 use crate::trial::{Trial, await_that, converse, hear, pipe, say};
 
-fn await_blocked(other: &mut Client, count: usize) {
+pub fn await_blocked(other: &mut Client, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");
     await_that(&line, || say(other, "INFO clients").contains(&line));
 }

@@ -2,7 +2,8 @@
 
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-use super::trial::{await_that, say};
+use super::revoked::blocked_worker;
+use super::trial::{await_that, hear, pipe, say};
 
 #[test]
 fn users_are_the_same_on_every_node() {
@@ -28,6 +29,18 @@ fn users_are_the_same_on_every_node() {
             assert_eq!(say(&mut alex, &format!("SET a:{key} {node}")), "OK");
         }
         assert!(say(&mut alex, "SET b:1 v").starts_with("NOPERM"));
+    }
+    // A revocation through one node holds at once for clients that are blocked at another.
+    for _ in 0..5 {
+        let (worker, mut near) = (cluster.connect(1).unwrap(), cluster.connect(1).unwrap());
+        let mut worker = blocked_worker(worker, &mut near, "BLPOP jobs 0");
+        pipe(
+            &mut first,
+            &["ACL SETUSER worker -blpop", "RPUSH jobs job"],
+            2,
+        );
+        assert!(hear(&mut worker).starts_with("NOPERM"));
+        assert_eq!(say(&mut first, "LPOP jobs"), "job");
     }
     // A node that was away when a user was changed learns of it.
     cluster.kill(2).unwrap();

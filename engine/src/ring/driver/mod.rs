@@ -29,6 +29,7 @@ mod open;
 mod options;
 mod others;
 mod read;
+mod readiness;
 mod requests;
 mod scatter;
 mod scripts;
@@ -54,6 +55,7 @@ use crate::{Error, Result, Runtime, Storage};
 
 use inner::Inner;
 
+pub use blocking::Permit;
 pub use counters::{DriverStats, StoreStats};
 pub use open::Opened;
 pub use options::{DriverOptions, Exchange, Observer, Start, Transport};
@@ -161,6 +163,12 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
         self.inner.catch_up().await;
     }
 
+    /// Those of `ranges` whose replica on this node is needed for a quorum, and cannot be confirmed to have applied
+    /// everything that was committed before this call.
+    pub async fn lagging(&self, ranges: Vec<RangeId>) -> Vec<RangeId> {
+        self.inner.lagging(ranges).await
+    }
+
     /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
@@ -178,7 +186,22 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
         how: Consistency,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
-        self.inner.execute_blocking(command, how, cancel).await
+        self.inner
+            .execute_blocking(command, how, None, cancel)
+            .await
+    }
+
+    /// As [`execute_blocking`](Self::execute_blocking), but no element is taken once `permit` denies the command.
+    pub async fn execute_blocking_with(
+        &self,
+        command: Command,
+        how: Consistency,
+        permit: Arc<dyn Permit>,
+        cancel: impl Future<Output = Reply>,
+    ) -> Reply {
+        self.inner
+            .execute_blocking(command, how, Some(permit), cancel)
+            .await
     }
 
     /// The number of keys that clients of this node wait on.

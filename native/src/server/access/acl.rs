@@ -13,10 +13,9 @@ use trilith::sorted::SortedMap;
 use super::check::Denied;
 use super::follow::take_users;
 use super::pass::{Pass, full_name, text};
-use super::settings::rules_of_default;
 use super::user::User;
 use super::users::Standing;
-use super::{DEFAULT, file, password, rules};
+use super::{DEFAULT, RULES_BYTES_MAX, file, password, rules, rules_bytes, unimplemented};
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
 use crate::server::shared::Shared;
@@ -24,9 +23,6 @@ use crate::server::shared::Shared;
 /// How often a change is tried that others' changes get in the way of, and the pause between.
 const ATTEMPTS: u32 = 20;
 const PAUSE: Duration = Duration::from_millis(20);
-
-/// The rules of all users in total, at most: they travel with the map.
-const RULES_BYTES_MAX: usize = 1 << 20;
 
 const NO_FILE: Reply = Reply::error(
     "ERR This Redis instance is not configured to use an ACL file. You may want to specify users via the ACL SETUSER command and then issue a CONFIG REWRITE (assuming you have a Redis configuration file set) in order to store users in the Redis configuration.",
@@ -212,12 +208,15 @@ async fn delete<B: Backend>(
 
 async fn load<B: Backend>(pass: &mut Pass, shared: &Shared, backend: &B) -> Result<Reply, Reply> {
     let path = shared.config.access.aclfile.as_deref().ok_or(NO_FILE)?;
-    let read = file::read(path).map_err(failed)?;
+    let read = file::read(path).map_err(|what| {
+        failed(format!(
+            "{what}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed"
+        ))
+    })?;
     change(pass, shared, backend, |users| {
-        *users = read.clone();
-        users
-            .entry(DEFAULT.to_owned())
-            .or_insert_with(|| rules_of_default(b""));
+        // A file that does not mention the default user must not remove its password.
+        users.retain(|name, _| name == DEFAULT);
+        users.extend(read.clone());
         Ok(Reply::OK)
     })
     .await
@@ -277,12 +276,7 @@ async fn change_all<B: Backend>(
         let before = shared.access.rules();
         let mut after = before.clone();
         let reply = edit(&mut after)?;
-        if after
-            .iter()
-            .map(|(name, rules)| name.len() + rules.len())
-            .sum::<usize>()
-            > RULES_BYTES_MAX
-        {
+        if rules_bytes(&after) > RULES_BYTES_MAX {
             return Err(failed("there is no room for so many users and rules"));
         }
         let Some(cluster) = backend.cluster() else {
@@ -294,6 +288,13 @@ async fn change_all<B: Backend>(
         let changes = changes(in_map, &before, &after);
         if changes.is_empty() {
             return Ok(unsure.unwrap_or(reply));
+        }
+        if let Some(rule) =
+            (view.map.as_ref()).and_then(|map| unimplemented::too_new(&changes, map))
+        {
+            return Err(failed(format!(
+                "the rule '{rule}' is unknown to older members of the cluster: upgrade all nodes first"
+            )));
         }
         let proposed = cluster.propose(Proposal::Users(changes)).await;
         take_users(cluster, shared, Standing::Remembered);

@@ -6,6 +6,12 @@ use bytes::Bytes;
 use trilith::command::table::{TABLE, find};
 use trilith::command::{CATEGORIES, SUBCOMMANDS, Spec};
 
+use super::unimplemented;
+
+/// Redis's commands, each with a command of Trilith's own that does the same. Rules written for Redis cannot know the
+/// second, so denying the first denies both.
+const EQUIVALENTS: [(&str, &str); 3] = [("set", "put"), ("del", "delete"), ("scan", "scanrange")];
+
 /// A command, and a subcommand or nothing.
 type Name = (&'static str, &'static str);
 
@@ -51,7 +57,12 @@ impl Commands {
             *self = if allow { Self::all() } else { Self::none() };
             return Ok(());
         }
-        let names = named(&target).ok_or(Unknown)?;
+        let names = named(&target).or_else(|| unimplemented::contains(&target).then(BTreeSet::new));
+        let mut names = names.ok_or(Unknown)?;
+        if !allow {
+            let equivalents = EQUIVALENTS.iter().filter(|(name, _)| *name == target);
+            names.extend(equivalents.map(|(_, own)| (*own, "")));
+        }
         if allow && self.are_all() {
             return Ok(());
         }

@@ -7,37 +7,79 @@ use std::path::Path;
 
 use super::DEFAULT;
 use super::user::User;
+use crate::server::config_file::{Text, with_known_line_ends};
 
 /// The users in a file, by name.
 ///
 /// # Errors
-/// What is wrong with which line.
+/// The file cannot be read, or a line is invalid. The message names file and line.
 pub fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
     let shown = path.display();
-    let text = fs::read_to_string(path)
+    let file = Text::read(path)
         .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {error}"))?;
+    parse(&file.text).map_err(|(line, what)| format!("{shown}:{line}: {what}"))
+}
+
+/// The error is a line number and what is wrong there.
+fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
     let mut users = BTreeMap::new();
-    for (number, line) in text.lines().enumerate() {
+    let mut miscased = None;
+    for (line, number) in with_known_line_ends(text).lines().zip(1..) {
         let line = line.trim();
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
-        let wrong = |what: String| {
-            format!(
-                "{shown}:{}: {what}. WARNING: ACL errors detected, no change to the previously active ACL rules was performed",
-                number + 1
-            )
-        };
-        let rest = line
-            .strip_prefix("user ")
-            .ok_or_else(|| wrong("a line has to begin with 'user'".to_owned()))?;
-        let (name, rules) = rest.trim().split_once(' ').unwrap_or((rest.trim(), ""));
-        let user = User::read(name, rules).map_err(|mistake| wrong(mistake.to_string()))?;
-        if users.insert(name.to_owned(), user.describe()).is_some() {
-            return Err(wrong(format!("user '{name}' is there twice")));
+        let user = parse_line(line).map_err(|what| (number, what))?;
+        if user.name.eq_ignore_ascii_case(DEFAULT) {
+            miscased = Some(number);
+        }
+        if users.insert(user.name.clone(), user.describe()).is_some() {
+            return Err((number, format!("user '{}' is defined twice", user.name)));
         }
     }
-    Ok(users)
+    // The real default user would be left without a password.
+    match miscased.filter(|_| !users.contains_key(DEFAULT)) {
+        Some(line) => Err((
+            line,
+            format!("user names are case-sensitive: write '{DEFAULT}'"),
+        )),
+        None => Ok(users),
+    }
+}
+
+fn parse_line(line: &str) -> Result<User, String> {
+    let (keyword, rest) = first_word(line);
+    let (name, rules) = first_word(rest);
+    let user = match keyword.eq_ignore_ascii_case("user") && !name.is_empty() {
+        true => User::read(name, rules).map_err(|mistake| mistake.to_string()),
+        false => Err("a line must begin with 'user' and a name".to_owned()),
+    };
+    // An invisible character joins two words, so that a rule is lost in the name, password or pattern before it. In
+    // rules that are exactly as ACL SAVE writes them, it can only be part of a pattern.
+    let is_saved = user.as_ref().is_ok_and(|user| user.describe() == rules);
+    let checked = if is_saved { name } else { line };
+    match checked.chars().find(|character| is_invisible(*character)) {
+        Some(found) => Err(format!(
+            "invisible character U+{:04X}: remove it, or replace it with a plain space",
+            u32::from(found)
+        )),
+        None => user,
+    }
+}
+
+fn first_word(text: &str) -> (&str, &str) {
+    let (word, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
+    (word, rest.trim_ascii_start())
+}
+
+/// Whether a character looks like a space, or like nothing, and does not separate words.
+fn is_invisible(character: char) -> bool {
+    match character {
+        ' ' | '\t' => false,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' => true,
+        '\u{2060}'..='\u{2069}' | '\u{feff}' => true,
+        _ => character.is_whitespace() || character.is_control(),
+    }
 }
 
 /// Replaces the file as a whole. Only its owner can read it.
@@ -50,4 +92,55 @@ pub fn write(path: &Path, users: &BTreeMap<String, String>) -> std::io::Result<(
     }
     file.sync_all()?;
     fs::rename(new, path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_are_read_however_an_editor_saved_them() {
+        let wanted = parse("user default on >pw ~* +@all\nuser app off\n").unwrap();
+        assert_eq!(wanted.len(), 2);
+        let crlf = "\u{feff}user default on >pw ~* +@all\r\n\r\nuser app off\r\n";
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("users.acl");
+        for bytes in [
+            crlf.as_bytes().to_vec(),
+            crlf.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            b"# users\ruser default on >pw ~* +@all\ruser app off".to_vec(),
+            b"  USER\tdefault\tON  >pw AllKeys +@ALL \n\n\t# why\nUser app".to_vec(),
+        ] {
+            fs::write(&path, &bytes).unwrap();
+            assert_eq!(read(&path).as_ref(), Ok(&wanted), "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn an_invalid_line_is_reported_with_its_number_and_cause() {
+        for (line, cause) in [
+            ("user app on +@raed", "'+@raed': Unknown command"),
+            ("user app on +@all -flushal", "'-flushal': Unknown command"),
+            ("user\u{a0}default on >pw", "U+00A0"),
+            ("user default\u{a0}on >pw", "U+00A0"),
+            ("user default\u{200b} on nopass ~* &* +@all", "U+200B"),
+            ("user app on >pw\u{a0}off", "U+00A0"),
+            ("user app on +@all ~a:*\u{3000}-flushall", "U+3000"),
+            ("user Default on >pw", "case-sensitive"),
+            ("user first", "defined twice"),
+            ("default on >pw", "must begin with 'user'"),
+            ("user", "must begin with 'user'"),
+            ("user app on db=1", "restricted to databases"),
+        ] {
+            let (number, what) = parse(&format!("user first\r\n\n{line}\n")).unwrap_err();
+            assert_eq!(number, 3, "{line}");
+            assert!(what.contains(cause) && !what.contains("pw"), "{what}");
+        }
+    }
+
+    #[test]
+    fn a_saved_pattern_may_contain_a_no_break_space() {
+        let rules = User::read("app", "on ~a\u{a0}b +get").unwrap().describe();
+        assert_eq!(parse(&format!("user app {rules}")).unwrap()["app"], rules);
+    }
 }

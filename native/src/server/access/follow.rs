@@ -3,7 +3,6 @@
 //! No client is let in before the users are known. The other nodes are asked first, as this one may have been away
 //! while they changed; if none answers in time, the newest map counts that this node has ever heard of.
 
-use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,9 +10,9 @@ use std::time::Duration;
 use trilith::ring::META;
 use trilith::ring::meta::{Map, Proposal, UserChange};
 
-use super::settings::AccessSettings;
+use super::startup::StartupUsers;
 use super::users::{HEAR_WITHIN, Standing};
-use super::{DEFAULT, file, reset};
+use super::{reset, unimplemented};
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
 use crate::server::shared::Shared;
@@ -36,10 +35,18 @@ pub fn take_users(cluster: &impl Cluster, shared: &Shared, standing: Standing) {
     }
 }
 
-/// See the module. For ever; also tells the cluster of the users that the node was started with, if it has none.
-pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>) {
+/// Adopts a newer map's users now, instead of at the next poll.
+pub fn refresh_users(cluster: &impl Cluster, shared: &Shared) {
+    let is_newer = |map: &Map| map.version > shared.access.version();
+    if cluster.view().map.as_ref().is_some_and(is_newer) {
+        take_users(cluster, shared, Standing::Remembered);
+    }
+}
+
+/// See the module. For ever; also proposes the users that the node was started with.
+pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: StartupUsers) {
     let Some(cluster) = backend.cluster() else {
-        return;
+        return shared.access.set_startup(None);
     };
     // Which goes before what the node is started with.
     let is_reset = reset::is_asked(&shared.config.data);
@@ -49,14 +56,16 @@ pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>) {
         }
         let mut offering = pin!(async {
             if !is_reset {
-                offer(cluster, &shared).await;
+                offer(cluster, &startup).await;
             }
+            shared.access.set_startup(None);
         });
         // Before any client is let in by a password that the node's own replaces.
         let offered = tokio::time::timeout(HEAR_WITHIN, &mut offering).await;
         take_users(cluster, &shared, Standing::Current);
         if offered.is_err() {
             offering.await;
+            take_users(cluster, &shared, Standing::Current);
         }
     };
     let following = async {
@@ -93,54 +102,29 @@ async fn remember(cluster: &impl Cluster, shared: &Shared) {
     tracing::info!("the users are those that this node remembers: no other node has told yet");
 }
 
-async fn offer(cluster: &impl Cluster, shared: &Shared) {
+/// Ready once the map known here has the users that the node was started with, as far as they apply.
+async fn offer(cluster: &impl Cluster, startup: &StartupUsers) {
     loop {
         if let Some(map) = &cluster.view().map {
             let is_alone = map.members.len() == 1 && cluster.leads(META);
-            let changes = offered(map, is_alone, &shared.config.access);
+            let stored = map.users.clone().into_iter().collect();
+            let change = |(name, after): (String, String)| UserChange {
+                before: map.users.get(&name).cloned(),
+                after: Some(after),
+                name,
+            };
+            let changes = startup.changes(&stored, is_alone);
+            let changes: Vec<_> = changes.into_iter().map(change).collect();
             if changes.is_empty() {
-                return;
+                return startup.warn(&stored);
             }
-            match cluster.propose(Proposal::Users(changes)).await {
-                Ok(()) => return,
-                Err(error) => tracing::debug!(%error, "the cluster was not told of users yet"),
+            if unimplemented::too_new(&changes, map).is_none() {
+                match cluster.propose(Proposal::Users(changes)).await {
+                    Ok(()) => continue,
+                    Err(error) => tracing::debug!(%error, "the cluster was not told of users yet"),
+                }
             }
         }
         tokio::time::sleep(OFFER_EVERY).await;
     }
-}
-
-/// What the cluster is to learn of the users that a node was started with.
-fn offered(map: &Map, is_alone: bool, settings: &AccessSettings) -> Vec<UserChange> {
-    let mut rules = BTreeMap::new();
-    if map.users.is_empty()
-        && let Some(path) = settings.aclfile.as_deref().filter(|path| path.exists())
-    {
-        match file::read(path) {
-            Ok(users) => rules = users,
-            Err(error) => tracing::error!("the file of users is not used: {error}"),
-        }
-    }
-    if settings.requirepass.is_some() {
-        let own = settings.of_default();
-        match map.users.get(DEFAULT) {
-            None => {
-                rules.insert(DEFAULT.to_owned(), own);
-            }
-            Some(there) if *there != own && is_alone => {
-                rules.insert(DEFAULT.to_owned(), own);
-            }
-            Some(there) if *there != own => tracing::warn!(
-                "the cluster's user default has another password than --requirepass, and keeps it: CONFIG SET \
-                 requirepass changes it on all nodes"
-            ),
-            Some(_) => {}
-        }
-    }
-    let change = |(name, after): (String, String)| UserChange {
-        before: map.users.get(&name).cloned(),
-        after: Some(after),
-        name,
-    };
-    rules.into_iter().map(change).collect()
 }

@@ -17,14 +17,18 @@ mod reset;
 mod rules;
 mod selector;
 mod settings;
+mod startup;
 #[cfg(test)]
 mod tests;
+mod unimplemented;
 mod user;
 mod users;
 
+use std::collections::BTreeMap;
+
 pub use acl::{answer, set_password};
 pub(crate) use file::{read as read_users, write as write_users};
-pub use follow::follow;
+pub use follow::{follow, refresh_users};
 pub use pass::{Pass, Refusal, WRONG_PASSWORD};
 pub(crate) use password::Digest as PasswordDigest;
 pub use protection::{DENIED, STARTING};
@@ -32,8 +36,18 @@ pub use protection::{DENIED, STARTING};
 pub(crate) use reset::request_password;
 pub use settings::AccessSettings;
 pub(super) use settings::rules_of_default;
+pub use startup::StartupUsers;
 pub(crate) use user::User;
 pub use users::{Access, Standing};
 
 /// The user that a connection is until it says otherwise.
 const DEFAULT: &str = "default";
+
+/// The rules of all users in total, at most: they travel with the map.
+const RULES_BYTES_MAX: usize = 1 << 20;
+
+/// The size that counts against [`RULES_BYTES_MAX`].
+fn rules_bytes(users: &BTreeMap<String, String>) -> usize {
+    let sizes = users.iter().map(|(name, rules)| name.len() + rules.len());
+    sizes.sum()
+}

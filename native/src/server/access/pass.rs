@@ -76,7 +76,7 @@ impl Pass {
 
     /// Whether the connection may ask for anything: it is authenticated, or need not be.
     pub fn is_let_in(&self) -> bool {
-        self.shown != Shown::Nothing || (self.user.is_on && self.user.needs_no_password)
+        self.shown != Shown::Nothing || self.user.is_open()
     }
 
     /// The connection has changed the users itself. It was let in, and stays so.

@@ -79,7 +79,7 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
 
 /// Whether a node is asked to replace the password.
 pub(super) fn is_asked(data: &Path) -> bool {
-    data.join(NAME).exists()
+    matches!(read(&data.join(NAME)), Some(Ok(_)))
 }
 
 /// The rules that a file asks for; `None` if there is none.

@@ -24,6 +24,7 @@ const SYNTAX: &str = "Syntax error";
 const UNKNOWN: &str = "Unknown command or category name in ACL";
 const KEY_AFTER_ALL: &str = "Adding a pattern after the * pattern (or the 'allkeys' flag) is not valid and does not have any effect. Try 'resetkeys' to start with an empty list of patterns";
 const CHANNEL_AFTER_ALL: &str = "Adding a pattern after the * pattern (or the 'allchannels' flag) is not valid and does not have any effect. Try 'resetchannels' to start with an empty list of channels";
+const DATABASES: &str = "Users cannot be restricted to databases. Use key patterns instead";
 const NO_SUCH_PASSWORD: &str = "The password you are trying to remove from the user does not exist";
 const BAD_DIGEST: &str = "The password hash must be exactly 64 characters and contain only lowercase hexadecimal characters";
 
@@ -149,6 +150,9 @@ fn permit(selector: &mut Selector, rule: &str) -> Result<(), &'static str> {
         "resetkeys" => selector.keys = Some(Vec::new()),
         "allchannels" | "&*" => selector.channels = None,
         "resetchannels" => selector.channels = Some(Vec::new()),
+        // Valkey writes the first for every user. Ignoring the others would grant too much.
+        "alldbs" => {}
+        rule if rule == "resetdbs" || rule.starts_with("db=") => return Err(DATABASES),
         "allcommands" => return command(selector, true, "@all"),
         "nocommands" => return command(selector, false, "@all"),
         _ => return permit_by_sign(selector, rule),

@@ -15,8 +15,8 @@ use crate::server::archive::Switch;
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Access")]
 pub struct AccessSettings {
-    /// The password of the user `default`: what clients have to send before anything else. All nodes of a cluster have
-    /// the same users; this counts where they have none yet, and for a node that is alone.
+    /// Password of the user `default`. Applies if the cluster has none yet, and at every start of a node that is alone.
+    /// An empty value sets none and removes none.
     #[arg(
         long,
         value_name = "PASSWORD",
@@ -24,8 +24,8 @@ pub struct AccessSettings {
         hide_env_values = true
     )]
     pub requirepass: Option<Password>,
-    /// File of users, a line each as ACL LIST shows them: read where the cluster has no users yet, and by ACL LOAD;
-    /// written by ACL SAVE.
+    /// File of users, one per line as ACL LIST shows them. Applies if the cluster has no users or no password yet, and
+    /// on ACL LOAD; written by ACL SAVE. An invalid file prevents the start.
     #[arg(long, value_name = "FILE", env = "TRILITH_ACLFILE")]
     pub aclfile: Option<PathBuf>,
     /// Without a password, clients on this machine alone are let in.
@@ -54,16 +54,23 @@ impl fmt::Debug for Password {
 impl AccessSettings {
     /// Whether a node that is new lets every client in.
     pub fn is_open_to_all(&self) -> bool {
-        self.protected_mode == Switch::No && self.requirepass.is_none() && self.aclfile.is_none()
+        self.protected_mode == Switch::No && self.password().is_none() && self.aclfile.is_none()
+    }
+
+    /// The password, unless it is absent or empty.
+    pub(in crate::server) fn password(&self) -> Option<&[u8]> {
+        let password = self.requirepass.as_ref()?.0.as_bytes();
+        (!password.is_empty()).then_some(password)
+    }
+
+    /// Whether a password is given but empty, as when a script expands an unset variable.
+    pub(in crate::server) fn has_empty_password(&self) -> bool {
+        self.requirepass.is_some() && self.password().is_none()
     }
 
     /// The rules of the user `default` as long as no command has changed them.
     pub(super) fn of_default(&self) -> String {
-        rules_of_default(
-            self.requirepass
-                .as_ref()
-                .map_or(b"", |password| password.0.as_bytes()),
-        )
+        rules_of_default(self.password().unwrap_or_default())
     }
 }
 

@@ -267,3 +267,26 @@ fn a_connection_that_has_shown_a_password_stays_when_there_is_another_one() {
         assert_eq!(refused(&shared, &mut pass, "PING"), None, "{rules}");
     }
 }
+
+#[test]
+fn rules_for_commands_of_newer_servers_are_kept_and_grant_nothing() {
+    let rules = "+hexpire -client|capa +@json +json.get -ft.search +@array +vadd +module|list";
+    let newer = user(&format!("~* alldbs {}", rules.to_uppercase()));
+    let shown = format!("off ~* resetchannels -@all {rules}");
+    assert_eq!(newer.describe(), shown);
+    for line in ["HGET a b", "CLIENT ID"] {
+        assert_eq!(check(&newer, line), Err(Denied::Command), "{line}");
+    }
+    for rule in ["-hexpir", "-@jsno", "-jsno.get", "-json.", "-client|cpaa"] {
+        assert!(changed(User::new("alex"), rule).is_err(), "{rule}");
+    }
+}
+
+#[test]
+fn a_denied_command_cannot_be_run_by_its_other_name() {
+    let denied = user("~* +@all -set -del -scan");
+    for line in ["PUT a 1", "DELETE a", "SCANRANGE a b"] {
+        assert_eq!(check(&denied, line), Err(Denied::Command), "{line}");
+    }
+    assert_eq!(check(&user("~* +@all -set +put"), "PUT a 1"), Ok(()));
+}

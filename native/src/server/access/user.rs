@@ -64,6 +64,11 @@ impl User {
         self.selectors.iter().any(Selector::allows_everything)
     }
 
+    /// Whether a client can be this user without a password.
+    pub fn is_open(&self) -> bool {
+        self.is_on && self.needs_no_password
+    }
+
     /// Whether a client that shows the password of this digest is let in as this user.
     pub fn is_shown_by(&self, digest: &Digest) -> bool {
         let is_right = digest.is_among(&self.passwords);

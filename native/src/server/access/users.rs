@@ -13,6 +13,7 @@ use super::denials::{Denial, Denials};
 use super::pass::{Pass, Shown, text};
 use super::password::Digest;
 use super::settings::AccessSettings;
+use super::startup::StartupUsers;
 use super::user::User;
 use crate::server::attention::Cause;
 use crate::server::live::Setting;
@@ -52,6 +53,8 @@ struct Known {
     users: BTreeMap<String, Arc<User>>,
     /// The rules of the default user while its password is being replaced, whatever the map says.
     reset: Option<String>,
+    /// Applied on top of the map until the cluster has stored them, which takes a majority and disk space.
+    startup: Option<StartupUsers>,
 }
 
 impl Access {
@@ -65,6 +68,7 @@ impl Access {
                 rules: BTreeMap::new(),
                 users: BTreeMap::from([(DEFAULT.to_owned(), nobody)]),
                 reset: None,
+                startup: None,
             }),
             standing: watch::Sender::new(Standing::Unknown),
             generation: AtomicU64::new(0),
@@ -86,6 +90,9 @@ impl Access {
             return false;
         }
         known.version = version;
+        if let Some(startup) = &known.startup {
+            rules.extend(startup.changes(&rules, false));
+        }
         rules
             .entry(DEFAULT.to_owned())
             .or_insert_with(|| self.of_default.clone());
@@ -107,12 +114,7 @@ impl Access {
         known.rules = rules;
         self.generation.fetch_add(1, SeqCst);
         let default = &known.users[DEFAULT];
-        heed(
-            known.users.len() > 1
-                || !default.needs_no_password
-                || !default.is_on
-                || !default.may_do_everything(),
-        );
+        heed(known.users.len() > 1 || !default.is_open() || !default.may_do_everything());
         if is_surer {
             self.standing.send_replace(standing);
         }
@@ -123,6 +125,17 @@ impl Access {
     /// from when users are adopted next.
     pub(super) fn set_reset(&self, rules: Option<String>) {
         self.known.write().reset = rules;
+    }
+
+    /// Sets the users that the node was started with; `None` once they are stored. Takes effect when users are adopted
+    /// next.
+    pub fn set_startup(&self, startup: Option<StartupUsers>) {
+        self.known.write().startup = startup;
+    }
+
+    /// The version of the map that the users are from.
+    pub(super) fn version(&self) -> u64 {
+        self.known.read().version
     }
 
     /// How certain it is that these are the users.

@@ -48,6 +48,12 @@ pub trait Cluster: Clone + Send + Sync + 'static {
         async { true }
     }
 
+    /// Those of `ranges` whose replica here is needed for a quorum and is not confirmed to have caught up.
+    fn lagging(&self, ranges: Vec<RangeId>) -> impl Future<Output = Vec<RangeId>> + Send {
+        drop(ranges);
+        async { Vec::new() }
+    }
+
     /// Whether what is known of the map counts where no other node confirms it: it is the newest that this node has
     /// ever heard of.
     fn remembers_map(&self) -> bool {

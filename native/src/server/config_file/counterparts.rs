@@ -1,7 +1,7 @@
 //! What the settings of a `redis.conf` are here, and which have no counterpart.
 
 use super::redis_form::Directive;
-use super::{Entry, Wrong};
+use super::{Entry, Wrong, security};
 use crate::server::access::rules_of_default;
 use crate::server::archive::SavePoints;
 use crate::server::live::canonical;
@@ -30,7 +30,11 @@ pub fn translate(directives: &[Directive], known: &[&str]) -> Result<Translated,
             "save" => done
                 .save(&directive.words)
                 .map(|points| Some(("save", points))),
-            name => match refusal(name, known) {
+            "tls-cert-file" | "tls-key-file" | "tls-ca-cert-file" if is_tls_off(directives) => {
+                done.leave_out(directive, "");
+                Ok(None)
+            }
+            _ => match refusal(directive, directives, known) {
                 Some(what) => Err(what),
                 None => done.apply(directive, known),
             },
@@ -45,7 +49,8 @@ pub fn translate(directives: &[Directive], known: &[&str]) -> Result<Translated,
 }
 
 /// Why a setting may not be passed over, though a node has none of this name.
-fn refusal(name: &str, known: &[&str]) -> Option<String> {
+fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) -> Option<String> {
+    let name = directive.name.as_str();
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     match name {
         "include" => {
@@ -57,11 +62,16 @@ fn refusal(name: &str, known: &[&str]) -> Option<String> {
         // Settings of Redis 7.2, which look like slips of those for sorted sets.
         "set-max-listpack-entries" | "set-max-listpack-value" => None,
         _ if known.contains(&name) || OF_REDIS.contains(&name) => None,
-        _ => {
-            let meant = misspelt(name, known)?;
-            Some(format!("there is no setting `{name}`; `{meant}` is one"))
-        }
+        _ => misspelt(name, known)
+            .map(|meant| format!("there is no setting `{name}`; `{meant}` is one"))
+            .or_else(|| security::refusal(directive, all, known)),
     }
+}
+
+/// Whether the file turns TLS for clients off explicitly.
+fn is_tls_off(all: &[Directive]) -> bool {
+    let port = all.iter().rfind(|one| one.name == "tls-port");
+    port.is_some_and(|port| port.words == ["0"])
 }
 
 /// Redis itself writes the user that `requirepass` stands for. Others have a file of their own.
@@ -70,7 +80,9 @@ fn user(directive: &Directive, all: &[Directive]) -> Result<(), String> {
     let password = password.and_then(|password| password.words.first());
     let known = rules_of_default(password.map_or(b"", |password| password.as_bytes()));
     let rules = directive.words.iter().map(String::as_str);
-    let rules: Vec<_> = rules.filter(|rule| *rule != "sanitize-payload").collect();
+    let rules: Vec<_> = rules
+        .filter(|rule| !matches!(*rule, "sanitize-payload" | "alldbs"))
+        .collect();
     if rules.join(" ") == format!("default {known}") {
         return Ok(());
     }
@@ -98,13 +110,11 @@ fn port(
         }
         return Ok((!is_off(directive)).then(|| ("tls-port", value.clone())));
     }
-    match (
-        is_off(directive),
-        last("tls-port").is_some_and(|port| !is_off(port)),
-    ) {
+    let tls_port = last("tls-port").filter(|port| !is_off(port));
+    match (is_off(directive), tls_port) {
         (false, _) => Ok(Some(("port", value.clone()))),
-        (true, true) => Ok(None),
-        (true, false) => Err("`port` cannot be 0: a node needs one for its clients".to_owned()),
+        (true, Some(tls_port)) => Ok(Some(("port", tls_port.words.join(" ")))),
+        (true, None) => Err("`port` cannot be 0: a node needs one for its clients".to_owned()),
     }
 }
 

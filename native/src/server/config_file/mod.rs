@@ -5,6 +5,7 @@
 mod counterparts;
 mod own_form;
 mod redis_form;
+mod security;
 mod template;
 mod text;
 
@@ -97,6 +98,9 @@ impl Cli {
             let (command, left_out) = with_file(command, &path)?;
             notes = left_out;
             cli = parse(command.clone(), &words);
+            if let Some(config) = cli.served() {
+                security::check_password_is_kept(&command, config, &path)?;
+            }
             let rewritten = cli.served().map(|config| rewritten_in(&config.data));
             if let Some(path) = rewritten.filter(|path| path.exists()) {
                 let (command, left_out) = with_file(command, &path)?;
@@ -105,6 +109,7 @@ impl Cli {
             }
         }
         if let Some(config) = cli.served() {
+            config.close_plain_port();
             notes.extend(config.check()?);
             config.notes = notes;
         }
@@ -205,7 +210,7 @@ pub fn read(text: &str) -> Result<Content, Wrong> {
 }
 
 /// The text with line ends of old Macs, a single `\r`, made `\n`. Places stay.
-fn with_known_line_ends(text: &str) -> String {
+pub(super) fn with_known_line_ends(text: &str) -> String {
     let next = text.chars().skip(1).map(Some).chain([None]);
     let pairs = text.chars().zip(next);
     pairs

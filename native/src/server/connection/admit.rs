@@ -51,6 +51,10 @@ impl<B: Backend> Connection<B> {
         }
         if self.shared.attention.is_for(Cause::Pause) {
             self.await_pause(words).await?;
+            // Permissions may have been revoked during the pause.
+            if self.shared.attention.is_for(Cause::Access) && !self.is_allowed(words) {
+                return Ok(false);
+            }
         }
         if self.shared.attention.is_for(Cause::Monitor) && is_command(words) {
             let line = watch::line(
@@ -100,7 +104,7 @@ impl<B: Backend> Connection<B> {
         }
     }
 
-    fn note_refusal(&self, reason: &'static str, object: String) {
+    pub(super) fn note_refusal(&self, reason: &'static str, object: String) {
         let client = self.client.entry.describe(self.shared.clients.now_s());
         let user = self.client.pass.name();
         let context = match self.client.multi.is_open() {

@@ -3,19 +3,60 @@
 //! The command's future is never dropped: a pop may be under way, and its element would be lost. A wait is cancelled
 //! with a reply instead, which the driver returns unless that pop has got something.
 
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use tokio::sync::oneshot;
 use trilith::command::{Command, Reply};
+use trilith::ring::driver::Permit;
 
 use super::Connection;
+use crate::server::access::{Pass, Refusal, refresh_users};
 use crate::server::backend::Backend;
 use crate::server::live::Setting;
+use crate::server::shared::Shared;
 
 /// Cancels the wait of a connection that ends. It is not sent: clients connect anew, and wait again.
 const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
+
+/// Checks a waiting command against its user's current permissions. The driver asks before each pop, which another
+/// client's task may run before this connection has noticed a change.
+struct Recheck<B> {
+    backend: B,
+    shared: Arc<Shared>,
+    pass: Pass,
+    words: Vec<Bytes>,
+}
+
+impl<B: Backend> Recheck<B> {
+    fn refusal(&self) -> Option<Refusal> {
+        // A change through another node is acknowledged once the map is here, which is before the next poll.
+        if let Some(cluster) = self.backend.cluster() {
+            refresh_users(cluster, &self.shared);
+        }
+        self.shared
+            .access
+            .refuse(&mut self.pass.clone(), &self.words)
+    }
+}
+
+impl<B: Backend> Permit for Recheck<B> {
+    fn denial(&self) -> Option<Reply> {
+        self.refusal().map(|refusal| match refusal {
+            Refusal::Denied { reply, .. } => reply,
+            Refusal::NotShown(_) | Refusal::Gone => CLOSED,
+        })
+    }
+}
+
+impl<B> fmt::Debug for Recheck<B> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Recheck({})", self.pass.name())
+    }
+}
 
 impl<B: Backend> Connection<B> {
     /// Runs a command that may block, after those before it. Those behind it wait.
@@ -24,7 +65,18 @@ impl<B: Backend> Connection<B> {
         self.round.tell_before(&self.shared.calls);
         self.show_last(0, 0);
         let began = Instant::now();
-        let (reply, attended) = self.block(command).await;
+        let permit = Arc::new(Recheck {
+            backend: self.backend.clone(),
+            shared: Arc::clone(&self.shared),
+            pass: self.client.pass.clone(),
+            words: command.words(),
+        });
+        let (reply, attended) = self.block(command, &permit).await;
+        if reply.is_error()
+            && let Some(Refusal::Denied { reason, object, .. }) = permit.refusal()
+        {
+            self.note_refusal(reason, object);
+        }
         self.waited = began.elapsed();
         // Waiting is no part of a command's time.
         self.round.begin();
@@ -38,43 +90,57 @@ impl<B: Backend> Connection<B> {
 
     /// Runs the command and attends to the socket side by side, so that a client which does not read holds up none of
     /// those that wait behind it.
-    async fn block(&mut self, command: Command) -> (Reply, io::Result<()>) {
+    async fn block(
+        &mut self,
+        command: Command,
+        permit: &Arc<Recheck<B>>,
+    ) -> (Reply, io::Result<()>) {
         let (backend, shared) = (self.backend.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
         let how = self.client.cluster_session.consistency;
-        // Each side learns of the other's end by a sender that is dropped.
-        let (is_open, closed) = oneshot::channel::<()>();
+        // Each side learns of the other's end by a sender that is dropped, unless it has sent a denial.
+        let (deny, denied) = oneshot::channel();
         let (is_running, answered) = oneshot::channel::<()>();
         let cancel = async {
             tokio::select! {
                 reply = entry.block() => reply.unwrap_or(CLOSED),
-                _ = closed => CLOSED,
+                denial = denied => denial.unwrap_or(CLOSED),
             }
         };
         let running = async {
-            let reply = backend.execute_blocking(command, how, cancel).await;
+            let permit = Arc::<Recheck<B>>::clone(permit);
+            let reply = backend
+                .execute_blocking_with(command, how, permit, cancel)
+                .await;
             entry.unblock(shared.clients.now_s());
             drop(is_running);
             reply
         };
-        let attending = async {
-            let attended = self.attend(answered).await;
-            drop(is_open);
-            attended
-        };
+        let attending = self.attend(answered, permit, deny);
         // The socket first: no element is popped for a client that is known to have hung up.
         let (attended, reply) = tokio::join!(biased; attending, running);
         (reply, attended)
     }
 
-    /// Sends earlier replies and messages, and takes in input, until the command is answered or the connection ends.
-    async fn attend(&mut self, mut answered: oneshot::Receiver<()>) -> io::Result<()> {
+    /// Sends earlier replies and messages, and takes in input, until the command is answered or denied, or the
+    /// connection ends.
+    async fn attend(
+        &mut self,
+        mut answered: oneshot::Receiver<()>,
+        permit: &Recheck<B>,
+        deny: oneshot::Sender<Reply>,
+    ) -> io::Result<()> {
         loop {
             if !self.wire.is_mute {
                 self.deliver();
             }
             self.wire.send().await?;
             if !self.may_wait() {
+                return Ok(());
+            }
+            if let Some(denial) = permit.denial() {
+                // Fails only if the command has been answered.
+                let _answered = deny.send(denial);
                 return Ok(());
             }
             tokio::select! {

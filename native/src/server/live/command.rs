@@ -117,6 +117,10 @@ async fn set<B: Backend>(
         if name == PASSWORD {
             // What CONFIG GET shows of a password is none.
             password = (pair[1] != HIDDEN).then_some(&pair[1]);
+            if password.is_none() && shared.access.is_open() {
+                let what = "that is the placeholder shown by CONFIG GET: give the password itself";
+                return Err(failed(&name, what));
+            }
             continue;
         }
         let text = String::from_utf8_lossy(&pair[1]);

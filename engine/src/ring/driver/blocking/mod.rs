@@ -8,6 +8,7 @@
 mod queues;
 mod waiters;
 
+use std::fmt::Debug;
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -23,17 +24,25 @@ use crate::command::{Command, Reply, Source, Wait};
 use crate::ring::ids::RangeId;
 use crate::{Runtime, Storage};
 
+use queues::Request;
 pub(super) use waiters::Waiters;
 use waiters::{Round, Ticket};
 
 /// Longer timeouts, of more than thirty years, count as none: they could overflow a host's clock.
 const TIMEOUT_MAX_MS: u64 = 1 << 40;
 
+/// Decides whether a blocked client may still be served: its permissions can change while it waits.
+pub trait Permit: Debug + Send + Sync {
+    /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.
+    fn denial(&self) -> Option<Reply>;
+}
+
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     pub(super) async fn execute_blocking(
         self: &Arc<Self>,
         command: Command,
         how: Consistency,
+        permit: Option<Arc<dyn Permit>>,
         cancel: impl Future<Output = Reply>,
     ) -> Reply {
         let Some(mut wait) = Wait::of(&command) else {
@@ -51,8 +60,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return reply;
         }
         let wait = Arc::new(wait);
-        let ticket = self.waiters.join(&wait, how);
-        if let Some(reply) = self.try_first(&wait, &ticket, how).await {
+        let request = Request {
+            wait: Arc::clone(&wait),
+            how,
+            permit,
+        };
+        let ticket = self.waiters.join(request.clone());
+        if let Some(reply) = self.try_first(&request, &ticket).await {
             return reply;
         }
         ticket.begin_waiting();
@@ -86,12 +100,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Answers a new client at once, if it need not wait. A pop is sent only if a key has more elements than waiting
     /// clients: it must not overtake them, and idle workers must not fill the log.
-    async fn try_first(
-        self: &Arc<Self>,
-        wait: &Wait,
-        ticket: &Ticket<'_>,
-        how: Consistency,
-    ) -> Option<Reply> {
+    async fn try_first(self: &Arc<Self>, request: &Request, ticket: &Ticket<'_>) -> Option<Reply> {
+        let (wait, how) = (&request.wait, request.how);
         if matches!(wait.source, Source::List | Source::SortedSet) {
             let probes = wait
                 .keys()
@@ -106,6 +116,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             if length.is_error() {
                 return Some(length);
             }
+        }
+        if let Some(denial) = request.denial() {
+            return Some(denial);
         }
         Wait::found(self.execute_one(wait.command(), how).await)
     }
@@ -142,12 +155,21 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             .collect();
         for clients in batches {
             let how = clients[0].how;
+            let denials: Vec<_> = clients.iter().map(Request::denial).collect();
             let commands = clients
                 .iter()
-                .map(|client| client.wait.command_for(&key))
+                .zip(&denials)
+                .filter(|(_, denial)| denial.is_none())
+                .map(|(client, _)| client.wait.command_for(&key))
                 .collect();
-            let replies = self.execute(commands, how).await;
-            for (client, reply) in clients.iter().zip(replies) {
+            let mut replies = self.execute(commands, how).await.into_iter();
+            for (client, denial) in clients.iter().zip(denials) {
+                if denial.is_some() {
+                    // An answer begins another round, which offers the element to the next client.
+                    round.release_next(denial);
+                    continue;
+                }
+                let reply = replies.next().unwrap_or(UNKNOWN);
                 let type_reply = match client.wait.type_read(&key, &reply) {
                     Some(read) => Some(self.execute_one(read, how).await),
                     None => None,

@@ -9,6 +9,7 @@ use std::task::{Poll, Waker};
 
 use bytes::Bytes;
 
+use super::Permit;
 use crate::command::{Reply, Source, Wait};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
@@ -38,6 +39,14 @@ struct Queue {
 pub(super) struct Request {
     pub(super) wait: Arc<Wait>,
     pub(super) how: Consistency,
+    pub(super) permit: Option<Arc<dyn Permit>>,
+}
+
+impl Request {
+    /// See [`Permit::denial`]. Must not be called while the queues are locked.
+    pub(super) fn denial(&self) -> Option<Reply> {
+        self.permit.as_ref()?.denial()
+    }
 }
 
 #[derive(Debug)]

@@ -10,8 +10,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::queues::{ClientId, QueueId, Queues, Request};
-use crate::command::{Event, Reply, Wait, Watcher};
-use crate::ring::driver::Consistency;
+use crate::command::{Event, Reply, Watcher};
 use crate::ring::driver::execute::UNKNOWN;
 use crate::ring::ids::RangeId;
 use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
@@ -61,7 +60,8 @@ impl Waiters {
     }
 
     /// Puts a client at the end of its keys' queues.
-    pub(super) fn join(&self, wait: &Arc<Wait>, how: Consistency) -> Ticket<'_> {
+    pub(super) fn join(&self, request: Request) -> Ticket<'_> {
+        let wait = &request.wait;
         let queue_of = |key: &Bytes| QueueId {
             range: RangeId::from(range_of_slot(slot_of(key))),
             database: wait.database,
@@ -74,8 +74,7 @@ impl Waiters {
         for id in ids.iter() {
             self.by_range[id.range as usize].fetch_add(1, SeqCst);
         }
-        let wait = Arc::clone(wait);
-        let client = self.change(|queues| queues.join(Request { wait, how }, Arc::clone(&ids)));
+        let client = self.change(|queues| queues.join(request, Arc::clone(&ids)));
         Ticket {
             waiters: self,
             client,

@@ -243,3 +243,38 @@ fn a_cancelled_client_gets_the_element_of_a_pop_that_is_under_way() {
         "{outcomes:?}"
     );
 }
+
+/// Denies once it is set, and does not cancel the wait.
+#[derive(Debug, Default)]
+struct Revocable(Mutex<Option<Reply>>);
+
+impl crate::ring::driver::Permit for Revocable {
+    fn denial(&self) -> Option<Reply> {
+        self.0.lock().clone()
+    }
+}
+
+#[test]
+fn an_element_passes_over_a_client_whose_permit_was_revoked() {
+    let cluster = alone();
+    let (permit, revoked) = (Arc::<Revocable>::default(), Arc::<Blocked>::default());
+    let (node, held, client) = (
+        cluster.node(0).clone(),
+        Arc::clone(&permit),
+        Arc::clone(&revoked),
+    );
+    cluster.machines[0].process.spawn(Work::Ring, async move {
+        let (pop, how) = (command("BLPOP q 0"), Consistency::default());
+        let reply = node
+            .execute_blocking_with(pop, how, held, std::future::pending())
+            .await;
+        *client.reply.lock() = Some(reply);
+    });
+    cluster.pass(150);
+    let next = cluster.block(0, "BLPOP q 0");
+    *permit.0.lock() = Some(Reply::error("NOPERM"));
+    cluster.write(&["RPUSH q job"]);
+    assert_eq!(*revoked.reply.lock(), Some(Reply::error("NOPERM")));
+    let served = Reply::Array(vec![bulk("q"), bulk("job")]);
+    assert_eq!(*next.reply.lock(), Some(served));
+}

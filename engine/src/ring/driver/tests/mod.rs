@@ -9,6 +9,7 @@ mod cluster;
 mod explain;
 mod full_disk;
 mod map;
+mod readiness;
 mod short_way;
 mod trouble;
 

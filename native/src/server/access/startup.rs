@@ -1,0 +1,211 @@
+//! The users that a node is started with, by `--aclfile` and `--requirepass`, and how they combine with stored users.
+//!
+//! Stored users take precedence, as they may have been changed through any node. But a node that is told to require a
+//! password never serves without one: its settings apply here at once, and are proposed to the cluster.
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::settings::AccessSettings;
+use super::user::User;
+use super::{DEFAULT, RULES_BYTES_MAX, file, rules_bytes};
+use crate::server::failure::Failure;
+
+/// Rules by user name.
+type Users = BTreeMap<String, String>;
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub struct StartupUsers {
+    settings: AccessSettings,
+    /// The contents of the ACL file; `None` if none is named or it does not exist.
+    file: Option<Users>,
+}
+
+impl StartupUsers {
+    /// Reads the ACL file.
+    ///
+    /// # Errors
+    /// It exists, and is unreadable or invalid.
+    pub fn read(settings: &AccessSettings) -> Result<Self, Failure> {
+        let exists = |path: &&Path| {
+            !(path.metadata()).is_err_and(|error| error.kind() == ErrorKind::NotFound)
+        };
+        let path = settings.aclfile.as_deref().filter(exists);
+        Ok(Self {
+            settings: settings.clone(),
+            file: path.map(read_file).transpose()?,
+        })
+    }
+
+    /// Checks that something else protects the node if the ACL file is missing.
+    ///
+    /// # Errors
+    /// The file is missing, and there is neither a password nor a stored user.
+    pub fn check_missing_file(&self, has_stored_users: bool) -> Result<(), Failure> {
+        let (Some(path), None) = (&self.settings.aclfile, &self.file) else {
+            return Ok(());
+        };
+        if has_stored_users || self.settings.password().is_some() {
+            return Ok(());
+        }
+        Err(Failure::new(
+            format!(
+                "The ACL file {} does not exist, and this node has neither stored users nor a password.",
+                path.display()
+            ),
+            "Check --aclfile. To start without users and write the file with ACL SAVE, create it empty",
+        ))
+    }
+
+    /// The users that have to be added to `stored`, or replaced. `is_alone` if this node is the whole cluster.
+    pub(super) fn changes(&self, stored: &Users, is_alone: bool) -> Users {
+        let mut changes = Users::new();
+        let is_open = is_open(stored);
+        if let Some(file) = &self.file
+            && (stored.is_empty() || (is_open && !self::is_open(file)))
+        {
+            changes = file.clone();
+            changes.retain(|name, _| name == DEFAULT || !stored.contains_key(name));
+        }
+        if let Some(password) = self.settings.password().filter(|_| is_open || is_alone) {
+            // Only the password: what the user may do stays restricted.
+            let rules = match default_user(&changes).or_else(|| default_user(stored)) {
+                Some(mut user) => {
+                    user.set_password(password);
+                    user.describe()
+                }
+                None => self.settings.of_default(),
+            };
+            changes.insert(DEFAULT.to_owned(), rules);
+        }
+        changes.retain(|name, rules| stored.get(name) != Some(rules));
+        changes
+    }
+
+    /// Logs which settings are not in effect, given the users that are.
+    pub(super) fn warn(&self, users: &Users) {
+        if self.changes(users, true).contains_key(DEFAULT) {
+            tracing::warn!(
+                "the cluster's user default has another password than --requirepass, and keeps it: CONFIG SET \
+                 requirepass changes it on all nodes"
+            );
+        }
+        let Some(path) = self.settings.aclfile.as_deref().map(Path::display) else {
+            return;
+        };
+        let differs = |(name, rules): (&String, &String)| {
+            let is_overridden = name == DEFAULT && self.settings.password().is_some();
+            !is_overridden && users.get(name) != Some(rules)
+        };
+        match &self.file {
+            None => tracing::warn!(%path, "the ACL file does not exist: ACL SAVE creates it"),
+            Some(file) if file.iter().any(differs) => tracing::warn!(
+                %path,
+                "the ACL file differs from the stored users, which stay in effect: ACL LOAD applies it"
+            ),
+            Some(_) => {}
+        }
+        if is_open(users) {
+            tracing::warn!(%path, "the user default needs no password: set one in the ACL file, or turn it off");
+        }
+    }
+}
+
+fn read_file(path: &Path) -> Result<Users, Failure> {
+    let remedy = "Correct the file, or check --aclfile";
+    let users = file::read(path).map_err(|what| Failure::new(format!("{what}."), remedy))?;
+    if rules_bytes(&users) > RULES_BYTES_MAX {
+        let path = path.display();
+        let what = format!("{path}: the rules exceed {RULES_BYTES_MAX} bytes.");
+        return Err(Failure::new(what, remedy));
+    }
+    Ok(users)
+}
+
+/// Rules that cannot be read disable the user.
+fn default_user(users: &Users) -> Option<User> {
+    let user = User::read(DEFAULT, users.get(DEFAULT)?);
+    Some(user.unwrap_or_else(|_| User::new(DEFAULT)))
+}
+
+/// Whether these users admit clients that have no password.
+fn is_open(users: &Users) -> bool {
+    default_user(users).is_none_or(|user| user.is_open())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::access::Standing;
+    use crate::server::shared::Shared;
+    use crate::server::tests::config;
+
+    const OPEN: &str = "default on nopass ~* &* +@all";
+    const CLOSED: &str = "default on >old ~* &* +@all";
+
+    fn users(lines: &[&str]) -> Users {
+        let user = |line: &&str| {
+            let (name, rules) = line.split_once(' ').unwrap();
+            (name.to_owned(), User::read(name, rules).unwrap().describe())
+        };
+        lines.iter().map(user).collect()
+    }
+
+    fn startup(options: &[&str], file: &[&str]) -> StartupUsers {
+        StartupUsers {
+            settings: config(options).access,
+            file: Some(users(file)),
+        }
+    }
+
+    #[test]
+    fn the_file_applies_where_nothing_is_stored_or_no_password_is_required() {
+        let file = startup(&[], &[CLOSED, "app on >new"]);
+        for (stored, changes) in [
+            (&[][..], &[CLOSED, "app on >new"][..]),
+            (&[OPEN], &[CLOSED, "app on >new"]),
+            (&["app on >stored"], &[CLOSED]),
+            (&["default on >stored"], &[]),
+        ] {
+            let found = file.changes(&users(stored), true);
+            assert_eq!(found, users(changes), "{stored:?}");
+        }
+        let open_file = startup(&[], &[OPEN]);
+        assert_eq!(open_file.changes(&users(&[CLOSED]), true), users(&[]));
+    }
+
+    #[test]
+    fn requirepass_sets_a_password_and_grants_nothing() {
+        let (restricted, wanted) = ("default on >old ~a +get", "default on >new ~a +get");
+        let options = ["--requirepass", "new"];
+        let changes = startup(&options, &[restricted]).changes(&users(&[]), false);
+        assert_eq!(changes, users(&[wanted]));
+        let changes =
+            |stored, is_alone| startup(&options, &[]).changes(&users(&[stored]), is_alone);
+        assert_eq!(changes(restricted, true), users(&[wanted]));
+        assert_eq!(changes(restricted, false), users(&[]));
+        assert_eq!(
+            changes("default on nopass ~a +get", false),
+            users(&[wanted])
+        );
+    }
+
+    #[test]
+    fn an_empty_requirepass_removes_no_password() {
+        let options = ["--requirepass", ""];
+        let changes = startup(&options, &[]).changes(&users(&[CLOSED]), true);
+        assert_eq!(changes, users(&[]));
+        let changes = startup(&options, &[CLOSED]).changes(&users(&[]), true);
+        assert_eq!(changes, users(&[CLOSED]));
+    }
+
+    #[test]
+    fn the_file_is_enforced_before_the_cluster_has_stored_it() {
+        let shared = Shared::new(config(&[]), 0);
+        shared.access.set_startup(Some(startup(&[], &[CLOSED])));
+        shared.know_users(Standing::Remembered, 1, Users::new());
+        assert!(!shared.access.is_open());
+    }
+}

@@ -1,0 +1,90 @@
+//! Clients that are waiting when their user's permissions are revoked.
+
+use trilith_tests::Client;
+
+use crate::blocking::await_blocked;
+use crate::trial::{Trial, hear, pipe, say};
+
+/// A client of the user `worker`, with all permissions, that is blocked in this command.
+pub fn blocked_worker(mut client: Client, admin: &mut Client, line: &str) -> Client {
+    assert_eq!(say(admin, "ACL SETUSER worker reset on >pw ~* +@all"), "OK");
+    assert_eq!(pipe(&mut client, &["AUTH worker pw", line], 1), ["OK"]);
+    await_blocked(admin, 1);
+    client
+}
+
+#[test]
+fn no_blocking_command_is_served_after_its_permission_is_revoked() {
+    let trial = Trial::new(&[]);
+    let mut admin = trial.connect();
+    let (list, set) = (["RPUSH k job", "LLEN k"], ["ZADD k 1 job", "ZCARD k"]);
+    let group = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >";
+    assert_eq!(say(&mut admin, "XGROUP CREATE s g $ MKSTREAM"), "OK");
+    for (line, rules, [add, count]) in [
+        ("BLPOP k 0", "-blpop", list),
+        ("BRPOP k 0", "resetkeys", list),
+        ("BLMPOP 0 1 k LEFT", "-@list", list),
+        ("BLMOVE k to LEFT LEFT 0", "resetkeys ~k", list),
+        ("BRPOPLPUSH k to 0", "resetkeys %R~*", list),
+        ("BZPOPMIN k 0", "-@blocking", set),
+        ("BZPOPMAX k 0", "-@all", set),
+        ("BZMPOP 0 1 k MIN", "-@write", set),
+        (
+            "XREAD BLOCK 0 STREAMS k $",
+            "-@read",
+            ["XADD k * a b", "XLEN k"],
+        ),
+        (group, "-xreadgroup", ["XADD s * a b", "XLEN s"]),
+    ] {
+        let mut worker = blocked_worker(trial.connect(), &mut admin, line);
+        pipe(
+            &mut admin,
+            &[&format!("ACL SETUSER worker {rules}"), add],
+            2,
+        );
+        let reply = hear(&mut worker);
+        assert!(reply.starts_with("NOPERM"), "{line}: {reply}");
+        assert_eq!(pipe(&mut admin, &[count, "DEL k"], 2)[0], "1", "{line}");
+    }
+    assert!(say(&mut admin, "XPENDING s g").starts_with("[0 "));
+    assert!(say(&mut admin, "ACL LOG 1").contains("object xreadgroup"));
+}
+
+#[test]
+fn a_deleted_users_blocked_client_takes_no_element() {
+    let trial = Trial::new(&[]);
+    let mut admin = trial.connect();
+    let mut worker = blocked_worker(trial.connect(), &mut admin, "BLPOP k 0");
+    pipe(&mut admin, &["ACL DELUSER worker", "RPUSH k job"], 2);
+    assert!(worker.receive().is_err());
+    assert_eq!(say(&mut admin, "LLEN k"), "1");
+}
+
+#[test]
+fn a_change_that_still_permits_the_command_does_not_end_its_wait() {
+    let trial = Trial::new(&[]);
+    let mut admin = trial.connect();
+    let mut worker = blocked_worker(trial.connect(), &mut admin, "BLPOP k 0");
+    pipe(&mut admin, &["ACL SETUSER worker -get", "RPUSH k job"], 2);
+    assert_eq!(hear(&mut worker), "[k job]");
+}
+
+#[test]
+fn a_paused_command_is_checked_again_when_the_pause_ends() {
+    let trial = Trial::new(&[]);
+    let (mut admin, mut worker) = (trial.connect(), trial.connect());
+    let setup = [
+        "ACL SETUSER worker on >pw ~* +@all",
+        "CLIENT PAUSE 600000 WRITE",
+    ];
+    assert_eq!(pipe(&mut admin, &setup, 2), ["OK", "OK"]);
+    // The first reply is sent when the second command begins to wait.
+    assert_eq!(pipe(&mut worker, &["AUTH worker pw", "SET k v"], 1), ["OK"]);
+    pipe(
+        &mut admin,
+        &["ACL SETUSER worker -set", "CLIENT UNPAUSE"],
+        2,
+    );
+    assert!(hear(&mut worker).starts_with("NOPERM"));
+    assert_eq!(say(&mut admin, "EXISTS k"), "0");
+}
