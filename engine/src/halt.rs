@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use crate::Error;
+use crate::{Error, ErrorKind};
 
 /// Why something could not run to its end.
 #[derive(Debug)]
@@ -14,8 +14,24 @@ pub enum Halt {
     Cold(Cold),
     /// Keys that were written without a look-up have to be counted first.
     Uncounted,
+    /// It needs more memory than it may take. Its whole transaction or script is undone and refused.
+    OverQuota,
     /// The store cannot go on.
     Failed(Error),
+}
+
+impl Halt {
+    /// The error for a halt that its host cannot resolve.
+    pub(crate) fn into_error(self) -> Error {
+        match self {
+            Self::Failed(error) => error,
+            _ => Error::new(
+                ErrorKind::Invalid,
+                "running a command",
+                "it needs more memory than one command may take: raise maxmemory",
+            ),
+        }
+    }
 }
 
 impl From<Error> for Halt {

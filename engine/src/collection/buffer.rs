@@ -19,6 +19,11 @@ use crate::halt::Halt;
 /// Node numbers from here on are the buckets of the hash table. Lower ones are handed out in turn, from 1.
 pub(super) const FIRST_BUCKET: u64 = 1 << 63;
 
+/// What a changed node takes in memory besides its bytes.
+const NODE_BYTES: u64 = 96;
+/// What a word takes in the journal besides its bytes.
+const WORD_BYTES: usize = 12;
+
 /// See the module.
 #[derive(Clone, Debug)]
 pub(super) struct Buffer {
@@ -34,6 +39,12 @@ pub(super) struct Buffer {
     changed: BTreeMap<u64, Option<Bytes>>,
     is_changed: bool,
     journal: Journal,
+    /// About the length of the journal, whether or not it is kept.
+    journal_bytes: usize,
+    /// The length of the changed nodes.
+    changed_bytes: u64,
+    /// The memory that has been charged for the changed nodes and the journal.
+    charged_bytes: u64,
 }
 
 impl Buffer {
@@ -50,6 +61,9 @@ impl Buffer {
             changed: BTreeMap::new(),
             is_changed: false,
             journal: Journal::default(),
+            journal_bytes: 0,
+            changed_bytes: 0,
+            charged_bytes: 0,
         }
     }
 
@@ -95,33 +109,67 @@ impl Buffer {
         self.is_changed = true;
     }
 
-    pub(super) fn journals(&self) -> bool {
-        self.context.journals
+    /// Charges for what the handle has grown by. Every change is journaled, and that calls this.
+    pub(super) fn charge(&mut self, nodes: &dyn Nodes) -> Result<(), Halt> {
+        let held =
+            self.changed_bytes + NODE_BYTES * self.changed.len() as u64 + self.journal_bytes as u64;
+        let growth = held.saturating_sub(self.charged_bytes);
+        self.charged_bytes += growth;
+        nodes.charge(growth)
     }
 
-    /// Records a change as the command `name key arguments`.
-    pub(super) fn journal(&mut self, name: &str, arguments: &[&[u8]]) {
+    /// Marks the collection as changed by a command with these words.
+    fn note_change(&mut self, nodes: &dyn Nodes, words: &[impl AsRef<[u8]>]) -> Result<(), Halt> {
         self.mark_changed();
-        if self.journals() {
-            let key = self.key().clone();
-            self.journal_words(&[&[name.as_bytes(), &key], arguments].concat());
-        }
+        let lengths = words.iter().map(|word| word.as_ref().len() + WORD_BYTES);
+        self.journal_bytes += lengths.sum::<usize>();
+        self.charge(nodes)
+    }
+
+    /// Records a change as the command `name key arguments`, which has at most three arguments.
+    pub(super) fn journal(
+        &mut self,
+        nodes: &dyn Nodes,
+        name: &str,
+        arguments: &[&[u8]],
+    ) -> Result<(), Halt> {
+        let key = self.key().clone();
+        let mut words = [name.as_bytes(), &key, &[], &[], &[]];
+        let words = &mut words[..2 + arguments.len()];
+        words[2..].copy_from_slice(arguments);
+        self.journal_words(nodes, words)
     }
 
     /// Records a change as the command of these words.
-    pub(super) fn journal_words(&mut self, words: &[impl AsRef<[u8]>]) {
-        self.mark_changed();
-        if self.journals() {
+    pub(super) fn journal_words(
+        &mut self,
+        nodes: &dyn Nodes,
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<(), Halt> {
+        self.note_change(nodes, words)?;
+        if self.context.journals {
             self.journal.push(&self.context.key, words);
         }
+        Ok(())
     }
 
     /// Records a change as more arguments of the variadic command `name key`.
-    pub(super) fn journal_variadic(&mut self, name: &'static str, arguments: &[&[u8]]) {
-        self.mark_changed();
-        if self.journals() {
+    pub(super) fn journal_variadic(
+        &mut self,
+        nodes: &dyn Nodes,
+        name: &'static str,
+        arguments: &[&[u8]],
+    ) -> Result<(), Halt> {
+        // The key is written once, and again whenever the command is full.
+        self.journal_bytes += match self.is_changed {
+            true => self.key().len() / 512,
+            false => self.key().len(),
+        };
+        self.note_change(nodes, arguments)?;
+        if self.context.journals {
             self.journal.extend(name, &self.context.key, arguments);
         }
+        Ok(())
     }
 
     fn node_key(&self, node: u64) -> Option<NodeKey> {
@@ -170,17 +218,25 @@ impl Buffer {
 
     pub(super) fn replace(&mut self, number: u64, old_len: usize, bytes: Bytes) {
         self.node_bytes = self.node_bytes.saturating_sub(old_len as u64) + bytes.len() as u64;
-        self.changed.insert(number, Some(bytes));
+        self.changed_bytes += bytes.len() as u64;
+        let old = self.changed.insert(number, Some(bytes));
+        self.release(old);
     }
 
     pub(super) fn remove(&mut self, number: u64, old_len: usize) {
         self.node_bytes = self.node_bytes.saturating_sub(old_len as u64);
         // A node that was never stored needs no tombstone.
-        if self.id.is_none() || (self.first_new_node..FIRST_BUCKET).contains(&number) {
-            self.changed.remove(&number);
+        let old = if self.id.is_none() || (self.first_new_node..FIRST_BUCKET).contains(&number) {
+            self.changed.remove(&number)
         } else {
-            self.changed.insert(number, None);
-        }
+            self.changed.insert(number, None)
+        };
+        self.release(old);
+    }
+
+    /// Drops the change of a node that has changed again.
+    fn release(&mut self, old: Option<Option<Bytes>>) {
+        self.changed_bytes -= old.flatten().map_or(0, |bytes| bytes.len() as u64);
     }
 
     /// Gives up the id, which leaves all nodes to the background sweep.
@@ -188,6 +244,7 @@ impl Buffer {
         self.id = None;
         self.node_bytes = 0;
         self.changed.clear();
+        self.changed_bytes = 0;
     }
 
     /// Saves a packed collection. An empty run removes the key.
@@ -199,6 +256,7 @@ impl Buffer {
             }),
             nodes: Vec::new(),
             journal: self.journal.finish(&self.context.key),
+            journal_bytes: self.journal_bytes,
         }
     }
 
@@ -222,6 +280,7 @@ impl Buffer {
             }),
             nodes: self.changed.into_iter().collect(),
             journal: self.journal.finish(&self.context.key),
+            journal_bytes: self.journal_bytes,
         })
     }
 }

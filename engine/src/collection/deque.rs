@@ -138,7 +138,7 @@ impl Deque {
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
         self.visit(nodes, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;

@@ -9,6 +9,9 @@ use super::{
 use crate::archive::rdb::{Strings, put_length, value_type};
 use crate::halt::Halt;
 
+/// The number of elements that one halt loads.
+const PREFETCH_LEN: usize = 1 << 16;
+
 /// A collection that does not change, and how far it has been written.
 pub(crate) enum Dump {
     List(List, Range<u64>),
@@ -64,12 +67,29 @@ impl Dump {
     /// Halts until all elements are in memory. A command that writes all pages would otherwise halt for each of them,
     /// and begin again with the first.
     pub(crate) fn prefetch(&self, nodes: &dyn Nodes) -> Result<(), Halt> {
+        let by_rank = |len: u64, read: &dyn Fn(Range<u64>) -> Result<(), Halt>| {
+            let mut starts = (0..len).step_by(PREFETCH_LEN);
+            starts.try_for_each(|start| read(start..start + PREFETCH_LEN as u64))
+        };
+        let by_cursor = |scan: &dyn Fn(u64) -> Result<u64, Halt>| {
+            let mut cursor = scan(0)?;
+            while cursor != 0 {
+                cursor = scan(cursor)?;
+            }
+            Ok(())
+        };
         match self {
-            Self::List(list, left) => list.range(nodes, left.clone()).map(drop),
-            Self::Set(set, _) => set.all(nodes).map(drop),
-            Self::SortedSet(set, left) => set.range(nodes, left.clone()).map(drop),
-            Self::Hash(hash, _) => hash.all(nodes).map(drop),
-            Self::Stream(stream, _) => stream.range(nodes, 0..stream.len()).map(drop),
+            Self::List(list, _) => by_rank(list.len(), &|ranks| list.range(nodes, ranks).map(drop)),
+            Self::Set(set, _) => by_cursor(&|cursor| Ok(set.scan(nodes, cursor, PREFETCH_LEN)?.0)),
+            Self::SortedSet(set, _) => {
+                by_rank(set.len(), &|ranks| set.range(nodes, ranks).map(drop))
+            }
+            Self::Hash(hash, _) => {
+                by_cursor(&|cursor| Ok(hash.scan(nodes, cursor, PREFETCH_LEN)?.0))
+            }
+            Self::Stream(stream, _) => {
+                by_rank(stream.len(), &|ranks| stream.range(nodes, ranks).map(drop))
+            }
         }
     }
 

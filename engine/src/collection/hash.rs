@@ -62,7 +62,9 @@ impl Hash {
             }
             Layout::Large(table) => table.insert(nodes, &mut self.0.buffer, field, value)?,
         };
-        self.0.buffer.journal_variadic("HSET", &[field, value]);
+        self.0
+            .buffer
+            .journal_variadic(nodes, "HSET", &[field, value])?;
         Ok(is_new)
     }
 

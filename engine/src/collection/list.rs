@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::buffer::Buffer;
 use super::deque::{Deque, splice};
-use super::overflow::Contents;
+use super::overflow::{Contents, ELEMENT_BYTES};
 use super::paging::{split_off, within};
 use super::run::{Part, Run, Visitor, same};
 use super::{Collection, Context, End, NoNodes, Nodes, Saved, Stored, Type, page_len, take_page};
@@ -16,6 +16,8 @@ use crate::halt::Halt;
 /// A search reads this many elements first and twice as many each time after, so that it halts O(log n) times.
 const FIRST_SEARCH_LEN: u64 = 32;
 
+/// The most elements that a search reads at a time. Its matches are charged after each step.
+const MAX_SEARCH_LEN: u64 = 1 << 18;
 /// A trim of at least this many elements may rebuild the list from those that stay.
 const REBUILD_LEN_MIN: u64 = 256;
 
@@ -92,7 +94,7 @@ impl List {
 
     /// The elements at those of `indexes` that the list has.
     pub fn range(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Vec<Bytes>, Halt> {
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_ranks(nodes, &indexes, self.len())?;
         self.visit(nodes, indexes, &mut |run, entry| contents.push(run, entry))?;
         let pairs = contents.finish(nodes, &self.buffer)?;
         Ok(pairs.into_iter().map(|(_, element)| element).collect())
@@ -127,7 +129,7 @@ impl List {
             found.extend(take_page(&mut left, from, len, |indexes| {
                 self.matches(nodes, element, indexes)
             })?);
-            len *= 2;
+            len = (2 * len).min(MAX_SEARCH_LEN);
         }
         found.truncate(matches_max);
         Ok(found)
@@ -139,8 +141,8 @@ impl List {
             End::Front => "LPUSH",
             End::Back => "RPUSH",
         };
-        self.buffer.journal_variadic(name, &[element]);
-        self.add(nodes, end, element)
+        self.add(nodes, end, element)?;
+        self.buffer.journal_variadic(nodes, name, &[element])
     }
 
     /// Removes up to `count` elements at one end, and returns them in order from that end.
@@ -153,10 +155,11 @@ impl List {
         };
         match popped.len() {
             0 => return Ok(popped),
-            1 => self.buffer.journal(name, &[]),
-            count => self
-                .buffer
-                .journal(name, &[itoa::Buffer::new().format(count).as_bytes()]),
+            1 => self.buffer.journal(nodes, name, &[])?,
+            count => {
+                self.buffer
+                    .journal(nodes, name, &[itoa::Buffer::new().format(count).as_bytes()])?
+            }
         }
         self.retain(nodes, kept)?;
         Ok(popped)
@@ -169,9 +172,10 @@ impl List {
         }
         self.put(nodes, index, true, element)?;
         self.buffer.journal(
+            nodes,
             "LSET",
             &[itoa::Buffer::new().format(index).as_bytes(), element],
-        );
+        )?;
         Ok(true)
     }
 
@@ -192,7 +196,7 @@ impl List {
         };
         self.put(nodes, index, false, element)?;
         self.buffer
-            .journal("LINSERT", &[side.as_bytes(), pivot, element]);
+            .journal(nodes, "LINSERT", &[side.as_bytes(), pivot, element])?;
         Ok(true)
     }
 
@@ -218,9 +222,10 @@ impl List {
             self.cut(nodes, adjacent[0]..adjacent[0] + adjacent.len() as u64)?;
         }
         self.buffer.journal(
+            nodes,
             "LREM",
             &[itoa::Buffer::new().format(count).as_bytes(), element],
-        );
+        )?;
         Ok(count.unsigned_abs())
     }
 
@@ -236,9 +241,10 @@ impl List {
         };
         let (mut one, mut other) = (itoa::Buffer::new(), itoa::Buffer::new());
         self.buffer.journal(
+            nodes,
             "LTRIM",
             &[one.format(first).as_bytes(), other.format(last).as_bytes()],
-        );
+        )?;
         self.retain(nodes, keep)
     }
 
@@ -274,6 +280,7 @@ impl List {
             index += 1;
             Ok(())
         })?;
+        nodes.charge(candidates.len() as u64 * ELEMENT_BYTES)?;
         self.buffer
             .prefetch(nodes, candidates.iter().filter_map(|&(_, node)| node))?;
         let mut found = Vec::new();

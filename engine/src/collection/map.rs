@@ -144,7 +144,7 @@ impl Map {
             Layout::Large(table) => table.remove(nodes, &mut self.buffer, key)?,
         };
         if was_there {
-            self.buffer.journal_variadic(command, &[key]);
+            self.buffer.journal_variadic(nodes, command, &[key])?;
         }
         Ok(was_there)
     }
@@ -166,8 +166,8 @@ impl Map {
     pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Halt> {
         match &self.layout {
             Layout::Packed(run) => {
-                let mut contents = Contents::default();
-                contents.push_all(run)?;
+                let mut contents = Contents::for_len(nodes, 0)?;
+                contents.push_all(nodes, run)?;
                 contents.finish(nodes, &self.buffer)
             }
             Layout::Large(table) => {
@@ -217,9 +217,9 @@ impl Map {
             Layout::Large(table) => return table.random(nodes, &self.buffer, random, count, picks),
         };
         if count != 1 || run.is_empty() {
-            return Ok(picks.among(self.all(nodes)?, random, count));
+            return picks.among(nodes, self.all(nodes)?, random, count);
         }
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_len(nodes, 1)?;
         contents.push(run, run.entry(random.index(run.len()))?)?;
         contents.finish(nodes, &self.buffer)
     }

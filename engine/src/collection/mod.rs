@@ -4,7 +4,8 @@
 //! records of their own under the collection's id. A handle ([`Hash`](struct@Hash), [`Set`], [`List`], [`SortedSet`])
 //! hides the difference. It reads through [`Nodes`], and keeps its changes until it is [saved](Collection::save).
 //!
-//! Every method that takes [`Nodes`] may halt: `Cold` if a node is not in memory, `Failed` if one is damaged. A read
+//! Every method that takes [`Nodes`] may halt: `Cold` if a node is not in memory, `Failed` if one is damaged,
+//! `OverQuota` if the command takes too much memory. A read
 //! can then be repeated on the same handle. After a write has halted, the handle must be dropped.
 //!
 //! | file | holds |
@@ -43,6 +44,7 @@ pub use copy::copy;
 pub(crate) use dump::Dump;
 pub use hash::Hash;
 pub use list::List;
+pub(crate) use paging::PageByPage;
 pub use paging::Pager;
 use paging::{page_len, take_page};
 pub use picks::Picks;
@@ -186,6 +188,16 @@ pub trait Nodes {
     /// # Errors
     /// `Cold`, with all that are not in memory.
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt>;
+
+    /// Accounts for memory that a handle takes for decoded elements, changed nodes or its journal. Readers that go
+    /// page by page have no limit.
+    ///
+    /// # Errors
+    /// `OverQuota`.
+    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+        let _ = bytes;
+        Ok(())
+    }
 }
 
 /// The [`Nodes`] for a handle that is new or packed, which reads none.
@@ -242,6 +254,8 @@ pub struct Saved {
     pub nodes: Vec<(u64, Option<Bytes>)>,
     /// The changes as RESP commands, if the context asked for them.
     pub journal: Vec<u8>,
+    /// About the length of these commands, whether or not they were asked for.
+    pub journal_bytes: usize,
 }
 
 /// A handle of a collection.

@@ -4,14 +4,19 @@
 //! the key's hash in a hash table, the key's first bytes in a tree, and empty for a value.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use bytes::Bytes;
 
 use super::buffer::Buffer;
+use super::paging::within;
 use super::run::{Entry, Part, Run, Span};
 use super::{Damaged, Nodes};
 use crate::codec::{Decoder, put_varint};
 use crate::halt::Halt;
+
+/// What an element takes in memory once it is decoded, besides its bytes.
+pub(super) const ELEMENT_BYTES: u64 = 96;
 
 /// A reference to an overflow node.
 pub(super) struct Overflow<'a> {
@@ -118,7 +123,6 @@ impl Buffer {
 }
 
 /// Collects the contents of entries. Overflow nodes are read at the end, so that one halt loads them all.
-#[derive(Default)]
 pub(super) struct Contents {
     pairs: Vec<(Bytes, Bytes)>,
     /// The parts still to be read: the index of the pair, whether it is the key, and the node.
@@ -126,6 +130,23 @@ pub(super) struct Contents {
 }
 
 impl Contents {
+    /// Charges for `len` entries that are going to be [pushed](Self::push).
+    #[inline]
+    pub(super) fn for_len(nodes: &dyn Nodes, len: u64) -> Result<Self, Halt> {
+        nodes.charge(len.saturating_mul(ELEMENT_BYTES))?;
+        Ok(Self {
+            pairs: Vec::new(),
+            missing: Vec::new(),
+        })
+    }
+
+    /// Charges for those of `ranks` that a collection of `len` entries has.
+    #[inline]
+    pub(super) fn for_ranks(nodes: &dyn Nodes, ranks: &Range<u64>, len: u64) -> Result<Self, Halt> {
+        let ranks = within(ranks, 0, len);
+        Self::for_len(nodes, ranks.end - ranks.start)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.pairs.len()
     }
@@ -139,9 +160,11 @@ impl Contents {
         Ok(())
     }
 
-    pub(super) fn push_all(&mut self, run: &Run) -> Result<(), Damaged> {
+    /// Charges for the entries of a run, and adds them.
+    pub(super) fn push_all(&mut self, nodes: &dyn Nodes, run: &Run) -> Result<(), Halt> {
+        nodes.charge(run.len() as u64 * ELEMENT_BYTES)?;
         self.pairs.reserve(run.len());
-        run.entries().try_for_each(|entry| self.push(run, entry?))
+        Ok(run.entries().try_for_each(|entry| self.push(run, entry?))?)
     }
 
     #[inline]

@@ -2,7 +2,9 @@
 
 use std::ops::Range;
 
-use super::End;
+use bytes::Bytes;
+
+use super::{End, NodeKey, Nodes};
 use crate::halt::Halt;
 
 const PAGE_LEN_MAX: u64 = 1000;
@@ -55,4 +57,17 @@ pub(super) fn split_off(
 pub(super) fn within(ranks: &Range<u64>, offset: u64, len: u64) -> Range<u64> {
     let end = ranks.end.saturating_sub(offset).min(len);
     ranks.start.saturating_sub(offset).min(end)..end
+}
+
+/// Nodes for a reader that drops each page before it reads the next, so that its elements are not charged.
+pub(crate) struct PageByPage<'a>(pub &'a dyn Nodes);
+
+impl Nodes for PageByPage<'_> {
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+        self.0.node(key)
+    }
+
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.0.prefetch(keys)
+    }
 }

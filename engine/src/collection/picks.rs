@@ -1,5 +1,8 @@
 //! Uniform random picks among elements that are at hand.
 
+use super::Nodes;
+use super::overflow::ELEMENT_BYTES;
+use crate::halt::Halt;
 use crate::random::Random;
 
 /// Whether an element may be picked more than once.
@@ -14,13 +17,15 @@ pub enum Picks {
 impl Picks {
     pub(super) fn among<T: Clone>(
         self,
+        nodes: &dyn Nodes,
         mut all: Vec<T>,
         random: &mut Random,
         count: usize,
-    ) -> Vec<T> {
+    ) -> Result<Vec<T>, Halt> {
         let len = all.len();
         if self == Self::Repeating && len > 0 {
-            return (0..count).map(|_| all[random.index(len)].clone()).collect();
+            nodes.charge(count as u64 * ELEMENT_BYTES)?;
+            return Ok((0..count).map(|_| all[random.index(len)].clone()).collect());
         }
         if count < len {
             // The first steps of a Fisher-Yates shuffle.
@@ -29,6 +34,6 @@ impl Picks {
             }
             all.truncate(count);
         }
-        all
+        Ok(all)
     }
 }

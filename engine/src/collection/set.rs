@@ -67,7 +67,7 @@ impl Set {
             Layout::Large(table) => table.insert(nodes, &mut self.0.buffer, member, &[])?,
         };
         if is_new {
-            self.0.buffer.journal_variadic("SADD", &[member]);
+            self.0.buffer.journal_variadic(nodes, "SADD", &[member])?;
         }
         Ok(is_new)
     }

@@ -136,7 +136,7 @@ impl SortedSet {
     /// The members and scores at those of `ranks` that the set has.
     pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<(Bytes, f64)>, Halt> {
         if let Layout::Packed(run) = &self.map.layout {
-            let mut contents = Contents::default();
+            let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
             run.visit(ranks, &mut |run, entry| contents.push(run, entry))?;
             return scored(contents.finish(nodes, &self.map.buffer)?);
         }
@@ -226,11 +226,10 @@ impl SortedSet {
         let score = Score::new(score);
         let old = self.put(nodes, member, score)?;
         if old != Some(score) {
-            let buffer = &mut self.map.buffer;
-            buffer.mark_changed();
-            if buffer.journals() {
-                buffer.journal_variadic("ZADD", &[&double::text(score.get()), member]);
-            }
+            let arguments = [&double::text(score.get()), member];
+            self.map
+                .buffer
+                .journal_variadic(nodes, "ZADD", &arguments)?;
         }
         Ok(old.map(Score::get))
     }
@@ -347,7 +346,9 @@ impl SortedSet {
     ) -> Result<(), Halt> {
         let members = elements.iter().map(|(member, _)| member);
         if let Layout::Packed(run) = &mut self.map.layout {
-            members.for_each(|member| self.map.buffer.journal_variadic("ZREM", &[member]));
+            for member in members {
+                self.map.buffer.journal_variadic(nodes, "ZREM", &[member])?;
+            }
             return Ok(splice(&mut self.map.buffer, run, ranks, &[])?);
         }
         self.prefetch(nodes, members.clone())?;
@@ -374,10 +375,11 @@ impl SortedSet {
             self.put(nodes, member, Score::new(*score))?;
         }
         let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
-        self.map
-            .buffer
-            .journal("ZREMRANGEBYRANK", &[first.as_bytes(), last.as_bytes()]);
-        Ok(())
+        self.map.buffer.journal(
+            nodes,
+            "ZREMRANGEBYRANK",
+            &[first.as_bytes(), last.as_bytes()],
+        )
     }
 }
 

@@ -5,35 +5,38 @@ use super::state::Stop;
 use super::{Command, Reply, State, dump, expiry, keys, moving, strings, transaction};
 use crate::halt::Halt;
 
-/// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica.
+/// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica. A
+/// command or transaction that exceeds its quota has no effect.
 ///
 /// # Errors
 /// Those of the state: the command has to run again, or the store has failed.
 pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+    state.within_quota(command, |state| step(command, state))
+}
+
+/// Runs a command as part of a unit, which the caller has to undo if the quota is exceeded.
+pub(crate) fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
     let (database, command) = command.unwrapped();
     if let Command::Exec(transaction) = command {
-        return transaction::exec(transaction, state, &mut apply);
+        return transaction::exec(transaction, state, &mut step);
     }
     state.select(database);
     let before = state.begin(command.is_write().then(|| command.spec()).flatten());
-    let stop = match run(command, state) {
-        Ok(reply) => return Ok(reply),
-        Err(stop) => stop,
-    };
-    state.undo(before);
-    match stop {
-        Stop::Reply(reply) => Ok(reply),
-        Stop::Halt(Halt::Cold(mut cold)) => {
+    let reply = match run(command, state).inspect_err(|_| state.undo(before)) {
+        Ok(reply) | Err(Stop::Reply(reply)) => reply,
+        Err(Stop::Halt(Halt::Cold(mut cold))) => {
             // One halt for each of a thousand keys would run the command a thousand times.
             let others = command
                 .keys()
                 .skip(1)
                 .map(|key| internal_key(state.home(key), key));
             cold.keys.extend(others.map(|key| key.to_vec().into()));
-            Err(Halt::Cold(cold))
+            return Err(Halt::Cold(cold));
         }
-        Stop::Halt(halt) => Err(halt),
-    }
+        Err(Stop::Halt(halt)) => return Err(halt),
+    };
+    state.end(&reply)?;
+    Ok(reply)
 }
 
 #[inline]

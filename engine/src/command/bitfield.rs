@@ -6,7 +6,6 @@ use super::args::Args;
 use super::bits::parse_offset;
 use super::number::parse_integer;
 use super::state::{Stop, string};
-use super::substring::grown;
 use super::{Reply, State, Value};
 use crate::Result;
 
@@ -70,9 +69,18 @@ fn parse_overflow(word: &[u8]) -> Result<Overflow, Reply> {
     }
 }
 
+/// The arguments of BITFIELD.
+pub(super) struct Operations<'a> {
+    key: &'a Bytes,
+    fields: Vec<Field>,
+    /// The words that the fields were read from.
+    words: &'a [Bytes],
+}
+
 /// Reads the key, and the operations on its fields in order.
-pub(super) fn read_bitfield(args: &mut Args<'_>) -> Result<(Bytes, Vec<Field>), Reply> {
-    let key = args.take();
+pub(super) fn read_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let (key, words) = (args.word(), args.words());
+    let args = &mut Args::shared(args.command(), words);
     let mut fields = Vec::new();
     let mut overflow = Overflow::default();
     while let Some(word) = args.next() {
@@ -99,33 +107,38 @@ pub(super) fn read_bitfield(args: &mut Args<'_>) -> Result<(Bytes, Vec<Field>), 
             offset,
         });
     }
-    Ok((key, fields))
+    Ok(Operations { key, fields, words })
 }
 
 /// As [`read_bitfield`], if no operation writes.
-pub(super) fn read_bitfield_ro(args: &mut Args<'_>) -> Result<(Bytes, Vec<Field>), Reply> {
-    let (key, fields) = read_bitfield(args)?;
-    if fields.iter().any(Field::writes) {
+pub(super) fn read_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let operations = read_bitfield(args)?;
+    if operations.fields.iter().any(Field::writes) {
         return Err(Reply::error(
             "ERR BITFIELD_RO only supports the GET subcommand",
         ));
     }
-    Ok((key, fields))
+    Ok(operations)
 }
 
 pub(super) fn bitfield(
-    (key, fields): (Bytes, Vec<Field>),
+    Operations { key, fields, words }: Operations<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let old = string(&key, state)?;
-    let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
+    let old = string(key, state)?;
+    let bytes = Value::bytes_of(old.as_ref());
     // The value grows up to the last bit that may be written, even if that write fails.
     let written = fields.iter().filter(|field| field.writes());
-    let len = written.map(Field::end).max().unwrap_or(0);
-    let mut value = grown(&old, len);
+    let Some(len) = written.map(Field::end).max() else {
+        let replies = fields.iter().map(|field| Reply::Int(field.read(bytes)));
+        return Ok(Reply::Array(replies.collect()));
+    };
+    let mut value = state.copy_string(old.as_ref(), len)?;
     let replies = fields.iter().map(|field| field.run(&mut value)).collect();
-    if value[..] != old[..] {
-        state.put(&key, Value::string(value, deadline_ms))?;
+    if value != bytes {
+        let mut command = vec![b"BITFIELD", &key[..]];
+        command.extend(words.iter().map(|word| &word[..]));
+        state.put_edited(key, old.as_ref(), value, &command)?;
     }
     Ok(Reply::Array(replies))
 }

@@ -75,14 +75,16 @@ pub(super) fn bitop(
         state.delete(to)?;
         return Ok(length(0));
     }
-    let mut values = values.into_iter();
-    let mut combined = values.next().map_or_else(Vec::new, Vec::from);
-    combined.resize(len, 0);
-    for value in values {
+    state.reserve(len)?;
+    let mut combined = vec![0; len];
+    combined[..values[0].len()].copy_from_slice(&values[0]);
+    for value in &values[1..] {
+        for (byte, other) in combined.iter_mut().zip(&value[..]) {
+            *byte = operation.combine(*byte, *other);
+        }
         // A shorter value is padded with zeros.
-        let bytes = value.iter().copied().chain(std::iter::repeat(0));
-        for (byte, other) in combined.iter_mut().zip(bytes) {
-            *byte = operation.combine(*byte, other);
+        if operation == BitOperation::And {
+            combined[value.len()..].fill(0);
         }
     }
     if operation == BitOperation::Not {

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::args::Args;
 use super::number::parse_integer;
 use super::state::{Stop, string};
-use super::substring::{grown, is_reversed, stretch};
+use super::substring::{is_reversed, stretch};
 use super::{Reply, State, Value};
 use crate::Result;
 use crate::record::VALUE_BYTES_MAX;
@@ -157,15 +157,17 @@ pub(super) fn setbit(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
-    let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
-    let was_on = is_set(&old, offset);
+    let bytes = Value::bytes_of(old.as_ref());
+    let was_on = is_set(bytes, offset);
     let at = usize::try_from(offset / 8).unwrap_or(VALUE_BYTES_MAX);
-    if was_on != is_on || at >= old.len() {
-        let mut value = grown(&old, at + 1);
+    if was_on != is_on || at >= bytes.len() {
+        let mut value = state.copy_string(old.as_ref(), at + 1)?;
         if was_on != is_on {
             value[at] ^= mask(offset);
         }
-        state.put(&key, Value::string(value, deadline_ms))?;
+        let (mut digits, bit) = (itoa::Buffer::new(), if is_on { b"1" } else { b"0" });
+        let words = [b"SETBIT", &key[..], digits.format(offset).as_bytes(), bit];
+        state.put_edited(&key, old.as_ref(), value, &words)?;
     }
     Ok(Reply::Int(was_on.into()))
 }

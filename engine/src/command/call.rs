@@ -207,7 +207,7 @@ mod tests {
         store.run("MSET a 1 b 2");
         let (reply, changes) = store
             .keyspace
-            .run_within(&command, store.now_ms, usize::MAX);
+            .run_within(&command, store.now_ms, store.quota);
         assert_eq!(show(&reply), ":1");
         assert_eq!(store.run("MGET a b"), "[$2 $1]");
         assert!(command.is_write());

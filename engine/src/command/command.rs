@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 
+use super::payload::Quota;
 use super::{Call, KeyRange, Restore, SharedScript, Transaction};
 
 /// A request to the store. Commands about the connection are [`super::Session`].
@@ -368,13 +369,37 @@ impl Command {
         }
     }
 
-    /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, or is in another database.
+    /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
+    /// database, or can take more memory than its arguments and one value.
     #[inline]
-    pub(super) fn needs_bounds(&self) -> bool {
-        matches!(
-            self,
-            Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_)
-        ) || self.semantics() > 2
+    pub(crate) fn needs_bounds(&self, quota: Quota) -> bool {
+        match self {
+            Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
+            Self::Call(_) | Self::Append { .. } if matches!(quota, Quota::Memory(_)) => true,
+            _ => self.semantics() > 2,
+        }
+    }
+
+    /// The length of the keys and values that the client has sent for it. A script's are not counted.
+    pub(super) fn argument_bytes(&self) -> usize {
+        let sum = |words: &[Bytes]| words.iter().map(Bytes::len).sum();
+        let values = match self {
+            Self::In { command, .. } => return command.argument_bytes(),
+            Self::Exec(transaction) => {
+                let commands = transaction.commands().iter();
+                return commands.map(Self::argument_bytes).sum();
+            }
+            Self::Call(call) => return sum(call.arguments()),
+            Self::MSet(pairs) | Self::MSetNx(pairs) => return sum(pairs),
+            Self::Script(_) => return 0,
+            Self::Set(set) => set.value.len(),
+            Self::Restore(restore) => restore.value.len(),
+            Self::SetNx { value, .. } | Self::GetSet { value, .. } | Self::Append { value, .. } => {
+                value.len()
+            }
+            _ => 0,
+        };
+        values + self.keys().map(Bytes::len).sum::<usize>()
     }
 
     /// Whether the store answers it without [`super::apply()`]: it is about all keys, or about the path of a request.

@@ -12,7 +12,7 @@ use crate::archive::rdb::{
     DUMP_VERSION, Dumped, NotRestored, Piece, Strings, dump_string, read_dump, sealed,
 };
 use crate::collection::{
-    Collection, Context, Dump, End, Hash, List, NoNodes, Set, SortedSet, Stored, Stream,
+    Collection, Context, Dump, End, Hash, List, Nodes, PageByPage, Set, SortedSet, Stored, Stream,
 };
 use crate::halt::Halt;
 use crate::record::VALUE_BYTES_MAX;
@@ -169,12 +169,13 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     if dump.bytes() > VALUE_BYTES_MAX as u64 {
         return Ok(TOO_LARGE);
     }
+    let nodes = PageByPage(state);
     if is_large {
-        dump.prefetch(state)?;
+        dump.prefetch(&nodes)?;
     }
     let (mut out, mut strings) = (vec![dump.value_type()], Strings::new(true));
     dump.put_head(&mut out);
-    while dump.put_page(state, &mut strings, &mut out)? {}
+    while dump.put_page(&nodes, &mut strings, &mut out)? {}
     Ok(Reply::Bulk(sealed(out, DUMP_VERSION).into()))
 }
 
@@ -210,7 +211,7 @@ fn rebuild<C: Collection>(
     restore: &Restore,
     deadline_ms: u64,
     state: &mut State<'_>,
-    add: fn(&mut C, Piece) -> Result<bool, Halt>,
+    add: fn(&mut C, &dyn Nodes, Piece) -> Result<bool, Halt>,
 ) -> Result<(), Stop> {
     let nonsense = || not_restored(NotRestored::Nonsense).into();
     let Ok(Dumped::Collection(mut pieces)) = read_dump(&restore.value) else {
@@ -219,56 +220,54 @@ fn rebuild<C: Collection>(
     let mut collection = state.create::<C>(&restore.key);
     collection.expire_at(deadline_ms);
     while let Some(piece) = pieces.next_piece().map_err(not_restored)? {
-        // Saving refuses what is too large; this keeps a compressed payload from taking all memory before.
+        // An entry from before semantics 4 has no quota to stop a compressed payload.
         if collection.bytes() > VALUE_BYTES_MAX as u64 {
             return Err(TOO_LARGE.into());
         }
-        if !add(&mut collection, piece)? {
+        if !add(&mut collection, state, piece)? {
             return Err(nonsense());
         }
     }
     state.save(collection)
 }
 
-fn add_to_list(list: &mut List, piece: Piece) -> Result<bool, Halt> {
+fn add_to_list(list: &mut List, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
     let Piece::List(elements) = piece else {
         return Ok(false);
     };
     all(&elements, |element| {
-        list.push(&NoNodes, End::Back, element).map(|()| true)
+        list.push(nodes, End::Back, element).map(|()| true)
     })
 }
 
-fn add_to_set(set: &mut Set, piece: Piece) -> Result<bool, Halt> {
+fn add_to_set(set: &mut Set, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
     let Piece::Set(members) = piece else {
         return Ok(false);
     };
-    all(&members, |member| set.insert(&NoNodes, member))
+    all(&members, |member| set.insert(nodes, member))
 }
 
-fn add_to_sorted_set(set: &mut SortedSet, piece: Piece) -> Result<bool, Halt> {
+fn add_to_sorted_set(set: &mut SortedSet, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
     let Piece::SortedSet(members) = piece else {
         return Ok(false);
     };
     all(&members, |(member, score)| {
-        Ok(set.insert(&NoNodes, member, *score)?.is_none())
+        Ok(set.insert(nodes, member, *score)?.is_none())
     })
 }
 
-fn add_to_hash(hash: &mut Hash, piece: Piece) -> Result<bool, Halt> {
+fn add_to_hash(hash: &mut Hash, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
     let Piece::Hash(fields) = piece else {
         return Ok(false);
     };
-    all(&fields, |(field, value)| {
-        hash.insert(&NoNodes, field, value)
-    })
+    all(&fields, |(field, value)| hash.insert(nodes, field, value))
 }
 
-fn add_to_stream(stream: &mut Stream, piece: Piece) -> Result<bool, Halt> {
+fn add_to_stream(stream: &mut Stream, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
     let Piece::Stream(piece) = piece else {
         return Ok(false);
     };
-    stream.restore(&NoNodes, piece).map(|()| true)
+    stream.restore(nodes, piece).map(|()| true)
 }
 
 /// Adds elements until `add` returns false.

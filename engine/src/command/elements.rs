@@ -10,6 +10,9 @@ use crate::collection::{Collection, End, Picks};
 
 /// The error for a count that is negative, or no number.
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+/// What an open collection takes in memory, for commands that keep one for each of their keys.
+pub(super) const HANDLE_BYTES: usize = 256;
+
 /// The error for a number of keys that is not positive.
 pub(super) const NO_KEYS: &str = "ERR numkeys should be greater than 0";
 

@@ -73,7 +73,7 @@ pub(super) fn lcs(
             None => {}
         }
     }
-    let Some(table) = Table::of(&one, &other) else {
+    let Some(table) = Table::of(&one, &other, state)? else {
         return Ok(Reply::error(
             "ERR Insufficient memory, transient memory for LCS exceeds proto-max-bulk-len",
         ));
@@ -122,12 +122,13 @@ struct Table {
 
 impl Table {
     /// `None` if it would take more memory than the longest value.
-    fn of(one: &[u8], other: &[u8]) -> Option<Self> {
+    fn of(one: &[u8], other: &[u8], state: &State<'_>) -> Result<Option<Self>, Stop> {
         let width = other.len() + 1;
-        let size = width.checked_mul(one.len() + 1)?;
+        let size = width.saturating_mul(one.len() + 1);
         if size > VALUE_BYTES_MAX / size_of::<u32>() {
-            return None;
+            return Ok(None);
         }
+        state.reserve(size * size_of::<u32>())?;
         let mut lengths = vec![0; size];
         for (row, byte) in one.iter().enumerate() {
             let (above, below) = lengths[row * width..].split_at_mut(width);
@@ -139,7 +140,7 @@ impl Table {
                 };
             }
         }
-        Some(Self { lengths, width })
+        Ok(Some(Self { lengths, width }))
     }
 
     fn at(&self, one: usize, other: usize) -> u32 {

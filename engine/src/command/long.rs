@@ -12,6 +12,8 @@ use crate::{MaybeSend, MaybeSync, Result};
 
 /// Replies with more elements than this are sent in pages.
 const WHOLE_MAX: u64 = 2_000;
+/// So are those that turn out to have more bytes than this.
+const MAX_WHOLE_BYTES: u64 = 4 << 20;
 
 /// The kind of [`Reply`] that the pages make up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,19 +46,25 @@ pub(super) fn reply(
     len: u64,
     mut pager: impl FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + Send + 'static,
 ) -> Result<Reply, Stop> {
-    if state.scope.streams && len > WHOLE_MAX {
-        let pager = Box::new(pager);
-        state.long = Some(Box::new(Paged { shape, len, pager }));
-        return Ok(Reply::Null);
-    }
-    let mut all = pager(state)?;
-    loop {
+    let streams = state.scope.streams;
+    let (mut all, mut bytes) = (Vec::new(), 0);
+    while !streams || (len <= WHOLE_MAX && bytes <= MAX_WHOLE_BYTES) {
         let mut page = pager(state)?;
         if page.is_empty() {
             return Ok(shape.of(all));
         }
-        all.append(&mut page);
+        bytes += page.iter().map(Reply::logical_bytes).sum::<u64>();
+        match all.is_empty() {
+            true => all = page,
+            false => all.append(&mut page),
+        }
     }
+    let pager = Box::new(move |nodes: &dyn Nodes| match all.is_empty() {
+        true => pager(nodes),
+        false => Ok(std::mem::take(&mut all)),
+    });
+    state.long = Some(Box::new(Paged { shape, len, pager }));
+    Ok(Reply::Null)
 }
 
 impl Shape {

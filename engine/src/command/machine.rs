@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::events::{self, Watcher};
 use super::keyspace::{census_key, span_of, split_key};
-use super::payload::{Payload, malformed};
+use super::payload::{Bounds, Payload, malformed};
 use super::{Census, Reply, Scope, State, apply, effects, read_set};
 use crate::db::{Applicable, Changes, Counts, Machine, RangeSpan, Records};
 use crate::halt::Halt;
@@ -144,6 +144,7 @@ impl Machine for Commands {
         let mut scope = Scope {
             ranges: range..range + 1,
             journals: next.is_archived,
+            bounds: Bounds::default(),
             ..Scope::at(entry.time_ms, entry.seed)
         };
         match payload {
@@ -175,6 +176,8 @@ impl Machine for Commands {
         if change != Counts::default() {
             self.keys.fetch_add(change.keys, Relaxed);
             self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+        }
+        if tally.expired != 0 {
             self.expired.fetch_add(tally.expired, Relaxed);
         }
         if tally.due_ms != u64::MAX {

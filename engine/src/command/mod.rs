@@ -45,6 +45,7 @@ mod payload;
 mod positions;
 mod read_set;
 mod reply;
+mod reply_quota;
 mod reply_read;
 mod routing;
 mod script;
@@ -70,6 +71,7 @@ mod words;
 
 pub use crate::collection::Type;
 pub use apply::apply;
+pub(crate) use apply::step;
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
 pub(crate) use census::Census;
@@ -99,16 +101,17 @@ pub use object::memory_usage;
 pub use ordered::KeyRange;
 pub(crate) use ordered::{key_of_rank, keys_in_order};
 pub(crate) use payload::{
-    Bounds, Sweep, bounded_payload, conditional_payload, expire_payload, sweep_payload,
+    Bounds, Quota, Sweep, bounded_payload, conditional_payload, expire_payload, sweep_payload,
 };
 pub use payload::{command_in, command_payload};
 pub(crate) use read_set::ReadSet;
 pub use reply::{Encoder, Protocol, Reply};
+pub(crate) use reply_quota::ReplyQuota;
 pub use routing::KeyUse;
 pub(crate) use script::Scanner;
 pub use script::{Calls, Interrupt, Script, SharedScript, Task};
 pub use state::{Meta, Open, State, Stop, Value};
-pub(crate) use state::{Reads, Scope, is_alive};
+pub(crate) use state::{Reads, SHORT_STRING_BYTES, Scope, is_alive};
 pub(crate) use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};

@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 
 use bytes::Bytes;
 
+use super::ReplyQuota;
 use super::args::Args;
 use super::keyspace::{PREFIX_BYTES, keys_of};
 use super::{Command, Commands, Reply};
@@ -94,6 +95,7 @@ impl Heap {
 pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
     range: &KeyRange,
     homes: impl IntoIterator<Item = (Home, u64)>,
+    mut quota: ReplyQuota,
     open: impl Fn(Range) -> Result<Scan<S, R, Commands>>,
 ) -> Result<Reply> {
     let limit = range.limit.unwrap_or(u64::MAX);
@@ -115,7 +117,11 @@ pub(crate) async fn keys_in_order<S: Storage, R: Runtime>(
     while (found.len() as u64) < limit
         && let Some((key, walk)) = heap.pop()
     {
-        found.push(Reply::Bulk(key));
+        let key = Reply::Bulk(key);
+        if let Err(refusal) = quota.charge(&key) {
+            return Ok(refusal);
+        }
+        found.push(key);
         let (scan, now_ms) = &mut walks[usize::from(walk)];
         if let Some(key) = next_alive(scan, *now_ms).await? {
             heap.push((key, walk));

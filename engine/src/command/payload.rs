@@ -8,17 +8,19 @@
 //!           6 · sweep*                                nodes to be removed
 //!           7 · effects                               a range's part of an atomic cross-range batch
 //!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
+//!           9 · quota · command                       any command, from semantics 4 on
 //!           11                                         a step back of the range's clock; it removes nothing
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
+//! quota     KiB of memory varint · packed bytes varint · node bytes varint
 //! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
 //! ```
 
 use bytes::Bytes;
 
-use super::Command;
 use super::keyspace::DATABASES;
 use super::step_back::STEP_BACK;
+use super::{Command, Reply};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::collection::Limits;
 use crate::{Error, Result};
@@ -30,22 +32,56 @@ pub(super) const EXPIRE_IN: u8 = 5;
 const SWEEP: u8 = 6;
 pub(super) const EFFECTS: u8 = 7;
 const CONDITIONAL: u8 = 8;
+const METERED_COMMAND: u8 = 9;
 
-/// How much a command may write, and in what shape. An entry states them, so that all replicas decide alike.
+/// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Bounds {
-    /// The most memory that the collections saved by one entry may take.
-    pub entry_bytes: usize,
+    pub quota: Quota,
     pub limits: Limits,
+}
+
+/// The limit of a command, a transaction or a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Quota {
+    /// Bytes of memory for all that it reads, computes and writes. Beyond them it has no effect at all.
+    Memory(u64),
+    /// Bytes of the collections that it saves; nothing else is limited. For entries from before semantics 4.
+    Saved(usize),
+}
+
+impl Quota {
+    /// The reply to what exceeds it.
+    #[cold]
+    pub(crate) fn refusal(self) -> Reply {
+        let text = match self {
+            Self::Memory(bytes) => format!(
+                "ERR this request needs more than {} KiB of memory, and wrote nothing: do it in parts, or raise maxmemory on every node",
+                bytes >> 10
+            ),
+            Self::Saved(bytes) => format!(
+                "ERR this command would write more than {} KiB at once, and wrote nothing: do it in parts, or raise maxmemory",
+                bytes >> 10
+            ),
+        };
+        Reply::Error(text.into())
+    }
+}
+
+impl Bounds {
+    /// A quota with the default sizes of collections.
+    pub(crate) fn of(quota: Quota) -> Self {
+        Self {
+            quota,
+            limits: Limits::default(),
+        }
+    }
 }
 
 impl Default for Bounds {
     /// Those of entries that state none.
     fn default() -> Self {
-        Self {
-            entry_bytes: 256 << 10,
-            limits: Limits::default(),
-        }
+        Self::of(Quota::Saved(256 << 10))
     }
 }
 
@@ -77,7 +113,9 @@ impl<'a> Payload<'a> {
         let mut from = Decoder::new(payload);
         let bounds = match from.u8() {
             Some(COMMAND) => None,
-            Some(BOUNDED_COMMAND) => Some(read_bounds(&mut from).ok_or_else(malformed)?),
+            Some(kind @ (BOUNDED_COMMAND | METERED_COMMAND)) => {
+                Some(read_bounds(kind, &mut from).ok_or_else(malformed)?)
+            }
             kind => {
                 return kind
                     .and_then(|kind| Self::read_other(kind, from))
@@ -120,10 +158,15 @@ pub(super) fn read_database(from: &mut Decoder<'_>) -> Option<u8> {
     from.u8().filter(|&database| database < DATABASES)
 }
 
-fn read_bounds(from: &mut Decoder<'_>) -> Option<Bounds> {
+fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
+    let bytes = from.varint()?.checked_mul(1 << 10)?;
+    let quota = match kind {
+        METERED_COMMAND => Quota::Memory(bytes),
+        _ => Quota::Saved(bytes.try_into().ok()?),
+    };
     let mut size = || usize::try_from(from.varint()?).ok();
     Some(Bounds {
-        entry_bytes: size()?.checked_mul(1 << 10)?,
+        quota,
         limits: Limits {
             packed_bytes: size()?,
             node_bytes: size()?,
@@ -160,16 +203,17 @@ pub fn command_payload(command: &Command) -> Bytes {
 #[inline]
 pub(crate) fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
     let mut payload = Vec::with_capacity(192);
-    match bounds.filter(|_| command.needs_bounds()) {
+    match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
         None => payload.push(COMMAND),
-        Some(Bounds {
-            entry_bytes,
-            limits,
-        }) => {
-            payload.push(BOUNDED_COMMAND);
-            for size in [entry_bytes >> 10, limits.packed_bytes, limits.node_bytes] {
-                put_varint(&mut payload, size as u64);
-            }
+        Some(Bounds { quota, limits }) => {
+            let (kind, bytes) = match quota {
+                Quota::Memory(bytes) => (METERED_COMMAND, bytes),
+                Quota::Saved(bytes) => (BOUNDED_COMMAND, bytes as u64),
+            };
+            payload.push(kind);
+            put_varint(&mut payload, bytes >> 10);
+            put_varint(&mut payload, limits.packed_bytes as u64);
+            put_varint(&mut payload, limits.node_bytes as u64);
         }
     }
     command.encode(&mut payload);
@@ -243,7 +287,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(kind in 0_u8..9, rest in prop::collection::vec(0_u8..20, 0..40)) {
+        fn any_bytes_are_read_or_refused(kind in 0_u8..10, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
             if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
                 let _read = effects::read(0, &payload, bytes, &mut Changes::default());

@@ -93,6 +93,29 @@ impl Reply {
         matches!(self, Self::Error(_))
     }
 
+    /// What it takes in memory, or encoded, at most. The same on every platform.
+    pub fn logical_bytes(&self) -> u64 {
+        const ITEM_BYTES: u64 = 48;
+        let pair = |(first, second): &(Self, Self)| first.logical_bytes() + second.logical_bytes();
+        ITEM_BYTES
+            + match self {
+                Self::Bulk(bytes)
+                | Self::Double(bytes)
+                | Self::BigNumber(bytes)
+                | Self::Formatted(bytes) => bytes.len() as u64,
+                Self::Verbatim(text) => text.len() as u64,
+                Self::Array(items) | Self::Set(items) => {
+                    items.iter().map(Self::logical_bytes).sum()
+                }
+                Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
+                    pairs.iter().map(pair).sum()
+                }
+                // Rewording a message must not change which transactions fit.
+                Self::Simple(_) | Self::Error(_) => 0,
+                Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Long(_) => 0,
+            }
+    }
+
     /// Appends its bytes in RESP2.
     pub fn encode(&self, out: &mut Vec<u8>) {
         Encoder::new(out, Protocol::Resp2).reply(self);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transaction::is_unchanged;
-use super::{Command, Reply, State, apply};
+use super::{Command, Quota, Reply, State, step};
 use crate::halt::Halt;
 use crate::slot::slot_of;
 use crate::{MaybeSend, MaybeSync};
@@ -18,6 +18,10 @@ use crate::{MaybeSend, MaybeSync};
 const OTHER_SLOT: Reply = Reply::error(
     "ERR Script attempted to access a non local key in a cluster node: its keys must be in the slot of those that it declares",
 );
+
+/// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
+/// another. One that needs more runs alone.
+const SHARED_QUOTA_PARTS: u64 = 16;
 
 /// Work that a host runs on a thread of its own.
 pub trait Task: Future<Output = ()> + MaybeSend {}
@@ -104,8 +108,6 @@ pub struct Calls<'a, 'b> {
     slot: Option<u16>,
     /// Only a script on a thread of its own has one.
     scanner: Option<Scanner<'a>>,
-    /// The writes that are counted, and what they take in memory.
-    footprint: (usize, usize),
 }
 
 impl<'a, 'b> Calls<'a, 'b> {
@@ -119,7 +121,6 @@ impl<'a, 'b> Calls<'a, 'b> {
             is_all,
             slot: None,
             scanner,
-            footprint: (0, 0),
         }
     }
 
@@ -138,6 +139,15 @@ impl<'a, 'b> Calls<'a, 'b> {
     /// # Errors
     /// The script has to end at once, and return this.
     pub fn call(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        // The interpreter accounts for the replies that a script keeps.
+        let before = self.state.begin(None);
+        let reply = self.command(command)?;
+        self.state.forget_replies(before);
+        Ok(reply)
+    }
+
+    /// Runs a command of a script, or of a transaction around one.
+    fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         let is_elsewhere = |key: &Bytes| Some(slot_of(key)) != self.slot;
         if !self.is_all
             && (command.is_about_all()
@@ -150,27 +160,39 @@ impl<'a, 'b> Calls<'a, 'b> {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
             let scan = self.scanner.ok_or(Interrupt::Slow)?;
             if command.scans() {
-                return Ok(self.state.scanned(command, scan(command))?);
+                let reply = self.state.scanned(command, scan(command));
+                return self.checked(reply);
             }
         }
-        let reply = apply(command, self.state)?;
-        self.footprint = self.state.footprint(self.footprint);
-        // Scripts that share an entry stay far from its bound, so that none fails for the sake of another.
-        let most = self.state.scope.bounds.entry_bytes;
-        match self.may_take_long() {
-            false if self.footprint.1 > most / 4 || self.state.is_refused(&reply) => {
+        let reply = step(command, self.state);
+        self.checked(reply)
+    }
+
+    /// Stops a script that has exceeded its quota, or its share of it.
+    fn checked<T>(&self, ended: Result<T, Halt>) -> Result<T, Interrupt> {
+        match ended {
+            Err(Halt::OverQuota) if self.may_take_long() => {
+                Err(Interrupt::Abort(self.state.scope.bounds.quota.refusal()))
+            }
+            Err(Halt::OverQuota) => Err(Interrupt::Slow),
+            Ok(_) if !self.may_take_long() && self.holds_over(SHARED_QUOTA_PARTS) => {
                 Err(Interrupt::Slow)
             }
-            true if self.footprint.1 > most || self.state.is_refused(&reply) => {
-                Err(Interrupt::Abort(self.state.too_large()))
-            }
-            _ => Ok(reply),
+            ended => Ok(ended?),
+        }
+    }
+
+    /// Whether more than one part in `parts` of the quota is in use.
+    fn holds_over(&self, parts: u64) -> bool {
+        match self.state.scope.bounds.quota {
+            Quota::Memory(bytes) => self.state.retained_bytes() > bytes / parts,
+            Quota::Saved(_) => false,
         }
     }
 
     /// Whether no further script should share the entry.
     pub(crate) fn is_full(&self) -> bool {
-        self.footprint.1 > self.state.scope.bounds.entry_bytes / 8
+        self.holds_over(2 * SHARED_QUOTA_PARTS)
     }
 
     /// Runs a script, or a transaction with scripts. If that is interrupted, what it has done is undone.
@@ -178,25 +200,29 @@ impl<'a, 'b> Calls<'a, 'b> {
         if !self.is_all {
             self.slot = command.keys().next().map(|key| slot_of(key));
         }
-        let before = (self.state.begin(None), self.footprint);
-        self.step(command).inspect_err(|_| {
-            self.state.undo(before.0);
-            self.footprint = before.1;
-        })
+        let before = self.state.begin_unit(command);
+        self.step(command).inspect_err(|_| self.state.undo(before))
     }
 
     fn step(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         match command {
-            Command::Script(script) => script.0.run(self),
-            Command::Exec(transaction) if is_unchanged(transaction, self.state)? => {
+            Command::Script(script) => {
+                let reply = script.0.run(self)?;
+                let ended = self.state.end(&reply);
+                self.checked(ended.map(|()| reply))
+            }
+            Command::Exec(transaction) => {
+                let is_unchanged = is_unchanged(transaction, self.state);
+                if !self.checked(is_unchanged)? {
+                    return Ok(Reply::NullArray);
+                }
                 let replies = transaction
                     .commands()
                     .iter()
                     .map(|command| self.step(command));
                 replies.collect::<Result<_, _>>().map(Reply::Array)
             }
-            Command::Exec(_) => Ok(Reply::NullArray),
-            command => self.call(command),
+            command => self.command(command),
         }
     }
 }

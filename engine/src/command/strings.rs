@@ -266,10 +266,9 @@ pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result
     if tail.is_empty() {
         state.notify(key, ('$', "append"), Some(old.of));
     } else {
-        let mut value = Vec::with_capacity(len);
-        value.extend_from_slice(&old.bytes);
-        value.extend_from_slice(tail);
-        state.put(key, Value::string(value, old.deadline_ms))?;
+        let mut value = state.copy_string(Some(&old), len)?;
+        value[old.bytes.len()..].copy_from_slice(tail);
+        state.put_edited(key, Some(&old), value, &[b"APPEND", key, tail])?;
     }
     Ok(length(len))
 }

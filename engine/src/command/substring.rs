@@ -55,28 +55,26 @@ pub(super) fn setrange(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let old = string(&key, state)?;
-    let (old, deadline_ms) = old.map_or_else(Default::default, |old| (old.bytes, old.deadline_ms));
     if part.is_empty() {
-        return Ok(length(old.len()));
+        return Ok(length(Value::bytes_of(old.as_ref()).len()));
     }
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     let end = offset.saturating_add(part.len());
     if end > VALUE_BYTES_MAX {
         return Ok(TOO_LONG);
     }
-    let mut value = grown(&old, end);
+    let mut value = state.copy_string(old.as_ref(), end)?;
     value[offset..end].copy_from_slice(&part);
     let len = value.len();
-    state.put(&key, Value::string(value, deadline_ms))?;
+    let mut digits = itoa::Buffer::new();
+    let words = [
+        b"SETRANGE",
+        &key[..],
+        digits.format(offset).as_bytes(),
+        &part,
+    ];
+    state.put_edited(&key, old.as_ref(), value, &words)?;
     Ok(length(len))
-}
-
-/// A copy of a value, padded with zeros up to `len`.
-pub(super) fn grown(value: &[u8], len: usize) -> Vec<u8> {
-    let mut grown = Vec::with_capacity(len.max(value.len()));
-    grown.extend_from_slice(value);
-    grown.resize(len.max(value.len()), 0);
-    grown
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::Quota;
 use super::{Command, Parsed, Reply, Transaction, Volatile, events, table};
 use crate::collection::Limits;
 use crate::db::Changes;
@@ -84,8 +85,8 @@ pub(crate) struct Store {
     pub(crate) keyspace: Volatile,
     /// The database of the next commands.
     pub(crate) database: u8,
-    /// What one line may write.
-    pub(crate) entry_bytes: usize,
+    /// What one line may take.
+    pub(crate) quota: Quota,
     /// What the last line has done.
     last: Changes,
 }
@@ -109,7 +110,7 @@ impl Store {
             now_ms,
             keyspace: Volatile::default(),
             database: 0,
-            entry_bytes: usize::MAX,
+            quota: Quota::Memory(u64::MAX),
             last: Changes::default(),
         }
     }
@@ -141,9 +142,7 @@ impl Store {
     /// Runs a command, by way of its encoding.
     pub(crate) fn apply(&mut self, command: &Command) -> Reply {
         assert_encodes(command);
-        let (reply, changes) = self
-            .keyspace
-            .run_within(command, self.now_ms, self.entry_bytes);
+        let (reply, changes) = self.keyspace.run_within(command, self.now_ms, self.quota);
         self.last = changes;
         reply
     }

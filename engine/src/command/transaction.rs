@@ -8,6 +8,9 @@ use super::{Command, Reply, State, Type, Value};
 use crate::Result;
 use crate::halt::{Cold, Halt};
 
+/// A transaction stops looking for further records to load once it has found this many.
+const MAX_COLD_KEYS: usize = 100_000;
+
 /// Commands that take effect atomically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
@@ -120,7 +123,12 @@ pub(crate) fn exec(
             Err(Halt::Cold(more)) => {
                 cold.keys.extend(more.keys);
                 cold.with_value |= more.with_value;
+                if cold.keys.len() >= MAX_COLD_KEYS {
+                    break;
+                }
             }
+            // Commands were skipped, so only a run with their records can tell.
+            Err(Halt::OverQuota) if !cold.keys.is_empty() => break,
             Err(halt) => return Err(halt),
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
-use super::payload::Bounds;
+use super::payload::{Bounds, Quota};
 use super::{Command, Reply, Scope, State, Value, apply};
 use crate::collection::Limits;
 use crate::db::{Action, Changes, Counts, Meta, Records};
@@ -24,20 +24,20 @@ pub struct Volatile {
 impl Volatile {
     /// Runs a command at a time, in milliseconds since the Unix epoch.
     pub fn run(&mut self, command: &Command, now_ms: u64) -> Reply {
-        self.run_within(command, now_ms, usize::MAX).0
+        self.run_within(command, now_ms, Quota::Memory(u64::MAX)).0
     }
 
-    /// The same with a bound on what it writes. Also returns what it has done.
+    /// The same with a quota. Also returns what it has done.
     pub(super) fn run_within(
         &mut self,
         command: &Command,
         now_ms: u64,
-        entry_bytes: usize,
+        quota: Quota,
     ) -> (Reply, Changes) {
         self.runs += 1;
         let scope = Scope {
             bounds: Bounds {
-                entry_bytes,
+                quota,
                 limits: self.limits,
             },
             journals: true,

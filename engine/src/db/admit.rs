@@ -173,8 +173,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         budget.memtable_bytes().max(budget.arena_bytes() / 8)
     }
 
-    /// Refuses an entry that could never be applied within the memory budget. Once in the log it would stop the store,
-    /// and stop it again whenever it is opened.
+    /// The most memory that one command, transaction or script may take: half of the budget.
+    pub(crate) fn command_bytes_max(&self) -> usize {
+        (self.budget.arena_bytes() / 9 * 8).max(MIN_COMMAND_BYTES)
+    }
+
+    /// Refuses an entry that could not be applied within the memory budget.
     pub(crate) fn check_size(&self, payload_bytes: usize, needs: &Needs) -> Result<()> {
         let invalid = |detail| Err(Error::new(ErrorKind::Invalid, "writing a batch", detail));
         if payload_bytes > crate::log::PAYLOAD_BYTES_MAX {
@@ -220,6 +224,8 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     }
 }
 
+/// A command may take this much memory however small the budget is.
+pub(crate) const MIN_COMMAND_BYTES: usize = 32 << 20;
 /// Entries shorter than this need not be looked into before they are appended.
 pub(crate) const NEEDS_NO_LOOK_BYTES: usize = 1024;
 /// What a record takes in the arena and the memtable besides its key and its value, at most.

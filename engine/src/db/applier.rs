@@ -86,9 +86,9 @@ impl<S: Storage> Applier<S> {
                         of: ValueType::BYTES,
                         deadline_ms,
                     };
-                    self.put(core, key, value, meta, || payload.slice_ref(value))?;
+                    self.put(core, key, value, meta, || payload.slice_ref(value));
                 }
-                Op::Delete { key } => self.delete(core, key)?,
+                Op::Delete { key } => self.delete(core, key),
                 Op::DeleteRange { start, end } => self.delete_range(core, start, end),
             }
         }
@@ -100,15 +100,14 @@ impl<S: Storage> Applier<S> {
         &mut self,
         core: &Core<S, R, M>,
         changes: &Changes,
-    ) -> Result<()> {
+    ) {
         for (key, action) in changes.writes() {
             match action {
-                Action::Put(value, meta) => self.put(core, key, value, *meta, || value.clone())?,
-                Action::Delete => self.delete(core, key)?,
+                Action::Put(value, meta) => self.put(core, key, value, *meta, || value.clone()),
+                Action::Delete => self.delete(core, key),
                 Action::DeleteUpto(end) => self.delete_range(core, key, Some(end)),
             }
         }
-        Ok(())
     }
 
     #[inline]
@@ -119,7 +118,7 @@ impl<S: Storage> Applier<S> {
         value: &[u8],
         meta: Meta,
         shared: impl FnOnce() -> Bytes,
-    ) -> Result<()> {
+    ) {
         self.seq += 1;
         if value.len() >= core.options.large_value_bytes {
             return self.put_large(core, key, shared(), meta);
@@ -127,7 +126,7 @@ impl<S: Storage> Applier<S> {
         self.write_record(core, key, Kind::Put(meta.of), meta.deadline_ms, value)
     }
 
-    fn delete<R: Runtime, M: Machine>(&mut self, core: &Core<S, R, M>, key: &[u8]) -> Result<()> {
+    fn delete<R: Runtime, M: Machine>(&mut self, core: &Core<S, R, M>, key: &[u8]) {
         self.seq += 1;
         self.write_record(core, key, Kind::Delete, 0, &[])
     }
@@ -138,7 +137,7 @@ impl<S: Storage> Applier<S> {
         key: &[u8],
         value: Bytes,
         meta: Meta,
-    ) -> Result<()> {
+    ) {
         let len = value.len() as u64;
         // A slice would keep the whole entry alive; most large values are entries of their own.
         let place = self.active.push_large(value);
@@ -162,7 +161,7 @@ impl<S: Storage> Applier<S> {
         kind: Kind,
         deadline_ms: u64,
         value: &[u8],
-    ) -> Result<()> {
+    ) {
         let record = Record {
             key,
             seq: self.seq,
@@ -170,16 +169,16 @@ impl<S: Storage> Applier<S> {
             deadline_ms,
             value,
         };
-        let addr = self.chunks.write(&record).ok_or_else(|| {
-            Error::new(
-                ErrorKind::Full,
-                "applying a write",
-                "the memory budget is used up: too much of it is pinned by iterators or waits to be flushed",
-            )
-        })?;
-        core.tree.memory.publish(hash_key(key), addr);
+        let hash = hash_key(key);
+        let addr = match self.chunks.write(&record) {
+            Some(addr) => {
+                core.tree.memory.publish(hash, addr);
+                addr
+            }
+            // The entry is committed, so it cannot be refused any more.
+            None => self.chunks.spill(hash, &record),
+        };
         self.active.push(addr, key.len() + value.len() + 32);
-        Ok(())
     }
 
     fn delete_range<R: Runtime, M: Machine>(

@@ -61,7 +61,7 @@ impl<S: Storage> Applier<S> {
             if is_archived && changes.clears() {
                 core.archive_clear(range, entry, &changes);
             }
-            self.write(core, &changes)?;
+            self.write(core, &changes);
             // Last: a task that is woken by this finds the entry's writes in the store.
             core.machine.applied(summary, changes.counts(range));
             reply = Some(answer);
@@ -81,9 +81,9 @@ impl<S: Storage> Applier<S> {
         &mut self,
         core: &Core<S, R, M>,
         changes: &Changes,
-    ) -> Result<()> {
+    ) {
         if changes.is_empty() {
-            return Ok(());
+            return;
         }
         if M::HAS_RANGES {
             // Writes get their sequence numbers in order.
@@ -91,12 +91,10 @@ impl<S: Storage> Applier<S> {
                 core.log.blind_writes.mark(self.seq + 1 + number as u64);
             }
         }
-        let written = self.apply_writes(core, changes);
-        written.inspect_err(|error| core.health.fail(error.clone()))?;
+        self.apply_writes(core, changes);
         if !self.is_amid {
             core.tree.visible.store(self.seq, Release);
         }
-        Ok(())
     }
 
     /// Reports an entry that has taken effect to the watchers and the archive.
@@ -150,7 +148,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 }
                 Halt::Uncounted if M::HAS_RANGES => self.count_while_applying().await?,
                 Halt::Uncounted => {}
-                Halt::Failed(error) => return Err(error),
+                halt @ (Halt::OverQuota | Halt::Failed(_)) => return Err(halt.into_error()),
             }
             changes.clear();
             match self.machine.apply(next, &below, changes) {
@@ -328,7 +326,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
     /// the machine's.
     ///
     /// # Errors
-    /// The range must not go on. What was to be read is broken, or memory is: then the store fails.
+    /// The range must not go on. What was to be read is broken: then the store fails.
     pub(crate) async fn apply(&mut self, range: u32, entry: &Entry) -> Result<Option<M::Reply>> {
         let core = self.core;
         core.await_memory().await?;
@@ -351,7 +349,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
         let is_held = core.check_next(range, entry.index)?;
         let changes = plain_put(key, value);
         let applier = self.applier()?;
-        applier.write(core, &changes)?;
+        applier.write(core, &changes);
         core.note_applied(range, entry, is_held, &changes)?;
         applier.freeze_if_full(core);
         Ok(())

@@ -1,6 +1,7 @@
 //! What an entry does, gathered before any of it takes effect: its writes, its commands for the archive, its events.
 //!
-//! The applier keeps one of these and clears it for each entry, so that an entry allocates nothing here.
+//! The applier keeps one of these and clears it for each entry, so that an entry allocates nothing here. A key that is
+//! written again keeps one write, so a transaction holds each record once.
 
 use std::ops::Range;
 
@@ -16,6 +17,9 @@ const MANY: usize = 32;
 /// Buffers that have grown beyond this are freed.
 const KEPT_BYTES: usize = 256 << 10;
 
+/// What a write takes in memory besides its key and value, here and later in the memtable.
+const WRITE_BYTES: u64 = 128;
+
 /// What a write does at its key.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
@@ -23,6 +27,15 @@ pub(crate) enum Action {
     Delete,
     /// Removes the keys from there on and before this one.
     DeleteUpto(Bytes),
+}
+
+impl Action {
+    fn value_len(&self) -> u64 {
+        match self {
+            Self::Put(value, _) | Self::DeleteUpto(value) => value.len() as u64,
+            Self::Delete => 0,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -46,6 +59,7 @@ pub(crate) struct Part {
 #[derive(Clone, Copy)]
 pub(crate) struct Savepoint {
     writes: usize,
+    write_bytes: u64,
     journal: usize,
     events: usize,
     parts: usize,
@@ -58,6 +72,14 @@ pub struct Changes {
     /// The keys of all writes.
     keys: Vec<u8>,
     writes: Vec<Write>,
+    /// What the writes take in memory.
+    write_bytes: u64,
+    /// The first so many writes are never replaced.
+    sealed: usize,
+    /// The number of writes at the last savepoint.
+    saved: usize,
+    /// The writes from before that savepoint that were replaced since, with their numbers.
+    replaced: Vec<(usize, Action)>,
     /// The number of the last write to each key, once the writes are many.
     index: HashTable<usize>,
     /// The numbers of the writes that delete ranges of keys.
@@ -80,6 +102,8 @@ impl Changes {
         }
         self.keys.clear();
         self.writes.clear();
+        (self.write_bytes, self.sealed, self.saved) = (0, 0, 0);
+        self.replaced.clear();
         self.index.clear();
         self.range_deletes.clear();
         self.blind.clear();
@@ -105,14 +129,10 @@ impl Changes {
             .map(|(_, write)| write)
     }
 
-    /// The lengths of the keys and values of the writes from this one on.
-    pub(crate) fn lengths_from(&self, first: usize) -> impl Iterator<Item = (usize, usize)> {
-        self.writes[first..]
-            .iter()
-            .map(|write| match &write.action {
-                Action::Put(value, _) => (write.key.len(), value.len()),
-                _ => (write.key.len(), 0),
-            })
+    /// What the writes and events take in memory, counted alike on every replica.
+    #[inline]
+    pub(crate) fn logical_bytes(&self) -> u64 {
+        self.write_bytes + self.events.len() as u64
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -169,15 +189,43 @@ impl Changes {
         if let Action::DeleteUpto(_) = action {
             self.range_deletes.push(self.writes.len());
         }
+        self.write_bytes += WRITE_BYTES + key.len() as u64 + action.value_len();
         let start = self.keys.len();
         self.keys.extend_from_slice(key);
         let key = start..self.keys.len();
         self.writes.push(Write { key, action });
     }
 
-    /// Adds a write.
+    /// The number of the write to `key` that a new one may replace.
+    #[inline]
+    fn replaceable(&self, key: &[u8], action: &Action) -> Option<usize> {
+        let is_point = |action: &Action| !matches!(action, Action::DeleteUpto(_));
+        // A blind write is counted later by what it was, and its mark is for the number that comes next.
+        if self.writes.len() == self.sealed
+            || !is_point(action)
+            || self.blind.last() == Some(&self.writes.len())
+        {
+            return None;
+        }
+        self.last_write(key).filter(|&number| {
+            number >= self.sealed
+                && is_point(&self.writes[number].action)
+                && self.blind.binary_search(&number).is_err()
+        })
+    }
+
+    /// Adds a write, or replaces an earlier one to the same key.
     #[inline]
     pub(crate) fn write(&mut self, key: &[u8], action: Action) {
+        if let Some(number) = self.replaceable(key, &action) {
+            self.write_bytes += action.value_len();
+            let old = std::mem::replace(&mut self.writes[number].action, action);
+            self.write_bytes -= old.value_len();
+            if number < self.saved {
+                self.replaced.push((number, old));
+            }
+            return;
+        }
         self.push(key, action);
         if self.writes.len() >= MANY {
             self.index_last();
@@ -258,11 +306,21 @@ impl Changes {
         (self.journal, self.parts) = (journal, parts);
     }
 
+    /// Keeps the writes so far as they are, so that the next savepoint stays valid after later ones are taken.
     #[inline]
-    pub(crate) fn savepoint(&self) -> Savepoint {
+    pub(crate) fn seal(&mut self) {
+        self.sealed = self.writes.len();
+    }
+
+    /// Takes a savepoint. Earlier ones become invalid, except the one that directly followed [`Self::seal`].
+    #[inline]
+    pub(crate) fn savepoint(&mut self) -> Savepoint {
+        self.saved = self.writes.len();
+        self.replaced.clear();
         let last = self.parts.last();
         Savepoint {
             writes: self.writes.len(),
+            write_bytes: self.write_bytes,
             journal: self.journal.len(),
             events: self.events.len(),
             parts: self.parts.len(),
@@ -272,6 +330,10 @@ impl Changes {
 
     /// Undoes everything since a savepoint.
     pub(crate) fn undo(&mut self, to: Savepoint) {
+        while let Some((number, action)) = self.replaced.pop() {
+            self.writes[number].action = action;
+        }
+        (self.saved, self.write_bytes) = (to.writes, to.write_bytes);
         if let Some(first) = self.writes.get(to.writes) {
             self.keys.truncate(first.key.start);
             self.writes.truncate(to.writes);
@@ -303,9 +365,19 @@ mod tests {
         let mut random = Random::new(1);
         let (mut changes, mut model) = (Changes::default(), BTreeMap::new());
         let mut saved = (changes.savepoint(), model.clone());
+        let mut sealed = saved.clone();
         for step in 0..2_000_u32 {
             let key = random.below(200) as u8;
             match random.below(20) {
+                _ if step % 100 == 0 => {
+                    changes.seal();
+                    saved = (changes.savepoint(), model.clone());
+                    sealed = saved.clone();
+                }
+                _ if step % 300 == 99 => {
+                    changes.undo(sealed.0);
+                    model = sealed.1.clone();
+                }
                 0 => saved = (changes.savepoint(), model.clone()),
                 1 => {
                     changes.undo(saved.0);

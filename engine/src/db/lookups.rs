@@ -62,6 +62,8 @@ pub(crate) struct Lookups<'a, S: Storage, R: Runtime, M: Machine> {
     core: &'a Core<S, R, M>,
     seq: u64,
     loaded: HashMap<Bytes, Option<Found>, foldhash::fast::FixedState>,
+    /// The length of the loaded values.
+    loaded_bytes: usize,
 }
 
 impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
@@ -71,6 +73,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             core,
             seq,
             loaded: HashMap::default(),
+            loaded_bytes: 0,
         }
     }
 
@@ -83,16 +86,33 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         match halt {
             Halt::Cold(cold) => self.load(cold).await,
             Halt::Uncounted => self.core.await_counts().await,
-            Halt::Failed(error) => Err(error),
+            Halt::OverQuota | Halt::Failed(_) => Err(halt.into_error()),
         }
     }
 
-    /// Reads keys from the disk.
+    /// Whether more is loaded than a command may read. Loading ahead stops there, so that a command that is too large
+    /// is refused before all that it names is in memory.
+    fn is_saturated(&self) -> bool {
+        self.loaded_bytes > self.core.command_bytes_max()
+    }
+
+    /// Reads keys from the disk: the first one that is missing, and the others as far as memory allows.
     ///
     /// # Errors
     /// Those of storage.
     pub(crate) async fn load(&mut self, cold: Cold) -> Result<()> {
+        // Beyond the limit each halt still loads an eighth more, so that their number stays logarithmic.
+        let max_bytes = (self.core.command_bytes_max()).max(self.loaded_bytes / 8 * 9);
+        let value_len = |found: &Option<Found>| {
+            let value = found.as_ref().and_then(Found::inline);
+            value.map_or(0, Bytes::len)
+        };
+        let before = self.loaded_bytes;
         for key in cold.keys {
+            if self.loaded_bytes > max_bytes.max(before) {
+                break;
+            }
+            self.loaded_bytes -= self.loaded.get(&key).map_or(0, value_len);
             let found = loop {
                 let known = self.loaded.remove(&key);
                 let found = match known {
@@ -109,6 +129,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
                     found => break found,
                 }
             };
+            self.loaded_bytes += value_len(&found);
             self.loaded.insert(key, found);
         }
         Ok(())
@@ -157,7 +178,7 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
 
     fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
         // Before the first halt everything may be in memory, and would be looked up twice.
-        if self.loaded.is_empty() {
+        if self.loaded.is_empty() || self.is_saturated() {
             return Ok(());
         }
         let keys = keys.iter().map(|key| key.internal_key());

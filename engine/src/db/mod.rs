@@ -72,7 +72,7 @@ pub use stats::{LevelStats, Stats};
 pub use verify::Verified;
 pub use warm::WarmStats;
 
-pub(crate) use self::admit::{NEEDS_NO_LOOK_BYTES, Needs};
+pub(crate) use self::admit::{MIN_COMMAND_BYTES, NEEDS_NO_LOOK_BYTES, Needs};
 use self::boxed::boxed;
 pub(crate) use self::changes::{Action, Savepoint};
 pub(crate) use self::commit::{Pending, Replies, ReplySlot, Ticket};

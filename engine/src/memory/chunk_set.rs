@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use parking_lot::Mutex;
 
 use super::probe::prefetch;
+use super::spill::Spill;
 use super::{Addr, Memory};
 use crate::record::Record;
 
@@ -45,8 +46,10 @@ impl Memory {
                 memory: Arc::clone(self),
                 owner,
                 taken: Mutex::new(Vec::new()),
+                spill: Spill::default(),
             }),
             current: None,
+            spilled: 0,
         }
     }
 
@@ -73,6 +76,8 @@ impl Memory {
 pub struct ChunkSet {
     chunks: Arc<Chunks>,
     current: Option<u32>,
+    /// The number of records that have spilled.
+    spilled: usize,
 }
 
 impl ChunkSet {
@@ -97,6 +102,20 @@ impl ChunkSet {
         Some(memory.arena.append(chunk, record, words))
     }
 
+    /// Keeps a record that [`Self::write`] had no room for on the heap, beyond the budget. It is not to be published:
+    /// until this set is released, probes that miss answer [`Probe::Newer`](super::Probe::Newer).
+    #[cold]
+    pub fn spill(&mut self, hash: u64, record: &Record<'_>) -> Addr {
+        let (memory, index) = (&*self.chunks.memory, self.spilled);
+        if index == 0 {
+            memory.spilling.fetch_add(1, Ordering::SeqCst);
+        }
+        self.chunks.spill.insert(index, record);
+        self.spilled += 1;
+        memory.forget_older(hash, record);
+        Addr::of_spilled(index)
+    }
+
     /// The half that reads, to share.
     pub fn chunks(&self) -> &Arc<Chunks> {
         &self.chunks
@@ -111,12 +130,16 @@ pub struct Chunks {
     memory: Arc<Memory>,
     owner: u64,
     taken: Mutex<Vec<u32>>,
+    spill: Spill,
 }
 
 impl Chunks {
     /// The record at `addr`, which a write into this set returned. Panics if it was another set's.
     #[inline]
     pub fn record(&self, addr: Addr) -> Record<'_> {
+        if let Some(index) = addr.spilled() {
+            return self.spill.get(index);
+        }
         // SAFETY: this set keeps its chunks until it is dropped, and the record borrows it.
         unsafe { self.memory.arena.record(addr, self.owner) }
     }
@@ -124,7 +147,7 @@ impl Chunks {
     /// Whether a newer version of the key at `addr` was written into this set, and published.
     #[inline]
     pub fn is_superseded(&self, addr: Addr) -> bool {
-        self.memory.arena.header(addr).is_superseded()
+        addr.spilled().is_none() && self.memory.arena.header(addr).is_superseded()
     }
 
     /// Prefetches the header of the record at `addr`, and a key of common length.
@@ -138,11 +161,13 @@ impl Chunks {
     /// Prefetches the record at `addr`, with a value of common length.
     #[inline]
     pub fn prefetch_record(&self, addr: Addr) {
-        prefetch(self.memory.arena.pointer(addr));
-        self.memory.prefetch_record(addr);
+        if addr.spilled().is_none() {
+            prefetch(self.memory.arena.pointer(addr));
+            self.memory.prefetch_record(addr);
+        }
     }
 
-    /// Every record written so far, in the order of writing.
+    /// Every record written to the arena so far, in the order of writing.
     pub fn records(&self) -> impl Iterator<Item = (Addr, Record<'_>)> {
         let taken = self.taken.lock().clone();
         taken
@@ -165,6 +190,9 @@ impl Chunks {
 impl Drop for Chunks {
     fn drop(&mut self) {
         let memory = &*self.memory;
+        if !self.spill.is_empty() {
+            memory.spilling.fetch_sub(1, Ordering::Release);
+        }
         let mut lists = memory.lists.lock();
         for &chunk in self.taken.get_mut().iter() {
             if !memory.arena.disown(chunk) {

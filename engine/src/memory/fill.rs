@@ -52,9 +52,9 @@ impl Memory {
         Some(())
     }
 
-    /// Whether a version newer than `read_seq` may have been here and gone.
+    /// Whether a version newer than `read_seq` may have been here and gone, or a newer one may have spilled.
     fn is_stale(&self, read_seq: u64) -> bool {
-        self.newest_removed_seq.load(Ordering::Relaxed) > read_seq
+        self.newest_removed_seq.load(Ordering::Relaxed) > read_seq || self.is_spilling()
     }
 
     /// Whether one more record can be cached with no eviction, or nearly none.

@@ -7,11 +7,24 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::probe::prefetch;
 use crate::record::{Kind, Record};
 
-/// Where a record lies: counted in words from the arena's start. Below 2^46.
+/// Where a record lies: counted in words from the arena's start. Below 2^46, unless the record has spilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Addr(u64);
 
 impl Addr {
+    /// Marks the index of a spilled record.
+    const SPILLED: u64 = 1 << 63;
+
+    pub(super) fn of_spilled(index: usize) -> Self {
+        Self(Self::SPILLED | index as u64)
+    }
+
+    /// Its index among the spilled records of its set, unless it lies in the arena.
+    #[inline]
+    pub(super) fn spilled(self) -> Option<usize> {
+        (self.0 & Self::SPILLED != 0).then_some((self.0 & !Self::SPILLED) as usize)
+    }
+
     pub(super) fn new(index: usize) -> Self {
         Self(index as u64)
     }

@@ -5,7 +5,8 @@
 //! is released they are *clean* and may be evicted, oldest chunk first, where recently read records are spared once.
 //!
 //! It must never answer with an older version of a key than the newest that was published, must never lose a dirty
-//! record, and must never allocate after [`Memory::new`] but for the caller's own buffers and a few words per chunk.
+//! record, and must never allocate after [`Memory::new`] but for the caller's own buffers, a few words per chunk, and
+//! records that [spill](ChunkSet::spill).
 //!
 //! # Why readers need no lock
 //!
@@ -45,6 +46,7 @@ mod layout;
 mod limit;
 mod probe;
 mod region;
+mod spill;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -88,6 +90,8 @@ pub struct Memory {
     /// Chunks that may be in use.
     chunks_most: AtomicUsize,
     next_owner: AtomicU64,
+    /// The number of chunk sets that have spilled records.
+    spilling: AtomicUsize,
     counters: Counters,
 }
 
@@ -179,6 +183,7 @@ impl Memory {
             newest_removed_seq: AtomicU64::new(0),
             chunks_most: AtomicUsize::new(chunks as usize),
             next_owner: AtomicU64::new(1),
+            spilling: AtomicUsize::new(0),
             counters: Counters::default(),
         }))
     }
@@ -221,6 +226,25 @@ impl Memory {
     pub fn forget_if(&self, hash: u64, addr: Addr) {
         let mut home = self.table.lock(hash);
         if let Some(found) = home.find(|other| other == addr) {
+            self.unlink(&mut home, found, addr);
+        }
+    }
+
+    /// Whether memtables have records that the table does not know.
+    #[inline]
+    fn is_spilling(&self) -> bool {
+        self.spilling.load(Ordering::Acquire) > 0
+    }
+
+    /// Removes the entry of a key whose newer version has spilled, and keeps readers from caching an older one.
+    fn forget_older(&self, hash: u64, newer: &Record<'_>) {
+        self.newest_removed_seq
+            .fetch_max(newer.seq, Ordering::Relaxed);
+        let mut home = self.table.lock(hash);
+        let has_key = |addr| self.arena.has_key(addr, self.arena.header(addr), newer.key);
+        if let Some(found) = home.find(has_key)
+            && let Some(addr) = found.held.addr()
+        {
             self.unlink(&mut home, found, addr);
         }
     }

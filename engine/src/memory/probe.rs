@@ -25,8 +25,8 @@ pub enum Probe {
         /// Where it lay, for [`Memory::forget_if`] and, if a memtable holds it, [`super::Chunks`].
         addr: Addr,
     },
-    /// The newest version is newer than the reader's snapshot; what that sees lies in a memtable or
-    /// below.
+    /// The newest version is newer than the reader's snapshot, or may have spilled; what the reader sees lies in a
+    /// memtable or below.
     Newer,
     /// The key has no entry. So no memtable has a version of it, unless [`Memory::sweep`] removed it. Take the state to
     /// search below *after* this answer: records that were in a memtable before may have been flushed meanwhile.
@@ -135,7 +135,10 @@ impl Memory {
             Look::Found(probe) => probe,
             Look::Absent => {
                 fence(Ordering::Acquire);
-                Probe::Missing
+                match self.is_spilling() {
+                    true => Probe::Newer,
+                    false => Probe::Missing,
+                }
             }
             Look::Torn => return None,
         };

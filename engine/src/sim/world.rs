@@ -265,7 +265,7 @@ pub(super) fn note_packet(digest: &mut Digest, now_us: u64, packet: &Packet) {
             Said::Answered { request, .. } => digest.add_all([2, *request]),
             Said::Map(_) | Said::Greeting => digest.add(3),
             // These are left out of the digest.
-            Said::Led(_) | Said::AskedToRead(_) | Said::AnsweredRead { .. } => {}
+            Said::Led(_) | Said::Quota(_) | Said::AskedToRead(_) | Said::AnsweredRead { .. } => {}
             Said::Probe(range, member) => {
                 let LogId { term, index } = member.incarnation;
                 digest.add_all([4, u64::from(*range), term, index])

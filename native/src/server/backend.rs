@@ -28,6 +28,16 @@ pub trait Backend: Clone + Send + Sync + 'static {
         how: Consistency,
     ) -> impl Future<Output = Vec<Reply>> + Send;
 
+    /// As [`Backend::execute`], but may end early once the replies take much memory. At least the first command is
+    /// answered. Those that were not have had no effect, and stay in `batch`.
+    fn execute_some(
+        &self,
+        batch: &mut Vec<Command>,
+        how: Consistency,
+    ) -> impl Future<Output = Vec<Reply>> + Send {
+        self.execute(std::mem::take(batch), how)
+    }
+
     /// Runs a command that may wait for an element. `cancel` is first polled when the wait begins, and ends it with its
     /// reply. The future must not be dropped. By default the command is tried once.
     fn execute_blocking(

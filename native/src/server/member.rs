@@ -242,6 +242,10 @@ impl Backend for Member {
         self.driver.execute(batch, how).await
     }
 
+    async fn execute_some(&self, batch: &mut Vec<Command>, how: Consistency) -> Vec<Reply> {
+        self.driver.execute_some(batch, how).await
+    }
+
     async fn execute_blocking(
         &self,
         command: Command,

@@ -11,6 +11,7 @@ mod crowd;
 mod databases;
 mod foreign;
 mod hostile;
+mod memory;
 mod messages;
 mod neighbour;
 mod private;

@@ -25,6 +25,7 @@ impl Stream {
     /// The groups with these ranks in the order of names.
     pub fn groups(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Group>, Halt> {
         decode_all(
+            nodes,
             self.groups.range(nodes, &self.buffer, ranks)?,
             Group::decode,
         )
@@ -48,7 +49,7 @@ impl Stream {
                 ..Group::default()
             },
         )?;
-        self.journal(|key| [commands::create_group(key, name, position)]);
+        self.journal(nodes, |key| [commands::create_group(key, name, position)])?;
         Ok(true)
     }
 
@@ -60,7 +61,9 @@ impl Stream {
         self.free(nodes, group.consumers)?;
         self.free(nodes, group.pending)?;
         self.groups.remove(nodes, &mut self.buffer, &group.name)?;
-        self.journal(|key| [commands::xgroup("DESTROY", key, &group.name, [])]);
+        self.journal(nodes, |key| {
+            [commands::xgroup("DESTROY", key, &group.name, [])]
+        })?;
         Ok(())
     }
 
@@ -72,7 +75,9 @@ impl Stream {
         position: Position,
     ) -> Result<(), Halt> {
         group.position = position;
-        self.journal(|key| [commands::set_position(key, &group.name, position)]);
+        self.journal(nodes, |key| {
+            [commands::set_position(key, &group.name, position)]
+        })?;
         self.put_group(nodes, group)
     }
 
@@ -127,6 +132,7 @@ impl Stream {
         ranks: Range<u64>,
     ) -> Result<Vec<Consumer>, Halt> {
         decode_all(
+            nodes,
             group.consumers.range(nodes, &self.buffer, ranks)?,
             Consumer::decode,
         )
@@ -145,14 +151,14 @@ impl Stream {
         group
             .consumers
             .remove(nodes, &mut self.buffer, &consumer.name)?;
-        self.journal(|key| {
+        self.journal(nodes, |key| {
             [commands::xgroup(
                 "DELCONSUMER",
                 key,
                 &group.name,
                 [consumer.name],
             )]
-        });
+        })?;
         self.put_group(nodes, group)
     }
 

@@ -118,8 +118,9 @@ impl Stream {
     /// The entries with these ranks.
     pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Entry>, Halt> {
         records::decode_all(
+            nodes,
             self.entries.range(nodes, &self.buffer, ranks)?,
-            records::decode_entry,
+            |key, value| records::decode_entry(nodes, key, value),
         )
     }
 
@@ -166,7 +167,7 @@ impl Stream {
             .push(nodes, &mut self.buffer, End::Back, &id.to_bytes(), &value)?;
         self.counters.last_id = id;
         self.counters.entries_added = self.counters.entries_added.saturating_add(1);
-        self.journal(|key| [commands::add(key, id, fields)]);
+        self.journal(nodes, |key| [commands::add(key, id, fields)])?;
         Ok(())
     }
 
@@ -176,7 +177,7 @@ impl Stream {
         if is_present {
             self.remove_ranks(nodes, rank..rank + 1)?;
             self.counters.max_deleted_id = self.counters.max_deleted_id.max(id);
-            self.journal(|key| [commands::command("XDEL", key, [id.text()])]);
+            self.journal(nodes, |key| [commands::command("XDEL", key, [id.text()])])?;
         }
         Ok(is_present)
     }
@@ -186,15 +187,15 @@ impl Stream {
         if count > 0 {
             self.remove_ranks(nodes, 0..count)?;
             let len = self.len();
-            self.journal(|key| [commands::trim(key, len)]);
+            self.journal(nodes, |key| [commands::trim(key, len)])?;
         }
         Ok(())
     }
 
     /// Replaces the counters, which must cover the entries.
-    pub fn set_counters(&mut self, counters: Counters) {
+    pub fn set_counters(&mut self, nodes: &dyn Nodes, counters: Counters) -> Result<(), Halt> {
         self.counters = counters;
-        self.journal(|key| commands::set_counters(key, counters));
+        self.journal(nodes, |key| commands::set_counters(key, counters))
     }
 
     fn remove_ranks(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<(), Halt> {
@@ -208,14 +209,15 @@ impl Stream {
         Ok(())
     }
 
-    /// Notes a change. `commands` gets the key, and is called only if there is a journal.
-    fn journal<C: IntoIterator<Item = Words>>(&mut self, commands: impl FnOnce(&Bytes) -> C) {
+    /// Records a change. `commands` gets the key.
+    fn journal<C: IntoIterator<Item = Words>>(
+        &mut self,
+        nodes: &dyn Nodes,
+        commands: impl FnOnce(&Bytes) -> C,
+    ) -> Result<(), Halt> {
         self.buffer.mark_changed();
-        if self.buffer.journals() {
-            for words in commands(self.buffer.key()) {
-                self.buffer.journal_words(&words);
-            }
-        }
+        let mut commands = commands(self.buffer.key()).into_iter();
+        commands.try_for_each(|words| self.buffer.journal_words(nodes, &words))
     }
 }
 

@@ -35,7 +35,9 @@ impl Stream {
             return self.pending_among(nodes, group, &self.owned(nodes, owner, ranks)?);
         }
         let items = group.pending.range(nodes, &self.buffer, ranks)?;
-        decode_all(items, |key, value| Pending::decode(decode_key(key)?, value))
+        decode_all(nodes, items, |key, value| {
+            Pending::decode(decode_key(key)?, value)
+        })
     }
 
     /// Those of `ids` that are pending in a group.
@@ -99,16 +101,18 @@ impl Stream {
         self.put_group(nodes, group)?;
 
         if is_new {
-            self.journal(|key| {
+            self.journal(nodes, |key| {
                 [commands::xgroup(
                     "CREATECONSUMER",
                     key,
                     &group.name,
                     [consumer.name],
                 )]
-            });
+            })?;
         }
-        self.journal(|key| commands::claims(key, &group.name, name, deliveries));
+        self.journal(nodes, |key| {
+            commands::claims(key, &group.name, name, deliveries)
+        })?;
         Ok(is_new)
     }
 
@@ -130,10 +134,10 @@ impl Stream {
         group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
         let removed = before.saturating_sub(group.pending.len());
         self.put_group(nodes, group)?;
-        self.journal(|key| {
+        self.journal(nodes, |key| {
             let arguments = std::iter::once(group.name.clone()).chain(ids().map(Id::text));
             [commands::command("XACK", key, arguments)]
-        });
+        })?;
         Ok(removed)
     }
 
@@ -145,6 +149,7 @@ impl Stream {
         ranks: Range<u64>,
     ) -> Result<Vec<Id>, Halt> {
         decode_all(
+            nodes,
             consumer.owned.range(nodes, &self.buffer, ranks)?,
             |key, _| decode_key(key),
         )

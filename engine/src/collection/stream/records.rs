@@ -6,7 +6,13 @@ use super::super::Damaged;
 use super::super::tree::Tree;
 use super::{Counters, Delivery, Entry, Id, Position};
 use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::collection::Nodes;
 use crate::halt::Halt;
+
+/// What a decoded entry, group, consumer or pending entry takes in memory, with the nested reply that it becomes.
+const ITEM_BYTES: u64 = 160;
+/// What a field or a value of an entry takes besides its bytes.
+const FIELD_BYTES: u64 = 48;
 
 /// A consumer group. A method that changes the group updates the value that it is given; other copies become stale.
 #[derive(Clone, Default)]
@@ -122,12 +128,13 @@ pub(super) fn encode_fields(fields: &[Bytes]) -> Vec<u8> {
     out
 }
 
-pub(super) fn decode_entry(key: &Bytes, value: &Bytes) -> Result<Entry, Damaged> {
+pub(super) fn decode_entry(nodes: &dyn Nodes, key: &Bytes, value: &Bytes) -> Result<Entry, Halt> {
     let mut decoder = Decoder::new(value);
     let mut fields = Vec::new();
     while !decoder.is_empty() {
         fields.push(value.slice_ref(decoder.bytes().ok_or(Damaged)?));
     }
+    nodes.charge(fields.len() as u64 * FIELD_BYTES)?;
     Ok(Entry {
         id: decode_key(key)?,
         fields,
@@ -139,10 +146,15 @@ pub(super) fn decode_key(key: &[u8]) -> Result<Id, Damaged> {
 }
 
 /// Decodes the keys and values that a tree has returned.
-pub(super) fn decode_all<T>(
+pub(super) fn decode_all<T, E>(
+    nodes: &dyn Nodes,
     items: Vec<(Bytes, Bytes)>,
-    decode: impl Fn(&Bytes, &Bytes) -> Result<T, Damaged>,
-) -> Result<Vec<T>, Halt> {
+    decode: impl Fn(&Bytes, &Bytes) -> Result<T, E>,
+) -> Result<Vec<T>, Halt>
+where
+    Halt: From<E>,
+{
+    nodes.charge(items.len() as u64 * ITEM_BYTES)?;
     items
         .iter()
         .map(|(key, value)| Ok(decode(key, value)?))

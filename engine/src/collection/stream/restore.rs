@@ -16,9 +16,9 @@ impl Stream {
             }
             Piece::Counters { counters, is_empty } => {
                 if is_empty {
-                    self.journal(|key| [commands::create_empty(key)]);
+                    self.journal(nodes, |key| [commands::create_empty(key)])?;
                 }
-                self.set_counters(counters);
+                self.set_counters(nodes, counters)?;
             }
             Piece::Group { name, position } => {
                 self.create_group(nodes, &name, position)?;

@@ -46,7 +46,7 @@ impl Table {
                 break;
             }
         }
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_len(nodes, 0)?;
         collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
         Ok((cursor, contents.finish(nodes, buffer)?))
     }
@@ -59,7 +59,7 @@ impl Table {
         pager: &mut Pager,
         len: u64,
     ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_len(nodes, 0)?;
         let mut next = pager.bucket;
         while next < self.buckets && (contents.len() as u64) < len {
             let end = self
@@ -84,9 +84,9 @@ impl Table {
     ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
         if count as u64 > self.len / 3 {
             let all = self.page(nodes, buffer, &mut Pager::default(), u64::MAX)?;
-            return Ok(picks.among(all, random, count));
+            return picks.among(nodes, all, random, count);
         }
-        let mut contents = Contents::default();
+        let mut contents = Contents::for_len(nodes, count as u64)?;
         let mut taken = BTreeSet::new();
         let mut empty_rounds = 0;
         while contents.len() < count {
@@ -124,7 +124,7 @@ fn collect(
 ) -> Result<(), Halt> {
     prefetch(nodes, buffer, buckets.clone())?;
     for bucket in buckets {
-        contents.push_all(&read(nodes, buffer, bucket)?)?;
+        contents.push_all(nodes, &read(nodes, buffer, bucket)?)?;
     }
     Ok(())
 }

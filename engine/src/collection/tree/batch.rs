@@ -26,6 +26,7 @@ impl Tree {
             self.prefetch(nodes, buffer, keys)?;
             for (index, key) in keys.iter().enumerate() {
                 self.insert(nodes, buffer, key, &value(index))?;
+                buffer.charge(nodes)?;
             }
             return Ok(());
         }
@@ -40,6 +41,7 @@ impl Tree {
                 self.push_leaf(nodes, buffer, End::Back, std::mem::take(&mut leaf))?;
             }
             leaf = leaf.splice(leaf.end(End::Back), &[(key, value)]);
+            buffer.charge(nodes)?;
         }
         self.push_leaf(nodes, buffer, End::Back, leaf)
     }

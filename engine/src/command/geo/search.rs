@@ -13,6 +13,9 @@ use crate::command::sorted_sets;
 use crate::command::{Reply, State, Stop};
 use crate::halt::Halt;
 
+/// What the distance, hash and position of a match take in a reply.
+const DETAILS_BYTES: usize = 256;
+
 /// A member inside the area.
 struct Match {
     member: Bytes,
@@ -39,6 +42,9 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
         None => {}
     }
     let matches = matches.into_iter().take(count);
+    if query.has_details() {
+        state.reserve(matches.len().saturating_mul(DETAILS_BYTES))?;
+    }
     let Some(destination) = query.destination else {
         return Ok(Reply::Array(
             matches.map(|found| found.reply(&query)).collect(),

@@ -31,12 +31,17 @@ pub(super) fn pfadd(
 ) -> Result<Reply, Stop> {
     let old = string(key, state)?;
     let mut sketch = open(old.as_ref())?;
-    let mut is_changed = old.is_none();
+    let (was_dense, mut is_changed) = (sketch.is_dense(), old.is_none());
     for element in elements {
         let (index, rank) = estimate::observe(element);
         is_changed |= sketch.raise(index, rank)?;
     }
-    if is_changed {
+    if is_changed && was_dense {
+        let mut command = vec![b"PFADD", &key[..]];
+        command.extend(elements.iter().map(|element| &element[..]));
+        state.put_edited(key, old.as_ref(), sketch.finish(), &command)?;
+    } else if is_changed {
+        // Servers differ in when a sparse sketch turns dense, so the AOF gets the bytes.
         state.put(key, successor(old.as_ref(), sketch))?;
     }
     Ok(Reply::Int(is_changed.into()))

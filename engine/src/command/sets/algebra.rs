@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::collection::{Collection, Nodes, Set};
 use crate::command::args::{Args, is};
-use crate::command::elements::{NO_KEYS, bulks, count};
+use crate::command::elements::{HANDLE_BYTES, NO_KEYS, bulks, count};
 use crate::command::{Reply, State, Stop, parse_integer};
 use crate::halt::Halt;
 
@@ -113,6 +113,7 @@ fn union(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
 
 /// The set of each key. The arity guarantees at least one.
 fn open(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
+    state.reserve(keys.len() * HANDLE_BYTES)?;
     keys.iter()
         .map(|key| Ok(state.open::<Set>(key)?.into_inner()))
         .collect()

@@ -7,6 +7,9 @@ use crate::command::state::string;
 use crate::command::{KEY_BYTES_MAX, Reply, State, Stop};
 use crate::halt::{Cold, Halt};
 
+/// What a value that was looked up takes in memory besides its bytes.
+const VALUE_BYTES: usize = 48;
+
 #[derive(Clone, Copy)]
 pub(super) enum Pattern<'a> {
     /// `#`: the element itself.
@@ -64,14 +67,25 @@ pub(super) fn look_up(
     elements: &[Bytes],
     state: &mut State<'_>,
 ) -> Result<Vec<Option<Bytes>>, Stop> {
+    for pattern in patterns {
+        state.reserve(elements.len().saturating_mul(VALUE_BYTES))?;
+        // The keys are kept if they have to be loaded.
+        if let Pattern::Key { prefix, suffix, .. } = pattern {
+            let lengths = elements.iter().map(Bytes::len);
+            let key_len = |len| prefix.len() + len + suffix.len();
+            state.reserve(lengths.map(key_len).fold(0, usize::saturating_add))?;
+        }
+    }
     let (mut values, mut cold_keys) = (Vec::with_capacity(elements.len()), Vec::new());
-    for element in elements {
+    'all: for element in elements {
         for pattern in patterns {
             match pattern.value(element, state) {
                 Ok(value) => values.push(value),
                 Err(Stop::Reply(reply)) if reply == Reply::WRONG_TYPE => values.push(None),
                 // Going on lets the host load all cold keys at once, instead of restarting the command for each.
                 Err(Stop::Halt(Halt::Cold(cold))) => cold_keys.extend(cold.keys),
+                // Keys were skipped, so only a run with their records can tell.
+                Err(Stop::Halt(Halt::OverQuota)) if !cold_keys.is_empty() => break 'all,
                 Err(stop) => return Err(stop),
             }
         }

@@ -8,7 +8,7 @@ use super::input::Input;
 use super::{Element, elements_reply, store};
 use crate::collection::Nodes;
 use crate::command::args::{Args, is};
-use crate::command::elements::count;
+use crate::command::elements::{HANDLE_BYTES, count};
 use crate::command::{Reply, State, Stop};
 use crate::double;
 use crate::halt::Halt;
@@ -114,6 +114,7 @@ struct Operation<'a> {
 
 impl<'a> Operation<'a> {
     fn open(operands: Operands<'a>, state: &mut State<'_>) -> Result<Self, Stop> {
+        state.reserve(operands.keys.len() * HANDLE_BYTES)?;
         let inputs = operands.keys.iter().map(|key| Input::open(key, state));
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
         let options = operands.options?;
@@ -173,20 +174,30 @@ fn weighted((input, weight): &(Input, f64), nodes: &dyn Nodes) -> Result<Vec<Ele
 
 pub fn zunion(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let operation = Operation::open(operands, state)?.smallest_first();
-    let mut elements = Vec::new();
+    let (mut elements, mut merged_len) = (Vec::new(), 0);
     for input in &operation.inputs {
+        // Merging on the way keeps the memory in proportion to the result, however much the inputs overlap.
+        if elements.len() > 2 * merged_len {
+            merge(&mut elements, operation.options.aggregate);
+            merged_len = elements.len();
+        }
         elements.append(&mut weighted(input, state)?);
     }
+    merge(&mut elements, operation.options.aggregate);
+    operation.finish(elements, state)
+}
+
+/// Leaves one element for each member.
+fn merge(elements: &mut Vec<Element>, aggregate: Aggregate) {
     // The sort is stable, so a member's scores stay in the order of the inputs.
     elements.sort_by(|a, b| a.0.cmp(&b.0));
     elements.dedup_by(|(member, score), (kept, total)| {
         let is_same = member == kept;
         if is_same {
-            *total = operation.options.aggregate.apply(*total, *score);
+            *total = aggregate.apply(*total, *score);
         }
         is_same
     });
-    operation.finish(elements, state)
 }
 
 pub fn zinter(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {

@@ -8,15 +8,10 @@ use super::write::journal_deadline;
 use super::{State, Stop, Value};
 use crate::archive::aof::encode;
 use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Stored, Type};
-use crate::command::Reply;
 use crate::command::events::{DELETED, EventKind, UNNAMED};
+use crate::command::{Quota, Reply};
 use crate::db::Action;
 use crate::slot::slot_of;
-
-/// What a record takes in memory besides its value, with its share of the hash table.
-const RECORD_BYTES: usize = 128;
-/// Longer values are separated, and take no room in the arena.
-const INLINE_BYTES: usize = 4096;
 
 /// A collection that a command works on. Nothing changes until it is [saved](State::save).
 pub struct Open<C> {
@@ -102,7 +97,7 @@ impl State<'_> {
     /// Writes a collection's changes, with the event of the command's row. The key of an empty one is removed.
     ///
     /// # Errors
-    /// They are more than one entry may write; and those of [`State::get`].
+    /// They exceed the quota; and those of [`State::get`].
     pub fn save<C: Collection>(&mut self, open: Open<C>) -> Result<(), Stop> {
         let event = self.row.and_then(|row| row.event);
         self.save_as(open, event.as_slice())
@@ -175,7 +170,7 @@ impl State<'_> {
             }),
         )?;
         self.discard(home, replaced.filter(|replaced| replaced.collection != id))?;
-        self.journal(home, |out| {
+        self.journal(home, saved.journal_bytes, |out| {
             if is_new && replaced.is_some() {
                 encode::del(out, key);
             }
@@ -204,12 +199,7 @@ impl State<'_> {
         let lengths = nodes
             .iter()
             .map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
-        for len in lengths.chain([record.bytes.len()]) {
-            self.saved_bytes += len.min(INLINE_BYTES) + RECORD_BYTES;
-        }
-        if self.saved_bytes > self.scope.bounds.entry_bytes {
-            return Err(self.too_large().into());
-        }
+        self.check_saved(lengths.chain([record.bytes.len()]))?;
         let collection = record.id().unwrap_or(0);
         for (node, bytes) in nodes {
             let place = NodeKey {
@@ -224,28 +214,6 @@ impl State<'_> {
             }
         }
         Ok(())
-    }
-
-    #[cold]
-    pub(in crate::command) fn too_large(&self) -> Reply {
-        let text = format!(
-            "ERR this command would write more than {} KiB at once, and wrote nothing: do it in parts, or raise maxmemory",
-            self.scope.bounds.entry_bytes >> 10
-        );
-        Reply::Error(text.into())
-    }
-
-    /// Whether a command was refused for writing too much.
-    pub(in crate::command) fn is_refused(&self, reply: &Reply) -> bool {
-        reply.is_error() && *reply == self.too_large()
-    }
-
-    /// The number of all writes and what they take in memory, given the same of the first ones.
-    pub(in crate::command) fn footprint(&self, first: (usize, usize)) -> (usize, usize) {
-        let lengths = self.changes.lengths_from(first.0);
-        lengths.fold(first, |(writes, bytes), (key, value)| {
-            (writes + 1, bytes + key + value + RECORD_BYTES)
-        })
     }
 
     /// Sets `to` to a copy of a value, which `from` has or has just had.
@@ -266,17 +234,21 @@ impl State<'_> {
         let (of, range) = (value.of, target.home.range);
         // The copy reads through this state, so its id is only taken afterwards.
         let mut next_id = || Ok(self.census(range)?.last_id + 1);
-        let most = self.scope.bounds.entry_bytes;
+        let quota = self.scope.bounds.quota;
+        let max_bytes = match quota {
+            Quota::Memory(_) => usize::MAX,
+            Quota::Saved(bytes) => bytes,
+        };
         let copy = collection::copy(
             of,
             self,
             from,
             value.into_collection(),
             to,
-            most,
+            max_bytes,
             &mut next_id,
         )?;
-        let copy = copy.ok_or_else(|| self.too_large())?;
+        let copy = copy.ok_or_else(|| quota.refusal())?;
         if copy.record.as_ref().is_some_and(|record| record.is_large) {
             self.new_id(range)?;
         }
@@ -298,7 +270,7 @@ impl State<'_> {
         }
         self.replace(home, from, None)?;
         let replaced = self.replace(home, to, Some(value))?;
-        self.journal(home, |out| {
+        self.journal(home, from.len() + to.len(), |out| {
             encode::command(out, &[&b"RENAME"[..], from, to])
         });
         self.notify_at(home, from, ('g', "rename_from"), None);

@@ -69,13 +69,15 @@ impl State<'_> {
 
     /// The reply of a scan, given its reply before anything was written. Only KEYS has to see the writes.
     pub(crate) fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
-        match (command.unwrapped(), before) {
+        let reply = match (command.unwrapped(), before) {
             ((database, Command::Keys(glob)), Reply::Array(before)) => {
                 self.select(database);
-                self.matching(glob, &before)
+                self.matching(glob, &before)?
             }
-            (_, reply) => Ok(reply),
-        }
+            (_, reply) => reply,
+        };
+        self.end(&reply)?;
+        Ok(reply)
     }
 
     /// The reply of KEYS, if `before` were its keys before anything was written.

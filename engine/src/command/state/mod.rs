@@ -6,6 +6,9 @@
 
 mod collections;
 mod databases;
+mod edits;
+mod meter;
+mod steps;
 #[cfg(test)]
 mod tests;
 mod upkeep;
@@ -17,15 +20,17 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use collections::Open;
+pub(crate) use edits::SHORT_STRING_BYTES;
 pub use value::{Meta, Stop, Value};
 
+use self::meter::Meter;
 use super::events::{self, EventKind};
 use super::keyspace::{home_of, internal_key};
 use super::long::Paged;
-use super::payload::Bounds;
+use super::payload::{Bounds, Quota};
 use super::{Reply, Spec, Tally};
 use crate::collection::{Home, NodeKey, Nodes, Type};
-use crate::db::{self, Changes, Records, Savepoint, node_of};
+use crate::db::{self, Changes, MIN_COMMAND_BYTES, Records, node_of};
 use crate::halt::Halt;
 use crate::random::Random;
 use crate::slot::RANGE_COUNT;
@@ -55,7 +60,7 @@ impl Scope {
             now_ms,
             seed,
             ranges: 0..RANGE_COUNT,
-            bounds: Bounds::default(),
+            bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
             journals: false,
             writes_blindly: false,
             streams: false,
@@ -83,8 +88,11 @@ pub struct State<'a> {
     database: u8,
     /// The row of the command that runs, which names its events.
     row: Option<&'static Spec>,
-    /// What the collections that were saved take of [`Bounds::entry_bytes`].
+    /// What the collections that were saved take of a [`Quota::Saved`].
     saved_bytes: usize,
+    meter: Meter,
+    /// The size of the commands for the AOF, whether or not it is on.
+    journal_bytes: u64,
     /// Whether a collection has become large.
     pub(super) has_new_ids: bool,
     pub(super) tally: Tally,
@@ -105,6 +113,11 @@ impl<'a> State<'a> {
             below,
             changes,
             random: Random::new(scope.seed),
+            meter: Meter::new(match scope.bounds.quota {
+                Quota::Memory(bytes) => Some(bytes),
+                Quota::Saved(_) => None,
+            }),
+            journal_bytes: 0,
             scope,
             database: 0,
             row: None,
@@ -139,19 +152,6 @@ impl<'a> State<'a> {
     /// What the commands have done.
     pub(super) fn changes(&self) -> &Changes {
         self.changes
-    }
-
-    /// Begins a command. Returns what [`Self::undo`] needs.
-    #[inline]
-    pub(super) fn begin(&mut self, row: Option<&'static Spec>) -> (Savepoint, usize) {
-        self.row = row;
-        (self.changes.savepoint(), self.saved_bytes)
-    }
-
-    /// Undoes a command.
-    pub(super) fn undo(&mut self, (savepoint, saved_bytes): (Savepoint, usize)) {
-        self.changes.undo(savepoint);
-        self.saved_bytes = saved_bytes;
     }
 
     /// The record of `key`, if the key is alive.
@@ -204,8 +204,12 @@ impl<'a> State<'a> {
 
     fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {
         match self.changes.written(place) {
-            Some(written) => Ok(written.map(|(value, meta)| (value.clone(), meta))),
-            None => self.below.get(place),
+            Some(Some((value, meta))) => {
+                self.meter.touch(value)?;
+                Ok(Some((value.clone(), meta)))
+            }
+            Some(None) => Ok(None),
+            None => self.meter.read(self.below, place),
         }
     }
 
@@ -235,6 +239,10 @@ impl Nodes for State<'_> {
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
         self.below.prefetch_nodes(keys)
+    }
+
+    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+        self.meter.charge(bytes)
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the state adds to commands: databases, the bound on an entry, and the commands for the AOF.
 
 use crate::collection::Limits;
+use crate::command::Quota;
 use crate::command::testing::Store;
 
 const TINY: Limits = Limits {
@@ -37,7 +38,7 @@ fn each_database_has_its_own_keys_and_count() {
 #[test]
 fn a_command_beyond_the_bound_writes_nothing() {
     let mut store = with_list("{a}from");
-    store.entry_bytes = 1024;
+    store.quota = Quota::Saved(1024);
     let refused = store.run("RENAME {a}from {b}to");
     assert!(refused.contains("more than 1 KiB"), "{refused}");
     assert_eq!(
@@ -74,5 +75,124 @@ fn the_aof_gets_commands_that_name_one_key_and_end_in_database_0() {
         (store.now_ms, store.database) = (now_ms, database);
         store.run(line);
         assert_eq!(store.journal(), expected, "{line}");
+    }
+}
+
+/// A transaction of `count` commands, with `#` in each replaced by its number.
+fn repeated(line: &str, count: usize) -> String {
+    let lines = (0..count).map(|number| line.replace('#', &number.to_string()));
+    lines.collect::<Vec<_>>().join("; ")
+}
+
+#[test]
+fn a_transaction_beyond_its_quota_writes_nothing() {
+    let mut store = with_list("list");
+    store.quota = Quota::Memory(64 << 10);
+    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 9999 x", 10)));
+    assert!(
+        refused.starts_with("-ERR this request needs more than 64 KiB"),
+        "{refused}"
+    );
+    assert_eq!(store.events() + &store.journal(), "");
+    assert_eq!(store.run("DBSIZE; LLEN list"), "[:1 :100]");
+}
+
+#[test]
+fn a_transaction_from_before_semantics_4_still_fails_in_part() {
+    let mut store = Store::at(1_000);
+    store.quota = Quota::Saved(1024);
+    store.run(&repeated("SADD set #", 10));
+    assert_eq!(store.run("SCARD set"), ":7");
+}
+
+#[test]
+fn a_record_is_charged_once_however_often_it_is_read_or_written() {
+    let mut store = Store::at(1_000);
+    store.run("SETBIT bits 800000 1");
+    store.quota = Quota::Memory(100 << 10);
+    for line in ["GETBIT bits #", "SETBIT bits # 1"] {
+        let reply = store.run(&repeated(line, 200));
+        assert!(reply.starts_with('['), "{reply}");
+    }
+    assert_eq!(store.run("BITCOUNT bits"), ":201");
+}
+
+#[test]
+fn a_failed_command_restores_what_its_transaction_had_written() {
+    let mut store = Store::at(1_000);
+    store.database = 1;
+    store.run("SET k there");
+    store.database = 0;
+    // MOVE removes the key before it finds the destination taken.
+    assert_eq!(store.run("SET k here; MOVE k 1; GET k"), "[+OK :0 $here]");
+}
+
+#[test]
+fn one_large_value_named_many_times_is_refused() {
+    let mut store = with_list("list");
+    store.run("SETRANGE k 99999 x; HSET h f v; SADD s a b c d e f g h i j k l m n o p");
+    store.quota = Quota::Memory(64 << 10);
+    for line in [
+        format!("MGET{}", " k".repeat(10)),
+        format!("BITOP OR to{}", " k".repeat(1000)),
+        format!("ZUNIONSTORE to 100{}", " s".repeat(100)),
+        format!("SORT list ALPHA{} STORE to", " GET #".repeat(100)),
+        "HRANDFIELD h -100000".to_owned(),
+        "SETBIT new 4000000000 1".to_owned(),
+    ] {
+        let reply = store.run(&line);
+        assert!(reply.contains("KiB of memory"), "{}", &line[..12]);
+    }
+    assert_eq!(store.run("STRLEN k; APPEND k y"), "[:100000 :100001]");
+}
+
+#[test]
+fn the_aof_gets_edits_of_strings_without_the_value() {
+    let mut store = Store::at(1_000);
+    for (now_ms, line, expected) in [
+        (1_000, "SETBIT b 80000 1", "SETBIT b 80000 1"),
+        (
+            1_000,
+            "SETRANGE b 5 xy; APPEND b z",
+            "SETRANGE b 5 xy; APPEND b z",
+        ),
+        (
+            1_000,
+            "BITFIELD b INCRBY u8 0 3",
+            "BITFIELD b INCRBY u8 0 3",
+        ),
+        (
+            1_000,
+            "PEXPIRE b 5; APPEND b z",
+            "PEXPIREAT b 1005; APPEND b z",
+        ),
+        (2_000, "SETRANGE b 0 new", "DEL b; SETRANGE b 0 new"),
+        // A loader drops a short string whose deadline has passed, so nothing may build on one.
+        (2_000, "PEXPIRE b 5", "SET b new PXAT 2005"),
+        (2_000, "APPEND b !", "SET b new! PXAT 2005"),
+        (
+            2_000,
+            "SETRANGE b 2000 x",
+            "SET b new!; SETRANGE b 2000 x; PEXPIREAT b 2005",
+        ),
+    ] {
+        store.now_ms = now_ms;
+        store.run(line);
+        assert_eq!(store.journal(), expected, "{line}");
+    }
+}
+
+#[test]
+fn overwriting_an_expired_key_reports_its_expiry_first() {
+    for (line, event) in [
+        ("SET k new NX", ", $ set k"),
+        ("HSET k f v", ", h hset k"),
+        ("SUNIONSTORE k absent", ""),
+    ] {
+        let mut store = Store::at(1_000);
+        store.run("SET k old PX 5");
+        store.now_ms += 5;
+        store.run(line);
+        assert_eq!(store.events(), format!("x expired k{event}"), "{line}");
     }
 }

@@ -28,9 +28,8 @@ impl State<'_> {
         if is_alive(deadline_ms, self.scope.now_ms) {
             return Ok(false);
         }
-        self.notify_at(home, key, ('x', "expired"), None);
-        self.tally.expired += 1;
-        self.remove(home, key)
+        self.remove(home, key)?;
+        Ok(true)
     }
 
     /// Notes that the nodes of a record that was replaced are garbage, if it had any.

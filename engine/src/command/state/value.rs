@@ -31,6 +31,11 @@ impl Value {
         }
     }
 
+    /// The bytes of a string that may be absent.
+    pub(in crate::command) fn bytes_of(value: Option<&Self>) -> &[u8] {
+        value.map_or(&[], |value| &value.bytes)
+    }
+
     pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Halt> {
         let (of, is_large) = Type::of(meta.of)?;
         Ok(Self {

@@ -2,13 +2,16 @@
 
 use bytes::Bytes;
 
-use super::{State, Value};
+use super::{SHORT_STRING_BYTES, State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Stored, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
 use crate::command::keyspace::{deadline_key, internal_key};
 use crate::db::{self, Action, Counts};
 use crate::halt::Halt;
+
+/// What a command for the AOF takes in memory besides its arguments.
+const COMMAND_BYTES: u64 = 64;
 
 /// The record that a write has replaced. It may have expired.
 #[derive(Clone, Copy)]
@@ -24,15 +27,27 @@ impl State<'_> {
     /// # Errors
     /// As [`State::get`].
     pub fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
-        debug_assert_eq!(value.of, Type::String, "collections are saved");
         let home = self.home(key);
-        self.journal(home, |out| {
+        self.journal(home, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
         });
+        self.put_unjournaled(home, key, value).map(drop)
+    }
+
+    /// Sets `key` to a string. Returns whether it had a record, alive or not.
+    #[inline]
+    pub(super) fn put_unjournaled(
+        &mut self,
+        home: Home,
+        key: &[u8],
+        value: Value,
+    ) -> Result<bool, Halt> {
+        debug_assert_eq!(value.of, Type::String, "collections are saved");
         let replaced = self.replace(home, key, Some(value))?;
         let event = self.row.and_then(|row| row.event).unwrap_or(SET);
         self.notify_at(home, key, event, Some(Type::String));
-        self.discard(home, replaced)
+        self.discard(home, replaced)?;
+        Ok(replaced.is_some())
     }
 
     /// Removes `key`; has no effect if it does not exist.
@@ -47,14 +62,14 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Removes a key's record, without an event. Returns whether it had one.
+    /// Removes a key's record, without the event of a removal. Returns whether the key was alive.
     pub(super) fn remove(&mut self, home: Home, key: &[u8]) -> Result<bool, Halt> {
         let replaced = self.replace(home, key, None)?;
         if replaced.is_some() {
-            self.journal(home, |out| encode::del(out, key));
+            self.journal(home, key.len(), |out| encode::del(out, key));
         }
         self.discard(home, replaced)?;
-        Ok(replaced.is_some())
+        Ok(replaced.is_some_and(|old| is_alive(old.deadline_ms, self.scope.now_ms)))
     }
 
     /// Gives a key another deadline, 0 for never, if it exists.
@@ -66,11 +81,16 @@ impl State<'_> {
         let Some(value) = self.get_at(home, key)? else {
             return Ok(());
         };
-        self.journal(home, |out| match value.of {
+        if value.of == Type::String && value.bytes.len() <= SHORT_STRING_BYTES {
             // A SET stands by itself: it also holds where the old deadline has passed when the AOF is loaded.
-            Type::String => encode::set(out, key, &value.bytes, deadline_ms),
-            _ => journal_deadline(out, key, deadline_ms),
-        });
+            self.journal(home, key.len() + value.bytes.len(), |out| {
+                encode::set(out, key, &value.bytes, deadline_ms)
+            });
+        } else {
+            self.journal(home, key.len(), |out| {
+                journal_deadline(out, key, deadline_ms)
+            });
+        }
         let event = if deadline_ms == 0 { PERSIST } else { EXPIRE };
         self.notify_at(home, key, event, Some(value.of));
         self.replace(
@@ -84,7 +104,8 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Writes or removes a key's record, and keeps deadlines and counts in step. Leaves the old record's nodes alone.
+    /// Writes or removes a key's record, and keeps deadlines and counts in step. Reports an old record that has
+    /// expired, and leaves its nodes alone.
     #[inline]
     pub(super) fn replace(
         &mut self,
@@ -103,6 +124,10 @@ impl State<'_> {
             self.replaced(&place)?
         };
         let old_ms = old.map(|old| old.deadline_ms);
+        if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
+            self.notify_at(home, key, ('x', "expired"), None);
+            self.tally.expired += 1;
+        }
         let new_ms = new.as_ref().map(|new| new.deadline_ms);
         if old_ms != new_ms {
             self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
@@ -156,9 +181,10 @@ impl State<'_> {
             .write(place, Action::Put(value, db::Meta::default()));
     }
 
-    /// Adds commands for the AOF, if it wants them.
+    /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.
     #[inline]
-    pub(super) fn journal(&mut self, home: Home, commands: impl FnOnce(&mut Vec<u8>)) {
+    pub(super) fn journal(&mut self, home: Home, len: usize, commands: impl FnOnce(&mut Vec<u8>)) {
+        self.journal_bytes += len as u64 + COMMAND_BYTES;
         if !self.scope.journals {
             return;
         }

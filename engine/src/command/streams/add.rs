@@ -115,11 +115,14 @@ pub(in crate::command) fn xsetid(set: SetId<'_>, state: &mut State<'_>) -> Resul
             "ERR The entries_added specified in XSETID is smaller than the target stream length",
         ));
     }
-    stream.set_counters(Counters {
-        last_id: set.last_id,
-        max_deleted_id: set.max_deleted_id.unwrap_or(old.max_deleted_id),
-        entries_added,
-    });
+    stream.set_counters(
+        state,
+        Counters {
+            last_id: set.last_id,
+            max_deleted_id: set.max_deleted_id.unwrap_or(old.max_deleted_id),
+            entries_added,
+        },
+    )?;
     state.save(stream)?;
     Ok(Reply::OK)
 }

@@ -74,7 +74,8 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
     /// Changes the state without the ranges' logs, as failing memory or a failing disk might: for the simulator.
     pub(crate) fn tamper(&mut self, key: &[u8], value: &[u8]) -> Result<()> {
         let core = self.core;
-        self.applier()?.write(core, &plain_put(key, value))
+        self.applier()?.write(core, &plain_put(key, value));
+        Ok(())
     }
 
     /// The first of the sequence numbers below the active memtable.

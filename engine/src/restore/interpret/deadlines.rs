@@ -22,7 +22,8 @@ const PLACEHOLDER_MS: u64 = 253_402_300_799_000;
 pub(in crate::restore) enum Hold {
     /// No commands follow.
     Nothing,
-    /// Trilith's own log follows, in which a string is always set as a whole.
+    /// Trilith's own log follows, in which a short string with a deadline is always set as a whole. Long strings count
+    /// as collections.
     Collections,
     /// Another program's log follows.
     Everything,

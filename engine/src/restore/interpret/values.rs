@@ -11,7 +11,8 @@ use crate::archive::aof;
 use crate::archive::rdb::{Dumped, NotRestored, Piece, read_dump};
 use crate::collection::Type;
 use crate::command::{
-    Command, Condition, Expiry, Parsed, Reply, Restore, Set, parse, parse_integer,
+    Command, Condition, Expiry, Parsed, Reply, Restore, SHORT_STRING_BYTES, Set, parse,
+    parse_integer,
 };
 use crate::slot::slot_of;
 use crate::{Error, ErrorKind, Result};
@@ -32,7 +33,11 @@ impl<K: Sink> Interpreter<'_, K> {
         value: Bytes,
         deadline_ms: u64,
     ) -> Result<()> {
-        let expiry = match self.deadline_for_sink(&key, deadline_ms, Hold::Everything) {
+        let held_from = match value.len() {
+            ..=SHORT_STRING_BYTES => Hold::Everything,
+            _ => Hold::Collections,
+        };
+        let expiry = match self.deadline_for_sink(&key, deadline_ms, held_from) {
             None => return self.delete(&key).await,
             Some(0) => Expiry::Clear,
             Some(deadline_ms) => Expiry::Set(at(deadline_ms)),

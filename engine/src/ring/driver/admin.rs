@@ -77,6 +77,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                         self.look_soon();
                     }
                 }
+                Said::Quota(bytes) => self.note_quota(from, bytes),
                 Said::AskedToRead(asked) => self.serve(from, asked),
                 Said::AnsweredRead { request, outcome } => {
                     self.take_answered_read(request, outcome);

@@ -14,7 +14,7 @@ use super::inner::Inner;
 use super::local::Standing;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, Scope, State, apply, effect_payloads, exec};
+use crate::command::{Command, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step};
 use crate::halt::Halt;
 use crate::ring::ids::RangeId;
 use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
@@ -139,9 +139,10 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return Ok(None);
         };
         let scope = self.scope_of_overlay(now_ms);
-        let scans = self.scans_of(command).await;
+        let scans = self.scans_of(command).await?;
         let run = |state: &mut State<'_>| {
-            let reply = run_with_scans(command, &scans, state)?;
+            let reply =
+                state.within_quota(command, |state| run_with_scans(command, &scans, state))?;
             Ok((reply, state.reads, effect_payloads(state)))
         };
         let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
@@ -186,7 +187,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
         Scope {
-            bounds: self.store.bounds(),
+            bounds: self.overlay_bounds(),
             // The AOF may be on where and when the effects are applied.
             journals: true,
             ..Scope::at(now_ms, self.runtime.seed())
@@ -220,16 +221,18 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// The replies to those commands of a transaction that scan keys, as they are before it.
-    async fn scans_of(self: &Arc<Self>, command: &Command) -> Vec<Reply> {
-        let mut replies = Vec::new();
+    async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
+        let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
         if let Command::Exec(transaction) = command {
             for command in transaction.commands() {
                 if command.scans() {
-                    replies.push(self.execute_whole(command, Consistency::default()).await);
+                    let reply = self.execute_whole(command, Consistency::default()).await;
+                    quota.charge(&reply)?;
+                    replies.push(reply);
                 }
             }
         }
-        replies
+        Ok(replies)
     }
 }
 
@@ -240,7 +243,7 @@ fn run_with_scans(
     state: &mut State<'_>,
 ) -> Result<Reply, Halt> {
     let Command::Exec(transaction) = command else {
-        return apply(command, state);
+        return step(command, state);
     };
     let mut scanned = scanned.iter();
     exec(transaction, state, &mut |command, state| match command
@@ -249,6 +252,6 @@ fn run_with_scans(
         .flatten()
     {
         Some(before) => state.scanned(command, before.clone()),
-        None => apply(command, state),
+        None => step(command, state),
     })
 }

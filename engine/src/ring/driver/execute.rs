@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 use bytes::Bytes;
 
 use super::atomic::{TOO_LARGE, is_atomic, is_too_large};
+use super::backlog::Backlog;
 use super::clients::{Kind, Op};
 use super::inner::Inner;
 use super::options::Transport;
@@ -118,6 +119,16 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         batch: Vec<Command>,
         how: Consistency,
     ) -> Vec<Reply> {
+        self.execute_within(&batch, how, Backlog::new(false)).await
+    }
+
+    /// Answers the commands of a batch, or as many of them as `backlog` allows.
+    pub(super) async fn execute_within(
+        self: &Arc<Self>,
+        batch: &[Command],
+        how: Consistency,
+        mut backlog: Backlog,
+    ) -> Vec<Reply> {
         if let Some(error) = self.trouble() {
             return vec![has_stopped(&error); batch.len()];
         }
@@ -125,7 +136,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let way = |command: &Command| Way::of(command, is_all);
         let mut replies = Vec::with_capacity(batch.len());
         // A run of commands that go one way finishes before the next one starts.
-        while let rest @ [first, ..] = &batch[replies.len()..] {
+        while let rest @ [first, ..] = &batch[replies.len()..]
+            && !backlog.is_full()
+        {
             let first_way = way(first);
             let alike = || {
                 &rest[..=rest[1..]
@@ -133,15 +146,22 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                     .take_while(|next| way(next) == first_way)
                     .count()]
             };
-            match first_way {
+            let reply = match first_way {
                 Way::ByRange => {
-                    self.execute_by_range(alike(), how, is_all, &mut replies)
-                        .await
+                    self.execute_by_range(alike(), how, is_all, &mut backlog, &mut replies)
+                        .await;
+                    continue;
                 }
-                Way::Script => replies.extend(Box::pin(self.execute_scripts(alike(), how)).await),
-                Way::Whole => replies.push(Box::pin(self.execute_whole(first, how)).await),
-                Way::Atomic => replies.push(Box::pin(self.execute_atomic(first, how)).await),
-            }
+                Way::Script => {
+                    replies
+                        .extend(Box::pin(self.execute_scripts(alike(), how, &mut backlog)).await);
+                    continue;
+                }
+                Way::Whole => Box::pin(self.execute_whole(first, how)).await,
+                Way::Atomic => Box::pin(self.execute_atomic(first, how)).await,
+            };
+            backlog.add(&reply);
+            replies.push(reply);
         }
         replies
     }
@@ -152,6 +172,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         commands: &[Command],
         how: Consistency,
         is_all: bool,
+        backlog: &mut Backlog,
         out: &mut Vec<Reply>,
     ) {
         let bounds = self.bounds();
@@ -179,9 +200,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                     &mut replies,
                 );
             }
-            if is_all && is_too_large(ops[first..].iter().map(|op| op.payload.len()).sum()) {
+            // If one part is refused, none is run.
+            let mut refusal = replies.iter().rev().take(scattered.parts.len()).flatten();
+            let bytes = ops[first..].iter().map(|op| op.payload.len()).sum();
+            let too_large = (is_all && is_too_large(bytes)).then_some(TOO_LARGE);
+            if let Some(refusal) = refusal.next().cloned().or(too_large) {
                 ops.drain(first..)
-                    .for_each(|op| replies[op.place] = Some(TOO_LARGE));
+                    .for_each(|op| replies[op.place] = Some(refusal.clone()));
             }
             // Each part but the last is linked to the next one.
             ops[first..]
@@ -193,7 +218,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         if is_all && !all_scattered.is_empty() {
             self.await_clocks(&ops).await;
         }
-        self.run_ops(ops, how, &mut replies).await;
+        let owners = all_scattered.iter().flat_map(Scattered::owners);
+        backlog.begin_run(commands.len(), owners);
+        self.run_ops_within(ops, how, &mut replies, backlog).await;
         let mut replies = replies.into_iter().map(|reply| reply.unwrap_or(UNKNOWN));
         let first = out.len();
         out.extend(replies.by_ref().take(commands.len()));
@@ -201,6 +228,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             let parts = replies.by_ref().take(scattered.parts.len()).collect();
             out[first + scattered.place] = scattered.gather(&commands[scattered.place], parts);
         }
+        out.truncate(first + backlog.end().unwrap_or(commands.len()));
     }
 
     /// Adds a command to the operations, or answers at once why it cannot run.
@@ -220,11 +248,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         }
     }
 
-    /// What new entries state; `None` while some member knows neither collections nor databases.
-    pub(super) fn bounds(&self) -> Option<Bounds> {
-        (self.semantics() >= 3).then(|| self.store.bounds())
-    }
-
     /// A command as an operation on a range.
     pub(super) fn operation_on<'a>(
         &self,
@@ -240,7 +263,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             true => (Kind::Write, bounded_payload(command, bounds)),
             false => (Kind::Read, Bytes::new()),
         };
-        let fits = self.store.check_needs(command, &payload);
+        let fits = self.store.check_needs(command, &payload, bounds);
         fits.map_err(|error| Reply::from(&error))?;
         Ok(Op {
             place,
@@ -259,9 +282,20 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// Runs operations, those of one range in order.
     pub(super) async fn run_ops(
         self: &Arc<Self>,
+        ops: Vec<Op<'_>>,
+        how: Consistency,
+        replies: &mut [Option<Reply>],
+    ) {
+        self.run_ops_within(ops, how, replies, &mut Backlog::new(false))
+            .await
+    }
+
+    async fn run_ops_within(
+        self: &Arc<Self>,
         mut ops: Vec<Op<'_>>,
         how: Consistency,
         replies: &mut [Option<Reply>],
+        backlog: &mut Backlog,
     ) {
         if ops.is_empty() {
             return;
@@ -281,17 +315,26 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let mut backoff_ms = 2;
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops);
+            let writes = round.iter().filter(|op| op.kind == Kind::Write);
+            writes.for_each(|op| backlog.note_write(op.place));
             let outcomes = self.ask(&mut round, how).await;
             let mut again = Vec::new();
             let mut must_wait = false;
             for (op, outcome) in round.into_iter().zip(outcomes) {
                 let place = op.place;
                 if let Outcome::Done { reply, .. } = outcome {
+                    backlog.add(&reply);
                     replies[place] = Some(reply);
                     continue;
                 }
+                if op.kind != Kind::Write && backlog.ends_before(place) {
+                    continue;
+                }
                 match self.judge(op, outcome, how, began_ms).await {
-                    Verdict::Answer(reply) => replies[place] = Some(reply),
+                    Verdict::Answer(reply) => {
+                        let max_bytes = self.store.command_bytes();
+                        replies[place] = Some(backlog.admit(place, reply, max_bytes));
+                    }
                     Verdict::Again(op) => {
                         must_wait = true;
                         again.push(op);
@@ -302,6 +345,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             // Retries go before the later operations of their ranges.
             again.append(&mut ops);
             ops = again;
+            ops.retain(|op| !backlog.is_left_out(op.place));
             if must_wait {
                 self.counters.waits.add(1);
                 self.sleep_ms(backoff_ms).await;

@@ -46,6 +46,8 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     pub(super) view: ArcSwap<View>,
     pub(super) known: Mutex<Known>,
     pub(super) heard: Mutex<Heard>,
+    /// [`Heard::smallest_quota`], for writers, which do not take that lock.
+    pub(super) smallest_quota: AtomicU64,
     /// Ranges under exclusive ownership.
     pub(super) local: LocalPath,
     /// Reads forwarded to other nodes.
@@ -102,6 +104,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             view: ArcSwap::from_pointee(View::unknown(id)),
             known: Mutex::default(),
             heard: Mutex::default(),
+            smallest_quota: AtomicU64::new(u64::MAX),
             local: LocalPath::default(),
             scripts: Scripts::default(),
             cursors: Mutex::default(),

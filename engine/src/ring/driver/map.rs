@@ -120,7 +120,10 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 return;
             }
             known.map = Some(Arc::new(map.clone()));
-            self.heard.lock().adopt(map, self.now_ms());
+            let mut heard = self.heard.lock();
+            heard.adopt(map, self.now_ms());
+            self.smallest_quota.store(heard.smallest_quota(), SeqCst);
+            drop(heard);
             // The lock is held, so that the transport learns maps in their order.
             self.transport.learn(map);
         }
@@ -262,12 +265,14 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Tells every member what is led here. An empty list still shows that this node is alive.
     fn tell_led(&self, map: &Map, led: &[(RangeId, Term)]) {
+        let mut said = vec![Said::Led(led.to_vec())];
+        said.extend(self.own_quota(map.semantics));
         for &to in map.members.keys().filter(|&&node| node != self.id) {
             self.send(Packet {
                 from: self.id,
                 to,
                 map_version: map.version,
-                said: vec![Said::Led(led.to_vec())],
+                said: said.clone(),
             });
         }
     }

@@ -10,6 +10,7 @@
 mod admin;
 mod anew;
 mod atomic;
+mod backlog;
 mod backup;
 mod blocking;
 mod clients;
@@ -28,6 +29,7 @@ mod notices;
 mod open;
 mod options;
 mod others;
+mod quota;
 mod read;
 mod readiness;
 mod requests;
@@ -173,6 +175,15 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
         self.inner.execute(batch, how).await
+    }
+
+    /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
+    /// is answered. Those that were not have had no effect, and stay in `batch`.
+    pub async fn execute_some(&self, batch: &mut Vec<Command>, how: Consistency) -> Vec<Reply> {
+        let backlog = backlog::Backlog::new(true);
+        let replies = self.inner.execute_within(batch, how, backlog).await;
+        batch.drain(..replies.len());
+        replies
     }
 
     /// Runs a command that [may block](Command::may_block): if it finds nothing, waits until it does or its timeout has

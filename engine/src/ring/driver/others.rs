@@ -1,5 +1,6 @@
 //! Other nodes: when each was last heard from, and what it claims to lead.
 
+use crate::db::MIN_COMMAND_BYTES;
 use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::meta::Map;
 use crate::sorted::{SortedMap, SortedSet};
@@ -16,6 +17,8 @@ struct Other {
     /// The version of the map that it goes by.
     version: u64,
     led: Vec<(RangeId, Term)>,
+    /// The memory that one command may take there.
+    quota: Option<u64>,
 }
 
 impl Heard {
@@ -39,6 +42,18 @@ impl Heard {
         other.is_some_and(|other| std::mem::replace(&mut other.led, led) != other.led)
     }
 
+    pub(super) fn note_quota(&mut self, node: NodeId, bytes: u64) {
+        if let Some(other) = self.nodes.get_mut(&node) {
+            other.quota = Some(bytes.max(MIN_COMMAND_BYTES as u64));
+        }
+    }
+
+    /// The smallest quota that a member has announced, whether or not it is up now.
+    pub(super) fn smallest_quota(&self) -> u64 {
+        let quotas = self.nodes.values().filter_map(|other| other.quota);
+        quotas.min().unwrap_or(u64::MAX)
+    }
+
     /// Remembers the members, and no other node. New ones count as heard from.
     pub(super) fn adopt(&mut self, map: &Map, now_ms: u64) {
         self.nodes.retain(|node, _| map.members.contains_key(node));
@@ -47,6 +62,7 @@ impl Heard {
                 heard_ms: now_ms,
                 version: 0,
                 led: Vec::new(),
+                quota: None,
             });
         }
     }

@@ -52,6 +52,11 @@ impl Scattered {
         Some(Self { place, parts })
     }
 
+    /// For each part, the command's index in its batch.
+    pub(super) fn owners(&self) -> impl Iterator<Item = usize> {
+        std::iter::repeat_n(self.place, self.parts.len())
+    }
+
     /// The reply to the command, joined from those to its parts.
     pub(super) fn gather(&self, command: &Command, replies: Vec<Reply>) -> Reply {
         let failed = replies.iter().filter(|reply| reply.is_error()).count();

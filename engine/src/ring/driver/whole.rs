@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, ScanArgs, Type, pattern};
+use crate::command::{Command, Reply, ReplyQuota, ScanArgs, Type, pattern};
 use crate::ring::ids::RangeId;
 use crate::{Result, Runtime, Storage};
 
@@ -32,10 +32,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             Command::Clear | Command::ClearDatabase => Ok(self.clear(command, how).await),
             Command::DbSize => self.count_keys(&self.led(), database).await.map(Reply::Int),
             Command::Scan(scan) => self.scan(scan, database).await,
-            Command::Keys(glob) => {
-                let keys = self.keys_matching(glob, database).await;
-                keys.map(|keys| Reply::Array(keys.into_iter().map(Reply::Bulk).collect()))
-            }
+            Command::Keys(glob) => self.keys_matching(glob, database).await,
             Command::RandomKey => self.random_key(database).await,
             Command::ScanRange(range) => {
                 let ranges = self.times_of(&self.led());
@@ -137,8 +134,8 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 
-    pub(super) async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Vec<Bytes>> {
-        let mut found = Vec::new();
+    async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Reply> {
+        let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
         for range in self.led() {
             let mut behind: Option<Bytes> = None;
             loop {
@@ -148,13 +145,19 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 let is_last = keys.len() < KEYS_AT_ONCE;
                 behind = keys.last().map(|(key, _)| key.clone());
                 let keys = keys.into_iter().map(|(key, _)| key);
-                found.extend(keys.filter(|key| pattern::matches(glob, key)));
+                let matching = keys.filter(|key| pattern::matches(glob, key));
+                for key in matching.map(Reply::Bulk) {
+                    if let Err(refusal) = quota.charge(&key) {
+                        return Ok(refusal);
+                    }
+                    found.push(key);
+                }
                 if is_last {
                     break;
                 }
             }
         }
-        Ok(found)
+        Ok(Reply::Array(found))
     }
 
     async fn keys_behind(

@@ -331,7 +331,10 @@ impl Node {
                     self.take_answer(now, request, outcome, out);
                 }
                 // Handled by the driver.
-                Said::Led(_) | Said::AskedToRead(_) | Said::AnsweredRead { .. } => {}
+                Said::Led(_)
+                | Said::Quota(_)
+                | Said::AskedToRead(_)
+                | Said::AnsweredRead { .. } => {}
             }
         }
     }

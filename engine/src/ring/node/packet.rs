@@ -55,6 +55,8 @@ pub enum Said {
         /// The answer to the client.
         outcome: Outcome,
     },
+    /// The bytes of memory that one command may take on the sender. From driver to driver, from semantics 4 on.
+    Quota(u64),
 }
 
 /// A client's read on its way to a node that holds the range.

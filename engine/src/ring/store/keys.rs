@@ -5,8 +5,8 @@ use bytes::Bytes;
 use super::{RangeStore, invalid};
 use crate::collection::{Home, Type};
 use crate::command::{
-    Census, Commands, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, census_key, is_alive,
-    key_of_rank, keys_in_order, keys_of,
+    Census, Commands, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key,
+    is_alive, key_of_rank, keys_in_order, keys_of,
 };
 use crate::db::{Pin, Range, Scan};
 use crate::ring::ids::RangeId;
@@ -96,7 +96,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         ranges: &[(RangeId, u64)],
         database: u8,
     ) -> Result<Reply> {
-        keys_in_order(keys, homes(ranges, database), |range| self.scan(range)).await
+        let quota = ReplyQuota::new(self.command_bytes());
+        keys_in_order(keys, homes(ranges, database), quota, |range| {
+            self.scan(range)
+        })
+        .await
     }
 
     /// The live key of this rank, counted through the ranges one after the other, each at its own time; the last one if

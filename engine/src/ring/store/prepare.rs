@@ -4,7 +4,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use super::RangeStore;
 use crate::collection::Limits;
-use crate::command::{Bounds, Command, DEADLINE_PREFIX_BYTES, Scope, apply, home_of, internal_key};
+use crate::command::{
+    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, home_of, internal_key,
+};
 use crate::db::{NEEDS_NO_LOOK_BYTES, Needs};
 use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
@@ -27,24 +29,44 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         *self.inner.limits.lock() = limits;
     }
 
+    /// The memory that one command, transaction or script may take on this node.
+    pub(crate) fn command_bytes(&self) -> u64 {
+        self.db().core().command_bytes_max() as u64
+    }
+
+    /// The memory that the records of one entry may take without spilling.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.db().core().entry_bytes_max()
+    }
+
     /// What new entries state.
-    pub(crate) fn bounds(&self) -> Bounds {
+    pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
         Bounds {
-            entry_bytes: self.db().core().entry_bytes_max(),
+            quota,
             limits: *self.inner.limits.lock(),
         }
     }
 
-    /// Fails if what a command writes could never be held in memory when it is applied.
+    /// Fails if an entry is too large for the log, or for the memory budget where no quota limits it at apply.
     ///
     /// # Errors
     /// `Invalid`.
-    pub fn check_needs(&self, command: &Command, payload: &[u8]) -> Result<()> {
+    pub(crate) fn check_needs(
+        &self,
+        command: &Command,
+        payload: &[u8],
+        bounds: Option<Bounds>,
+    ) -> Result<()> {
         if payload.len() < NEEDS_NO_LOOK_BYTES {
             return Ok(());
         }
-        let (db, (_, command)) = (self.db(), command.unwrapped());
-        let mut needs = Needs::default();
+        let (db, mut needs) = (self.db(), Needs::default());
+        if let Some(quota @ Quota::Memory(_)) = bounds.map(|bounds| bounds.quota)
+            && command.needs_bounds(quota)
+        {
+            return db.check_needs(payload.len(), &needs);
+        }
+        let (_, command) = command.unwrapped();
         let mut values = match command {
             Command::MSet(pairs) => Some(pairs.iter().skip(1).step_by(2)),
             _ => None,
@@ -101,7 +123,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             return Ok(());
         }
         let scope = Scope {
-            bounds: self.bounds(),
+            bounds: self.bounds(Quota::Memory(self.command_bytes())),
             ..Scope::at(now_ms, seed)
         };
         let (mut overlay, mut runs) = (self.overlay(), 0);

@@ -4,7 +4,9 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::{Overlay, RangeStore, invalid};
 use crate::collection::{Home, Type};
-use crate::command::{Command, Reads, Reply, Scope, State, apply, internal_key, is_alive};
+use crate::command::{
+    Bounds, Command, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
+};
 use crate::db::Meta;
 use crate::ring::ids::{Index, RangeId};
 use crate::{Result, Runtime, Storage};
@@ -121,6 +123,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         Scope {
             streams,
+            bounds: Bounds::of(Quota::Memory(self.command_bytes())),
             ..Scope::at(now_ms, seed)
         }
     }

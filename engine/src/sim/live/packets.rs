@@ -76,7 +76,7 @@ impl Reported {
                 Body::Clock { .. } => false,
                 _ => true,
             },
-            Said::Greeting | Said::Led(_) => false,
+            Said::Greeting | Said::Led(_) | Said::Quota(_) => false,
             _ => true,
         }
     }
@@ -105,7 +105,7 @@ pub(super) fn gist(said: &Said) -> Gist {
         Said::Map(map) => ("map", None, 0, map.version),
         Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
         Said::Greeting => ("greeting", None, 0, 0),
-        Said::Led(_) => ("led", None, 0, 0),
+        Said::Led(_) | Said::Quota(_) => ("led", None, 0, 0),
     };
     Gist {
         kind: place_of(name),
@@ -186,6 +186,7 @@ pub(super) fn view(said: &Said) -> MessageView {
         ],
         Said::Probe(_, member) => vec![("member", member.node.to_string())],
         Said::Led(led) => vec![("ranges", led.len().to_string())],
+        Said::Quota(bytes) => vec![("quota", bytes.to_string())],
         Said::Greeting => Vec::new(),
     };
     MessageView {

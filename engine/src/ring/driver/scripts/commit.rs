@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::super::atomic::{Logged, REST_MS};
+use super::super::atomic::{Logged, REST_MS, TOO_LARGE, is_too_large};
 use super::super::clients::Op;
 use super::super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::super::inner::Inner;
@@ -202,6 +202,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         payload: Bytes,
         w: u8,
     ) -> Result<bool, Reply> {
+        if is_too_large(payload.len()) {
+            return Err(TOO_LARGE);
+        }
         let (how, mut replies) = (
             Consistency {
                 w,

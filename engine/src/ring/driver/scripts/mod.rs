@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::backlog::Backlog;
 use super::execute::{NOT_UPGRADED, UNKNOWN, range_of};
 use super::inner::Inner;
 use super::options::Transport;
@@ -123,14 +124,17 @@ impl Drop for Ends {
 }
 
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
-    /// Answers scripts, and transactions with scripts, in their order.
+    /// Answers scripts, and transactions with scripts, in their order, until the backlog is full.
     pub(super) async fn execute_scripts(
         self: &Arc<Self>,
         commands: &[Command],
         how: Consistency,
+        backlog: &mut Backlog,
     ) -> Vec<Reply> {
         let mut replies = Vec::with_capacity(commands.len());
-        while let [first, others @ ..] = &commands[replies.len()..] {
+        while let [first, others @ ..] = &commands[replies.len()..]
+            && !backlog.is_full()
+        {
             let is_all = self.is_all() && how.w <= 1;
             let reach = match self.reach_of(first, is_all) {
                 Ok(reach) => reach,
@@ -144,9 +148,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 .take_while(|other| is_all || self.reach_of(other, is_all) == Ok(reach));
             let job = Job::new(std::iter::once(first).chain(alike).cloned().collect(), how);
             let progress = self.run_in_turn(reach, job).await;
+            progress.replies.iter().for_each(|reply| backlog.add(reply));
             replies.extend(progress.replies);
             if progress.is_slow {
                 let slow = self.run_slow(reach, &commands[replies.len()], how).await;
+                backlog.add(&slow);
                 replies.push(slow);
             }
         }

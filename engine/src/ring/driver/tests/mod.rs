@@ -9,6 +9,7 @@ mod cluster;
 mod explain;
 mod full_disk;
 mod map;
+mod memory;
 mod readiness;
 mod short_way;
 mod trouble;
@@ -81,6 +82,8 @@ struct Cluster {
     wire: Wire,
     machines: Vec<Machine>,
     shards: usize,
+    /// The budget of the nodes that are started next.
+    memory_bytes: usize,
 }
 
 const BALANCED: (u8, u8, u8) = (3, 2, 2);
@@ -110,6 +113,7 @@ impl Cluster {
             wire: Wire::default(),
             machines: Vec::new(),
             shards,
+            memory_bytes: 4 << 20,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
         cluster.add(Start::Found { quorum });
@@ -142,7 +146,7 @@ impl Cluster {
     fn options(&self, place: usize, start: Start) -> DriverOptions {
         DriverOptions {
             store: db::Options {
-                memory_bytes: 4 << 20,
+                memory_bytes: self.memory_bytes,
                 ..db::Options::default()
             },
             shards: self.shards,

@@ -1,0 +1,86 @@
+//! Entries that are larger than a node's memory budget, and the quota that keeps them rare.
+
+use super::*;
+use crate::command::Transaction;
+
+const KEYS: usize = 30_000;
+
+/// Sets more keys at once than the hash table of a test's node has slots, and more bytes than its arena has.
+fn set_all(cluster: &Cluster, value: &str) {
+    let value = value.repeat(100);
+    let sets = (0..KEYS).map(|key| command(&format!("SET {{a}}{key} {value}")));
+    let exec = Command::Exec(Box::new(Transaction::new(Vec::new(), sets.collect())));
+    let running = cluster.node(0).execute(vec![exec], Consistency::default());
+    let replies = cluster.runtime.block_on(running);
+    assert!(replies == [Reply::Array(vec![Reply::OK; KEYS])]);
+}
+
+fn assert_all(cluster: &Cluster, value: &str) {
+    for key in (0..KEYS).step_by(499).chain([KEYS - 1]) {
+        let reply = cluster.ask(0, &format!("GET {{a}}{key}"));
+        assert_eq!(reply, bulk(&value.repeat(100)), "key {key}");
+    }
+    assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(KEYS as i64));
+}
+
+#[test]
+fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
+    let mut cluster = Cluster::founded(BALANCED, 1);
+    set_all(&cluster, "a");
+    // This also caches keys, which the next entry has to supersede although it has no slots for them.
+    assert_all(&cluster, "a");
+    cluster.pass(2_000);
+    assert_all(&cluster, "a");
+    set_all(&cluster, "b");
+    assert_all(&cluster, "b");
+    cluster.pass(2_000);
+    assert_all(&cluster, "b");
+
+    cluster.memory_bytes = 64 << 20;
+    for value in [None, Some("c")] {
+        if let Some(value) = value {
+            set_all(&cluster, value);
+            cluster.pass(2_000);
+            cluster.memory_bytes = 1 << 20;
+        }
+        cluster.kill(0);
+        cluster.boot(0, Start::Join { contacts: vec![] });
+        assert_all(&cluster, value.unwrap_or("b"));
+    }
+}
+
+#[test]
+fn the_smallest_member_sets_the_quota_of_writes() {
+    let mut cluster = Cluster::of(3, BALANCED);
+    cluster.memory_bytes = 128 << 20;
+    cluster.kill(0);
+    cluster.boot(0, Start::Join { contacts: vec![] });
+    cluster.await_that("all ranges are in place", |cluster| cluster.are_in_place(3));
+    let Reply::Error(refusal) = cluster.ask(0, "SETRANGE large 40000000 x") else {
+        panic!("accepted");
+    };
+    assert!(refusal.contains("more than 32768 KiB"), "{refusal}");
+}
+
+#[test]
+fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::of(nodes, BALANCED);
+        cluster.ask(0, "SETRANGE large 999999 x");
+        let lines = (0..30).flat_map(|n| [format!("MGET large other{n}"), "GET large".to_owned()]);
+        let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
+        batch.insert(20, command("INCR n"));
+        let mut parts = Vec::new();
+        while !batch.is_empty() {
+            let running = cluster
+                .node(0)
+                .execute_some(&mut batch, Consistency::default());
+            parts.push(cluster.runtime.block_on(running));
+        }
+        assert!(parts.len() > 5, "{nodes} nodes: {} parts", parts.len());
+        let replies = parts.concat();
+        assert_eq!(replies.len(), 61);
+        assert!(!replies.iter().any(Reply::is_error));
+        assert_eq!(cluster.ask(0, "GET n"), bulk("1"));
+    }
+}

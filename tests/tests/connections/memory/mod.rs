@@ -1,0 +1,253 @@
+//! No request takes a node much beyond its memory budget, or keeps it from starting again.
+
+mod forms;
+
+use std::path::Path;
+
+use trilith::command::table::{Flag, Handler, Spec, TABLE};
+use trilith_tests::client::encode;
+use trilith_tests::process::most_resident_bytes;
+use trilith_tests::{Client, Reply, Server, ServerOptions};
+
+use self::forms::{Request, key_of, requests};
+use super::trial::{ask, say};
+
+const MIB: usize = 1 << 20;
+const MEMORY_BYTES: usize = 16 * MIB;
+/// The quota of a request with this budget.
+const QUOTA_BYTES: usize = 32 * MIB;
+const STRING_BYTES: usize = 4 * MIB;
+/// The length of a transaction, at most.
+const REQUEST_BYTES: usize = 2 * MIB;
+const PROGRAM_BYTES: usize = 48 * MIB;
+/// The bound of docs/operations.md.
+const MAX_RESIDENT_BYTES: usize =
+    PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
+
+const ELEMENTS: usize = 2_500;
+/// How often a transaction or a script repeats its command, at most.
+const REPETITIONS: usize = 100;
+
+/// A node that aborts instead of exhausting the machine.
+fn start(directory: &Path) -> Server {
+    let options = ServerOptions::default()
+        .appendfsync("no")
+        .arguments(["--memory", &MEMORY_BYTES.to_string(), "--threads", "1"])
+        .within(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
+    options.start(&directory.join("store")).unwrap()
+}
+
+#[track_caller]
+fn assert_within_bound(server: &Server, after: &str) {
+    let peak = most_resident_bytes(server.pid()).unwrap() as usize;
+    assert!(
+        peak < MAX_RESIDENT_BYTES,
+        "{} MiB after {after}",
+        peak / MIB
+    );
+}
+
+/// Writes a large value of each type. Every collection also has one large element.
+fn fill(client: &mut Client) {
+    let big = "b".repeat(MIB / 2);
+    let mut lines: Vec<String> = (1..=ELEMENTS)
+        .flat_map(|n| {
+            [
+                format!("RPUSH {{m}}list {n}"),
+                format!("SADD {{m}}set {n}"),
+                format!("HSET {{m}}hash {n} {n}"),
+                format!("ZADD {{m}}zset {n} {n}"),
+                format!("XADD {{m}}stream 0-{n} field {n}"),
+                format!("PFADD {{m}}sketch {n} -{n}"),
+            ]
+        })
+        .collect();
+    lines.extend([
+        format!("RPUSH {{m}}list big {big}"),
+        format!("SADD {{m}}set big {big}"),
+        format!("HSET {{m}}hash big {big}"),
+        format!("ZADD {{m}}zset 0 big 0 {big}"),
+        format!("XADD {{m}}stream 1-1 big {big}"),
+        "XGROUP CREATE {m}stream 1 0".to_owned(),
+        "XREADGROUP GROUP 1 1 STREAMS {m}stream >".to_owned(),
+        format!("SETRANGE {{m}}string {STRING_BYTES} x"),
+    ]);
+    for name in ["list", "set", "hash", "zset", "stream", "sketch", "string"] {
+        lines.push(format!("COPY {{m}}{name} {{m}}{name}:original"));
+    }
+    let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    for reply in client.pipeline(&commands).unwrap() {
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+}
+
+/// How often a request is repeated in a transaction or a script.
+fn repetitions(request: &Request) -> usize {
+    match request.len() {
+        ..100 => (REQUEST_BYTES / encode(request).len()).min(REPETITIONS),
+        _ => 3,
+    }
+}
+
+fn alone(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+    client.call(request)
+}
+
+fn in_transaction(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+    let mut commands = vec![request.clone(); repetitions(request)];
+    commands.insert(0, vec!["MULTI".to_owned()]);
+    commands.push(vec!["EXEC".to_owned()]);
+    Ok(match client.pipeline(&commands)?.pop().unwrap() {
+        Reply::Array(replies) => replies.into_iter().next().unwrap(),
+        refusal => refusal,
+    })
+}
+
+fn in_script(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
+    let script = format!(
+        "local first = redis.pcall(unpack(ARGV)) for _ = 2, {} do redis.pcall(unpack(ARGV)) end return first",
+        repetitions(request)
+    );
+    let head = ["EVAL".to_owned(), script, "0".to_owned()];
+    client.call(&[&head, &request[..]].concat())
+}
+
+/// Whether the command ran, or was refused for its size rather than for its syntax.
+fn has_run(reply: &Reply) -> bool {
+    !matches!(reply, Reply::Error(text) if !text.contains("memory"))
+}
+
+/// Puts back the value that a command may have changed.
+fn reset(client: &mut Client, spec: &Spec) {
+    if spec.name.starts_with("flush") {
+        if say(client, "DBSIZE") == "0" {
+            fill(client);
+        }
+    } else if spec.is(Flag::Write) || spec.name == "xgroup" {
+        let key = key_of(spec);
+        assert_eq!(
+            say(client, &format!("COPY {key}:original {key} REPLACE")),
+            "1"
+        );
+        ask(client, "DEL other");
+    }
+}
+
+fn try_every_command(
+    send: fn(&mut Client, &Request) -> std::io::Result<Reply>,
+) -> Vec<&'static str> {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path());
+    let mut keeper = server.connect().unwrap();
+    fill(&mut keeper);
+    let mut never_run = Vec::new();
+    for spec in TABLE.iter().filter(|spec| spec.name != "shutdown") {
+        let mut ran = matches!(spec.handler, Handler::Session(_));
+        for request in requests(spec) {
+            let words = request
+                .iter()
+                .take(12)
+                .map(|word| &word[..word.len().min(20)]);
+            let shown = words.collect::<Vec<_>>().join(" ");
+            // A connection of its own, as it may subscribe, select or quit.
+            match send(&mut server.connect().unwrap(), &request) {
+                Ok(reply) => ran |= has_run(&reply),
+                Err(error) => {
+                    assert_eq!(spec.name, "quit", "{shown}: {error}\n{}", server.output())
+                }
+            }
+            assert_within_bound(&server, &shown);
+            reset(&mut keeper, spec);
+        }
+        never_run.extend((!ran).then_some(spec.name));
+    }
+    let keys = say(&mut keeper, "DBSIZE");
+    server.kill().unwrap();
+    let server = start(directory.path());
+    assert_eq!(say(&mut server.connect().unwrap(), "DBSIZE"), keys);
+    assert_within_bound(&server, "a restart");
+    never_run
+}
+
+/// These reject their large values, as they need numbers; or they need a dump, which has a test of its own.
+const NOT_GENERATED: [&str; 8] = [
+    "decr",
+    "decrby",
+    "hincrby",
+    "hincrbyfloat",
+    "incr",
+    "incrby",
+    "incrbyfloat",
+    "restore",
+];
+
+#[track_caller]
+fn assert_all_ran(never_run: &[&str], excused: &[&str]) {
+    let is_excused = |name: &&&str| NOT_GENERATED.contains(name) || excused.contains(name);
+    let unexpected: Vec<_> = never_run.iter().filter(|name| !is_excused(name)).collect();
+    assert!(unexpected.is_empty(), "always refused: {unexpected:?}");
+}
+
+#[test]
+fn every_command_stays_within_the_bound() {
+    assert_all_ran(&try_every_command(alone), &[]);
+}
+
+#[test]
+fn every_command_stays_within_the_bound_in_a_transaction() {
+    assert_all_ran(&try_every_command(in_transaction), &["explain"]);
+}
+
+#[test]
+fn every_command_stays_within_the_bound_in_a_script() {
+    let not_in_scripts = TABLE.iter().filter(|spec| spec.is(Flag::NoScript));
+    let excused: Vec<_> = not_in_scripts
+        .map(|spec| spec.name)
+        .chain(["explain"])
+        .collect();
+    assert_all_ran(&try_every_command(in_script), &excused);
+}
+
+#[test]
+fn a_small_dump_of_a_huge_collection_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path());
+    let mut client = server.connect().unwrap();
+    let element = "x".repeat(MIB);
+    for _ in 0..24 {
+        client.call(&["RPUSH", "list", &element]).unwrap();
+    }
+    let Reply::Bulk(dump) = ask(&mut client, "DUMP list") else {
+        panic!("no dump");
+    };
+    let reply = client
+        .call(&[&b"RESTORE"[..], b"copy", b"0", &dump])
+        .unwrap();
+    assert!(
+        matches!(&reply, Reply::Error(text) if text.contains("memory")),
+        "{reply:?}"
+    );
+    assert_eq!(say(&mut client, "EXISTS copy"), "0");
+    assert_within_bound(&server, "RESTORE");
+}
+
+#[test]
+fn a_pipeline_of_large_reads_is_answered_in_parts() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path());
+    let mut client = server.connect().unwrap();
+    ask(&mut client, &format!("SETRANGE large {STRING_BYTES} x"));
+    let round = [
+        encode(&["GETRANGE", "large", "1", "-1"]),
+        encode(&["INCR", "n"]),
+    ]
+    .concat();
+    client.send(&round.repeat(100)).unwrap();
+    for n in 1..=100 {
+        assert!(
+            matches!(client.receive().unwrap(), Reply::Bulk(value) if value.len() == STRING_BYTES)
+        );
+        assert_eq!(client.receive().unwrap(), Reply::Integer(n));
+    }
+    assert_within_bound(&server, "the pipeline");
+}
