@@ -235,7 +235,9 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         }
         let mut pieces = rdb.pieces();
         while let Some(piece) = pieces.next().await? {
-            interpreter.add_piece(key, &piece).await?;
+            interpreter
+                .add_piece(key, piece, pieces.deadlines())
+                .await?;
         }
         if pieces.has_deadlines() {
             interpreter.unsupported(ELEMENT_DEADLINES, &key.to_string())?;

@@ -70,6 +70,8 @@ pub struct Report {
     pub libraries: Libraries,
     /// Keys that were left out because they have expired since.
     pub expired: u64,
+    /// How many of the skipped items were keys or their data, as opposed to metadata.
+    pub lost: u64,
     /// The last second in what was loaded.
     pub last: Option<u64>,
     /// The seconds that the log covers; empty for a single file.

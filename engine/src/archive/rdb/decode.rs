@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::kind::Layout;
 use super::listpack::{self, Element};
 use super::packed::{DAMAGED, Packing};
-use super::piece::{PIECE_ELEMENTS, Piece};
+use super::piece::{ElementDeadline, PIECE_ELEMENTS, Piece};
 use super::scan::{Scan, Stop};
 use super::{ValueKind, stream};
 use crate::double;
@@ -44,6 +44,8 @@ impl Decoder {
                 scores: Vec::new(),
                 bytes: 0,
                 has_deadlines: false,
+                earliest_ms: None,
+                deadlines: Vec::new(),
             }),
         }
     }
@@ -58,6 +60,14 @@ impl Decoder {
     /// Whether an element so far had a deadline of its own, which its piece lacks.
     pub(super) fn has_deadlines(&self) -> bool {
         matches!(self, Self::Elements(elements) if elements.has_deadlines)
+    }
+
+    /// The elements of the last piece that have deadlines.
+    pub(super) fn deadlines(&self) -> &[ElementDeadline] {
+        match self {
+            Self::Elements(elements) => &elements.deadlines,
+            Self::Stream(_) => &[],
+        }
     }
 
     /// Reads the next unit, and returns a piece if that completes one. After [`Stop::Needs`] it is to be called with
@@ -86,6 +96,10 @@ pub(super) struct Elements {
     scores: Vec<f64>,
     bytes: usize,
     has_deadlines: bool,
+    /// The earliest deadline of an element, if the head states it.
+    earliest_ms: Option<u64>,
+    /// The deadlines in `strings`, or in the last piece until the next unit is read.
+    deadlines: Vec<ElementDeadline>,
 }
 
 impl Elements {
@@ -95,6 +109,9 @@ impl Elements {
             return Ok(None);
         };
         let before = self.strings.len();
+        if before == 0 {
+            self.deadlines.clear();
+        }
         self.unit(scan, templates)?;
         self.units_left = Some(left.saturating_sub(1));
         self.bytes += self.strings[before..].iter().map(Bytes::len).sum::<usize>();
@@ -104,9 +121,9 @@ impl Elements {
     }
 
     /// Reads what stands before the units, and returns their number.
-    fn head(&self, scan: &mut Scan<'_>) -> Result<u64, Stop> {
+    fn head(&mut self, scan: &mut Scan<'_>) -> Result<u64, Stop> {
         if self.layout.begins_with_deadline() {
-            scan.array::<8>()?;
+            self.earliest_ms = Some(u64::from_le_bytes(scan.array()?));
         }
         match self.layout {
             Layout::Packed(_) | Layout::PackedWithDeadlines { .. } | Layout::PackedByTemplate => {
@@ -132,20 +149,21 @@ impl Elements {
                 _ => return Err(Stop::Damage("no such node of a list")),
             },
             Layout::FieldsWithDeadlines { .. } => {
-                self.has_deadlines |= scan.number()? != 0;
-                self.strings.extend([scan.string()?, scan.string()?]);
+                let deadline_ms = self.deadline_of(scan.number()?);
+                self.add_expiring(scan.string()?, Some(scan.string()?), deadline_ms);
             }
             Layout::MembersWithDeadlines => {
-                self.has_deadlines |= scan.number()? != 0;
-                self.strings.push(scan.string()?);
+                let deadline_ms = self.deadline_of(scan.number()?);
+                self.add_expiring(scan.string()?, None, deadline_ms);
             }
             Layout::FieldsAndDeadlines => {
-                let pair = [scan.string()?, scan.string()?];
-                self.has_deadlines |= i64::from_le_bytes(scan.array()?) != NO_DEADLINE;
-                self.strings.extend(pair);
+                let (field, value) = (scan.string()?, scan.string()?);
+                let stored = i64::from_le_bytes(scan.array()?);
+                let deadline_ms = (stored != NO_DEADLINE).then(|| stored.max(1).unsigned_abs());
+                self.add_expiring(field, Some(value), deadline_ms);
             }
             Layout::PackedWithDeadlines { .. } => {
-                self.add_expiring(&listpack::read(&scan.string()?)?)?
+                self.add_packed_expiring(&listpack::read(&scan.string()?)?)?
             }
             Layout::PackedByTemplate => {
                 self.add_templated(listpack::read(&scan.string()?)?, templates)?
@@ -186,17 +204,37 @@ impl Elements {
         })
     }
 
-    /// Adds packed elements of which each is followed by its deadline, or 0.
-    fn add_expiring(&mut self, elements: &[Element]) -> Result<(), Stop> {
+    /// Decodes a deadline in a hash table: 0 is none. If the head states the earliest deadline, the others are stored as
+    /// their distance from it, plus 1.
+    fn deadline_of(&self, stored: u64) -> Option<u64> {
+        let distance = stored.checked_sub(1)?;
+        Some(self.earliest_ms.unwrap_or(1).saturating_add(distance))
+    }
+
+    /// Adds a field and its value, or a member.
+    fn add_expiring(&mut self, name: Bytes, value: Option<Bytes>, deadline_ms: Option<u64>) {
+        if let Some(deadline_ms) = deadline_ms {
+            self.has_deadlines = true;
+            self.deadlines.push(ElementDeadline {
+                name: name.clone(),
+                deadline_ms,
+            });
+        }
+        self.strings.push(name);
+        self.strings.extend(value);
+    }
+
+    /// Adds packed elements of which each is followed by its absolute deadline, or 0.
+    fn add_packed_expiring(&mut self, elements: &[Element]) -> Result<(), Stop> {
         let width = self.width();
         for element in elements.chunks(width + 1) {
-            self.has_deadlines |= element
-                .get(width)
-                .and_then(Element::integer)
-                .ok_or(DAMAGED)?
-                != 0;
-            self.strings
-                .extend(element[..width].iter().cloned().map(Element::into_bytes));
+            let stored = element.get(width).and_then(Element::integer);
+            let stored = stored.ok_or(DAMAGED)?;
+            self.add_expiring(
+                element[0].clone().into_bytes(),
+                element[..width].get(1).cloned().map(Element::into_bytes),
+                (stored != 0).then(|| stored.max(1).unsigned_abs()),
+            );
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::encode::{Strings, value_type};
 use super::kind::{Layout, layout_of, module_name};
 use super::scan::Scan;
 use super::version::{Dialect, dialect_of};
-use super::{CHECKSUM_BYTES, Piece, ValueKind};
+use super::{CHECKSUM_BYTES, ElementDeadline, Piece, ValueKind};
 use crate::archive::crc64;
 
 /// The version that Redis 7.0 writes behind a value; those since read it.
@@ -109,6 +109,11 @@ pub struct DumpedPieces<'a> {
 }
 
 impl DumpedPieces<'_> {
+    /// The elements of the last piece that have deadlines of their own.
+    pub fn deadlines(&self) -> &[ElementDeadline] {
+        self.decoder.deadlines()
+    }
+
     /// The next piece; `None` after the last.
     ///
     /// # Errors

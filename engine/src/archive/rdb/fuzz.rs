@@ -35,7 +35,8 @@ async fn read_in<R: storage::Reader>(reader: R, read_bytes: usize) -> Result<u64
         // Collections are decoded and skipped in turn.
         if keys % 2 == 1 {
             let mut pieces = file.pieces();
-            while let Some(piece) = pieces.next().await? {
+            while let Some(mut piece) = pieces.next().await? {
+                piece.remove_expired(pieces.deadlines(), 1 << 40);
                 piece.commands(&"key".into());
             }
         }

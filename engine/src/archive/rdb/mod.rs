@@ -54,7 +54,7 @@ pub(crate) use encode::{Strings, put_length, put_select, put_string, value_type}
 pub use item::{Ending, Item};
 pub use kind::ValueKind;
 pub use libraries::{dump_libraries, library_items, read_libraries};
-pub use piece::Piece;
+pub use piece::{ElementDeadline, Piece};
 pub use read::{Pieces, Reader};
 pub use version::is_rdb;
 pub use write::{Writer, Written};

@@ -1,5 +1,7 @@
 //! A bounded part of a collection, whatever encoding it was read from.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 
 use super::stream;
@@ -23,7 +25,30 @@ pub enum Piece {
     Stream(stream::Piece),
 }
 
+/// When a field of a hash or a member of a set expires.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ElementDeadline {
+    /// The field or the member.
+    pub name: Bytes,
+    /// In milliseconds since 1970. It may have passed.
+    pub deadline_ms: u64,
+}
+
 impl Piece {
+    /// Removes the fields or members that have expired by `now_ms`.
+    pub fn remove_expired(&mut self, deadlines: &[ElementDeadline], now_ms: u64) {
+        let expired: BTreeSet<&Bytes> = deadlines
+            .iter()
+            .filter(|element| element.deadline_ms <= now_ms)
+            .map(|element| &element.name)
+            .collect();
+        match self {
+            Self::Hash(fields) => fields.retain(|(field, _)| !expired.contains(field)),
+            Self::Set(members) => members.retain(|member| !expired.contains(member)),
+            Self::List(_) | Self::SortedSet(_) | Self::Stream(_) => {}
+        }
+    }
+
     /// The words of the commands that add it to `key`, which has the pieces before it.
     pub fn commands(&self, key: &Bytes) -> Vec<Vec<Bytes>> {
         match self {

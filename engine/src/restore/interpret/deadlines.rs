@@ -143,7 +143,7 @@ pub(super) fn at(deadline_ms: u64) -> Deadline {
 }
 
 /// Whether `condition` allows a deadline to change from `before_ms` (0: never) to `deadline_ms`.
-fn allows(condition: ExpireCondition, before_ms: u64, deadline_ms: u64) -> bool {
+pub(super) fn allows(condition: ExpireCondition, before_ms: u64, deadline_ms: u64) -> bool {
     let has_one = before_ms != 0;
     !(condition.absent && has_one
         || condition.present && !has_one

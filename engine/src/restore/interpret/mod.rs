@@ -1,10 +1,12 @@
 //! Turns the commands and keys that were read into commands for a sink.
 //!
 //! Most commands of a log go to the sink as they are. The exceptions have a module each: those that set [`deadlines`],
-//! that take [`values`] from one key to another, that are about [`databases`], and those whose effect is [`unknown`].
+//! that make [`elements`] expire, that take [`values`] from one key to another, that are about [`databases`], and
+//! those whose effect is [`unknown`].
 
 mod databases;
 mod deadlines;
+mod elements;
 mod output;
 mod unknown;
 mod values;
@@ -68,12 +70,15 @@ pub(super) struct Interpreter<'a, K> {
     pub(super) hold: Hold,
     /// The true deadlines of keys that have a placeholder in the sink.
     held: BTreeMap<Key, u64>,
+    /// The fields and members that have deadlines, while later commands may change these.
+    expiring: BTreeMap<Key, elements::Expiring>,
     /// Keys whose values are not known, by database and hash: their names could take too much memory.
     unknown: BTreeSet<(u64, u64)>,
     /// What was skipped in this file.
     pub(super) skipped: SortedMap<String, u64>,
     pub(super) libraries: Libraries,
     expired: u64,
+    lost: u64,
 }
 
 impl<'a, K: Sink> Interpreter<'a, K> {
@@ -89,10 +94,12 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             databases: Databases::default(),
             hold: Hold::Collections,
             held: BTreeMap::new(),
+            expiring: BTreeMap::new(),
             unknown: BTreeSet::new(),
             skipped: SortedMap::new(),
             libraries: Libraries::default(),
             expired: 0,
+            lost: 0,
         }
     }
 
@@ -133,10 +140,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         };
         match parse_any(&mut words) {
             Ok(Parsed::Store(command)) if !command.is_write() => Ok(()),
-            Ok(Parsed::Store(command)) => match self.known_part(command).await? {
-                Some(command) => self.apply(command).await,
-                None => Ok(()),
-            },
+            Ok(Parsed::Store(command)) => self.write(command).await,
             Ok(Parsed::Session(_)) => {
                 self.skip_command(&kept, &Reply::error("it is not about keys"))
                     .await
@@ -145,8 +149,12 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         }
     }
 
-    /// Applies a write whose keys are known.
-    async fn apply(&mut self, command: Command) -> Result<()> {
+    /// Applies a write, as far as its keys are known.
+    async fn write(&mut self, command: Command) -> Result<()> {
+        let Some(command) = self.known_part(command).await? else {
+            return Ok(());
+        };
+        self.track_elements(&command).await?;
         let command = match command {
             Command::Set(set) => return self.set(set).await,
             Command::Restore(restore) => return self.restore(*restore).await,
@@ -182,6 +190,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         if !self.skip_unsupported {
             return Err(self.error(ErrorKind::Invalid, format!("{what}: {why}")));
         }
+        self.lost += 1;
         self.pass_over(what);
         Ok(())
     }
@@ -200,9 +209,11 @@ impl<'a, K: Sink> Interpreter<'a, K> {
 
     /// Ends loading, after everything has been read.
     pub(super) async fn finish(mut self, report: &mut Report) -> Result<()> {
+        self.remove_expired_elements().await?;
         self.set_held_deadlines().await?;
         self.flush().await?;
         report.expired += self.expired;
+        report.lost += self.lost;
         report.libraries = self.libraries;
         Ok(())
     }

@@ -19,6 +19,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Whether Trilith can hold a key. If not, it is counted or an error.
     pub(in crate::restore) fn admits(&mut self, key: &Key) -> Result<bool> {
         if key.name.len() > KEY_BYTES_MAX {
+            self.lost += 1;
             self.pass_over(&format!("key of more than {KEY_BYTES_MAX} bytes"));
         } else if !key.fits() {
             let why = format!("there are databases 0 to {}", DATABASES - 1);
@@ -62,7 +63,8 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
-    /// Counts a command that Trilith refuses with `why`, and removes the keys that it may have written.
+    /// Counts a command that Trilith refuses with `why`. Unless it is about the deadlines of elements, the keys that it
+    /// may have written are removed.
     pub(super) async fn skip_command(&mut self, words: &[Bytes], why: &Reply) -> Result<()> {
         let name = String::from_utf8_lossy(&words[0]).to_ascii_uppercase();
         let shown = match why {
@@ -70,7 +72,10 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => "its words do not fit it",
         };
         self.unsupported(&format!("command {name}"), shown)?;
-        self.drop_all(keys_of_refused(&name, words, why)).await
+        match self.without_element_deadlines(&name, words, why).await? {
+            true => Ok(()),
+            false => self.drop_all(keys_of_refused(&name, words, why)).await,
+        }
     }
 
     /// The part of a write that can be applied, if there is one.
@@ -144,8 +149,7 @@ fn keys_of_refused(name: &str, words: &[Bytes], why: &Reply) -> Vec<Bytes> {
     let (first, step, count) = match (name, find(name.as_bytes())) {
         ("EVAL" | "EVALSHA" | "FCALL", _) => (3, 1, count(2).unwrap_or(0)),
         ("MSETEX", _) => (2, 2, count(1).unwrap_or(0)),
-        // Deadlines of fields change no value, and libraries no key.
-        ("HPEXPIREAT" | "HPERSIST" | "FUNCTION" | "SCRIPT", _) => return Vec::new(),
+        ("FUNCTION" | "SCRIPT", _) => return Vec::new(),
         ("BITOP" | "XGROUP", _) => (2, 1, 1),
         ("RESTORE", _) | (_, None) => (1, 1, 1),
         // An option of a newer server. A command that is wrong in another way has failed there too.

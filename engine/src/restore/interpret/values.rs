@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::deadlines::at;
 use super::{Hold, Interpreter, Key, Sink};
 use crate::archive::aof;
-use crate::archive::rdb::{Dumped, NotRestored, Piece, read_dump};
+use crate::archive::rdb::{Dumped, ElementDeadline, NotRestored, Piece, read_dump};
 use crate::collection::Type;
 use crate::command::{
     Command, Condition, Expiry, Parsed, Reply, Restore, SHORT_STRING_BYTES, Set, parse,
@@ -49,6 +49,7 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Removes a key.
     pub(in crate::restore) async fn delete(&mut self, key: &Key) -> Result<()> {
         self.held.remove(key);
+        self.expiring.remove(key);
         self.send(key.database, Command::Del(vec![key.name.clone()]))
             .await
     }
@@ -65,8 +66,17 @@ impl<K: Sink> Interpreter<'_, K> {
             .is_some())
     }
 
-    /// Adds the next piece to a collection.
-    pub(in crate::restore) async fn add_piece(&mut self, key: &Key, piece: &Piece) -> Result<()> {
+    /// Adds the next piece to a collection. Its expired elements are left out, or removed after the last command.
+    pub(in crate::restore) async fn add_piece(
+        &mut self,
+        key: &Key,
+        mut piece: Piece,
+        deadlines: &[ElementDeadline],
+    ) -> Result<()> {
+        match self.hold {
+            Hold::Nothing => piece.remove_expired(deadlines, self.now_ms),
+            _ => self.hold_elements(key, &piece, deadlines),
+        }
         for words in piece.commands(&key.name) {
             let command = self.parsed(words)?;
             self.send(key.database, command).await?;
@@ -74,7 +84,7 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
-    fn parsed(&self, mut words: Vec<Bytes>) -> Result<Command> {
+    pub(super) fn parsed(&self, mut words: Vec<Bytes>) -> Result<Command> {
         match parse(&mut words) {
             Ok(Parsed::Store(command)) => Ok(command),
             Err(Reply::Error(why)) => Err(self.error(ErrorKind::Corrupt, why)),
@@ -127,8 +137,13 @@ impl<K: Sink> Interpreter<'_, K> {
             Dumped::Collection(pieces) => pieces,
         };
         self.delete(&key).await?;
-        while let Some(piece) = pieces.next_piece().map_err(|why| self.unreadable(why))? {
-            self.add_piece(&key, &piece).await?;
+        loop {
+            match pieces.next_piece() {
+                Ok(Some(piece)) => self.add_piece(&key, piece, pieces.deadlines()).await?,
+                // A RESTORE with deadlines of elements has been counted as unsupported already.
+                Ok(None) | Err(NotRestored::Deadlines) => break,
+                Err(why) => return Err(self.unreadable(why)),
+            }
         }
         self.set_deadline(&key, deadline_ms).await
     }
@@ -187,15 +202,22 @@ impl<K: Sink> Interpreter<'_, K> {
         }
         let both_fit = self.admits(&from)? && self.admits(&to)?;
         self.mark_known(&to);
+        let expiring = match removes_source {
+            true => self.expiring.remove(&from),
+            false => self.expiring.get(&from).cloned(),
+        };
+        self.expiring.remove(&to);
         if !both_fit || !self.is_known(&from) {
             self.drop_unknown(&to).await?;
         } else if removes_source
             && from.database == to.database
             && slot_of(&from.name) == slot_of(&to.name)
         {
+            self.expiring.extend(expiring.map(|all| (to.clone(), all)));
             return self.rename(from, to).await;
         } else {
-            self.copy(&from, to).await?;
+            self.copy(&from, to.clone()).await?;
+            self.expiring.extend(expiring.map(|all| (to, all)));
         }
         if removes_source && from.fits() {
             self.mark_known(&from);

@@ -1,6 +1,7 @@
 //! Loading of commands as Redis writes them, of files cut anywhere, and of any second.
 
 mod commands;
+mod elements;
 mod others;
 mod recovery;
 mod seconds;

@@ -1,7 +1,7 @@
 //! Reads the elements of a collection in a file. A program that never asks for them has none of the decoders.
 
 use super::super::decode::Decoder;
-use super::super::{Piece, skip};
+use super::super::{ElementDeadline, Piece, skip};
 use super::Reader;
 use crate::{Result, storage};
 
@@ -47,6 +47,11 @@ impl<R: storage::Reader> Pieces<'_, R> {
         }
         self.file.is_within_value = false;
         Ok(None)
+    }
+
+    /// The elements of the last piece that have deadlines of their own.
+    pub fn deadlines(&self) -> &[ElementDeadline] {
+        self.decoder.as_ref().map_or(&[], Decoder::deadlines)
     }
 
     /// Whether a field or a member so far had a deadline of its own, as since Redis 7.4. Pieces lack these.

@@ -159,3 +159,59 @@ fn a_long_collection_comes_in_pieces_all_of_which_have_to_be_read() {
         assert_eq!(file.next().await.unwrap_err().kind(), ErrorKind::Invalid);
     });
 }
+
+#[test]
+fn expired_elements_are_removed_in_every_encoding() {
+    let earliest = |value: &[u8]| [&50u64.to_le_bytes(), value].concat();
+    let valkey =
+        |field: u8, deadline: i64| [&[1, field, 1, b'v'], &deadline.to_le_bytes()[..]].concat();
+    let valkey = [
+        vec![3],
+        valkey(b'a', 50),
+        valkey(b'b', 51),
+        valkey(b'c', -1),
+    ]
+    .concat();
+    let (packed, hash, set) = (
+        listpack("a v 50 b v 51 c v 0"),
+        "HSET k b v c v",
+        "SADD k b c",
+    );
+    for (file, expected) in [
+        (
+            file_with(22, b"\x03\x32\x01a\x01v\x33\x01b\x01v\0\x01c\x01v"),
+            hash,
+        ),
+        (file_with(23, &packed), hash),
+        (
+            file_with(
+                24,
+                &earliest(b"\x03\x01\x01a\x01v\x02\x01b\x01v\0\x01c\x01v"),
+            ),
+            hash,
+        ),
+        (file_with(25, &earliest(&packed)), hash),
+        (file_with(34, &earliest(&listpack("a 50 b 51 c 0"))), set),
+        (
+            file_with(35, &earliest(b"\x03\x01\x01a\x02\x01b\0\x01c")),
+            set,
+        ),
+        (
+            [b"VALKEY080\x16\x01k", &valkey[..], b"\xff", &[0; 8]].concat(),
+            hash,
+        ),
+    ] {
+        block_on(async {
+            let mut file = open(&file, 1).await.unwrap();
+            file.next().await.unwrap();
+            let mut pieces = file.pieces();
+            let mut piece = pieces.next().await.unwrap().unwrap();
+            assert_eq!(pieces.deadlines().len(), 2);
+            piece.remove_expired(pieces.deadlines(), 50);
+            assert_eq!(
+                piece.commands(&"k".into()).concat().join(&b' '),
+                expected.as_bytes()
+            );
+        });
+    }
+}
