@@ -7,7 +7,7 @@ use super::destination::{Destination, Where};
 use super::restore::{Wanted, load};
 use super::source::Source;
 use super::{backup, part, show, time};
-use crate::operate::Problem;
+use crate::operate::{Problem, put_out};
 
 /// What is brought, and how.
 pub struct Bringing<'a> {
@@ -73,7 +73,7 @@ impl Bringing<'_> {
         if self.in_json {
             let mut json = show::report_json(&source, &report, keys);
             json["applied"] = serde_json::json!(said);
-            return Ok(json.to_string());
+            return self.conclude(json.to_string(), report.lost);
         }
         let mut text = show::report(&source, &report, keys, &self.to.name());
         for line in said {
@@ -86,6 +86,21 @@ impl Bringing<'_> {
             _ => report.missing(),
         };
         text.extend(part::warning(self.from, &missing, moment.as_deref()));
-        Ok(text)
+        self.conclude(text, report.lost)
+    }
+
+    /// Returns the report, or prints it and fails if keys were left out without `--skip-unsupported`.
+    fn conclude(&self, report: String, lost: u64) -> Result<String, Problem> {
+        if lost == 0 || self.wanted.skip_unsupported {
+            return Ok(report);
+        }
+        put_out(report)?;
+        Err(Problem::incomplete(
+            format!(
+                "{} was loaded without the keys that are too long.",
+                self.from.display()
+            ),
+            "Shorten those keys in the source, or accept their loss with --skip-unsupported",
+        ))
     }
 }

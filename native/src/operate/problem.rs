@@ -9,7 +9,7 @@ use crate::server::Failure;
 pub struct Problem {
     /// Both sentences.
     pub failure: Failure,
-    is_usage: bool,
+    exit_code: u8,
 }
 
 impl Problem {
@@ -17,7 +17,7 @@ impl Problem {
     pub fn failed(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             failure: Failure::new(what, remedy),
-            is_usage: false,
+            exit_code: 1,
         }
     }
 
@@ -25,7 +25,15 @@ impl Problem {
     pub fn usage(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             failure: Failure::new(what, remedy),
-            is_usage: true,
+            exit_code: 2,
+        }
+    }
+
+    /// It ran to its end, but data was left out.
+    pub fn incomplete(what: impl Into<String>, remedy: impl Into<String>) -> Self {
+        Self {
+            failure: Failure::new(what, remedy),
+            exit_code: 3,
         }
     }
 
@@ -33,13 +41,13 @@ impl Problem {
     pub fn of(failure: Failure) -> Self {
         Self {
             failure,
-            is_usage: false,
+            exit_code: 1,
         }
     }
 
-    /// 1 for what failed, 2 for what was asked wrongly.
+    /// 1 for what failed, 2 for what was asked wrongly, 3 for what is incomplete.
     pub fn exit_code(&self) -> u8 {
-        if self.is_usage { 2 } else { 1 }
+        self.exit_code
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
@@ -47,7 +48,22 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         done.unwrap_or_else(|error| Reply::from(&error))
     }
 
+    /// Whether a range with a replica here has no known leader.
+    fn has_leaderless_range(&self) -> bool {
+        let view = self.view.load();
+        let mut ranges = (0..).zip(&view.led);
+        ranges.any(|(range, &is_led)| !is_led && self.is_here(range) && !self.leads(range))
+    }
+
     async fn clear(self: &Arc<Self>, command: &Command, how: Consistency) -> Reply {
+        // During an election no node leads the range, so it would survive a flush that every node has confirmed.
+        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        while self.has_leaderless_range() {
+            if self.now_ms() >= deadline_ms {
+                return NO_LEADER;
+            }
+            self.sleep_ms(5).await;
+        }
         let ranges = self.led();
         let mut replies: Vec<Option<Reply>> = vec![None; ranges.len()];
         let mut ops = Vec::with_capacity(ranges.len());

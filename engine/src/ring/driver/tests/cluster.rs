@@ -267,3 +267,22 @@ fn writes_go_on_while_copies_are_compared() {
     assert_eq!(cluster.ask(leader, "SET k 2"), Reply::OK);
     assert!(!storage.held().is_empty(), "it still is");
 }
+
+#[test]
+fn a_flush_on_every_node_during_an_election_misses_no_range() {
+    let mut cluster = three();
+    assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
+    let gone = cluster.leader_of(range_of_key("k"));
+    let others = [(gone + 1) % 3, (gone + 2) % 3];
+    cluster.kill(gone);
+    // From then on, clients are no longer sent to the dead node.
+    while cluster.node(others[0]).view().silent.is_empty() {
+        cluster.pass(1);
+    }
+    let range = range_of_key("k");
+    assert!(!cluster.nodes().any(|node| node.leads(range)));
+    for place in others {
+        assert_eq!(cluster.ask(place, "FLUSHALL"), Reply::OK);
+    }
+    assert_eq!(cluster.insist(others[0], "GET k"), Reply::Null);
+}

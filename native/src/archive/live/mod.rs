@@ -1,6 +1,10 @@
 //! A running server as a sink: commands are sent in batches over its port for clients.
 
+mod ranges;
+
+use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::ops::ControlFlow;
 
 use trilith::archive::aof::encode;
 use trilith::command::{Command, DATABASES, Reply};
@@ -8,7 +12,7 @@ use trilith::restore::Sink;
 use trilith::{Error, ErrorKind, Result};
 
 use super::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
-use crate::operate::{At, Cluster, Link};
+use crate::operate::Link;
 
 const DOING: &str = "sending to the server";
 
@@ -28,9 +32,9 @@ impl Live {
     /// Connects to the server at `address`. FLUSHALL and FLUSHDB are sent only if it is empty, or if `may_flush`.
     pub fn connect(address: &str, may_flush: bool) -> io::Result<Self> {
         let mut live = Self::open(address)?;
-        live.may_flush = may_flush;
         // A cluster of which some node cannot be asked is not taken to be empty.
-        live.may_flush |= live.own_keys()? == 0 && live.keys().is_ok_and(|keys| keys == 0);
+        let may_be_empty = live.own_keys()? == 0;
+        live.may_flush = may_flush || may_be_empty && live.keys().is_ok_and(|keys| keys == 0);
         Ok(live)
     }
 
@@ -53,25 +57,17 @@ impl Live {
         self.databases
     }
 
-    /// The addresses of the cluster's other nodes.
-    fn others(&self) -> Vec<String> {
-        let cluster = Cluster::at(&At {
-            at: self.address.clone(),
-            json: false,
-        });
-        // Another server knows of no others. Of one that is silent, others have taken the keys over.
-        cluster
-            .status()
-            .map_or_else(|_| Vec::new(), |status| status.heard())
-    }
-
-    /// How many keys the server holds: in a cluster the sum over all nodes, each of which knows of its own.
+    /// How many keys the server holds: in a cluster the sum over all nodes, each of which knows of its own. While
+    /// leaders change it is approximate, but 0 only if every range is empty.
     pub fn keys(&mut self) -> io::Result<u64> {
-        let mut keys = self.own_keys()?;
-        for other in self.others() {
-            keys += Self::open(&other)?.own_keys()?;
-        }
-        Ok(keys)
+        let mut by_node = BTreeMap::new();
+        self.on_every_range(|node| {
+            let keys = node.own_keys()?;
+            let most = by_node.entry(node.address.clone()).or_default();
+            *most = keys.max(*most);
+            Ok(ControlFlow::Continue(()))
+        })?;
+        Ok(by_node.values().sum())
     }
 
     /// How many this very node knows of, in all databases. Also finds out how many of those it has.
@@ -96,21 +92,25 @@ impl Live {
     pub fn ask_all_nodes(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
         let mut replies = Vec::with_capacity(batch.len());
         for part in batch.split_inclusive(is_clear) {
-            replies.extend(self.ask(part)?);
-            let Some(clear) = part.last().filter(|last| is_clear(last)) else {
-                continue;
-            };
-            for other in self.others() {
-                let refusal = Self::open(&other)?
-                    .ask(std::slice::from_ref(clear))?
-                    .pop()
-                    .filter(Reply::is_error);
-                if let (Some(refusal), Some(reply)) = (refusal, replies.last_mut()) {
-                    *reply = refusal;
+            match part.split_last() {
+                Some((clear, before)) if is_clear(clear) => {
+                    replies.extend(self.ask(before)?);
+                    replies.push(self.clear(clear)?);
                 }
+                _ => replies.extend(self.ask(part)?),
             }
         }
         Ok(replies)
+    }
+
+    /// Runs FLUSHALL or FLUSHDB on every range. The reply is OK, or the first error of a node.
+    fn clear(&mut self, command: &Command) -> io::Result<Reply> {
+        let refusal = self.on_every_range(|node| {
+            let reply = node.ask(std::slice::from_ref(command))?.pop();
+            let refusal = reply.filter(Reply::is_error);
+            Ok(refusal.map_or(ControlFlow::Continue(()), ControlFlow::Break))
+        })?;
+        Ok(refusal.unwrap_or(Reply::OK))
     }
 
     fn ask(&mut self, batch: &[Command]) -> io::Result<Vec<Reply>> {
