@@ -21,7 +21,8 @@ pub struct FollowArgs {
 
     /// Once it has caught up: make the source refuse writes, copy the rest, and end.
     ///
-    /// If another trilith follow runs on the same --state, that one does it, and this one waits for it.
+    /// If another trilith follow runs on the same --state, that one does it, and this one waits for it. Ending this
+    /// one withdraws the request.
     #[arg(long)]
     pub take_over: bool,
 
@@ -37,7 +38,7 @@ pub struct FollowArgs {
     #[arg(long)]
     pub allow_flush: bool,
 
-    /// Pass over what Trilith does not hold, such as modules' values, and count it.
+    /// Pass over what Trilith does not hold, such as modules' values, and count it. The exit code is then 3.
     #[arg(long)]
     pub skip_unsupported: bool,
 

@@ -8,9 +8,11 @@
 //! | depends on a key that the target lacks, or will at once | the key may have expired while the write was under way |
 //! | depends on a key that is stale, or was copied after it | that key is not as the write found it |
 //!
-//! A copy tells its offset in the stream, so the writes that it has already are left out.
+//! A copy tells between which offsets of the stream it was made. It has the writes before these, which are left out;
+//! one between them makes it stale again.
 
 use std::collections::{BTreeSet, HashMap};
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use trilith::command::{Command, Condition, Expiry, Reply, TtlForm};
@@ -30,7 +32,7 @@ pub struct Changes {
     batch: Vec<Command>,
     stale: BTreeSet<Key>,
     /// The offsets of copies that the stream has not reached yet.
-    copied_at: HashMap<Key, u64>,
+    copied_at: HashMap<Key, RangeInclusive<u64>>,
 }
 
 impl Changes {
@@ -49,7 +51,7 @@ impl Changes {
         }
         let reads_others = matches!(&command, Command::Call(call) if call.reads_unnamed_keys());
         let command = command.in_database(database);
-        let is_out_of_step = |key: Key| self.stale.contains(&key) || self.has_already(&key, offset);
+        let is_out_of_step = |key: Key| self.stale.contains(&key) || self.may_have(&key, offset);
         if reads_others || offset <= self.uncertain_upto || keys(&command).any(is_out_of_step) {
             self.touch(written(&command), offset);
         } else {
@@ -69,7 +71,13 @@ impl Changes {
     fn has_already(&self, key: &Key, offset: u64) -> bool {
         self.copied_at
             .get(key)
-            .is_some_and(|&copied_at| offset <= copied_at)
+            .is_some_and(|copied_at| offset <= *copied_at.start())
+    }
+
+    fn may_have(&self, key: &Key, offset: u64) -> bool {
+        self.copied_at
+            .get(key)
+            .is_some_and(|copied_at| offset <= *copied_at.end())
     }
 
     /// Empties a database, or all. That may be repeated: the writes behind it bring back what it takes too much.
@@ -86,12 +94,13 @@ impl Changes {
     /// Brings everything up to `offset` to the target.
     pub fn end_round(&mut self, offset: u64, copier: &mut Copier<'_>) -> Outcome<()> {
         self.apply(copier)?;
-        self.copied_at.retain(|_, copied_at| *copied_at > offset);
+        self.copied_at
+            .retain(|_, copied_at| *copied_at.end() > offset);
         let copied = copier.copy(std::mem::take(&mut self.stale))?;
         self.copied_at.extend(
             copied
                 .into_iter()
-                .filter_map(|copied| Some((copied.key, copied.offset?))),
+                .filter_map(|copied| Some((copied.key, copied.offsets?))),
         );
         Ok(())
     }
@@ -180,4 +189,27 @@ pub fn in_database(
     names: impl IntoIterator<Item = Bytes>,
 ) -> impl Iterator<Item = Key> {
     names.into_iter().map(move |name| Key { database, name })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_during_a_copy_is_neither_applied_nor_dropped() {
+        // The offset of the write; whether the key is copied again; whether the write is applied.
+        for (offset, is_stale, is_applied) in [
+            (10, false, false),
+            (11, true, false),
+            (20, true, false),
+            (21, false, true),
+        ] {
+            let mut changes = Changes::default();
+            let keys = in_database(0, ["k".into()]);
+            changes.copied_at.extend(keys.map(|key| (key, 10..=20)));
+            changes.push(0, Command::Persist("k".into()), offset);
+            let found = (!changes.stale.is_empty(), !changes.batch.is_empty());
+            assert_eq!(found, (is_stale, is_applied), "{offset}");
+        }
+    }
 }

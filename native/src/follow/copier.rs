@@ -1,6 +1,7 @@
 //! Both connections, and copies of single keys: DUMP at the source, and commands of bounded size at the target.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
@@ -16,10 +17,12 @@ use super::{Outcome, Run, Source, Trouble};
 use crate::archive::libraries;
 use crate::archive::live::Live;
 
-/// Keys in one transaction, for which the source's other clients wait.
+/// Keys in one pipeline, for which the source's other clients wait.
 const KEYS_AT_ONCE: usize = 100;
 /// Commands that are sent to the target at a time.
 const BATCH_COMMANDS: usize = 512;
+/// How much of a key an error shows.
+const SHOWN_KEY_BYTES: usize = 256;
 
 /// A key of the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,8 +34,8 @@ pub struct Key {
 /// A key that was copied.
 pub struct Copied {
     pub key: Key,
-    /// The place in the replication stream at which the source had this value.
-    pub offset: Option<u64>,
+    /// The source had this value somewhere between these offsets of the replication stream.
+    pub offsets: Option<RangeInclusive<u64>>,
     pub is_stream: bool,
 }
 
@@ -49,6 +52,11 @@ pub fn now_ms() -> u64 {
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default()
         .as_millis() as u64
+}
+
+/// What a key is called that Trilith cannot hold.
+pub fn long_key() -> String {
+    format!("key of more than {KEY_BYTES_MAX} bytes")
 }
 
 /// Fails at the first error among replies of the target.
@@ -124,9 +132,8 @@ impl<'a> Copier<'a> {
     pub fn start_over(&mut self) -> Outcome<()> {
         self.check_replaceable()?;
         self.run.folder.reset()?;
-        self.run.owns_target = true;
-        // A node clears the ranges that it leads, which may change meanwhile.
-        while self.target_keys()? > 0 {
+        // Writes of the last session may not be counted yet.
+        if std::mem::replace(&mut self.run.owns_target, true) || self.target_keys()? > 0 {
             check_accepted(&self.ask(&[Command::Clear])?)?;
         }
         Ok(())
@@ -144,9 +151,15 @@ impl<'a> Copier<'a> {
     /// Counts something that Trilith does not hold, or fails and names it with its key.
     pub fn unsupported(&mut self, what: String, key: Option<&Key>) -> Outcome<()> {
         if !self.run.args.skip_unsupported {
-            let key = key.map(|key| format!(", at key {}", key.name.escape_ascii()));
+            let key = key.map(|key| {
+                format!(
+                    ", at key {}",
+                    key.name[..key.name.len().min(SHOWN_KEY_BYTES)].escape_ascii()
+                )
+            });
             return Err(Trouble::unsupported(&(what + &key.unwrap_or_default())));
         }
+        self.run.folder.state.incomplete = true;
         self.pass_over(what, 1);
         Ok(())
     }
@@ -166,11 +179,14 @@ impl<'a> Copier<'a> {
         let databases = keys.chunk_by(|one, other| one.database == other.database);
         for some in databases.flat_map(|keys| keys.chunks(KEYS_AT_ONCE)) {
             let dumps = self.source.dump(some)?;
+            if let Some(offsets) = &dumps.offsets {
+                self.run.folder.announce(*offsets.end())?;
+            }
             for (key, value) in some.iter().zip(dumps.values) {
-                let is_stream = self.admits(key)? && self.write(key, value)?;
+                let is_stream = self.admits(key, &value)? && self.write(key, value)?;
                 copied.push(Copied {
                     key: key.clone(),
-                    offset: dumps.offset,
+                    offsets: dumps.offsets.clone(),
                     is_stream,
                 });
             }
@@ -180,13 +196,17 @@ impl<'a> Copier<'a> {
         Ok(copied)
     }
 
-    fn admits(&mut self, key: &Key) -> Outcome<bool> {
-        if key.name.len() > KEY_BYTES_MAX {
-            self.pass_over(format!("key of more than {KEY_BYTES_MAX} bytes"), 1);
+    /// Whether the target can hold a key. One that it cannot hold is only missed if it exists.
+    fn admits(&mut self, key: &Key, value: &Found) -> Outcome<bool> {
+        let what = if key.name.len() > KEY_BYTES_MAX {
+            long_key()
         } else if key.database >= u64::from(DATABASES) {
-            self.unsupported(format!("database {}", key.database), Some(key))?;
+            format!("database {}", key.database)
         } else {
             return Ok(true);
+        };
+        if !matches!(value, Found::Nothing) {
+            self.unsupported(what, Some(key))?;
         }
         Ok(false)
     }
@@ -218,10 +238,11 @@ impl<'a> Copier<'a> {
         };
         self.send(key, delete)?;
         let mut is_stream = false;
-        while let Some(piece) = pieces
+        while let Some(mut piece) = pieces
             .next_piece()
             .or_else(|why| self.refuse(key, why).map(|()| None))?
         {
+            piece.remove_expired(pieces.deadlines(), now_ms());
             is_stream = matches!(piece, Piece::Stream(_));
             for mut words in piece.commands(&key.name) {
                 let Ok(Parsed::Store(command)) = parse(&mut words) else {

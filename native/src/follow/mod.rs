@@ -7,6 +7,8 @@
 mod args;
 mod changes;
 mod copier;
+mod directory;
+mod fence;
 mod output;
 mod receiver;
 mod replica;
@@ -15,18 +17,19 @@ mod snapshot;
 mod source;
 mod spool;
 mod state;
+mod takeover;
 mod trouble;
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use serde_json::json;
-
 pub use args::FollowArgs;
 use copier::Copier;
-use output::Output;
+use fence::Fence;
+use output::{Output, Summary};
 use source::Source;
-use state::{Folder, Takeover};
+use state::Folder;
+use takeover::Takeover;
 use trouble::{Outcome, Trouble};
 
 use crate::operate::Problem;
@@ -57,8 +60,17 @@ pub(crate) struct Run {
     args: FollowArgs,
     folder: Folder,
     output: Output,
+    fence: Fence,
     /// Whether the target's keys are known to be copies, which a full copy may remove.
     owns_target: bool,
+}
+
+impl Run {
+    /// The takeover that is asked for at present, by another process or by the command line.
+    fn wanted(&self) -> Option<Takeover> {
+        let requested = self.folder.directory.requested();
+        requested.or(Takeover::of(&self.args))
+    }
 }
 
 /// Does what the command line asks for, and prints how it goes.
@@ -68,67 +80,89 @@ pub(crate) struct Run {
 pub fn follow(args: &FollowArgs) -> Result<(), Problem> {
     let mut folder = Folder::open(args)?;
     if args.take_over && !args.writers_stopped {
-        Source::connect(&args.source)?.check_fence()?;
+        fence::check_possible(&mut Source::connect(&args.source)?)?;
     }
-    let output = Output::new(args.json);
-    if !folder.try_lock()? {
-        return await_other(args, folder, output);
-    }
-    folder.request(Takeover::of(args))?;
-    if folder.state.summary.is_some() && !args.allow_flush {
-        let what = format!("{} has taken over from {} already.", args.at, args.source);
-        return Err(Problem::failed(
-            what,
-            "To discard what it holds and begin again, give --allow-flush",
-        ));
-    }
+    let is_locked = folder.try_lock()?;
     let mut run = Run {
         args: args.clone(),
+        fence: Fence::new(&args.source, folder.directory.clone()),
         folder,
-        output,
+        output: Output::new(args.json),
         owns_target: false,
     };
+    let summary = match is_locked {
+        true => run_sessions(&mut run)?,
+        false => await_other(&mut run)?,
+    };
+    run.output.summary(&summary, args)
+}
+
+/// Follows until the takeover, and reconnects after failures.
+fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
+    if run.folder.state.summary.is_some() {
+        // The fence of a complete takeover stays, even if its process was killed before it removed the record.
+        run.fence.forget()?;
+        if !run.args.allow_flush {
+            let what = format!(
+                "{} has taken over from {} already.",
+                run.args.at, run.args.source
+            );
+            return Err(Problem::failed(
+                what,
+                "To discard what it holds and begin again, give --allow-flush",
+            ));
+        }
+    }
     loop {
-        match session(&mut run) {
-            Err(Trouble::Passing(what)) if run.owns_target => {
+        let trouble = match run.fence.lift().and_then(|()| session(run)) {
+            Ok(summary) => return Ok(summary),
+            Err(trouble) => trouble,
+        };
+        // If this fails too, the output has said how to lift it, and the next session tries again.
+        let _ = run.fence.lift();
+        match trouble {
+            Trouble::Passing(what) if run.owns_target => {
                 run.output
                     .note("interrupted", &format!("{what} Trying again."));
                 sleep(RETRY_AFTER);
             }
-            ended => return Ok(ended?),
+            trouble => return Err(trouble.into()),
         }
     }
 }
 
-/// Has the process that holds the folder take over, and prints what came of it.
-fn await_other(args: &FollowArgs, mut folder: Folder, mut output: Output) -> Result<(), Problem> {
-    if !args.take_over {
-        let what = format!("Another trilith follow runs on {}.", args.state.display());
+/// Has the process that holds the folder take over, and waits for that.
+fn await_other(run: &mut Run) -> Result<Summary, Problem> {
+    let Some(takeover) = Takeover::of(&run.args) else {
+        let what = format!(
+            "Another trilith follow runs on {}.",
+            run.args.state.display()
+        );
         return Err(Problem::failed(
             what,
             "Add --take-over to have it take over, or name another --state",
         ));
-    }
-    folder.request(Takeover::of(args))?;
-    output.note(
+    };
+    let _request = run.folder.directory.request(takeover)?;
+    run.output.note(
         "requested",
-        "The running trilith follow takes over once it has caught up.",
+        "The running trilith follow takes over once it has caught up. Ending this process withdraws the request.",
     );
-    while !folder.try_lock()? {
+    while !run.folder.try_lock()? {
         sleep(Duration::from_millis(10));
     }
-    let ended = || {
-        Problem::failed(
-            "It has ended without taking over.",
-            "See what it has said, and try again",
-        )
-    };
-    output.summary(folder.state.summary.as_ref().ok_or_else(ended)?, args);
-    Ok(())
+    if let Some(summary) = run.folder.state.summary.clone() {
+        return Ok(summary);
+    }
+    run.fence.lift()?;
+    Err(Problem::failed(
+        "It has ended without taking over.",
+        "See what it has said, and try again",
+    ))
 }
 
 /// Connects, and follows until the takeover.
-fn session(run: &mut Run) -> Outcome<()> {
+fn session(run: &mut Run) -> Outcome<Summary> {
     let mut copier = Copier::connect(run)?;
     let mut feed: Box<dyn Feed> = match replica::Replica::begin(&mut copier)? {
         Some(replica) => Box::new(replica),
@@ -139,10 +173,17 @@ fn session(run: &mut Run) -> Outcome<()> {
         let began = Instant::now();
         let lag = catch_up(&mut *feed, &mut copier)?;
         copier.run.output.lag("following", lag);
-        if let Some(takeover) = copier.run.folder.requested()
+        if let Some(takeover) = copier.run.wanted()
             && (lag < SHORT_LAG || lag >= lag_before)
         {
-            return take_over(takeover, &mut *feed, &mut copier);
+            if let Some(summary) = takeover.run(&mut *feed, &mut copier)? {
+                return Ok(summary);
+            }
+            copier.run.fence.lift()?;
+            copier.run.output.note(
+                "withdrawn",
+                "The takeover was withdrawn. Following continues.",
+            );
         }
         lag_before = lag;
         while began.elapsed() < MEASURE_EVERY {
@@ -160,42 +201,4 @@ fn catch_up(feed: &mut dyn Feed, copier: &mut Copier<'_>) -> Outcome<Duration> {
         }
     }
     Ok(began.elapsed())
-}
-
-fn take_over(takeover: Takeover, feed: &mut dyn Feed, copier: &mut Copier<'_>) -> Outcome<()> {
-    let began = Instant::now();
-    let fence = (takeover == Takeover::Fence)
-        .then(|| copier.source.fence())
-        .transpose()?;
-    if let Some(fence) = &fence {
-        let text = format!(
-            "The source refuses writes from now on. This lets it take them again: {}",
-            fence.undo()
-        );
-        copier
-            .run
-            .output
-            .event("fenced", &text, json!({ "undo": fence.undo() }));
-    }
-    catch_up(feed, copier)?;
-    feed.finish(copier)?;
-    let summary = output::Summary {
-        keys: copier.target_keys()?,
-        source_keys: copier.source.databases()?.values().sum(),
-        takeover_ms: began.elapsed().as_millis() as u64,
-        skipped: copier.run.folder.state.skipped.clone(),
-        undo: fence.as_ref().map(source::Fence::undo),
-    };
-    let Run {
-        folder,
-        output,
-        args,
-        ..
-    } = &mut *copier.run;
-    folder.finish(summary.clone())?;
-    if let Some(fence) = fence {
-        fence.keep();
-    }
-    output.summary(&summary, args);
-    Ok(())
 }

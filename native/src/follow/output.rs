@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::FollowArgs;
+use crate::operate::Problem;
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// Takes a terminal's cursor to the line above, and empties that.
@@ -21,6 +22,9 @@ pub struct Summary {
     /// From the fence until the target had everything.
     pub takeover_ms: u64,
     pub skipped: BTreeMap<String, u64>,
+    /// Whether keys or their data are among what was skipped.
+    #[serde(default)]
+    pub incomplete: bool,
     /// The command that removes the fence, if there is one.
     pub undo: Option<String>,
 }
@@ -97,7 +101,8 @@ impl Output {
         );
     }
 
-    pub fn summary(&mut self, summary: &Summary, args: &FollowArgs) {
+    /// Prints the result of a takeover. Fails if the target lacks something that the source has.
+    pub fn summary(&mut self, summary: &Summary, args: &FollowArgs) -> Result<(), Problem> {
         let Summary {
             keys,
             source_keys,
@@ -126,5 +131,15 @@ impl Output {
                 .map(|undo| format!("The source refuses writes until: {undo}")),
         );
         self.event("taken over", &lines.join("\n"), json!(summary));
+        match summary.incomplete {
+            false => Ok(()),
+            true => Err(Problem::incomplete(
+                format!(
+                    "{} has taken over, but without the data that was skipped.",
+                    args.at
+                ),
+                "Check the list in the output before you discard the source",
+            )),
+        }
     }
 }

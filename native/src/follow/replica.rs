@@ -65,6 +65,25 @@ fn synchronize(connection: &mut Connection, from: Option<Position>) -> io::Resul
     })
 }
 
+/// Whether the history that the source continues has every write that the target may have. The source only knows that
+/// it has those before the saved position.
+fn covers_target(position: &Position, copier: &mut Copier<'_>) -> Outcome<bool> {
+    let state = &copier.run.folder.state;
+    let Some(saved) = &state.position else {
+        return Ok(false);
+    };
+    if saved.replication_id == position.replication_id {
+        return Ok(true);
+    }
+    let shared = copier
+        .source
+        .shared_history(&saved.replication_id, &position.replication_id)?;
+    Ok(state
+        .applied_upto
+        .zip(shared)
+        .is_some_and(|(applied, shared)| applied <= shared))
+}
+
 impl Replica {
     /// Resumes, or makes a full copy. `None` if PSYNC is refused or not wanted.
     pub fn begin(copier: &mut Copier<'_>) -> Outcome<Option<Self>> {
@@ -87,8 +106,20 @@ impl Replica {
             .run
             .output
             .note("connected", "Asking the source for what is missing.");
+        Self::attach(from, copier)
+    }
+
+    fn attach(from: Option<Position>, copier: &mut Copier<'_>) -> Outcome<Option<Self>> {
         let mut connection = source::connect(&copier.run.args.source)?;
         match synchronize(&mut connection, from).map_err(Trouble::of_source)? {
+            Answer::Continues(position) if !covers_target(&position, copier)? => {
+                drop(connection);
+                let text = "The source was promoted or restarted, and may lack writes that the target has. \
+                            This takes a full copy.";
+                copier.run.output.note("diverged", text);
+                copier.check_replaceable()?;
+                Self::attach(None, copier)
+            }
             Answer::Continues(position) => Self::resume(connection, position, copier).map(Some),
             Answer::SendsSnapshot(position) => {
                 Self::copy_all(connection, position, copier).map(Some)
@@ -123,14 +154,18 @@ impl Replica {
         };
         let receiver = Receiver::start(
             connection,
-            copier.run.folder.spool("stream")?,
+            copier.run.folder.directory.spool("stream")?,
             Some(replication),
         );
+        let end = copier.source.offset()?;
+        let state = &mut copier.run.folder.state;
+        state.applied_upto.get_or_insert(end);
+        state.position = Some(position.clone());
         Ok(Self {
             receiver,
             position,
             applied,
-            changes: Changes::uncertain_upto(copier.source.offset()?),
+            changes: Changes::uncertain_upto(end),
         })
     }
 
@@ -139,21 +174,31 @@ impl Replica {
         position: Position,
         copier: &mut Copier<'_>,
     ) -> Outcome<Self> {
-        let (applied, spool) = (Arc::default(), copier.run.folder.spool("snapshot")?);
+        let (applied, spool) = (
+            Arc::default(),
+            copier.run.folder.directory.spool("snapshot")?,
+        );
         let replication = Replication {
             snapshot: Some(spool.clone()),
             applied: Arc::clone(&applied),
         };
         let receiver = Receiver::start(
             connection,
-            copier.run.folder.spool("stream")?,
+            copier.run.folder.directory.spool("stream")?,
             Some(replication),
         );
         copier.start_over()?;
         snapshot::load(spool, copier)?;
+        copier.run.folder.state.applied_upto = Some(position.offset);
         copier.run.folder.reach(&position)?;
         // The source may have closed the idle connection meanwhile.
-        copier.source = Source::connect(&copier.run.args.source)?;
+        let source = Source::connect(&copier.run.args.source)?;
+        if source.run_id != copier.source.run_id {
+            return Err(Trouble::Passing(
+                "Another server now answers at the source's address.".into(),
+            ));
+        }
+        copier.source = source;
         Ok(Self {
             receiver,
             position,
@@ -260,7 +305,13 @@ impl Feed for Replica {
     }
 
     fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
-        for (args, bytes) in self.receiver.messages()? {
+        let messages = self.receiver.messages()?;
+        let bytes = messages.iter().map(|(_, bytes)| bytes).sum();
+        copier
+            .run
+            .folder
+            .announce(self.position.offset.saturating_add(bytes))?;
+        for (args, bytes) in messages {
             let command = aof::Command {
                 offset: self.position.offset,
                 args,

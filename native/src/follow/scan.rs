@@ -46,7 +46,11 @@ impl Events {
                 return Err(Trouble::source_refuses(&why));
             }
         }
-        let receiver = Receiver::start(connection, copier.run.folder.spool("events")?, None);
+        let receiver = Receiver::start(
+            connection,
+            copier.run.folder.directory.spool("events")?,
+            None,
+        );
         let mut this = Self {
             receiver,
             channel,
@@ -153,7 +157,7 @@ impl Feed for Events {
     }
 
     fn finish(&mut self, copier: &mut Copier<'_>) -> Outcome<()> {
-        copier.copy(std::mem::take(&mut self.streams))?;
+        copier.copy(self.streams.clone())?;
         match libraries::list(&mut copier.source.connection).map_err(Trouble::of_source)? {
             Ok(all) => copier.load_libraries(&all)?,
             Err(why) => copier.pass_over(format!("libraries of functions ({why})"), 1),

@@ -9,7 +9,7 @@ use trilith::command::{Command, Reply};
 use trilith::restore::{Options, Progress, Sink, load_rdb};
 use trilith::{Error, ErrorKind, Object, Reader};
 
-use super::copier::{check_accepted, now_ms};
+use super::copier::{check_accepted, long_key, now_ms};
 use super::spool::Spool;
 use super::{Copier, Outcome, Trouble};
 use crate::archive::connection::{Connection, unexpected};
@@ -73,6 +73,13 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> Outcome<()> {
     let report =
         loaded.map_err(|error| sink.trouble.take().unwrap_or_else(|| unreadable(&error)))?;
     sink.drain_to(0)?;
+    if report.lost > 0 {
+        // Without --skip-unsupported, the loader fails at everything but keys that are too long.
+        if !copier.run.args.skip_unsupported {
+            return Err(Trouble::unsupported(&long_key()));
+        }
+        copier.run.folder.state.incomplete = true;
+    }
     for (what, count) in report.skipped() {
         copier.pass_over(what, count);
     }

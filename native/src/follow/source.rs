@@ -1,7 +1,8 @@
 //! The questions that the source is asked, over an ordinary connection.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
+use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use trilith::archive::aof::encode;
@@ -9,12 +10,8 @@ use trilith::command::Reply;
 
 use super::copier::{Key, now_ms};
 use super::{Outcome, Trouble};
-use crate::archive::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection, unexpected};
+use crate::archive::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
 use crate::operate::{Link, Peer};
-
-/// A primary refuses writes while it has fewer replicas than this setting asks for.
-const FENCE_SETTING: &str = "min-replicas-to-write";
-const FENCE_REPLICAS: &str = "1000000";
 
 /// A new connection to the source.
 pub fn connect(address: &str) -> Outcome<Connection> {
@@ -56,19 +53,20 @@ pub enum Found {
     Refused(String),
 }
 
-/// Keys as they were at one moment.
+/// The values of some keys.
 pub struct Dumps {
     pub values: Vec<Found>,
-    /// That moment in the replication stream, if the source has one.
-    pub offset: Option<u64>,
+    /// The offsets of the replication stream before and after they were read, if the source has one.
+    pub offsets: Option<RangeInclusive<u64>>,
 }
 
 /// See the module.
 pub struct Source {
-    address: String,
     pub connection: Connection,
     /// Distinguishes the server's process from all others.
     pub run_id: Option<String>,
+    /// The version of Redis that it claims to be.
+    pub version: String,
     /// Whether it answers PEXPIRETIME, as Redis has since version 7.
     tells_deadlines: bool,
 }
@@ -78,9 +76,9 @@ impl Source {
     pub fn connect(address: &str) -> Outcome<Self> {
         let connection = connect(address)?;
         let mut this = Self {
-            address: address.into(),
             connection,
             run_id: None,
+            version: String::new(),
             tells_deadlines: false,
         };
         let mut info = fields_of(&this.require(&["INFO"])?);
@@ -102,6 +100,7 @@ impl Source {
             ));
         }
         this.run_id = info.remove("run_id");
+        this.version = info.remove("redis_version").unwrap_or_default();
         this.tells_deadlines = !this.ask(&["PEXPIRETIME", ""])?.is_error();
         Ok(this)
     }
@@ -112,10 +111,7 @@ impl Source {
 
     /// The reply to a command that must not be refused.
     pub fn require(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Reply> {
-        match self.ask(words)? {
-            Reply::Error(why) => Err(Trouble::source_refuses(&why)),
-            reply => Ok(reply),
-        }
+        accepted(self.ask(words)?)
     }
 
     /// The strings in the reply to a command; none if it is refused.
@@ -142,6 +138,19 @@ impl Source {
         })
     }
 
+    /// The offset up to which the source's present history, `new_id`, equals the one that it was promoted or restarted
+    /// from, `old_id`. `None` if it does not say.
+    pub fn shared_history(&mut self, old_id: &str, new_id: &str) -> Outcome<Option<u64>> {
+        let info = fields_of(&self.require(&["INFO", "replication"])?);
+        let has = |field: &str, id: &str| info.get(field).is_some_and(|value| value == id);
+        let first_own = info
+            .get("second_repl_offset")
+            .and_then(|offset| offset.parse::<u64>().ok());
+        Ok(first_own
+            .filter(|_| has("master_replid", new_id) && has("master_replid2", old_id))
+            .and_then(|offset| offset.checked_sub(1)))
+    }
+
     /// The number of keys in each database that has any.
     pub fn databases(&mut self) -> Outcome<BTreeMap<u64, u64>> {
         let database = |(name, value): (String, String)| {
@@ -154,123 +163,70 @@ impl Source {
             .collect())
     }
 
-    /// Reads keys of one database, in a transaction.
+    /// Reads keys of one database. This is a pipeline, because a source at `maxmemory` refuses even a transaction that
+    /// only reads. It is rarely interleaved with a write, and the offsets tell if it was.
     pub fn dump(&mut self, keys: &[Key]) -> Outcome<Dumps> {
-        let replies = self.dump_replies(keys).map_err(Trouble::of_source)?;
-        let replies = replies.map_err(|why| Trouble::source_refuses(&why))?;
-        let from_ms = if self.tells_deadlines { 0 } else { now_ms() };
-        let values = replies.as_chunks::<2>().0.iter().map(|pair| match pair {
-            [Reply::Error(why), _] | [_, Reply::Error(why)] => Found::Refused(why.to_string()),
-            [Reply::Bulk(payload), Reply::Int(-1)] => Found::Value(payload.clone(), 0),
-            [Reply::Bulk(payload), Reply::Int(ms @ 0..)] => {
-                Found::Value(payload.clone(), from_ms + ms.unsigned_abs())
-            }
-            _ => Found::Nothing,
-        });
-        Ok(Dumps {
-            values: values.collect(),
-            offset: replies.last().and_then(offset_in),
-        })
-    }
-
-    /// Two replies for each key and one for the offset, or why the transaction was refused.
-    fn dump_replies(&mut self, keys: &[Key]) -> io::Result<Result<Vec<Reply>, String>> {
         let expiry = if self.tells_deadlines {
             "PEXPIRETIME"
         } else {
             "PTTL"
         };
+        let database = keys.first().map_or(0, |key| key.database);
         let mut request = Vec::new();
-        encode::command(
-            &mut request,
-            &[
-                "SELECT",
-                &keys.first().map_or(0, |key| key.database).to_string(),
-            ],
-        );
-        encode::command(&mut request, &["MULTI"]);
+        encode::command(&mut request, &["SELECT", &database.to_string()]);
+        encode::command(&mut request, &["INFO", "replication"]);
         for key in keys {
             encode::command(&mut request, &[b"DUMP", &key.name[..]]);
             encode::command(&mut request, &[expiry.as_bytes(), &key.name]);
         }
         encode::command(&mut request, &["INFO", "replication"]);
-        encode::command(&mut request, &["EXEC"]);
-        let (connection, count) = (&mut self.connection, 2 * keys.len() + 1);
-        connection.link.write_all(&request)?;
-        // The list is read item by item, as it may be long; `line` ends as its head.
-        let mut line = String::new();
-        for _ in 0..count + 3 {
-            line = connection.line()?;
-            if let Some(why) = line.strip_prefix('-') {
-                return Ok(Err(why.into()));
+        self.connection
+            .link
+            .write_all(&request)
+            .map_err(Trouble::of_source)?;
+        accepted(self.reply()?)?;
+        let before = offset_in(&accepted(self.reply()?)?);
+        let values = keys
+            .iter()
+            .map(|_| self.dumped_value())
+            .collect::<Outcome<_>>()?;
+        let after = offset_in(&accepted(self.reply()?)?);
+        Ok(Dumps {
+            values,
+            offsets: before.zip(after).map(|(before, after)| before..=after),
+        })
+    }
+
+    /// Reads the two replies about one key.
+    fn dumped_value(&mut self) -> Outcome<Found> {
+        let replies = [self.reply()?, self.reply()?];
+        let from_ms = if self.tells_deadlines { 0 } else { now_ms() };
+        Ok(match replies {
+            // Other errors, such as BUSY and NOPERM, say nothing about the value.
+            [Reply::Error(why), _]
+                if why.starts_with("ERR") && !why.contains("unknown command") =>
+            {
+                Found::Refused(why.to_string())
             }
-        }
-        if line != format!("*{count}") {
-            return Err(unexpected(line));
-        }
-        (0..count)
-            .map(|_| connection.reply())
-            .collect::<io::Result<_>>()
-            .map(Ok)
+            [Reply::Error(why), _] | [_, Reply::Error(why)] => {
+                return Err(Trouble::source_refuses(&why));
+            }
+            [Reply::Bulk(payload), Reply::Int(-1)] => Found::Value(payload, 0),
+            [Reply::Bulk(payload), Reply::Int(ms @ 0..)] => {
+                Found::Value(payload, from_ms + ms.unsigned_abs())
+            }
+            _ => Found::Nothing,
+        })
     }
 
-    /// Fails unless the source can be made to refuse writes. Returns the setting as it is, and leaves it so.
-    pub fn check_fence(&mut self) -> Outcome<String> {
-        if self
-            .setting("min-replicas-max-lag")?
-            .is_some_and(|seconds| seconds != "0")
-            && let Some(before) = self.setting(FENCE_SETTING)?
-            && !self
-                .ask(&["CONFIG", "SET", FENCE_SETTING, &before])?
-                .is_error()
-        {
-            return Ok(before);
-        }
-        Err(Trouble::lasting(
-            format!("The source cannot be made to refuse writes by CONFIG SET {FENCE_SETTING}."),
-            "Stop everything that writes to it, and add --writers-stopped",
-        ))
-    }
-
-    /// Makes the source refuse writes.
-    pub fn fence(&mut self) -> Outcome<Fence> {
-        // A process that was killed amid a takeover has left its own value.
-        let before = Some(self.check_fence()?).filter(|before| before != FENCE_REPLICAS);
-        let fence = Fence {
-            address: self.address.clone(),
-            before: before.unwrap_or_else(|| "0".into()),
-            stays: false,
-        };
-        self.require(&["CONFIG", "SET", FENCE_SETTING, FENCE_REPLICAS])?;
-        Ok(fence)
+    fn reply(&mut self) -> Outcome<Reply> {
+        self.connection.reply().map_err(Trouble::of_source)
     }
 }
 
-/// While this lives the source refuses writes. If a takeover fails, it takes them again.
-pub struct Fence {
-    address: String,
-    before: String,
-    stays: bool,
-}
-
-impl Fence {
-    /// The command that removes it.
-    pub fn undo(&self) -> String {
-        format!("CONFIG SET {FENCE_SETTING} {}", self.before)
-    }
-
-    pub fn keep(mut self) {
-        self.stays = true;
-    }
-}
-
-impl Drop for Fence {
-    fn drop(&mut self) {
-        if !self.stays
-            && let Ok(mut connection) = connect(&self.address)
-        {
-            // If this fails too, the output has said how to remove it.
-            let _ = connection.ask(&["CONFIG", "SET", FENCE_SETTING, &self.before]);
-        }
+fn accepted(reply: Reply) -> Outcome<Reply> {
+    match reply {
+        Reply::Error(why) => Err(Trouble::source_refuses(&why)),
+        reply => Ok(reply),
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! The source is the `redis-server` in `PATH`. Valkey installs a program of that name too.
 
+mod faults;
+
 use std::io::{BufRead, BufReader, Lines};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Stdio};
@@ -52,12 +54,17 @@ impl Drop for Follower {
 
 impl Move {
     fn to(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
-        let root = tempfile::tempdir()?;
-        let redis = RedisServer::start(root.path(), &[AT_ONCE, settings].concat())?;
-        let mut client = redis.connect()?;
+        let this = Self::empty(target, settings)?;
+        let mut client = this.redis.connect()?;
         write_large(&mut client)?;
         write(&mut client, &mut Random::new(7), 1000)?;
         client.call(&["FUNCTION", "LOAD", LIBRARY])?;
+        Ok(this)
+    }
+
+    fn empty(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
+        let root = tempfile::tempdir()?;
+        let redis = RedisServer::start(root.path(), &[AT_ONCE, settings].concat())?;
         Ok(Self {
             redis,
             target,
@@ -80,7 +87,11 @@ impl Move {
     }
 
     fn follow(&self, until: &str) -> io::Result<Follower> {
-        let mut child = self.command(&[])?.stdout(Stdio::piped()).spawn()?;
+        self.follow_with(&[], until)
+    }
+
+    fn follow_with(&self, more: &[&str], until: &str) -> io::Result<Follower> {
+        let mut child = self.command(more)?.stdout(Stdio::piped()).spawn()?;
         let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
         let mut follower = Follower(child, lines);
         follower.await_phase(until);
