@@ -272,3 +272,13 @@ fn a_command_that_fails_stops_loading_and_says_where() {
         (ErrorKind::Failed, Some(before.len() as u64))
     );
 }
+
+#[test]
+fn in_its_own_log_a_long_string_outlives_a_deadline_that_is_removed_later() {
+    let long = "x".repeat(2000);
+    let set = format!("SET k {long} PXAT PAST");
+    let commands = file(&named(&[&set, "APPEND k y", "PERSIST k"]));
+    let log = [b"#ATALL:1;0=1\r\n", &commands[..]].concat();
+    let (loaded, _) = load_file(&log, false, NOW_MS).unwrap();
+    assert_eq!(loaded, pairs(&[("k", &(long + "y"), 0)]));
+}
