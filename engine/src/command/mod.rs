@@ -79,7 +79,7 @@ pub use census::Databases;
 pub use command::{
     Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set, TtlForm,
 };
-pub(crate) use cursors::Cursors;
+pub(crate) use cursors::{Cursors, Position, SCAN_HASHES, scan_hash};
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub(crate) use effects::effect_payloads;
 pub use encoding::SEMANTICS;

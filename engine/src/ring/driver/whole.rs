@@ -9,12 +9,10 @@ use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
 use super::options::Transport;
 use super::view::Consistency;
-use crate::command::{Command, Reply, ReplyQuota, ScanArgs, Type, pattern};
+use crate::command::{Command, Reply, ReplyQuota, Type, pattern};
 use crate::ring::ids::RangeId;
 use crate::{Result, Runtime, Storage};
 
-/// The most keys that one SCAN looks at, whatever COUNT says.
-const SCAN_COUNT_MOST: usize = 100_000;
 /// Keys that are read at a time, so that other tasks get their turn.
 const KEYS_AT_ONCE: usize = 1_000;
 
@@ -78,50 +76,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         failed.next().unwrap_or(Reply::OK)
     }
 
-    /// Some keys, and a cursor after them.
-    async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
-        let (first, mut behind) = match scan.cursor {
-            0 => (0, None),
-            cursor => self.cursors.lock().recall(cursor),
-        };
-        let wanted = usize::try_from(scan.count).unwrap_or(usize::MAX);
-        let mut wanted = wanted.min(SCAN_COUNT_MOST);
-        let of_type = scan.of_type.as_deref();
-        let mut found = Vec::new();
-        let mut next = 0;
-        for range in self.led() {
-            let Ok(here) = u16::try_from(range) else {
-                continue;
-            };
-            if here < first {
-                continue;
-            }
-            // If the range where the scan stopped is led elsewhere by now, it goes on with the next.
-            let after = behind.take().filter(|_| here == first);
-            let keys = self
-                .keys_behind(range, database, after.as_deref(), wanted)
-                .await?;
-            wanted -= keys.len();
-            let last = keys.last().map(|(key, _)| key.clone());
-            let is_wanted = |(key, of): &(Bytes, Type)| {
-                let glob = scan.pattern.as_ref();
-                of_type.is_none_or(|name| name == of.name().as_bytes())
-                    && glob.is_none_or(|glob| pattern::matches(glob, key))
-            };
-            found.extend(
-                keys.into_iter()
-                    .filter(is_wanted)
-                    .map(|(key, _)| Reply::Bulk(key)),
-            );
-            if wanted == 0 {
-                next = self.cursors.lock().remember(here, last);
-                break;
-            }
-        }
-        let next = Reply::text(next.to_string());
-        Ok(Reply::Array(vec![next, Reply::Array(found)]))
-    }
-
     async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {
         Ok(self.store.databases(ranges).await?[usize::from(database)].keys)
     }
@@ -153,30 +107,43 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Reply> {
         let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
         for range in self.led() {
-            let mut behind: Option<Bytes> = None;
-            loop {
-                let keys = self
-                    .keys_behind(range, database, behind.as_deref(), KEYS_AT_ONCE)
-                    .await?;
-                let is_last = keys.len() < KEYS_AT_ONCE;
-                behind = keys.last().map(|(key, _)| key.clone());
-                let keys = keys.into_iter().map(|(key, _)| key);
-                let matching = keys.filter(|key| pattern::matches(glob, key));
-                for key in matching.map(Reply::Bulk) {
-                    if let Err(refusal) = quota.charge(&key) {
-                        return Ok(refusal);
-                    }
+            let add = |key: Bytes, _| {
+                if pattern::matches(glob, &key) {
+                    let key = Reply::Bulk(key);
+                    quota.charge(&key)?;
                     found.push(key);
                 }
-                if is_last {
-                    break;
-                }
+                Ok(())
+            };
+            if let Err(refusal) = self.try_for_each_key(range, database, add).await? {
+                return Ok(refusal);
             }
         }
         Ok(Reply::Array(found))
     }
 
-    async fn keys_behind(
+    /// Visits the live keys of a database in a range, in order, until `visit` fails.
+    pub(super) async fn try_for_each_key<E>(
+        &self,
+        range: RangeId,
+        database: u8,
+        mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
+    ) -> Result<Result<(), E>> {
+        let mut behind: Option<Bytes> = None;
+        loop {
+            let keys = self
+                .keys_behind(range, database, behind.as_deref(), KEYS_AT_ONCE)
+                .await?;
+            let is_last = keys.len() < KEYS_AT_ONCE;
+            behind = keys.last().map(|(key, _)| key.clone());
+            let visited = keys.into_iter().try_for_each(|(key, of)| visit(key, of));
+            if is_last || visited.is_err() {
+                return Ok(visited);
+            }
+        }
+    }
+
+    pub(super) async fn keys_behind(
         &self,
         range: RangeId,
         database: u8,

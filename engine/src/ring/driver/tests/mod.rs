@@ -11,6 +11,7 @@ mod full_disk;
 mod map;
 mod memory;
 mod readiness;
+mod scan;
 mod short_way;
 mod trouble;
 
