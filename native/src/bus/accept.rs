@@ -1,5 +1,6 @@
 //! Connections that other nodes make, to be read from.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -17,6 +18,7 @@ use super::frame::{FrameReader, Kind, Sealer};
 use super::handshake::{self, Session};
 use super::packets::Gather;
 use super::peer::Peer;
+use super::published::Incoming;
 use super::refusal::{Broken, Refusal};
 use super::shared::Shared;
 use super::strangers::{Stranger, Strangers};
@@ -85,7 +87,7 @@ async fn serve(
             peer.protocol.fetch_max(session.protocol, Relaxed);
             tracing::info!(node = %format_args!("{:016x}", peer.node), %from, "a node has connected");
             tokio::select! {
-                broken = hear(&shared, &peer, stream, session, &deliver) => broken,
+                Err(broken) = hear(&shared, &peer, stream, session, &deliver) => broken,
                 // It has made another connection, or the bus is closing.
                 _replaced = ended => return,
             }
@@ -103,7 +105,7 @@ async fn introduce(shared: &Shared, mut stream: Stream, session: Session) {
     }
     let mut sealer = Sealer::new(session.sends);
     let limit = shared.limits.handshake;
-    let told = answer_life(shared, &mut stream, &mut sealer, limit).await;
+    let told = answer(&mut stream, &mut sealer, Kind::Alive, &shared.news(), limit).await;
     if let Err(broken) = told {
         tracing::debug!("a node has not heard where the members are: {broken}");
     }
@@ -143,64 +145,70 @@ async fn hear(
     stream: Stream,
     session: Session,
     deliver: &Deliver,
-) -> Broken {
+) -> Result<Infallible, Broken> {
     let silence = shared.limits.silence;
     let (read, mut write) = tokio::io::split(stream);
     let mut reader = FrameReader::new(read, session.hears, silence);
     let mut sealer = Sealer::new(session.sends);
     let mut gather = Gather::default();
+    let mut messages = Incoming::new(&peer.expected, &shared.listener);
     let mut arrived = Vec::new();
     let received = |bytes| {
         peer.received_bytes.fetch_add(bytes as u64, Relaxed);
     };
     loop {
-        let heard = match reader.next_now() {
-            Ok(None) => {
+        let frame = match reader.next_now()? {
+            Some(frame) => frame,
+            None => {
+                if let Some(ack) = messages.take_ack() {
+                    answer(&mut write, &mut sealer, Kind::Ack, &ack, silence).await?;
+                }
                 if !arrived.is_empty() {
                     deliver(std::mem::take(&mut arrived)).await;
                 }
-                reader.next(received).await
+                reader.next(received).await?
             }
-            Ok(Some(frame)) => Ok(frame),
-            Err(broken) => Err(broken),
         };
-        let frame = match shared.check_protocol(session.protocol).and(heard) {
-            Ok(frame) => frame,
-            Err(broken) => return broken,
-        };
+        shared.check_protocol(session.protocol)?;
         match frame.kind {
             Kind::Alive => {
                 shared.hear_news(peer.node, &frame.payload);
-                if let Err(broken) = answer_life(shared, &mut write, &mut sealer, silence).await {
-                    return broken;
-                }
+                answer(
+                    &mut write,
+                    &mut sealer,
+                    Kind::Alive,
+                    &shared.news(),
+                    silence,
+                )
+                .await?;
             }
-            Kind::Message => shared.listener.hear(frame.payload),
-            Kind::Part | Kind::Last => match gather.take(frame) {
-                Ok(None) => {}
-                Ok(Some(packet))
-                    if packet.from == peer.node && packet.to == shared.identity.node =>
-                {
+            Kind::Message | Kind::MessagePart | Kind::Resume | Kind::Ack => {
+                messages.receive(frame)?
+            }
+            Kind::Part | Kind::Last => match gather.take(frame)? {
+                None => {}
+                Some(packet) if packet.from == peer.node && packet.to == shared.identity.node => {
                     arrived.push(packet);
                 }
-                Ok(Some(packet)) => {
+                Some(packet) => {
                     let detail = format!("it is from {} to {}", packet.from, packet.to);
-                    return Broken::Refused(Refusal::Packet, detail);
+                    return Err(Broken::Refused(Refusal::Packet, detail));
                 }
-                Err(broken) => return broken,
             },
         }
     }
 }
 
-async fn answer_life(
-    shared: &Shared,
+/// Sends a frame back to the node that has connected.
+async fn answer(
     write: &mut (impl AsyncWrite + Unpin),
     sealer: &mut Sealer,
+    kind: Kind,
+    payload: &[u8],
     silence: Duration,
 ) -> Result<(), Broken> {
     let mut answer = Vec::new();
-    sealer.put(&mut answer, Kind::Alive, &shared.news());
+    sealer.put(&mut answer, kind, payload);
     let answered = async {
         write.write_all(&answer).await?;
         write.flush().await

@@ -14,6 +14,7 @@ use super::frame::{FrameReader, Kind, Sealer};
 use super::handshake::{self, Identity, Session, Wanted};
 use super::packets::parts;
 use super::peer::{LinkState, Peer};
+use super::published::ACKNOWLEDGED_SINCE;
 use super::refusal::{Broken, Refusal};
 use super::shared::Shared;
 use crate::stream::Stream;
@@ -136,8 +137,8 @@ pub(super) async fn keep(shared: Arc<Shared>, peer: Arc<Peer>) {
     peer.set_state(LinkState::Idle);
 }
 
-/// Enough that two nodes do not try in step; nothing is kept secret by it.
-fn entropy() -> u64 {
+/// Enough that two nodes do not try in step, and that two processes differ; nothing is kept secret by it.
+pub(super) fn entropy() -> u64 {
     let mut bytes = [0; 8];
     match getrandom::fill(&mut bytes) {
         Ok(()) => u64::from_le_bytes(bytes),
@@ -188,6 +189,7 @@ async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, B
         "connected to a node"
     );
     peer.drop_stale();
+    peer.published.rewind();
     let (read, write) = tokio::io::split(stream);
     let mut reader = FrameReader::new(read, session.hears, shared.limits.silence);
     let mut sender = Sender {
@@ -204,7 +206,7 @@ async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, B
     }
 }
 
-/// Hears the other side answer signs of life. It has nothing else to say here.
+/// Hears the other side answer signs of life and acknowledge messages. It has nothing else to say here.
 async fn hear_life(
     shared: &Shared,
     peer: &Peer,
@@ -214,6 +216,11 @@ async fn hear_life(
         match reader.next(|_bytes| ()).await {
             Ok(frame) if frame.kind == Kind::Alive => {
                 shared.hear_news(peer.node, &frame.payload);
+            }
+            Ok(frame) if frame.kind == Kind::Ack => {
+                if let Err(broken) = peer.published.acknowledge(&frame.payload) {
+                    return broken;
+                }
             }
             Ok(_) => {
                 let detail = "on a connection where it only listens";
@@ -242,7 +249,10 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
         let mut last_alive = Instant::now();
         loop {
             let batch = self.peer.queue.take(WRITE_BYTES);
-            let published = self.peer.published.take(WRITE_BYTES);
+            let published = match self.protocol {
+                ACKNOWLEDGED_SINCE.. => self.peer.published.take(),
+                _ => self.peer.published.take_unacknowledged(),
+            };
             shared.check_protocol(self.protocol)?;
             let is_idle = batch.is_empty() && published.is_empty();
             for packet in batch {
@@ -254,8 +264,8 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
                     }
                 }
             }
-            for message in published {
-                self.sealer.put(&mut self.buffer, Kind::Message, &message);
+            for (kind, payload) in published {
+                self.sealer.put(&mut self.buffer, kind, &payload);
             }
             if !is_idle {
                 last_packet = Instant::now();
@@ -269,7 +279,7 @@ impl<W: AsyncWrite + Unpin> Sender<'_, W> {
                 let rest = limits.alive.saturating_sub(last_alive.elapsed());
                 tokio::select! {
                     () = self.peer.queue.filled() => {}
-                    () = self.peer.published.filled() => {}
+                    () = self.peer.published.sendable() => {}
                     () = tokio::time::sleep(rest) => {}
                 }
             }

@@ -34,8 +34,14 @@ pub(super) enum Kind {
     Part = 2,
     /// Nothing, so that the other side knows that this one lives.
     Alive = 3,
-    /// What a client has published, for those of the other side.
+    /// What a client has published, for those of the other side, or the last part of that.
     Message = 4,
+    /// A part of a message, which the next `MessagePart` or `Message` continues.
+    MessagePart = 5,
+    /// The number of the next message, and what was dropped before it.
+    Resume = 6,
+    /// The acceptor's acknowledgement of messages.
+    Ack = 7,
 }
 
 /// What shows that a frame is its sender's, and has come whole and in its turn.
@@ -161,6 +167,9 @@ impl Opener {
             2 => Kind::Part,
             3 => Kind::Alive,
             4 => Kind::Message,
+            5 => Kind::MessagePart,
+            6 => Kind::Resume,
+            7 => Kind::Ack,
             other => {
                 let detail = format!("it is of the unknown kind {other}");
                 return Err(Broken::Refused(Refusal::Packet, detail));

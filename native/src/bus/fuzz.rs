@@ -1,11 +1,14 @@
 //! What the fuzz target and the generator of its seeds need of the bus.
 
+use std::time::Duration;
+
 use bytes::{Bytes, BytesMut};
 use trilith::ring::node::Packet;
 
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;
 use super::packets::{self, Gather};
+use super::published::{Expected, Incoming, Listener, Outgoing};
 use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
 
@@ -24,6 +27,11 @@ pub struct Heard {
 pub fn hear(pieces: &[&[u8]]) -> Heard {
     let mut opener = Opener::new(Seal::Checksum);
     let mut gather = Gather::default();
+    let (expected, listener) = (Expected::default(), Listener::default());
+    listener.set(|_| (), |_| ());
+    let mut incoming = Incoming::new(&expected, &listener);
+    let outgoing = Outgoing::new(0, Duration::ZERO);
+    outgoing.take();
     let mut buffer = BytesMut::new();
     let mut heard = Heard::default();
     for piece in pieces {
@@ -35,7 +43,12 @@ pub fn hear(pieces: &[&[u8]]) -> Heard {
                 };
                 let kept = (frame.kind as u8, frame.payload.clone());
                 heard.frames.push(kept);
-                gather.take(frame).map(Some)
+                match frame.kind {
+                    Kind::Last | Kind::Part | Kind::Alive => return gather.take(frame).map(Some),
+                    Kind::Message | Kind::MessagePart | Kind::Resume => incoming.receive(frame)?,
+                    Kind::Ack => outgoing.acknowledge(&frame.payload)?,
+                }
+                Ok(Some(None))
             });
             match taken {
                 Ok(Some(packet)) => heard.packets.extend(packet),
@@ -55,10 +68,14 @@ pub fn frames<'a>(of: impl IntoIterator<Item = (u8, &'a [u8])>) -> Vec<u8> {
     let mut sealer = Sealer::new(Seal::Checksum);
     let mut bytes = Vec::new();
     for (kind, payload) in of {
-        let kind = match kind % 3 {
+        let kind = match kind % 7 {
             0 => Kind::Last,
             1 => Kind::Part,
-            _ => Kind::Alive,
+            2 => Kind::Alive,
+            3 => Kind::Message,
+            4 => Kind::MessagePart,
+            5 => Kind::Resume,
+            _ => Kind::Ack,
         };
         sealer.put(&mut bytes, kind, payload);
     }

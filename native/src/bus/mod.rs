@@ -1,7 +1,9 @@
 //! The bus between nodes: it carries the ring's packets over TCP.
 //!
-//! Each node connects to each other one and sends on the connection that it has made. What cannot be sent is dropped
-//! and counted: the ring tolerates loss. The bus must never block a sender, and never believe a peer that has not shown
+//! Each node connects to each other one and sends on the connection that it has made. Packets that cannot be sent are
+//! dropped and counted: the ring tolerates loss. Publishers of messages wait instead (`published`).
+//!
+//! The bus must never block the ring, and never believe a peer that has not shown
 //! that it is a node: by the cluster's secret, by a certificate, or, where a node has both, by both. Without either it
 //! listens on loopback addresses only. A secret seals what the bus carries and does not hide it; TLS hides it.
 
@@ -49,7 +51,7 @@ use crate::server::Failure;
 pub use address::{PORT_OFFSET, bus_address};
 pub(crate) use address::{names_host, without_any};
 pub use peer::{Link, LinkState};
-pub use published::Published;
+pub use published::{Backlog, Gap, Published};
 pub use refusal::Refusal;
 pub use secret::Secret;
 pub(crate) use seek::Found;
@@ -214,21 +216,27 @@ impl Bus {
         }
     }
 
-    /// Passes what clients of other nodes publish to `hear`. Only the first call counts, and `hear` must not block.
-    pub fn on_published(&self, hear: impl Fn(Published) + Send + Sync + 'static) {
-        self.0.shared.listener.set(hear);
+    /// Passes what clients of other nodes publish to `on_message`, and reports to `on_gap` where some of that was
+    /// dropped. Only the first call counts, and neither may block.
+    pub fn on_published(
+        &self,
+        on_message: impl Fn(Published) + Send + Sync + 'static,
+        on_gap: impl Fn(&Gap) + Send + Sync + 'static,
+    ) {
+        self.0.shared.listener.set(on_message, on_gap);
     }
 
-    /// Tells the other members what a client has published here. False if it is too long for that.
-    pub fn publish(&self, published: &Published) -> bool {
-        let Some(payload) = published::encode(published) else {
-            return false;
-        };
+    /// Queues a message of at most [`Published::MAX_BYTES`] for the other members.
+    pub fn publish(&self, published: &Published) -> Backlog {
+        let mut peers = self.0.shared.peers();
+        peers.retain(|peer| peer.is_member());
+        Backlog::push(published, peers)
+    }
+
+    /// Messages that were dropped on the way to a member, counted once for each.
+    pub fn dropped_messages(&self) -> u64 {
         let peers = self.0.shared.peers();
-        for peer in peers.iter().filter(|peer| peer.is_member()) {
-            peer.published.push(payload.clone());
-        }
-        true
+        peers.iter().map(|peer| peer.published.dropped()).sum()
     }
 
     /// Where it listens, with the port that the system has given.
@@ -385,7 +393,10 @@ impl fmt::Debug for Bus {
 
 /// Ready when nothing is queued for nodes that are connected.
 async fn leave(shared: &Shared) {
-    let waits = |peer: &Arc<Peer>| peer.state() == LinkState::Connected && peer.queue.bytes() > 0;
+    let waits = |peer: &Arc<Peer>| {
+        peer.state() == LinkState::Connected
+            && (peer.queue.bytes() > 0 || !peer.published.is_empty())
+    };
     while shared.peers().iter().any(waits) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }

@@ -11,9 +11,11 @@ use tokio::task::AbortHandle;
 use trilith::ring::NodeId;
 
 use super::address::names_host;
+use super::dial::entropy;
 use super::news::Place;
-use super::published::WAITING_BYTES_MAX;
+use super::published::{Expected, Outgoing};
 use super::queue::Queue;
+use super::shared::Limits;
 
 /// Signs of life whose time is remembered: each comes late by what it took.
 const CLOCKS_KEPT: usize = 4;
@@ -107,7 +109,9 @@ pub(super) struct Peer {
     pub(super) node: NodeId,
     pub(super) queue: Queue,
     /// What clients have published, beside the ring's packets.
-    pub(super) published: Queue,
+    pub(super) published: Outgoing,
+    /// How far the messages of its clients have been delivered here.
+    pub(super) expected: Expected,
     pub(super) sent_bytes: AtomicU64,
     pub(super) received_bytes: AtomicU64,
     /// It has just been heard, so that another attempt to connect need not wait.
@@ -122,11 +126,12 @@ pub(super) struct Peer {
 }
 
 impl Peer {
-    pub(super) fn new(node: NodeId, queue_bytes: usize) -> Arc<Self> {
+    pub(super) fn new(node: NodeId, limits: &Limits) -> Arc<Self> {
         Arc::new(Self {
             node,
-            queue: Queue::new(queue_bytes),
-            published: Queue::new(WAITING_BYTES_MAX),
+            queue: Queue::new(limits.queue_bytes),
+            published: Outgoing::new(entropy(), limits.stall_timeout),
+            expected: Expected::default(),
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
             nudge: Notify::new(),
@@ -248,6 +253,7 @@ impl Peer {
             task.abort();
         }
         self.queue.clear();
+        self.published.clear();
         self.set_state(LinkState::Idle);
     }
 

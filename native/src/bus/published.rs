@@ -1,20 +1,36 @@
-//! What clients publish, on its way to those of other nodes: at most once, and never in the way of the ring's packets.
+//! What clients publish, on its way to the subscribers of other nodes: in order, at most once, and with back pressure.
+//!
+//! Messages are numbered and acknowledged, so a connection that breaks loses none. They share the connection with the
+//! ring's packets, and only a small window of them is in flight at a time.
 //!
 //! ```text
-//! payload of a frame   length of the channel's name u32 | the name | the message
+//! message           length of the channel's name u32 | the name | the message
+//! acknowledgement   number of the next message u64 | cost of the frames received on this connection u64
 //! ```
 //!
 //! The length's highest bit marks a shard channel. Nodes that do not know of these take the payload for malformed, and
 //! pass over it.
 
-use std::sync::OnceLock;
+mod gap;
+mod incoming;
+mod outgoing;
+#[cfg(test)]
+mod tests;
 
-use bytes::{Buf, Bytes};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use bytes::{Buf, BufMut, Bytes};
 
 use super::frame::PAYLOAD_BYTES_MAX;
+use super::peer::Peer;
 
-/// Messages that wait for one node, in bytes; the oldest are dropped to stay below.
-pub(super) const WAITING_BYTES_MAX: usize = 8 << 20;
+pub use gap::Gap;
+pub(super) use incoming::{Expected, Incoming};
+pub(super) use outgoing::Outgoing;
+
+/// The first version of the protocol in which messages are numbered and acknowledged.
+pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
 
 /// In the length of a channel's name: it is a shard channel.
 const SHARD: u32 = 1 << 31;
@@ -30,76 +46,132 @@ pub struct Published {
     pub is_shard: bool,
 }
 
-/// What is done with a message that has come.
-type Hear = Box<dyn Fn(Published) + Send + Sync>;
+impl Published {
+    /// The most bytes that channel and message may have together.
+    pub const MAX_BYTES: usize = PAYLOAD_BYTES_MAX - size_of::<u32>();
+}
 
-/// The callback that hears messages, once there is one.
-#[derive(Default)]
-pub(super) struct Listener(OnceLock<Hear>);
+/// The nodes for which a publisher has to wait before it publishes more. A later backlog covers an earlier one.
+#[derive(Debug, Default)]
+#[must_use = "queues are bounded only if publishers wait"]
+pub struct Backlog(Vec<(Arc<Peer>, u64)>);
 
-impl Listener {
-    pub(super) fn set(&self, hear: impl Fn(Published) + Send + Sync + 'static) {
-        // There is one server for a node.
-        let _ignored = self.0.set(Box::new(hear));
+impl Backlog {
+    /// Queues a message for these nodes.
+    pub(super) fn push(published: &Published, peers: Vec<Arc<Peer>>) -> Self {
+        let Some(payload) = peers.first().and_then(|_| encode(published)) else {
+            return Self::default();
+        };
+        let congested = peers.into_iter().filter_map(|peer| {
+            let room = peer.published.push(payload.clone())?;
+            Some((peer, room))
+        });
+        Self(congested.collect())
     }
 
-    /// Takes a frame's payload; one that is malformed is passed over.
-    pub(super) fn hear(&self, payload: Bytes) {
-        if let (Some(hear), Some(published)) = (self.0.get(), decode(payload)) {
-            hear(published);
+    /// Waits until each node has caught up, or counts as stalled.
+    pub async fn wait(self) {
+        for (peer, room) in self.0 {
+            // Boxed: it is rare, and every connection's task would grow by its timer.
+            Box::pin(peer.published.wait_for_room(room)).await;
         }
     }
 }
 
-/// The payload of a frame; `None` if it would be too long for one.
-pub(super) fn encode(published: &Published) -> Option<Vec<u8>> {
-    let Published {
-        channel,
-        message,
-        is_shard,
-    } = published;
-    let len = 4 + channel.len() + message.len();
-    if len > PAYLOAD_BYTES_MAX {
-        return None;
-    }
-    let head = u32::try_from(channel.len()).ok()? | if *is_shard { SHARD } else { 0 };
-    Some([&head.to_le_bytes()[..], channel, message].concat())
+struct Callbacks {
+    on_message: Box<dyn Fn(Published) + Send + Sync>,
+    on_gap: Box<dyn Fn(&Gap) + Send + Sync>,
+    since: Instant,
 }
 
-fn decode(mut payload: Bytes) -> Option<Published> {
-    let head = payload.try_get_u32_le().ok()?;
-    let len = (head & !SHARD) as usize;
-    if len > payload.len() {
-        return None;
+/// The receiver of messages from other nodes, once there is one.
+#[derive(Default)]
+pub(super) struct Listener(OnceLock<Callbacks>);
+
+impl Listener {
+    pub(super) fn set(
+        &self,
+        on_message: impl Fn(Published) + Send + Sync + 'static,
+        on_gap: impl Fn(&Gap) + Send + Sync + 'static,
+    ) {
+        // There is one server for a node.
+        let _ignored = self.0.set(Callbacks {
+            on_message: Box::new(on_message),
+            on_gap: Box::new(on_gap),
+            since: Instant::now(),
+        });
     }
-    let channel = payload.split_to(len);
-    Some(Published {
-        channel,
-        message: payload,
-        is_shard: head & SHARD != 0,
+
+    /// Takes a message; one that is malformed is passed over.
+    fn hear(&self, payload: Bytes) {
+        if let (Some(callbacks), Some(published)) = (self.0.get(), decode(payload)) {
+            (callbacks.on_message)(published);
+        }
+    }
+
+    /// Reports a gap, unless all of it was published before this process had any subscribers.
+    fn miss(&self, gap: &Gap, age: Duration) {
+        if let Some(callbacks) = self.0.get()
+            && !gap.is_empty()
+            && age <= callbacks.since.elapsed()
+        {
+            (callbacks.on_gap)(gap);
+        }
+    }
+}
+
+/// How far a receiver has come.
+struct Ack {
+    next: u64,
+    bytes: u64,
+}
+
+impl Ack {
+    fn encode(&self) -> Vec<u8> {
+        [self.next.to_le_bytes(), self.bytes.to_le_bytes()].concat()
+    }
+
+    fn decode(mut payload: &[u8]) -> Option<Self> {
+        Some(Self {
+            next: payload.try_get_u64_le().ok()?,
+            bytes: payload.try_get_u64_le().ok()?,
+        })
+    }
+}
+
+/// What a payload counts for in queue and window. The constant stands for the work of delivering it, so that a window
+/// holds a bounded number of short messages too. It is part of the protocol.
+fn cost(payload: &[u8]) -> u64 {
+    payload.len() as u64 + 256
+}
+
+/// `None` if the message is longer than [`Published::MAX_BYTES`].
+fn encode(published: &Published) -> Option<Bytes> {
+    let len = published.channel.len() + published.message.len();
+    (len <= Published::MAX_BYTES).then(|| {
+        let mut out = Vec::with_capacity(size_of::<u32>() + len);
+        put_channel(&mut out, &published.channel, published.is_shard);
+        out.extend_from_slice(&published.message);
+        out.into()
     })
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+fn decode(mut payload: Bytes) -> Option<Published> {
+    let (channel, is_shard) = take_channel(&mut payload)?;
+    Some(Published {
+        channel,
+        message: payload,
+        is_shard,
+    })
+}
 
-    #[test]
-    fn what_is_written_is_read_and_what_is_cut_is_not() {
-        let read = |bytes: &[u8]| decode(Bytes::copy_from_slice(bytes));
-        for is_shard in [false, true] {
-            let mut sent = Published {
-                channel: "news".into(),
-                message: "rain".into(),
-                is_shard,
-            };
-            let payload = encode(&sent).unwrap();
-            assert_eq!(read(&payload).as_ref(), Some(&sent));
-            for len in 0..8 {
-                assert_eq!(read(&payload[..len]), None, "{len}");
-            }
-            sent.message = vec![0; PAYLOAD_BYTES_MAX].into();
-            assert_eq!(encode(&sent), None);
-        }
-    }
+fn put_channel(out: &mut Vec<u8>, channel: &[u8], is_shard: bool) {
+    out.put_u32_le(channel.len() as u32 | if is_shard { SHARD } else { 0 });
+    out.extend_from_slice(channel);
+}
+
+fn take_channel(payload: &mut Bytes) -> Option<(Bytes, bool)> {
+    let head = payload.try_get_u32_le().ok()?;
+    let len = (head & !SHARD) as usize;
+    (len <= payload.len()).then(|| (payload.split_to(len), head & SHARD != 0))
 }

@@ -39,6 +39,8 @@ pub struct Limits {
     pub backoff_most: Duration,
     /// Bytes that wait for one node. The oldest packets are dropped to stay below.
     pub queue_bytes: usize,
+    /// Publishers stop waiting for a node that has acknowledged no message for so long.
+    pub stall_timeout: Duration,
     /// Connections that are not authenticated yet.
     pub unauthenticated: usize,
 }
@@ -53,6 +55,7 @@ impl Default for Limits {
             backoff_least: Duration::from_millis(50),
             backoff_most: Duration::from_secs(2),
             queue_bytes: 32 << 20,
+            stall_timeout: Duration::from_secs(3),
             unauthenticated: 64,
         }
     }
@@ -86,9 +89,9 @@ struct Registry {
 }
 
 impl Registry {
-    fn add(&mut self, node: NodeId, queue_bytes: usize) -> Arc<Peer> {
+    fn add(&mut self, node: NodeId, limits: &Limits) -> Arc<Peer> {
         let peer = self.peers.entry(node);
-        Arc::clone(peer.or_insert_with(|| Peer::new(node, queue_bytes)))
+        Arc::clone(peer.or_insert_with(|| Peer::new(node, limits)))
     }
 
     fn sweep(&mut self) {
@@ -155,7 +158,7 @@ impl Shared {
         if registry.is_closed {
             return None;
         }
-        let peer = registry.add(node, self.limits.queue_bytes);
+        let peer = registry.add(node, &self.limits);
         let known = with(&peer);
         Some((peer, known))
     }
@@ -183,7 +186,7 @@ impl Shared {
             if node == self.identity.node {
                 continue;
             }
-            let peer = registry.add(node, self.limits.queue_bytes);
+            let peer = registry.add(node, &self.limits);
             peer.set_mapped(Some(member.address.clone()));
             self.keep_sending(&peer);
         }

@@ -2,6 +2,7 @@
 
 mod admit;
 mod blocking;
+mod exec;
 mod own;
 mod scripts;
 mod transaction;
@@ -31,7 +32,7 @@ use super::watch::{Round, Stopwatch, Which};
 use crate::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
 use crate::stream::Stream;
 
-use transaction::Part;
+use exec::Pending;
 use wire::{SEND_BYTES, Wire};
 
 pub use transaction::Multi;
@@ -97,12 +98,8 @@ enum Slot {
     Known(Reply),
     /// This reply to a RESTORE, unless the next one of the batch says that its key is there.
     Unless(Option<Which>, Reply),
-    /// The next reply of the batch, which is EXEC's, and what it consists of.
-    Transaction {
-        parts: Vec<Part>,
-        /// The database to go back to if a transaction with a SELECT in it is not run.
-        selected_before: Option<u8>,
-    },
+    /// The next reply of the batch, which is EXEC's.
+    Transaction(Pending),
 }
 
 impl<B: Backend> Connection<B> {
@@ -452,7 +449,7 @@ impl<B: Backend> Connection<B> {
             streams: true,
             ..self.client.cluster_session.consistency
         };
-        let replies = self.backend.execute(batch, how).await;
+        let mut replies = self.backend.execute(batch, how).await;
         if let Some(limit) = limit {
             let took = watch.elapsed();
             if took >= limit {
@@ -464,6 +461,11 @@ impl<B: Backend> Connection<B> {
             }
         }
         debug_assert_eq!(replies.len(), count, "one reply a command");
+        let has_effects = |slot: &Slot| matches!(slot, Slot::Script(..) | Slot::Transaction(_));
+        if self.slots.iter().any(has_effects) {
+            // Boxed, so that a connection's task is no larger for it.
+            Box::pin(self.release_effects(&mut replies)).await;
+        }
         let protocol = self.client.protocol;
         let mut replies = replies.into_iter();
         for slot in self.slots.drain(..) {
@@ -471,9 +473,6 @@ impl<B: Backend> Connection<B> {
                 Slot::Known(reply) => reply,
                 Slot::Batch(which) | Slot::Script(which, _) => {
                     let reply = replies.next().unwrap_or(NO_REPLY);
-                    if let Slot::Script(_, invocation) = slot {
-                        invocation.finish(&reply, &self.backend);
-                    }
                     if reply.is_error() {
                         self.shared.note_reply(&reply);
                         self.round.fail(which);
@@ -490,18 +489,10 @@ impl<B: Backend> Connection<B> {
                     self.round.fail(which);
                     reply
                 }
-                Slot::Transaction {
-                    parts,
-                    selected_before,
-                } => {
+                Slot::Transaction(_) => {
                     let reply = replies.next().unwrap_or(NO_REPLY);
                     self.shared.note_reply(&reply);
-                    if let Some(database) = selected_before
-                        && !matches!(reply, Reply::Array(_))
-                    {
-                        self.client.select(database);
-                    }
-                    transaction::join(parts, reply, &mut self.round, &self.shared, &self.backend)
+                    reply
                 }
             };
             match reply {

@@ -179,7 +179,7 @@ fn persistence(shared: &Shared, stats: &Stats) -> Lines {
 
 fn totals(shared: &Shared, stats: &Stats) -> Lines {
     let counters = &shared.counters;
-    vec![
+    let mut lines = vec![
         (
             "total_connections_received",
             counters.connections.load(Relaxed).to_string(),
@@ -234,7 +234,10 @@ fn totals(shared: &Shared, stats: &Stats) -> Lines {
         ("latest_fork_usec", "0".into()),
         ("keyspace_hits", stats.hits.to_string()),
         ("keyspace_misses", stats.misses.to_string()),
-    ]
+    ];
+    let disconnections = shared.clients.disconnections();
+    lines.extend(disconnections.map(|counter| (counter.name, counter.value.to_string())));
+    lines
 }
 
 /// Masters alone are announced: a client that reads this finds no replicas to turn to.
@@ -414,7 +417,8 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         stats.read_only.is_some().into(),
     );
     let membership = cluster.map(Figures::metrics).unwrap_or_default();
-    for more in stats.more.iter().chain(&membership) {
+    let disconnections = shared.clients.disconnections();
+    for more in stats.more.iter().chain(&membership).chain(&disconnections) {
         figure(more.name, more.help, more.is_counter, more.value);
     }
     page

@@ -23,14 +23,15 @@ use super::failure::Failure;
 use super::info::human;
 use super::joining;
 use super::last_map::{LastMap, Wire};
-use super::live::Setting;
 use super::messages::KeyEvents;
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
 use super::store::{stats_of, store_options};
 use super::{standing, surroundings};
-use crate::bus::{Bus, BusConfig, LinkState, PORT_OFFSET, Published, Secret, Tls, without_any};
+use crate::bus::{
+    Backlog, Bus, BusConfig, LinkState, PORT_OFFSET, Published, Secret, Tls, without_any,
+};
 use crate::{FileStorage, NativeRuntime};
 
 /// Hashing a longer key twice takes more time than its prefetch saves.
@@ -313,13 +314,7 @@ impl Backend for Member {
         if shared.key_events.set(events).is_err() {
             tracing::error!("a server was given two nodes: changes of keys are told of the first");
         }
-        let clients = Arc::downgrade(shared);
-        self.bus.on_published(move |published| {
-            if let Some(shared) = clients.upgrade() {
-                let most = shared.live.size(Setting::PubSubBufferLimit);
-                shared.channels.deliver(&published, most);
-            }
-        });
+        super::messages::receive_from(&self.bus, shared);
     }
 
     async fn stats(&self) -> Stats {
@@ -386,6 +381,11 @@ impl Backend for Member {
                 "bus_refused",
                 "Connections that the bus has refused or cut: the log says why.",
                 refused,
+            ),
+            counter(
+                "bus_dropped_messages",
+                "Published messages that were dropped because a node was stalled or unreachable.",
+                self.bus.dropped_messages(),
             ),
             counter(
                 "snapshots_sent",
@@ -499,7 +499,7 @@ impl Cluster for Member {
         self.driver.propose(proposal).await
     }
 
-    fn publish(&self, published: &Published) -> bool {
+    fn publish(&self, published: &Published) -> Backlog {
         self.bus.publish(published)
     }
 

@@ -14,7 +14,7 @@ use super::cluster::{ClusterSession, Reached};
 use super::connection::Multi;
 use super::databases;
 use super::live::Setting;
-use super::messages::Subscriptions;
+use super::messages::{self, Subscriptions};
 use super::shared::{Shared, unix_time_us};
 use super::tracking::Tracking;
 use super::{clients, lolwut};
@@ -76,8 +76,10 @@ pub enum Answer {
     Script,
     /// Answers MEMORY.
     Memory,
-    /// Answers about messages.
-    Messages,
+    /// Changes subscriptions.
+    Subscriptions,
+    /// Publishes a message.
+    Publish,
     /// Sends every command from now on.
     Monitor,
     /// Sends nothing.
@@ -212,15 +214,14 @@ impl Client {
             Session::Config => return Answer::Settings,
             Session::Memory => return Answer::Memory,
             Session::Monitor => return Answer::Monitor,
-            Session::Publish
-            | Session::PubSub
-            | Session::Subscribe
+            Session::Publish | Session::SPublish => return Answer::Publish,
+            Session::PubSub => messages::tell(words, &shared.channels),
+            Session::Subscribe
             | Session::PSubscribe
             | Session::Unsubscribe
-            | Session::SPublish
             | Session::SSubscribe
             | Session::SUnsubscribe
-            | Session::PUnsubscribe => return Answer::Messages,
+            | Session::PUnsubscribe => return Answer::Subscriptions,
             Session::Eval => return Answer::Eval,
             Session::Function => return Answer::Function,
             Session::Script => return Answer::Script,

@@ -21,6 +21,7 @@ mod settings;
 mod siege;
 mod startup;
 mod tracking;
+mod transactions;
 mod trial;
 mod users;
 mod watching;

@@ -1,8 +1,8 @@
 //! Messages and keyspace events.
 
-use trilith_tests::{ClusterOptions, ServerOptions};
+use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
 
-use super::trial::{Trial, await_that, converse, hear, say};
+use super::trial::{Trial, await_that, converse, hear, pipe, say};
 
 #[test]
 fn subscribers_hear_what_is_published_in_either_protocol() {
@@ -83,6 +83,73 @@ fn messages_reach_the_subscribers_of_every_node() {
         let message = super::trial::shown(subscriber.receive().unwrap());
         assert_eq!(message, format!("[message news {node}]"));
     }
+    // These share the cluster, which takes long to start.
+    a_refused_transaction_publishes_nothing(&cluster);
+    a_burst_arrives_whole(&cluster);
+    subscribers_of_a_stalled_node_are_disconnected(&cluster);
+}
+
+fn a_refused_transaction_publishes_nothing(cluster: &Cluster) {
+    let (mut client, mut subscriber) = (cluster.connect(0).unwrap(), cluster.connect(1).unwrap());
+    say(&mut subscriber, "SUBSCRIBE c");
+    let lines = ["MULTI", "SET a 1", "SET b 1", "PUBLISH c refused", "EXEC"];
+    assert!(pipe(&mut client, &lines, 5)[4].starts_with("CROSSSLOT"));
+    say(&mut client, "PUBLISH c end");
+    assert_eq!(hear(&mut subscriber), "[message c end]");
+}
+
+/// Messages that add up to more than a node queues for another, and to less than `pubsub-buffer-limit`.
+const BURST: usize = 200;
+
+/// A transaction that publishes a burst on `feed`, each message beginning with its number.
+fn burst() -> Vec<Vec<String>> {
+    let text = |number| format!("{number}{}", "x".repeat(100_000));
+    let publish = |number| vec!["PUBLISH".into(), "feed".into(), text(number)];
+    let mut commands = vec![vec!["MULTI".into()]];
+    commands.extend((0..BURST).map(publish));
+    commands.push(vec!["EXEC".into()]);
+    commands
+}
+
+fn a_burst_arrives_whole(cluster: &Cluster) {
+    let (mut client, mut subscriber) = (cluster.connect(0).unwrap(), cluster.connect(1).unwrap());
+    say(&mut subscriber, "SUBSCRIBE feed");
+    let script = "for n = 0, ARGV[1] - 1 do redis.call('publish', 'feed', n .. ('x'):rep(1e5)) end";
+    let script = ["EVAL", script, "0", &BURST.to_string()].map(String::from);
+    for commands in [burst(), vec![script.into()]] {
+        let reply = client.pipeline(&commands).unwrap().pop().unwrap();
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+        for number in 0..BURST {
+            let start = format!("[message feed {number}x");
+            assert!(hear(&mut subscriber).starts_with(&start), "{number}");
+        }
+    }
+    assert!(say(&mut client, "INFO").contains("bus_dropped_messages:0\r\n"));
+}
+
+fn subscribers_of_a_stalled_node_are_disconnected(cluster: &Cluster) {
+    let subscribe = |line| {
+        let mut subscriber = cluster.connect(2).unwrap();
+        say(&mut subscriber, line);
+        subscriber
+    };
+    let affected = ["SUBSCRIBE feed", "PSUBSCRIBE f*"].map(subscribe);
+    let mut spared = ["SUBSCRIBE other", "SSUBSCRIBE feed"].map(subscribe);
+    let mut client = cluster.connect(0).unwrap();
+    cluster.pause(2).unwrap();
+    client.pipeline(&burst()).unwrap();
+    assert!(!say(&mut client, "INFO").contains("bus_dropped_messages:0\r\n"));
+    cluster.resume(2).unwrap();
+    let mut observer = cluster.connect(2).unwrap();
+    await_that("two disconnections", || {
+        say(&mut observer, "INFO stats").contains("pubsub_gap_disconnections:2\r\n")
+    });
+    for mut subscriber in affected {
+        while subscriber.receive().is_ok() {}
+    }
+    pipe(&mut client, &["PUBLISH other m", "SPUBLISH feed m"], 2);
+    assert_eq!(hear(&mut spared[0]), "[message other m]");
+    assert_eq!(hear(&mut spared[1]), "[smessage feed m]");
 }
 
 #[test]

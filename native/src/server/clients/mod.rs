@@ -13,11 +13,13 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::Seq
 
 use parking_lot::Mutex;
 
+use super::Figure;
+
 pub use command::{BAD_NAME, answer, is_name};
 pub use entry::{Doing, Entry, Facts, Origin, Tracks};
 use kill::kill;
 use list::list;
-pub use outbox::Push;
+pub use outbox::{Loss, Push};
 pub use pause::Pauses;
 
 /// A connection that has asked for nothing for so long gives its buffers back.
@@ -34,6 +36,8 @@ pub struct Clients {
     buffered: AtomicUsize,
     /// The clients that have sent MONITOR.
     monitors: Mutex<Vec<Arc<Entry>>>,
+    /// Connections that were ended for each kind of [`Loss`].
+    losses: [AtomicU64; 2],
     /// CLIENT PAUSE.
     pub pauses: Pauses,
 }
@@ -52,6 +56,31 @@ impl Clients {
         self.entries.lock().remove(&entry.id);
         self.buffered.fetch_sub(entry.buffered(), SeqCst);
         self.stop_monitoring(entry);
+        if let Some(loss) = entry.outbox.loss() {
+            self.losses[loss as usize].fetch_add(1, Relaxed);
+        }
+    }
+
+    /// How many connections were ended because they had missed messages, for INFO and the metrics.
+    pub fn disconnections(&self) -> [Figure; 2] {
+        let counter = |loss: Loss, name, help| Figure {
+            name,
+            help,
+            is_counter: true,
+            value: self.losses[loss as usize].load(Relaxed),
+        };
+        [
+            counter(
+                Loss::Overflow,
+                "client_output_buffer_limit_disconnections",
+                "Clients disconnected because their unread messages exceeded pubsub-buffer-limit.",
+            ),
+            counter(
+                Loss::Gap,
+                "pubsub_gap_disconnections",
+                "Subscribers disconnected because another node dropped messages for them.",
+            ),
+        ]
     }
 
     /// All clients, the oldest first.

@@ -1,6 +1,7 @@
 //! What other tasks have for a connection: messages, and the word to end.
 
 use std::collections::VecDeque;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed, Ordering::SeqCst};
 
 use bytes::Bytes;
@@ -114,9 +115,19 @@ impl Push {
     }
 }
 
+/// Why a client has missed messages, and is disconnected so that it notices.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Loss {
+    /// It did not read them fast enough.
+    Overflow,
+    /// Another node dropped them.
+    Gap,
+}
+
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Outbox {
+    loss: OnceLock<Loss>,
     waiting: Mutex<Waiting>,
     is_waiting: AtomicBool,
     is_cut: AtomicBool,
@@ -148,7 +159,7 @@ impl Outbox {
         self.is_waiting.store(true, SeqCst);
         if is_too_slow {
             tracing::warn!("a client is cut off: it does not read its messages");
-            self.cut();
+            self.cut_for(Loss::Overflow);
         } else {
             self.woken.notify_one();
         }
@@ -189,6 +200,17 @@ impl Outbox {
         self.woken.notify_one();
     }
 
+    /// Ends the connection because it has missed messages.
+    pub fn cut_for(&self, loss: Loss) {
+        self.loss.get_or_init(|| loss);
+        self.cut();
+    }
+
+    /// Why it has missed messages, if it has.
+    pub fn loss(&self) -> Option<Loss> {
+        self.loss.get().copied()
+    }
+
     /// Whether it is to end.
     pub fn is_cut(&self) -> bool {
         self.is_cut.load(Relaxed)
@@ -220,6 +242,7 @@ mod tests {
             outbox.post(push.clone(), 3 * 1064);
         }
         assert!(outbox.is_cut());
+        assert_eq!(outbox.loss(), Some(Loss::Overflow));
         assert_eq!(outbox.take().len(), 0);
     }
 }

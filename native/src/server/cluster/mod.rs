@@ -28,7 +28,7 @@ use trilith::ring::meta::Proposal;
 use trilith::ring::{NodeId, RangeId};
 use trilith::{Error, ErrorKind, Result};
 
-use crate::bus::Published;
+use crate::bus::{Backlog, Published};
 
 pub use answer::answer;
 pub use backup::{Backups, OpenBackup};
@@ -94,8 +94,8 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// `Invalid` if it was refused, `Unknown` if it may yet be made.
     fn propose(&self, proposal: Proposal) -> impl Future<Output = Result<()>> + Send;
 
-    /// Tells other nodes' clients what one has published here. False if it is too long for that.
-    fn publish(&self, published: &Published) -> bool;
+    /// Tells other nodes' clients what one has published here.
+    fn publish(&self, published: &Published) -> Backlog;
 
     /// Begins to hand a range that this node leads over to `to`, or to the fittest node.
     fn hand_over(&self, range: RangeId, to: Option<NodeId>);
@@ -248,7 +248,7 @@ impl Cluster for Infallible {
         match *self {}
     }
 
-    fn publish(&self, _: &Published) -> bool {
+    fn publish(&self, _: &Published) -> Backlog {
         match *self {}
     }
 

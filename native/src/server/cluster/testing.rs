@@ -12,7 +12,7 @@ use trilith::slot::RANGE_COUNT;
 use trilith::{Error, ErrorKind};
 
 use super::{Cluster, ClusterSession, Link, OpenBackup, Trouble, answer};
-use crate::bus::Published;
+use crate::bus::{Backlog, Published};
 use crate::server::volatile::Volatile;
 use crate::server::{Backend, Stats};
 
@@ -226,8 +226,8 @@ impl Cluster for Strings {
         held.outcome.clone()
     }
 
-    fn publish(&self, _: &Published) -> bool {
-        true
+    fn publish(&self, _: &Published) -> Backlog {
+        Backlog::default()
     }
 
     fn hand_over(&self, range: RangeId, to: Option<NodeId>) {

@@ -42,17 +42,10 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
             Answer::Transaction => return self.transact(session, words).await,
-            Answer::Messages => {
+            Answer::Subscriptions => {
                 let out = &mut self.wire.encoder(self.client.protocol);
                 let subscriptions = &mut self.client.subscriptions;
-                messages::answer(
-                    session,
-                    words,
-                    subscriptions,
-                    &self.shared,
-                    &self.backend,
-                    out,
-                );
+                messages::answer(session, words, subscriptions, out);
                 return Ok(());
             }
             Answer::Monitor => {
@@ -113,7 +106,7 @@ impl<B: Backend> Connection<B> {
             Answer::Cluster => {
                 cluster::answer(session, words, &mut self.client.cluster_session, backend).await
             }
-            Answer::Messages => messages::told(session, words, shared, backend)?,
+            Answer::Publish => messages::answer_publish(session, words, shared, backend).await,
             _ => return None,
         })
     }

@@ -9,12 +9,12 @@ use trilith::slot::{range_of_slot, slot_of};
 use super::{Connection, Slot};
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
-use crate::server::scripting::{Caller, Invocation};
+use crate::server::scripting::{Caller, Invocation, Loaded};
 
 impl<B: Backend> Connection<B> {
     /// Takes a script outside of a transaction.
     pub(super) async fn take_script(&mut self, words: &mut [Bytes]) {
-        match self.invoke(words).await {
+        match self.invoke(words, None).await {
             Ok((command, invocation)) => match self.redirect_script(&command) {
                 Some(moved) => self.refuse(moved),
                 None => {
@@ -30,6 +30,7 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn invoke(
         &mut self,
         words: &mut [Bytes],
+        staged: Option<&Arc<Loaded>>,
     ) -> Result<(Command, Arc<Invocation>), Reply> {
         let new = || {
             Arc::new(Caller::new(
@@ -39,8 +40,9 @@ impl<B: Backend> Connection<B> {
             ))
         };
         let caller = Arc::clone(self.caller.get_or_insert_with(new));
-        let invocation =
-            Arc::new(Invocation::new(words, &mut self.client, caller, &self.backend).await?);
+        let invocation = Arc::new(
+            Invocation::new(words, staged, &mut self.client, caller, &self.backend).await?,
+        );
         Ok((Command::script(invocation.clone()), invocation))
     }
 

@@ -2,20 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith::command::table::find;
-use trilith::command::{Command, Parsed, Reply, Session, Transaction, Watched, parse, subcommand};
+use trilith::command::{Command, Parsed, Reply, Session, Watched, parse, subcommand};
 use trilith::slot::{range_of_slot, slot_of};
 
-use super::{Connection, Slot};
+use super::Connection;
+use super::exec::NOT_WITHIN;
 use crate::server::backend::Backend;
 use crate::server::cluster::{self, Cluster, ClusterSession};
-use crate::server::scripting::Invocation;
-use crate::server::session::{Answer, waits_for_replies};
-use crate::server::shared::Shared;
-use crate::server::watch::{Round, Which};
+use crate::server::watch::Which;
 use crate::server::watched_keys::Watch;
 
 /// How much a transaction may hold: it becomes one record of the log.
@@ -25,7 +22,6 @@ const BROKEN: Reply = Reply::error("EXECABORT Transaction discarded because of p
 const TOO_LARGE: Reply = Reply::error(
     "ERR the transaction is too large: the most that one may hold is 256 MiB, its commands taken together",
 );
-const NOT_WITHIN: Reply = Reply::error("ERR Command not allowed inside a transaction");
 
 /// Where a connection stands between WATCH, MULTI and EXEC.
 #[derive(Debug, Default)]
@@ -52,8 +48,9 @@ struct Gathered {
     is_broken: bool,
 }
 
+/// A command since MULTI.
 #[derive(Debug)]
-enum Queued {
+pub(super) enum Queued {
     /// The store runs it.
     Store(Command),
     /// The connection answers it, from its words.
@@ -90,41 +87,6 @@ fn is_known(words: &[Bytes]) -> bool {
     };
     let is_whole = spec.subcommands().next().is_none() || subcommand(words).is_ok();
     spec.accepts(words.len()) && is_whole
-}
-
-/// One command of a transaction that is run.
-pub(super) struct Part {
-    which: Option<Which>,
-    /// Its reply, if the store does not give it.
-    known: Option<Reply>,
-    script: Option<Arc<Invocation>>,
-}
-
-/// The reply to EXEC: what was known before, and in its gaps what the store has answered. What was run is counted.
-pub(super) fn join(
-    parts: Vec<Part>,
-    reply: Reply,
-    round: &mut Round,
-    shared: &Shared,
-    backend: &impl Backend,
-) -> Reply {
-    let Reply::Array(answered) = reply else {
-        return reply;
-    };
-    let mut answered = answered.into_iter();
-    let whole = parts.into_iter().filter_map(|part| {
-        let reply = part.known.or_else(|| answered.next())?;
-        if let Some(script) = part.script {
-            script.finish(&reply, backend);
-        }
-        round.ran(part.which);
-        if reply.is_error() {
-            shared.note_reply(&reply);
-            round.fail(part.which);
-        }
-        Some(reply)
-    });
-    Reply::Array(whole.collect())
 }
 
 impl<B: Backend> Connection<B> {
@@ -304,7 +266,7 @@ impl<B: Backend> Connection<B> {
     async fn exec(&mut self) -> io::Result<()> {
         let denied = self.denied();
         let Multi { watched, gathered } = std::mem::take(&mut self.client.multi);
-        let gathered = gathered.unwrap_or_default();
+        let mut gathered = gathered.unwrap_or_default();
         if gathered.is_broken {
             self.reply(BROKEN);
             return Ok(());
@@ -317,96 +279,15 @@ impl<B: Backend> Connection<B> {
                 return Ok(());
             }
         }
-        let database = self.client.database();
-        let (commands, parts) = self.prepare(gathered.commands, denied).await?;
-        if watched.is_empty() && commands.is_empty() {
-            let reply = join(
-                parts,
-                Reply::Array(Vec::new()),
-                &mut self.round,
-                &self.shared,
-                &self.backend,
-            );
-            self.reply(reply);
-            return Ok(());
+        for (place, reply) in denied {
+            gathered.commands[place].1 = Queued::Known(reply);
         }
-        self.track(&commands);
         let watched = watched.into_iter().map(|seen| Watched {
             database: seen.watch.database(),
             key: seen.watch.key().clone(),
             seen: seen.mark,
         });
-        let selected_before = (database != self.client.database()).then_some(database);
-        let transaction = Transaction::new(watched.collect(), commands);
-        let command = Command::Exec(Box::new(transaction));
-        if parts.iter().any(|part| part.script.is_some())
-            && let Some(moved) = self.redirect_script(&command)
-        {
-            self.client.select(database);
-            self.reply(moved);
-            return Ok(());
-        }
-        self.push(
-            command,
-            Slot::Transaction {
-                parts,
-                selected_before,
-            },
-        );
-        if selected_before.is_some() {
-            // The database of the next command depends on whether the transaction is run.
-            self.finish_batch().await?;
-        }
-        Ok(())
-    }
-
-    /// Answers what the connection answers itself, in order, and returns the commands for the store and all parts.
-    async fn prepare(
-        &mut self,
-        queued: Vec<(Option<Which>, Queued)>,
-        mut denied: BTreeMap<usize, Reply>,
-    ) -> io::Result<(Vec<Command>, Vec<Part>)> {
-        let mut commands = Vec::with_capacity(queued.len());
-        let mut parts = Vec::with_capacity(queued.len());
-        for (place, (which, queued)) in queued.into_iter().enumerate() {
-            let (mut known, mut script) = (None, None);
-            match denied.remove(&place).map_or(queued, Queued::Known) {
-                Queued::Store(command) => {
-                    commands.push(command.in_database(self.client.database()))
-                }
-                Queued::Own(Session::Eval, mut words) => match self.invoke(&mut words).await {
-                    Ok((command, invocation)) => {
-                        commands.push(command);
-                        script = Some(invocation);
-                    }
-                    Err(reply) => known = Some(reply),
-                },
-                Queued::Own(session, mut words) => {
-                    known = Some(self.answer_within(session, &mut words).await?)
-                }
-                Queued::Known(reply) => known = Some(reply),
-            }
-            parts.push(Part {
-                which,
-                known,
-                script,
-            });
-        }
-        Ok((commands, parts))
-    }
-
-    /// The reply to a command of the connection's own that is part of a transaction.
-    async fn answer_within(&mut self, session: Session, words: &mut [Bytes]) -> io::Result<Reply> {
-        if waits_for_replies(session) {
-            self.finish_batch().await?;
-        }
-        Ok(match self.client.answer(session, words, &self.shared) {
-            // What was watched is forgotten by then.
-            Answer::Transaction => Reply::OK,
-            asked => {
-                let reply = self.reply_to(asked, session, words).await;
-                reply.unwrap_or(NOT_WITHIN)
-            }
-        })
+        self.run_transaction(watched.collect(), gathered.commands)
+            .await
     }
 }

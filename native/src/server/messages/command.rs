@@ -4,11 +4,14 @@ use bytes::Bytes;
 use trilith::command::{Encoder, Reply, Session, pattern, subcommand};
 
 use super::{Channels, Subscriptions, Topic};
-use crate::bus::Published;
+use crate::bus::{Backlog, Published};
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
+
+const TOO_LONG: Reply =
+    Reply::error("ERR the message is too long for other nodes: 16 MB are the most");
 
 /// The commands that change subscriptions: the name, what they are about, and whether they add one.
 const CHANGES: [(Session, &str, Topic, bool); 6] = [
@@ -39,19 +42,14 @@ pub fn confirms(words: &[Bytes]) -> bool {
     CHANGES.iter().any(|(_, name, ..)| is(name))
 }
 
-/// Answers a command about messages; `words` are all of it. Subscriptions are answered one by one.
-pub fn answer<B: Backend>(
+/// Answers a command that changes subscriptions, with one confirmation for each; `words` are all of it.
+pub fn answer(
     session: Session,
     words: &[Bytes],
     subscriptions: &mut Subscriptions,
-    shared: &Shared,
-    backend: &B,
     out: &mut Encoder<'_>,
 ) {
     let Some(&(_, what, topic, adds)) = CHANGES.iter().find(|(known, ..)| *known == session) else {
-        if let Some(reply) = told(session, words, shared, backend) {
-            out.reply(&reply);
-        }
         return;
     };
     let names = match &words[1..] {
@@ -71,45 +69,48 @@ pub fn answer<B: Backend>(
     }
 }
 
-/// The reply to a command about messages that has one: any but those about subscriptions.
-pub fn told<B: Backend>(
+/// Answers PUBLISH and SPUBLISH, once the other nodes are ready for more.
+pub async fn answer_publish<B: Backend>(
     session: Session,
     words: &[Bytes],
     shared: &Shared,
     backend: &B,
-) -> Option<Reply> {
-    match session {
-        Session::Publish | Session::SPublish => {
-            Some(publish(&published(session, words), shared, backend))
-        }
-        Session::PubSub => Some(tell(words, &shared.channels)),
-        _ => None,
-    }
+) -> Reply {
+    let (receivers, backlog) = match published(session, words) {
+        Ok(published) => publish(&published, shared, backend),
+        Err(reply) => return reply,
+    };
+    backlog.wait().await;
+    number(receivers)
 }
 
 fn number(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// The message in the words of PUBLISH or SPUBLISH.
-pub fn published(session: Session, words: &[Bytes]) -> Published {
+/// The message in the words of PUBLISH or SPUBLISH, unless it is too long.
+pub fn published(session: Session, words: &[Bytes]) -> Result<Published, Reply> {
+    if words[1].len() + words[2].len() > Published::MAX_BYTES {
+        return Err(TOO_LONG);
+    }
     // What waits for slow clients must not hold on to the whole of what this one has sent.
-    Published {
+    Ok(Published {
         channel: Bytes::copy_from_slice(&words[1]),
         message: Bytes::copy_from_slice(&words[2]),
         is_shard: session == Session::SPublish,
-    }
+    })
 }
 
-/// Sends a message to the subscribers on all nodes, and answers how many there are on this one.
-pub fn publish<B: Backend>(published: &Published, shared: &Shared, backend: &B) -> Reply {
-    if let Some(cluster) = backend.cluster()
-        && !cluster.publish(published)
-    {
-        return Reply::error("ERR the message is too long for other nodes: 16 MB are the most");
-    }
+/// Sends a message to the subscribers on all nodes. Returns how many there are on this one, and what to wait for.
+pub fn publish<B: Backend>(
+    published: &Published,
+    shared: &Shared,
+    backend: &B,
+) -> (usize, Backlog) {
+    let backlog = backend.cluster().map(|cluster| cluster.publish(published));
     let most = shared.live.size(Setting::PubSubBufferLimit);
-    number(shared.channels.deliver(published, most))
+    let receivers = shared.channels.deliver(published, most);
+    (receivers, backlog.unwrap_or_default())
 }
 
 /// Answers PUBSUB.

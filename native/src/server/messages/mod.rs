@@ -1,11 +1,12 @@
 //! Messages: which clients are subscribed to what, and what is published.
 //!
-//! Subscribers are a node's own. What a client publishes goes to all nodes by the bus, at most once and without a
-//! confirmation, as Redis has it; what happens to keys is told on the node that leads their range. Shard
+//! Subscribers are a node's own. What a client publishes goes to all nodes by the bus, at most once; a subscriber
+//! that misses a message is disconnected. What happens to keys is told on the node that leads their range. Shard
 //! channels go the same way, so a subscription holds on any node, whichever leads the channel's slot.
 
 mod command;
 mod events;
+mod remote;
 mod subscriptions;
 
 use std::collections::BTreeMap;
@@ -18,8 +19,11 @@ use trilith::command::pattern;
 use super::clients::{Entry, Push};
 use crate::bus::Published;
 
-pub use command::{answer, confirms, is_allowed_while_subscribed, publish, published, tell, told};
+pub use command::{
+    answer, answer_publish, confirms, is_allowed_while_subscribed, publish, published, tell,
+};
 pub use events::KeyEvents;
+pub use remote::receive_from;
 pub use subscriptions::Subscriptions;
 
 /// Subscribers of something, by their numbers.

@@ -1,8 +1,10 @@
 //! The commands SCRIPT and FUNCTION.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use trilith::archive::rdb::{NotRestored, dump_libraries, read_libraries};
-use trilith::command::{Reply, pattern, subcommand};
+use trilith::command::{Reply, Session, pattern, subcommand};
 
 use super::cache::SentBy;
 use super::libraries::{self, Loaded, Removes};
@@ -64,35 +66,15 @@ pub async fn answer_function(
 ) -> Result<Reply, Reply> {
     let row = subcommand(words)?;
     let libraries = &scripts.libraries;
+    if let Some((removes, added)) = change_of(row.name, &words[2..]).await? {
+        let changed = libraries.change(removes, &added, backend).await;
+        return match row.name {
+            "load" => changed.map(|()| Reply::text(added[0].name())),
+            "restore" => changed.map(|()| Reply::OK).map_err(unquoted),
+            _ => changed.map(|()| Reply::OK),
+        };
+    }
     Ok(match (row.name, &words[2..]) {
-        ("load", [options @ .., code]) => {
-            let removes = load_policy(options)?;
-            let added = libraries::load(vec![code.clone()]).await?;
-            libraries.change(removes, &added, backend).await?;
-            Reply::text(added[0].name())
-        }
-        ("restore", [payload, policy @ ..]) if policy.len() <= 1 => {
-            let removes = restore_policy(policy.first())?;
-            let codes = read_libraries(payload).map_err(|error| match error {
-                NotRestored::Damaged => failed("DUMP payload version or checksum are wrong"),
-                _ => failed("given type is not a function"),
-            })?;
-            libraries
-                .change(removes, &libraries::load(codes).await?, backend)
-                .await
-                .map_err(unquoted)?;
-            Reply::OK
-        }
-        ("delete", [name]) => {
-            libraries
-                .change(Removes::One(&String::from_utf8_lossy(name)), &[], backend)
-                .await?;
-            Reply::OK
-        }
-        ("flush", how) if is_flush_mode(how) => {
-            libraries.change(Removes::All, &[], backend).await?;
-            Reply::OK
-        }
         ("flush", [_]) => failed("FUNCTION FLUSH only supports SYNC|ASYNC option"),
         ("dump", _) => {
             Reply::Bulk(dump_libraries(libraries.current(backend).await.codes.values()).into())
@@ -105,6 +87,62 @@ pub async fn answer_function(
             "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
         )),
     })
+}
+
+/// What a subcommand of FUNCTION removes and adds; `None` if it changes nothing.
+async fn change_of<'a>(
+    name: &str,
+    arguments: &'a [Bytes],
+) -> Result<Option<(Removes<'a>, Vec<Library>)>, Reply> {
+    Ok(Some(match (name, arguments) {
+        ("load", [options @ .., code]) => {
+            let removes = load_policy(options)?;
+            (removes, libraries::load(vec![code.clone()]).await?)
+        }
+        ("restore", [payload, policy @ ..]) if policy.len() <= 1 => {
+            let removes = restore_policy(policy.first())?;
+            let codes = read_libraries(payload).map_err(|error| match error {
+                NotRestored::Damaged => failed("DUMP payload version or checksum are wrong"),
+                _ => failed("given type is not a function"),
+            })?;
+            (removes, libraries::load(codes).await?)
+        }
+        // No library has an empty name.
+        ("delete", [name]) => (
+            Removes::One(str::from_utf8(name).unwrap_or_default()),
+            Vec::new(),
+        ),
+        ("flush", how) if is_flush_mode(how) => (Removes::All, Vec::new()),
+        _ => return Ok(None),
+    }))
+}
+
+/// Lets the later scripts of a transaction use what a queued SCRIPT or FUNCTION command defines. The command itself runs
+/// after the commit, and reports any error then.
+pub async fn stage(
+    session: Session,
+    words: &[Bytes],
+    staged: &mut Option<Arc<Loaded>>,
+    scripts: &Scripts,
+    backend: &impl Backend,
+) {
+    let Ok(row) = subcommand(words) else {
+        return;
+    };
+    if let (Session::Script, "load", [_, _, body]) = (session, row.name, words) {
+        // This only fills the cache, as an EVAL in the transaction would.
+        let _reported_later = scripts.cache.load(body, SentBy::Load).await;
+    } else if session == Session::Function
+        && let Ok(Some((removes, added))) = change_of(row.name, &words[2..]).await
+    {
+        let before = match staged {
+            Some(staged) => Arc::clone(staged),
+            None => scripts.libraries.current(backend).await,
+        };
+        if let Ok(after) = before.preview(removes, &added).await {
+            *staged = Some(Arc::new(after));
+        }
+    }
 }
 
 /// Redis quotes a library's name in the errors of LOAD, and not in those of RESTORE.

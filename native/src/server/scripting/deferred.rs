@@ -3,7 +3,7 @@
 use trilith::command::Reply;
 
 use super::Caller;
-use crate::bus::Published;
+use crate::bus::{Backlog, Published};
 use crate::script::Stopped;
 use crate::server::backend::Backend;
 use crate::server::live::Setting;
@@ -50,17 +50,16 @@ impl Deferred {
     }
 
     /// Carries the effects out, if the script's reply shows that the run counts.
-    pub(super) fn release(self, reply: &Reply, caller: &Caller, backend: &impl Backend) {
+    pub(super) fn release(self, reply: &Reply, caller: &Caller, backend: &impl Backend) -> Backlog {
+        let mut backlog = Backlog::default();
         if reply.is_error() && self.own_error.as_ref() != Some(reply) {
-            return;
+            return backlog;
         }
         let Caller { shared, entry, .. } = caller;
         for effect in self.effects {
             match effect {
                 Effect::Publish(published) => {
-                    if let Reply::Error(error) = messages::publish(&published, shared, backend) {
-                        tracing::warn!(%error, "a script's message is not published");
-                    }
+                    (_, backlog) = messages::publish(&published, shared, backend);
                 }
                 Effect::Log(0 | 1, text) => tracing::debug!(text, "a script logs"),
                 Effect::Log(2, text) => tracing::info!(text, "a script logs"),
@@ -75,5 +74,6 @@ impl Deferred {
                 }
             }
         }
+        backlog
     }
 }

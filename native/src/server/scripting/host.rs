@@ -157,7 +157,10 @@ impl ScriptHost<'_, '_, '_> {
                 Err(reply) => reply,
             },
             (Session::Publish | Session::SPublish, _) => {
-                let published = messages::published(session, words);
+                let published = match messages::published(session, words) {
+                    Ok(published) => published,
+                    Err(reply) => return Ok(reply),
+                };
                 let receivers = channels.receivers(&published);
                 self.deferred
                     .push(Effect::Publish(published), self.memory_bytes)?;

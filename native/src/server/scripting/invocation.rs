@@ -16,7 +16,9 @@ use super::cache::SentBy;
 use super::deferred::Deferred;
 use super::failed;
 use super::host::ScriptHost;
+use super::libraries::Loaded;
 use super::running::{Kind, Listed, Run, duration};
+use crate::bus::Backlog;
 use crate::script::{Flags, Library, Limits, Program, Stopped};
 use crate::server::access::Pass;
 use crate::server::attention::Cause;
@@ -85,6 +87,7 @@ impl Code {
     /// What a command runs, and its number of keys. Errors come in Redis's order.
     async fn of(
         words: &[Bytes],
+        staged: Option<&Arc<Loaded>>,
         shared: &Shared,
         backend: &impl Backend,
     ) -> Result<(Self, usize), Reply> {
@@ -95,7 +98,10 @@ impl Code {
         };
         let scripts = &shared.scripts;
         if is(b"fcall") {
-            let function = scripts.libraries.current(backend).await.function(&words[1]);
+            let function = match staged {
+                Some(staged) => staged.function(&words[1]),
+                None => scripts.libraries.current(backend).await.function(&words[1]),
+            };
             let (library, index) = function.ok_or(Reply::error("ERR Function not found"))?;
             let keys = key_count(words, Reply::error("ERR Bad number of keys provided"))?;
             return Ok((Self::Function(library, index), keys));
@@ -160,14 +166,15 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// Takes the words of EVAL, EVALSHA, FCALL or a read-only form of these.
+    /// Takes the words of EVAL, EVALSHA, FCALL or a read-only form of these. `staged` replaces the node's libraries.
     pub async fn new(
         words: &mut [Bytes],
+        staged: Option<&Arc<Loaded>>,
         client: &mut Client,
         caller: Arc<Caller>,
         backend: &impl Backend,
     ) -> Result<Self, Reply> {
-        let (code, key_count) = Code::of(words, &caller.shared, backend).await?;
+        let (code, key_count) = Code::of(words, staged, &caller.shared, backend).await?;
         let flags = code.flags();
         let asks_read_only = words[0]
             .last_chunk::<3>()
@@ -201,9 +208,9 @@ impl Invocation {
     }
 
     /// Does what the script has left to do outside the store, now that it has this reply.
-    pub fn finish(&self, reply: &Reply, backend: &impl Backend) {
+    pub fn finish(&self, reply: &Reply, backend: &impl Backend) -> Backlog {
         let deferred = std::mem::take(&mut *self.deferred.lock());
-        deferred.release(reply, &self.caller, backend);
+        deferred.release(reply, &self.caller, backend)
     }
 
     fn run_within(

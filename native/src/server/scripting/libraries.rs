@@ -110,6 +110,16 @@ impl Loaded {
         self.functions.get(&name.to_ascii_lowercase()).cloned()
     }
 
+    /// The libraries as they would be after a change, which is not made.
+    pub(super) async fn preview(
+        self: Arc<Self>,
+        removes: Removes<'_>,
+        added: &[Library],
+    ) -> Result<Self, Reply> {
+        let codes = self.edited(removes, added)?;
+        off_thread(move || Ok(self.reload(self.version, codes))).await
+    }
+
     fn is_current(&self, version: u64) -> bool {
         self.version >= version && self.retry_at.is_none_or(|at| Instant::now() < at)
     }

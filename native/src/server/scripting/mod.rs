@@ -13,8 +13,9 @@ mod running;
 
 use trilith::command::Reply;
 
-pub use command::{answer_function, answer_script};
+pub use command::{answer_function, answer_script, stage};
 pub use invocation::{Caller, Invocation};
+pub use libraries::Loaded;
 
 /// What the scripts of all connections share.
 #[derive(Debug, Default)]

@@ -15,9 +15,12 @@ use trilith::command::Command;
 use trilith::ring::RangeId;
 use trilith::slot::{range_of_slot, slot_of};
 
+use super::clients::Tracks;
+use super::session::Client;
+
 pub use command::{caching, info, redirect, switch};
 pub use keys::TrackedKeys;
-use listener::Listener;
+use listener::{How, Listener};
 
 /// Which of the keys that a client reads it hears of.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +36,7 @@ enum Mode {
 }
 
 /// One client's tracking, until it is dropped.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Tracking {
     listener: Arc<Listener>,
     mode: Mode,
@@ -68,5 +71,31 @@ impl Tracking {
                 self.listener.forget(range, key, most);
             }
         }
+    }
+}
+
+/// A client's tracking as it was before a transaction, to be restored if that does not commit.
+pub struct Saved {
+    tracking: Option<(Tracking, How)>,
+    tracks: Option<Tracks>,
+}
+
+impl Saved {
+    /// Saves it. The keys that the client has read stay tracked until this is dropped.
+    pub fn of(client: &Client) -> Self {
+        let save = |tracking: &Tracking| (tracking.clone(), tracking.listener.how());
+        Self {
+            tracking: client.tracking.as_ref().map(save),
+            tracks: client.entry.facts().tracks,
+        }
+    }
+
+    /// Undoes all changes since.
+    pub fn restore(self, client: &mut Client) {
+        client.tracking = self.tracking.map(|(tracking, how)| {
+            tracking.listener.set(how);
+            tracking
+        });
+        client.entry.change(|facts| facts.tracks = self.tracks);
     }
 }
