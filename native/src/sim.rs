@@ -75,8 +75,8 @@ pub struct SimArgs {
     pub warm: bool,
 
     /// What goes wrong: `all`, `none`, or a list of loss delay duplicate reorder clog one-way partition pause
-    /// crash power bit-rot eio enospc slow-disk clock-jump clock-skew clock-step disk-swap members. What lies outside
-    /// the promise of N, W and R is left out.
+    /// crash power bit-rot eio enospc slow-disk clock-jump clock-skew clock-step disk-swap members starve. What lies
+    /// outside the promise of N, W and R is left out.
     #[arg(long, default_value = "all", value_name = "LIST")]
     pub faults: String,
 

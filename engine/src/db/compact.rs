@@ -123,12 +123,15 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
     }
 
-    /// Above this number, tables of ranges may still come that have older numbers than tables which are there.
+    /// Above this number, tables may still come that have older numbers than tables which are there: those of ranges,
+    /// and those of memtables that a range has overtaken while they wait to be flushed.
     fn complete_upto(&self) -> u64 {
         // In this order: a memtable that is frozen in between makes more complete, not less.
         let below_active = self.tree.complete_upto.load(Acquire);
         let reserved = self.ranges.table.lock().replacing_since();
-        reserved.map_or(below_active, |seq| below_active.min(seq - 1))
+        let unflushed = self.tree.frozen.lock().front().map(|frozen| frozen.seq);
+        let limits = [reserved.map(|seq| seq - 1), unflushed];
+        limits.into_iter().flatten().fold(below_active, u64::min)
     }
 
     /// What keeps flushes or compactions from ever ending, if anything does.

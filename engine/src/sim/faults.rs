@@ -48,6 +48,8 @@ pub enum FaultKind {
     DiskSwap,
     /// Members, leaders or quorums change.
     Members,
+    /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
+    Starve,
 }
 
 impl FaultKind {
@@ -73,6 +75,7 @@ impl FaultKind {
         Self::ClockStep,
         Self::DiskSwap,
         Self::Members,
+        Self::Starve,
     ];
 
     /// Its stable name.
@@ -98,6 +101,7 @@ impl FaultKind {
             Self::ClockStep => "clock-step",
             Self::DiskSwap => "disk-swap",
             Self::Members => "members",
+            Self::Starve => "starve",
         }
     }
 
@@ -111,6 +115,8 @@ impl FaultKind {
             Self::Enospc | Self::SlowDisk => 1_200,
             Self::ClockJump | Self::ClockSkew | Self::ClockStep => 3_000,
             Self::BitRot | Self::StateRot | Self::Members => 100,
+            // Longer than requests to destroy replicas gather.
+            Self::Starve => 5_000,
         }
     }
 

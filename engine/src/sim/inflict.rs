@@ -9,6 +9,7 @@ use super::network::Weather;
 use super::simulation::Simulation;
 use super::steward::leader_of;
 use super::world::Event;
+use crate::Work;
 use crate::command::{home_of, internal_key};
 use crate::db::Sync;
 use crate::random::Random;
@@ -26,6 +27,7 @@ pub(super) enum Undo {
     Disk(usize),
     Drift(usize),
     ClockStep,
+    Starve(usize),
     /// A machine with a damaged disk restarts, so that it reads its files.
     Reread(usize),
     Nothing,
@@ -119,6 +121,14 @@ impl Simulation {
                 })
             }
             FaultKind::Members => self.change_members(random),
+            FaultKind::Starve => {
+                let process = &self.machines[place].process;
+                process.starve(Work::Flush);
+                if random.coin() {
+                    process.starve(Work::Compaction);
+                }
+                Some(Undo::Starve(place))
+            }
         }
     }
 
@@ -140,6 +150,7 @@ impl Simulation {
                 }
             }
             Some(Undo::Disk(place)) => self.mend_disk(place),
+            Some(Undo::Starve(place)) => self.machines[place].unstarve(),
             Some(Undo::Drift(place)) => {
                 self.drifts_ms.remove(&place);
             }
@@ -324,6 +335,7 @@ impl Simulation {
         for place in 0..self.machines.len() {
             self.mend_disk(place);
             let machine = &mut self.machines[place];
+            machine.unstarve();
             machine.skew(-machine.skew_ms);
             if machine.is_paused {
                 machine.resume();

@@ -189,6 +189,12 @@ impl Machine {
         self.receive(backlog);
     }
 
+    /// Runs its background work again.
+    pub(super) fn unstarve(&self) {
+        self.process.unstarve(Work::Flush);
+        self.process.unstarve(Work::Compaction);
+    }
+
     /// Moves the wall clock.
     pub(super) fn skew(&mut self, by_ms: i64) {
         self.skew_ms += by_ms;

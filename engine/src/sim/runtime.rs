@@ -76,6 +76,8 @@ struct State {
     wall_skew_ms: SortedMap<u32, i64>,
     /// Processes whose tasks do not run at present.
     paused: SortedSet<u32>,
+    /// Kinds of work that do not run at present, each in one process.
+    starved: SortedSet<(u32, Work)>,
 }
 
 struct Spawned {
@@ -130,6 +132,7 @@ impl TestRuntime {
             processes: 0,
             wall_skew_ms: SortedMap::new(),
             paused: SortedSet::new(),
+            starved: SortedSet::new(),
         };
         let inner = Inner {
             state: Mutex::new(state),
@@ -167,6 +170,21 @@ impl TestRuntime {
     /// Runs the tasks of a paused process again.
     pub fn resume(&self) {
         self.inner.state.lock().paused.remove(&self.process);
+    }
+
+    /// Runs none of this process's tasks of one kind until [`unstarve`](Self::unstarve), as if an overloaded machine
+    /// left their thread no processor time.
+    pub fn starve(&self, work: Work) {
+        self.inner.state.lock().starved.insert((self.process, work));
+    }
+
+    /// Runs starved tasks again.
+    pub fn unstarve(&self, work: Work) {
+        self.inner
+            .state
+            .lock()
+            .starved
+            .remove(&(self.process, work));
     }
 
     /// Drops every task of every process.
@@ -283,7 +301,7 @@ impl TestRuntime {
         let mut woken = self.inner.ready.woken.lock();
         // Wakers outlive their tasks.
         woken.retain(|id| Some(*id) == main || state.tasks.contains_key(id));
-        let id = if state.paused.is_empty() {
+        let id = if state.paused.is_empty() && state.starved.is_empty() {
             if woken.is_empty() {
                 return None;
             }
@@ -291,8 +309,10 @@ impl TestRuntime {
             woken.get(place).copied()?
         } else {
             let runs = |id: &u64| {
-                let of = state.tasks.get(id).map(|task| task.process);
-                of.is_none_or(|process| !state.paused.contains(&process))
+                state.tasks.get(id).is_none_or(|task| {
+                    !state.paused.contains(&task.process)
+                        && !state.starved.contains(&(task.process, task.work))
+                })
             };
             let able: Vec<u64> = woken.iter().copied().filter(runs).collect();
             if able.is_empty() {

@@ -3,6 +3,7 @@
 
 use super::machine::{Machine, newest_map};
 use super::simulation::Simulation;
+use super::wire::Node;
 use super::world::Event;
 use crate::Runtime;
 use crate::ring::effect::HardState;
@@ -14,7 +15,7 @@ use crate::ring::range::Range;
 use crate::ring::{LogId, META, NodeId, RangeId, Term};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::faulty::CrashMode;
-use crate::{Error, Work};
+use crate::{Error, ErrorKind, Work};
 
 /// How often it checks the cluster.
 pub(super) const EVERY_US: u64 = 250_000;
@@ -109,7 +110,9 @@ impl Simulation {
         self.world.after(EVERY_US, Event::Steward);
         for place in 0..self.machines.len() {
             let node = self.machines[place].node.as_ref();
-            if let Some(error) = node.and_then(|node| node.failure()) {
+            if let Some(error) =
+                node.and_then(|node| node.failure().or_else(|| self.corruption(place, node)))
+            {
                 self.take_trouble(place, "running", &error);
             }
         }
@@ -144,6 +147,15 @@ impl Simulation {
         if self.growth.is_some() {
             self.grow();
         }
+    }
+
+    /// Corruption that a flush or a compaction has found on a sound disk. It does not stop the node, and may go unnoticed
+    /// by clients.
+    fn corruption(&self, place: usize, node: &Node) -> Option<Error> {
+        let errors = node.store().db().core().counters.background_errors();
+        let mut errors = errors.into_values();
+        let found = errors.find(|error| error.kind() == ErrorKind::Corrupt);
+        found.filter(|_| self.steward.rotten != Some(place))
     }
 
     pub(super) fn propose_due(&mut self) {

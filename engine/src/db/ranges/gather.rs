@@ -168,26 +168,40 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         waiting.retain(|request| request.done.lock().is_none());
     }
 
+    /// Begins and destroys ranges. Returns the reservation for those that their requesting tasks fill.
     async fn replace_all(&self, pending: &[&Arc<PendingRequest>]) -> Result<Reservation> {
-        let all = pending.iter().flat_map(|request| &request.news);
-        let ranges: Vec<u32> = all.map(|new| new.range).collect();
-        let is_place = |request: &&&Arc<PendingRequest>| matches!(request.what, What::Place);
-        let places = pending.iter().filter(is_place).count();
-        let spans = self.spans_with_keys(pending);
+        let ranges_of = |requests: &[&Arc<PendingRequest>]| -> Vec<u32> {
+            let news = requests.iter().flat_map(|request| &request.news);
+            news.map(|new| new.range).collect()
+        };
+        let is_place = |request: &&Arc<PendingRequest>| matches!(request.what, What::Place);
+        let (places, others): (Vec<_>, Vec<_>) = pending.iter().copied().partition(is_place);
+        let spans = self.spans_with_keys(&others);
+        let has_tables = !spans.is_empty() || !places.is_empty();
+        let reserved = self.reserve(&ranges_of(pending), has_tables).await?;
+        let mut placed = Marked::new(&self.ranges, ranges_of(&places));
+        if !others.is_empty() {
+            self.begin_and_destroy(&others, &spans, reserved).await?;
+        }
+        placed.stay();
+        Ok(reserved.above_deletes())
+    }
+
+    /// Commits requests that need no other table than one which deletes `spans`.
+    async fn begin_and_destroy(
+        &self,
+        pending: &[&Arc<PendingRequest>],
+        spans: &[Span],
+        reserved: Reservation,
+    ) -> Result<()> {
         let come_back = self.come_back(pending);
-        let has_tables = !spans.is_empty() || places > 0;
-        let reserved = self.reserve(&ranges, has_tables).await?;
-        let here = pending.iter().filter(|request| !is_place(request));
-        let news: Vec<Replacement> = here
+        let news: Vec<Replacement> = (pending.iter())
             .flat_map(|request| request.news.iter().cloned())
             .collect();
-        if news.is_empty() {
-            return Ok(reserved);
-        }
         let _marked = Marked::new(&self.ranges, news.iter().map(|new| new.range).collect());
         let edit = match spans.is_empty() {
             true => Edit::default(),
-            false => self.covering(&spans, reserved.seq).finish().await?,
+            false => self.covering(spans, reserved.seq).finish().await?,
         };
         let added = edit.added();
         if let Err(error) = self.install_ranges(news, reserved, edit).await {
@@ -198,7 +212,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         if !come_back.is_empty() {
             self.forget_left_over(come_back, &reserved).await?;
         }
-        Ok(reserved)
+        Ok(())
     }
 
     /// Records that the hash table may still have records of destroyed ranges. They are never read, and going through

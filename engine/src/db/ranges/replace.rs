@@ -60,6 +60,17 @@ pub(super) struct Reservation {
     hard_version: u64,
 }
 
+impl Reservation {
+    /// The part of a shared reservation that is for ranges which are filled. The table that deletes destroyed ranges
+    /// spans all keys between them, so a table of a range in between must not share a sequence number with it.
+    pub(super) fn above_deletes(self) -> Self {
+        Self {
+            seq: self.seq + 1,
+            ..self
+        }
+    }
+}
+
 /// Ranges that stay marked as being replaced until this is dropped.
 pub(super) struct Marked<'a> {
     ranges: &'a Ranges,
@@ -73,7 +84,7 @@ impl<'a> Marked<'a> {
     }
 
     /// Leaves them marked: the caller goes on with the replacement.
-    fn stay(&mut self) {
+    pub(super) fn stay(&mut self) {
         self.of.clear();
     }
 }
@@ -171,15 +182,16 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         Ok(())
     }
 
-    /// Makes a reservation, which may serve several ranges, and marks them. With `has_tables`, all that was applied so
-    /// far is in tables afterwards.
+    /// Makes a reservation, which may serve several ranges, and marks them: one sequence number for those that are
+    /// destroyed, and [two](Reservation::above_deletes) for those that are filled. With `has_tables`, all that was
+    /// applied so far is in tables afterwards.
     pub(super) async fn reserve(&self, of: &[u32], has_tables: bool) -> Result<Reservation> {
         let ranges = of.to_vec();
         let reserving = self.between_entries(move |applying| {
             if has_tables {
                 applying.freeze();
             }
-            let seq = applying.reserve(2)?;
+            let seq = applying.reserve(3)?;
             Ok(applying.core.mark(&ranges, seq))
         });
         let reserved = reserving.await?;

@@ -175,3 +175,10 @@ fn snapshots_leave_no_faster_than_the_map_allows() {
 
 /// The most bytes of parts that are read while the rate limit's bucket runs empty.
 const PARTS_MOST: u64 = 5 * 1024;
+
+#[test]
+fn ranges_come_and_go_on_machines_whose_flushes_are_starved() {
+    let report = run(growing(1, &[FaultKind::Starve]));
+    assert!(report.is_clean(), "{report:#?}");
+    assert_eq!(report.linearizable, Some(true));
+}

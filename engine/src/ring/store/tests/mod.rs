@@ -7,6 +7,7 @@ mod crash;
 mod flush;
 mod local;
 mod members;
+mod overload;
 mod records;
 mod repair;
 mod replace;

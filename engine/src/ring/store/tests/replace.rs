@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn head(id: u64, at: LogId) -> SnapshotHead {
+pub(super) fn head(id: u64, at: LogId) -> SnapshotHead {
     SnapshotHead {
         id,
         at,
@@ -13,7 +13,7 @@ fn head(id: u64, at: LogId) -> SnapshotHead {
 }
 
 /// Every part of a snapshot.
-fn parts(process: &Process, range: RangeId, bytes_most: usize) -> (LogId, Vec<Bytes>) {
+pub(super) fn parts(process: &Process, range: RangeId, bytes_most: usize) -> (LogId, Vec<Bytes>) {
     let snapshot = process.do_(process.store.snapshot_open(range)).unwrap();
     let mut parts = Vec::new();
     loop {
@@ -27,7 +27,7 @@ fn parts(process: &Process, range: RangeId, bytes_most: usize) -> (LogId, Vec<By
     }
 }
 
-fn lay_aside(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
+pub(super) fn lay_aside(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
     for (number, part) in parts.iter().enumerate() {
         let stored = process
             .store
@@ -37,7 +37,7 @@ fn lay_aside(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
 }
 
 /// A source with keys of every kind in range 8, in memory and in tables.
-fn source() -> Process {
+pub(super) fn source() -> Process {
     let process = Process::with(&[7, 8]);
     let soon = Expiry::Set(crate::command::Deadline::At(NOW_MS as i64 + 10));
     process.commit(7, &[put(7, 1, 1, b"another range")]);
