@@ -36,6 +36,8 @@ pub enum ErrorKind {
     Unknown,
     /// The store has been closed.
     Closed,
+    /// The process has no file descriptor left. Nothing was written; try again once it has closed some.
+    OutOfDescriptors,
 }
 
 impl ErrorKind {
@@ -53,6 +55,7 @@ impl ErrorKind {
             Self::ReadOnly => "read-only",
             Self::Unknown => "outcome unknown",
             Self::Closed => "closed",
+            Self::OutOfDescriptors => "out of descriptors",
         }
     }
 }

@@ -138,6 +138,7 @@ impl From<&Error> for Reply {
             ErrorKind::Closed => {
                 "IOERR the store is closed: connect again when the server is back".to_owned()
             }
+            ErrorKind::OutOfDescriptors => format!("IOERR a file cannot be opened ({error})"),
             ErrorKind::Invalid => format!("ERR {error}"),
             ErrorKind::Corrupt | ErrorKind::Missing => format!(
                 "IOERR stored data is damaged: run `trilith verify` to learn how much, and restore it ({error})"

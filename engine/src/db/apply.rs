@@ -5,7 +5,7 @@
 //! future that is dropped on the way leaves its entry in the queue for the next. Entries of ranges with several members
 //! are applied when the ring reports them committed.
 
-use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
 
 use bytes::Bytes;
 
@@ -19,10 +19,7 @@ use super::entry::{Content, Entry};
 use super::lookups::{Lookups, Meta};
 use super::machine::{Applicable, Machine};
 use crate::halt::Halt;
-use crate::{Error, ErrorKind, Result, Runtime, Storage};
-
-/// Memtables that may wait to be flushed before more is applied.
-const FROZEN_MOST: usize = 2;
+use crate::{ErrorKind, Result, Runtime, Storage};
 
 impl<S: Storage> Applier<S> {
     /// Applies a range's next entry. The machine's reply, if the entry was the machine's.
@@ -141,14 +138,17 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     ) -> Result<(M::Reply, M::Summary)> {
         let mut below = Lookups::new(self, seq);
         loop {
-            match halt {
+            let resolved = match halt {
                 Halt::Cold(cold) => {
                     self.counters.apply_reads.fetch_add(1, Relaxed);
-                    below.load(cold).await?;
+                    below.load(cold).await
                 }
-                Halt::Uncounted if M::HAS_RANGES => self.count_while_applying().await?,
-                Halt::Uncounted => {}
-                halt @ (Halt::OverQuota | Halt::Failed(_)) => return Err(halt.into_error()),
+                Halt::Uncounted if M::HAS_RANGES => self.count_while_applying().await,
+                Halt::Uncounted => Ok(()),
+                halt @ (Halt::OverQuota | Halt::Failed(_)) => Err(halt.into_error()),
+            };
+            if let Err(error) = resolved {
+                self.await_descriptor(error).await?;
             }
             changes.clear();
             match self.machine.apply(next, &below, changes) {
@@ -162,31 +162,6 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         if !events.is_empty() && self.machine.is_watched() {
             self.machine.watched(events);
         }
-    }
-
-    /// Waits until there is memory for what is to be applied. The caller holds the right to apply.
-    pub(super) async fn await_memory(&self) -> Result<()> {
-        if self.tree.frozen.lock().len() < FROZEN_MOST {
-            return Ok(());
-        }
-        // The flush waits for the counts, and only the holder of the right to apply can correct them.
-        self.count_while_applying().await?;
-        self.changed
-            .wait(|| {
-                if let Some(error) = self.health.failure() {
-                    return Some(Err(error));
-                }
-                if self.tree.frozen.lock().len() < FROZEN_MOST {
-                    return Some(Ok(()));
-                }
-                if self.work.stopping.load(SeqCst) {
-                    let detail = "the store is being closed";
-                    return Some(Err(Error::new(ErrorKind::Closed, "applying", detail)));
-                }
-                // Without its log nothing is flushed.
-                self.log.commit.lock().broken.clone().map(Err)
-            })
-            .await
     }
 
     /// Returns once everything up to a durable position is applied, by this task or by others. Positions only grow when
@@ -227,7 +202,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         self.log.applied.load(Acquire) >= position
     }
 
-    /// Waits until the entry is applied, or until this task can take the right to apply.
+    /// Waits until the entry is applied, or until this task can take the right to apply and has memory to do so.
     async fn await_turn(&self, position: u64) -> Result<()> {
         // Applying takes well under a microsecond a record: cheaper to look again than to sleep.
         for _ in 0..64 {
@@ -238,8 +213,15 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
         self.changed
             .wait(|| {
-                if self.is_applied(position) || self.log.applier.lock().is_some() {
+                if self.is_applied(position) {
                     return Some(Ok(()));
+                }
+                if self.log.applier.lock().is_some() {
+                    return if M::HAS_RANGES {
+                        self.check_memory()
+                    } else {
+                        Some(Ok(()))
+                    };
                 }
                 // Closing does not keep durable entries from being applied.
                 let failed = self.health.check_alive().err()?;
@@ -257,7 +239,9 @@ struct Turn<'a, S: Storage, R: Runtime, M: Machine> {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
+    /// Applies the entries that are durable, as far as there is memory for them.
     async fn apply_durable(&mut self) -> Result<()> {
+        let mut may_lack_memory = true;
         loop {
             self.core.health.check_alive()?;
             let durable_upto = {
@@ -271,6 +255,11 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
                 self.core.log.applied.fetch_max(durable_upto, Release);
                 return Ok(());
             };
+            // A node's writers may have logged more at once than memory has room for.
+            if M::HAS_RANGES && may_lack_memory && !applier.is_amid && self.core.lacks_memory() {
+                // The flush waits for the counts, and only the holder of the right to apply can correct them.
+                return boxed(self.core.count_while_applying()).await;
+            }
             applier.is_amid |= pending.goes_on;
             let reply = match M::HAS_RANGES && self.core.log.replaying.load(Relaxed) {
                 true => boxed(self.core.apply_replayed(applier, pending)).await,
@@ -303,10 +292,7 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
             }
             applier.position = position;
             self.core.log.applied.store(position, Release);
-            if applier.freeze_if_full(self.core) && M::HAS_RANGES {
-                // A node's writers may have logged more at once than memory has room for.
-                boxed(self.core.await_memory()).await?;
-            }
+            may_lack_memory = applier.freeze_if_full(self.core);
         }
     }
 }
@@ -323,13 +309,12 @@ impl<S: Storage, R: Runtime, M: Machine> Drop for Turn<'_, S, R, M> {
 
 impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
     /// Applies a range's next entry, which the ring reports committed. Returns the machine's reply, if the entry was
-    /// the machine's.
+    /// the machine's. Call [`Self::with_memory`] first.
     ///
     /// # Errors
     /// The range must not go on. What was to be read is broken: then the store fails.
     pub(crate) async fn apply(&mut self, range: u32, entry: &Entry) -> Result<Option<M::Reply>> {
         let core = self.core;
-        core.await_memory().await?;
         let applier = self.applier()?;
         let reply = applier.apply(core, range, entry).await?;
         applier.freeze_if_full(core);
@@ -345,7 +330,6 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, M> {
         value: &[u8],
     ) -> Result<()> {
         let core = self.core;
-        core.await_memory().await?;
         let is_held = core.check_next(range, entry.index)?;
         let changes = plain_put(key, value);
         let applier = self.applier()?;

@@ -157,13 +157,15 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         self.changed.wait(has_begun).await;
     }
 
-    /// Ready as soon as the ticket's records have to wait for the log to be repaired.
+    /// Ready as soon as the ticket's records have to wait for the log to be repaired, or for a [stall](super::stall) to end.
     pub(crate) async fn is_interrupted(&self, ticket: Ticket) {
         self.changed
             .wait(|| {
                 let commit = self.log.commit.lock();
                 let waits = commit.repairing || commit.epoch != ticket.epoch;
-                (waits || commit.broken.is_some()).then_some(())
+                let waits = waits || commit.broken.is_some();
+                drop(commit);
+                (waits || self.is_stalled()).then_some(())
             })
             .await;
     }

@@ -73,6 +73,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                     self.counters.set_background_error(FLUSH, Some(error));
                     self.changed.notify();
                     self.nap(RETRY).await;
+                    if self.tree.frozen.lock().is_empty() {
+                        // Only removing old segments has failed. The error refuses writes, so no flush would clear it.
+                        self.counters.set_background_error(FLUSH, None);
+                    }
                 }
             }
         }
@@ -109,7 +113,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     /// Removes the outputs of a failed flush, so that they do not take up room that is needed. Only where no commit can
     /// have named them.
     pub(super) async fn discard_unless_committed(&self, added: Vec<Object>, error: &Error) {
-        if error.kind() == ErrorKind::Full
+        if matches!(error.kind(), ErrorKind::Full | ErrorKind::OutOfDescriptors)
             && let Err(error) = self.storage.remove(added).await
         {
             tracing::warn!(%error, "could not remove tables that are not used");

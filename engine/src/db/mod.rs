@@ -39,6 +39,7 @@ mod scan;
 mod segments;
 mod snapshot;
 mod sources;
+mod stall;
 mod stats;
 mod unflushed;
 mod upkeep;

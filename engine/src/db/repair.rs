@@ -135,7 +135,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 self.tell_taken_back(&cause.clone().into_kind(ErrorKind::Unknown));
             }
             let may_pass = match failed.kind() {
-                ErrorKind::Full => true,
+                ErrorKind::Full | ErrorKind::OutOfDescriptors => true,
                 ErrorKind::Failed => attempts < ATTEMPTS,
                 _ => false,
             };

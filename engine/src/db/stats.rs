@@ -21,6 +21,8 @@ use crate::{Error, Runtime, Storage};
 pub(crate) const FLUSH: &str = "flush";
 /// The name of compactions there.
 pub(crate) const COMPACTION: &str = "compaction";
+/// The name of applying entries there.
+pub(crate) const APPLY: &str = "apply";
 
 /// Counted since the store was opened.
 #[derive(Debug, Default)]

@@ -135,8 +135,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         {
             return Err(error.into());
         }
-        let Some((standing, now_ms)) = self.await_standing(ranges.iter().copied()).await? else {
-            return Ok(None);
+        let (standing, now_ms) = match self.await_standing(ranges.iter().copied()).await? {
+            Some((standing, now_ms)) => (Some(standing), now_ms),
+            // Entries that are stuck were not acknowledged, so a read need not see them.
+            None if !command.is_write() && self.store.trouble().is_some() => {
+                (None, self.runtime.wall_ms())
+            }
+            None => return Ok(None),
         };
         let scope = self.scope_of_overlay(now_ms);
         let scans = self.scans_of(command).await?;
@@ -146,7 +151,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             Ok((reply, state.reads, effect_payloads(state)))
         };
         let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
-        if let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await? {
+        if let Some(standing) = standing
+            && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
+        {
             return Ok(None);
         }
         self.counters.note_reads(reads.hits, reads.misses);
@@ -170,7 +177,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
-    /// ownership.
+    /// ownership, and while the store cannot apply their entries.
     pub(super) async fn await_standing(
         &self,
         ranges: impl ExactSizeIterator<Item = RangeId>,
@@ -179,7 +186,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return Ok(None);
         };
         if let Some(ticket) = standing.ticket {
-            self.store.finish_local(ticket).await?;
+            let finish = self.store.finish_local(ticket);
+            match self.store.unless_unwritable(finish).await {
+                Ok(finished) => finished?,
+                Err(_unwritable) => return Ok(None),
+            }
         }
         let now_ms = standing.time_ms;
         Ok(Some((standing, now_ms)))
@@ -207,6 +218,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         let bytes = payloads.values().map(Bytes::len).sum();
         if is_too_large(bytes) {
             return Err(TOO_LARGE);
+        }
+        if self.is_read_only()
+            && let Some(error) = self.store.trouble()
+        {
+            return Err(error.into());
         }
         self.store.admit(bytes).await?;
         let Some(ticket) = self.append_atomic(standing, payloads)? else {

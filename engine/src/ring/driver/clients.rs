@@ -145,9 +145,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             None
         };
         // The local path stores one replica, which is too few if more are asked for.
-        let appended = (how.w <= 1).then(|| self.append_local(ops)).flatten();
+        let appended = (how.w <= 1)
+            .then(|| self.append_local(ops, &mut outcomes))
+            .flatten();
         let is_appended = |&place: &usize| appended.as_ref().is_some_and(|all| all.has(place));
-        let rest: Vec<usize> = (0..ops.len()).filter(|place| !is_appended(place)).collect();
+        let rest: Vec<usize> = (0..ops.len())
+            .filter(|place| !is_appended(place) && outcomes[*place].is_none())
+            .collect();
         let round = self.hand_in(ops, &rest, how).await;
         if let Some(appended) = appended {
             self.finish_appended(ops, appended, &mut outcomes).await;

@@ -162,6 +162,11 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         self.failure()
     }
 
+    /// Whether the store took no writes when that was last checked, at most a tick ago.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.is_read_only.load(SeqCst)
+    }
+
     /// Tells the shards whether the store takes writes at present.
     pub(super) fn look_at_store(self: &Arc<Self>) {
         let trouble = self.store.trouble();

@@ -115,7 +115,8 @@ pub(super) async fn perform<S: Storage, R: Runtime>(
         }
         Job::SnapshotRead(range, incarnation, snapshot, part) => {
             let Part { id, number, bytes } = part;
-            let part = Box::pin(store.snapshot_read(&snapshot, number, bytes)).await;
+            let part =
+                Box::pin(store.with_room(|| store.snapshot_read(&snapshot, number, bytes))).await;
             let input = part.map(|(bytes, last)| Input::SnapshotRead {
                 id,
                 number,
@@ -125,7 +126,7 @@ pub(super) async fn perform<S: Storage, R: Runtime>(
             Done::Read(range, incarnation, input)
         }
         Job::Digest(range, incarnation, snapshot, at) => {
-            let digest = Box::pin(store.digest(&snapshot)).await;
+            let digest = Box::pin(store.with_room(|| store.digest(&snapshot))).await;
             let input = digest.map(|digest| Input::Digested { at, digest });
             Done::Read(range, incarnation, input)
         }
@@ -167,6 +168,6 @@ async fn carry_out<S: Storage, R: Runtime>(
 pub(super) async fn read_map<S: Storage, R: Runtime>(
     store: &RangeStore<S, R>,
 ) -> Result<Option<Map>> {
-    let state = store.meta().await?;
+    let state = store.with_room(|| store.meta()).await?;
     decode_map(state.as_deref().unwrap_or_default())
 }

@@ -27,7 +27,7 @@ use super::shard::Shard;
 use super::view::Consistency;
 use crate::collection::Home;
 use crate::command::{Command, Encoder};
-use crate::ring::effect::{Now, Outcome};
+use crate::ring::effect::{Now, Outcome, Refusal};
 use crate::ring::entry::Content;
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::range::Ownership;
@@ -81,7 +81,7 @@ pub(super) struct Standing {
 /// The outcome of waiting for entries.
 enum Finished {
     Applied,
-    /// They take effect once the log has been repaired, if it can be.
+    /// They take effect once the log has been repaired or memory flushed, if that can be done.
     Interrupted,
 }
 
@@ -246,8 +246,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 
     /// Logs the operations that can take the local path, if there are any. It takes their payloads: they are not tried
-    /// again.
-    pub(super) fn append_local(self: &Arc<Self>, ops: &mut [Op<'_>]) -> Option<Appended> {
+    /// again. While the store takes no writes, it sets their outcomes instead.
+    pub(super) fn append_local(
+        self: &Arc<Self>,
+        ops: &mut [Op<'_>],
+        outcomes: &mut [Option<Outcome>],
+    ) -> Option<Appended> {
+        let is_read_only = self.is_read_only() && self.store.trouble().is_some();
         let mut table = self.local.table.lock();
         let is_granted = |op: &Op<'_>| {
             let place = table.get(op.range as usize);
@@ -282,10 +287,10 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             })
         });
         let replies = LocalReplies::default();
-        let Ok(ticket) = self.store.append_local(entries, &replies) else {
-            // The store takes no writes at present. The replicas refuse these operations, once they know.
+        let appended = (!is_read_only).then(|| self.store.append_local(entries, &replies));
+        let Some(Ok(ticket)) = appended else {
             drop(table);
-            self.look_at_store();
+            self.refuse_local(ops, outcomes);
             return None;
         };
         for &(place, _) in &places {
@@ -299,6 +304,18 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             replies,
             places,
         })
+    }
+
+    /// Rejects the writes to ranges under exclusive ownership. Their replicas may not know yet that the store takes
+    /// none, and would first reclaim the ranges, which waits for entries that cannot be applied.
+    #[cold]
+    fn refuse_local(self: &Arc<Self>, ops: &[Op<'_>], outcomes: &mut [Option<Outcome>]) {
+        for (op, outcome) in ops.iter().zip(outcomes) {
+            if op.kind != Kind::Read && self.local.has(op.range) {
+                *outcome = Some(Outcome::Refused(Refusal::ReadOnly));
+            }
+        }
+        self.look_at_store();
     }
 
     /// Logs an entry for each of several ranges, all of them atomically, if nothing was logged for the ranges since
@@ -405,6 +422,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     /// Applies entries in the background, once no task waits for them any more.
     fn finish_later(self: &Arc<Self>, ticket: Ticket) {
+        self.look_at_store();
         let this = Arc::clone(self);
         self.run(async move {
             if let Err(error) = this.store.finish_local(ticket).await {

@@ -23,6 +23,7 @@ impl Range {
         if is_read_only {
             self.unproven = None;
             self.give_up_writes();
+            self.reads.drop_waiting(&mut self.out);
             self.hand_over_for_room();
         }
     }
@@ -97,9 +98,9 @@ impl Range {
         }
     }
 
-    /// Whether an entry that a read waits for will not be stored here for now.
+    /// Whether an entry that a read waits for may not be applied here for now: it cannot be stored, or memory is full.
     pub(super) fn lacks(&self, index: Index) -> bool {
-        self.is_read_only && !self.is_leader() && index > self.appends.stored()
+        self.is_read_only && index > self.applied.index
     }
 
     /// Those of a leader's entries that are already here.

@@ -92,12 +92,17 @@ impl Reads {
         }
     }
 
+    /// Gives up on reads that wait for entries to be applied; their clients try another replica.
+    pub(super) fn drop_waiting(&mut self, out: &mut Vec<Effect>) {
+        for request in std::mem::take(&mut self.waiting).into_values().flatten() {
+            let outcome = Outcome::NotLeader(None);
+            out.push(Effect::Reply { request, outcome });
+        }
+    }
+
     pub(super) fn drop_all(&mut self, out: &mut Vec<Effect>) {
-        let waiting = std::mem::take(&mut self.waiting).into_values().flatten();
-        let asked = std::mem::take(&mut self.asked)
-            .into_values()
-            .map(|asked| asked.request);
-        for request in waiting.chain(asked) {
+        self.drop_waiting(out);
+        for Asked { request, .. } in std::mem::take(&mut self.asked).into_values() {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }

@@ -186,7 +186,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .await
     }
 
-    /// Ready as soon as it is known that a ticket's records have to wait until the log is repaired.
+    /// Ready as soon as it is known that a ticket's records have to wait until the log is repaired, or until a flush
+    /// stops failing.
     pub async fn is_interrupted(&self, ticket: Ticket) {
         self.db().core().is_interrupted(ticket.0).await;
     }
@@ -196,7 +197,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
-        self.db().admit(bytes).await
+        self.unless_unwritable(self.db().admit(bytes)).await?
     }
 
     /// Applies committed entries in order, and returns the replies of their commands. An entry takes effect as a whole,
@@ -226,6 +227,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             }
             let mut applying = core.begin_apply().await?;
             for entry in entries {
+                applying = applying.with_memory().await?;
                 if is_step_back(entry.payload()) {
                     self.inner.steps_back.fetch_add(1, SeqCst);
                 }
@@ -248,16 +250,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<Vec<(Index, Reply)>> {
         let core = self.db().core();
         let mut replies = Vec::new();
-        let mut state = self.meta().await?;
+        let mut state = self.with_room(|| self.meta()).await?;
         for entry in entries {
             if !entry.is_command() {
-                let mut applying = core.begin_apply().await?;
+                let mut applying = core.begin_apply().await?.with_memory().await?;
                 applying.apply(META, entry).await?;
                 continue;
             }
             // This may take long, so it runs before the right to apply is taken, which all ranges need.
             let (next, reply) = step(state, entry)?;
-            let mut applying = core.begin_apply().await?;
+            let mut applying = core.begin_apply().await?.with_memory().await?;
             applying.apply_put(META, entry, META_KEY, &next).await?;
             state = Some(next);
             replies.push((entry.index, reply));

@@ -1,7 +1,10 @@
 //! Operations that replace a range's state wait while the store has no room or its log is being repaired, and are tried
 //! again each second.
 
+use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::atomic::Ordering::SeqCst;
+use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -44,16 +47,35 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// memory cannot be flushed, or an operation waits for room. The reason passes by itself, or becomes an error of
     /// what waits.
     pub fn trouble(&self) -> Option<Error> {
-        let core = self.db().core();
-        let of_log = core.health.trouble();
-        let of_flush = || core.counters.flush_error();
-        of_log
-            .or_else(of_flush)
-            .or_else(|| self.inner.waits.lock().error.clone())
+        (self.write_error()).or_else(|| self.inner.waits.lock().error.clone())
     }
 
-    /// Repeats an operation until there is room for it.
-    pub(super) async fn with_room<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T>
+    /// Why entries cannot be logged or applied at present.
+    fn write_error(&self) -> Option<Error> {
+        let core = self.db().core();
+        core.health.trouble().or_else(|| core.stall_error())
+    }
+
+    /// Awaits `work`, but drops it if it has to wait while entries cannot be logged or applied: that may last as long as
+    /// the disk is full.
+    ///
+    /// # Errors
+    /// Why they cannot.
+    pub(in crate::ring) async fn unless_unwritable<T>(
+        &self,
+        work: impl Future<Output = T>,
+    ) -> Result<T> {
+        let mut work = pin!(work);
+        let mut failed = pin!(self.db().core().changed.wait(|| self.write_error()));
+        poll_fn(|context| match work.as_mut().poll(context) {
+            Poll::Ready(done) => Poll::Ready(Ok(done)),
+            Poll::Pending => failed.as_mut().poll(context).map(Err),
+        })
+        .await
+    }
+
+    /// Repeats an operation until there are room and file descriptors for it.
+    pub(in crate::ring) async fn with_room<T, F>(&self, mut attempt: impl FnMut() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>> + MaybeSend,
     {
@@ -74,6 +96,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let goes_on = !core.work.stopping.load(SeqCst)
             && core.health.failure().is_none()
             && core.log.commit.lock().broken.is_none();
-        goes_on && matches!(error.kind(), ErrorKind::Full | ErrorKind::ReadOnly)
+        goes_on
+            && matches!(
+                error.kind(),
+                ErrorKind::Full | ErrorKind::ReadOnly | ErrorKind::OutOfDescriptors
+            )
     }
 }

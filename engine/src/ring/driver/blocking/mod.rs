@@ -196,6 +196,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             replica.leader().is_some()
                 && replica.configuration().is_voter(self.id)
                 && !replica.state().void
+                && !replica.is_read_only()
         })
     }
 }

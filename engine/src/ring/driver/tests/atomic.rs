@@ -12,7 +12,7 @@ fn transaction(lines: &[&str]) -> Command {
     Command::Exec(Box::new(Transaction::new(Vec::new(), commands)))
 }
 
-fn exec(cluster: &Cluster, lines: &[&str]) -> Reply {
+pub(super) fn exec(cluster: &Cluster, lines: &[&str]) -> Reply {
     let batch = vec![transaction(lines)];
     let executing = cluster.node(0).execute(batch, Consistency::default());
     cluster.runtime.block_on(executing).pop().unwrap()

@@ -6,7 +6,7 @@ use crate::signal::Signal;
 
 /// A client that has sent a blocking command.
 #[derive(Default)]
-struct Blocked {
+pub(super) struct Blocked {
     reply: Mutex<Option<Reply>>,
     cancel: Mutex<Option<Reply>>,
     cancelled: Signal,
@@ -18,13 +18,13 @@ impl Blocked {
         self.cancelled.notify();
     }
 
-    fn state(&self) -> String {
+    pub(super) fn state(&self) -> String {
         self.reply.lock().as_ref().map_or("waits".to_owned(), show)
     }
 }
 
 impl Cluster {
-    fn block(&self, place: usize, line: &str) -> Arc<Blocked> {
+    pub(super) fn block(&self, place: usize, line: &str) -> Arc<Blocked> {
         self.block_on_command(place, command(line))
     }
 

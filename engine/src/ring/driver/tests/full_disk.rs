@@ -1,6 +1,8 @@
 //! Disks that are full for a while: nothing is written, everything is read, and all is well when there is room again.
 
+use super::atomic::exec;
 use super::*;
+use crate::Object;
 use crate::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 
 impl Cluster {
@@ -20,6 +22,58 @@ impl Cluster {
             }
             cluster.node(place).trouble().is_some()
         });
+    }
+
+    /// Leaves room for the log, which has set some aside, and none for tables.
+    fn fill_but_for_log(&self, place: usize) {
+        let tables =
+            When::kind(OpKind::Create).matching(|op| matches!(op.objects[..], [Object::Table(_)]));
+        let plan = Plan::new().always(tables, Fault::Full);
+        self.machines[place].storage.set_plan(plan);
+    }
+
+    /// Writes several memtables' worth to one range in one batch, and returns the last reply.
+    fn flood(&self, by: usize, key: &str) -> Reply {
+        let lines: Vec<String> = (0..800)
+            .map(|n| format!("SETRANGE {{{key}}}{n} 3000 x"))
+            .collect();
+        let lines: Vec<&str> = lines.iter().map(String::as_str).collect();
+        self.run(by, &lines).pop().unwrap()
+    }
+
+    /// Checks that a lone node answers every kind of request at once. `key0` is in the range of a write that is stuck.
+    fn assert_reads_and_rejects_writes(&self) {
+        let before = self.runtime.monotonic();
+        assert_eq!(self.ask(0, "EXISTS key0 key1"), Reply::Int(2));
+        let values = Reply::Array(vec![bulk("a0"), bulk("a1")]);
+        assert_eq!(self.ask(0, "MGET key0 key1"), values);
+        assert_eq!(exec(self, &["GET key0", "GET key1"]), values);
+        for line in [
+            "STRLEN key0",
+            "DBSIZE",
+            "KEYS key1*",
+            "SINTER {key0}s other",
+            "RANDOMKEY",
+        ] {
+            assert!(!self.ask(0, line).is_error(), "{line}");
+        }
+        for line in [
+            "SET key0 b",
+            "MSET key0 b key1 b",
+            "RENAME key0 key1",
+            "DEL key0 key1",
+            "FLUSHALL",
+        ] {
+            let error = self.error_of(0, line);
+            assert!(
+                error.starts_with("READONLY no space is left"),
+                "{line}: {error}"
+            );
+        }
+        assert!(exec(self, &["SET key0 b", "GET key1"]).is_error());
+        let backup = self.node(0).store().backup(range_of_key("key0"));
+        self.runtime.block_on(backup).unwrap();
+        assert!(self.runtime.monotonic() - before < Duration::from_millis(100));
     }
 
     /// The error that a command is answered with.
@@ -238,4 +292,70 @@ fn a_disk_that_is_full_for_long_is_caught_up_with_by_snapshots() {
     let after = cluster.node(0).stats().snapshots + cluster.node(1).stats().snapshots;
     assert!(after > before, "by entries alone: {before}, {after}");
     assert_eq!(cluster.ask(2, "GET key0"), bulk(&format!("{long}19")));
+}
+
+#[test]
+fn nothing_waits_for_a_write_that_the_log_has_no_room_for() {
+    let cluster = Cluster::founded(BALANCED, 2);
+    write_all(&cluster, 0, "a");
+    cluster.pass(200);
+    cluster.fill(0);
+    assert!(cluster.error_of(0, "SET {key0}x 1").starts_with("UNKNOWN"));
+    cluster.assert_reads_and_rejects_writes();
+}
+
+#[test]
+fn nothing_waits_for_a_write_that_memory_has_no_room_for_while_flushes_fail() {
+    let cluster = Cluster::founded(BALANCED, 2);
+    write_all(&cluster, 0, "a");
+    cluster.pass(200);
+    cluster.fill_but_for_log(0);
+    let last = cluster.flood(0, "key0");
+    assert!(
+        matches!(&last, Reply::Error(text) if text.starts_with("UNKNOWN")),
+        "{last:?}"
+    );
+    cluster.assert_reads_and_rejects_writes();
+    cluster.machines[0].storage.set_plan(Plan::new());
+    cluster.await_that("writes are taken again", |cluster| {
+        cluster.ask(0, "SET probe 1") == Reply::OK
+    });
+    assert_eq!(cluster.ask(0, "STRLEN {key0}799"), Reply::Int(3001));
+    read_all(&cluster, 0, "a");
+}
+
+#[test]
+fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
+    let cluster = Cluster::of(3, BALANCED);
+    let leader = cluster.leader_of(range_of_key("queue"));
+    let follower = (leader + 1) % 3;
+    let check = |value: &str| {
+        let before = cluster.runtime.monotonic();
+        assert_eq!(
+            cluster.ask(leader, &format!("SET {{queue}}k {value}")),
+            Reply::OK
+        );
+        assert_eq!(cluster.ask(follower, "GET {queue}k"), bulk(value));
+        assert!(cluster.runtime.monotonic() - before < Duration::from_secs(1));
+        let blocked = cluster.block(follower, "BLPOP queue 0");
+        assert_eq!(
+            cluster.ask(leader, &format!("RPUSH queue {value}")),
+            Reply::Int(1)
+        );
+        cluster.pass(500);
+        assert!(blocked.state().contains(value), "{}", blocked.state());
+    };
+    cluster.fill(follower);
+    check("unstored");
+    cluster.make_room(follower);
+    cluster.await_that("it has room", |cluster| {
+        cluster.node(follower).trouble().is_none()
+    });
+    cluster.fill_but_for_log(follower);
+    assert_eq!(cluster.flood(leader, "queue"), Reply::Int(3001));
+    cluster.pass(200);
+    let before = cluster.runtime.monotonic();
+    assert_eq!(cluster.ask(follower, "STRLEN {queue}799"), Reply::Int(3001));
+    assert!(cluster.runtime.monotonic() - before < Duration::from_secs(1));
+    check("unapplied");
 }
