@@ -259,7 +259,7 @@ impl AppendFile {
 
     fn sync_name(&self) -> io::Result<()> {
         if !self.is_name_synced.load(Ordering::Acquire) {
-            sys::sync_dir(&self.folder)?;
+            self.directory.sync_folder(&self.folder)?;
             self.is_name_synced.store(true, Ordering::Release);
         }
         Ok(())

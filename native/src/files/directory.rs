@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -17,7 +17,8 @@ use super::append::{AppendFile, FileWriter, Start};
 use super::below::Below;
 use super::failure::failure;
 use super::kill_point::{self, Point};
-use super::read::FileReader;
+use super::read::{FileReader, Source};
+use super::tables::{Tables, with_descriptor};
 use super::{lock, names};
 use crate::sys;
 use crate::workers::Queue;
@@ -30,6 +31,9 @@ pub(super) struct Directory {
     /// Taken for each replacement of the blob: two at once would share one temporary file.
     commits: Mutex<()>,
     writers: Mutex<Writers>,
+    tables: Tables,
+    /// `root`, kept open so that no sync fails for lack of a descriptor.
+    open_root: OnceLock<sys::OpenDir>,
 }
 
 /// The present writer of each object: an object has one.
@@ -47,6 +51,8 @@ impl Directory {
             lock: Mutex::default(),
             commits: Mutex::default(),
             writers: Mutex::default(),
+            tables: Tables::default(),
+            open_root: OnceLock::new(),
         }
     }
 
@@ -76,12 +82,36 @@ impl Directory {
         if let Some(below) = &self.below {
             below.add_to(&mut objects).map_err(fail)?;
         }
+        let open_root = sys::OpenDir::open(&self.root).map_err(fail)?;
+        self.open_root.get_or_init(|| open_root);
         *held = Some(file);
         Ok(Contents {
             meta,
             objects,
             host_epoch: sys::boot_id(),
         })
+    }
+
+    /// Makes the names in a folder of the store survive a power loss.
+    pub(super) fn sync_folder(&self, folder: &Path) -> io::Result<()> {
+        match self.open_root.get().filter(|_| folder == self.root) {
+            Some(root) => root.sync(),
+            None => with_descriptor(|| sys::sync_dir(folder)),
+        }
+    }
+
+    /// Lets the readers of an object continue when its file at `path` is removed, or else renamed.
+    fn detach_readers(&self, object: &Object, path: &Path, is_removed: bool) -> io::Result<()> {
+        match object {
+            Object::Table(id) => self.tables.detach(*id, path, is_removed),
+            Object::Segment(_) | Object::Archive(_) => Ok(()),
+        }
+    }
+
+    /// Removes the file of an object, if there is one. Its readers continue.
+    fn unlink(&self, object: &Object, path: &Path) -> io::Result<()> {
+        self.detach_readers(object, path, true)?;
+        names::ignore_missing(fs::remove_file(path))
     }
 
     /// Nothing may be changed without the lock.
@@ -111,7 +141,7 @@ impl Directory {
         fs::rename(&new, self.root.join(names::META)).map_err(|error| failure(doing, &error))?;
         kill_point::reach(Point::Commit);
         // From here on either blob may be found after a crash.
-        sys::sync_dir(&self.root)
+        self.sync_folder(&self.root)
             .map_err(|error| failure(doing, &error).into_kind(ErrorKind::Unknown))
     }
 
@@ -128,10 +158,10 @@ impl Directory {
             create_folder(folder_of(&path)).map_err(fail)?;
         }
         // Not truncated but removed: readers of the old file, and checkpoints linked to it, keep it.
-        names::ignore_missing(fs::remove_file(&path)).map_err(fail)?;
+        self.unlink(&object, &path).map_err(fail)?;
         let mut options = File::options();
-        let opened = options.read(true).write(true).create_new(true).open(&path);
-        let file = opened.map_err(fail)?;
+        options.read(true).write(true).create_new(true);
+        let file = with_descriptor(|| options.open(&path)).map_err(fail)?;
         if matches!(object, Object::Segment(_)) {
             kill_point::reach(Point::Rotation);
         }
@@ -150,7 +180,7 @@ impl Directory {
         if let Some(below) = &self.below {
             below.lift(&object, &path)?.map_err(fail)?;
         }
-        let file = sys::open(&path, true).map_err(fail)?;
+        let file = with_descriptor(|| sys::open(&path, true)).map_err(fail)?;
         self.take_over(&object);
         let len = file.metadata().map_err(fail)?.len();
         if len < cut_at {
@@ -162,7 +192,7 @@ impl Directory {
         file.set_len(cut_at).map_err(fail)?;
         // The whole file, not the cut alone: what an earlier process merely wrote counts as synced now.
         file.sync_all().map_err(fail)?;
-        sys::sync_dir(folder_of(&path)).map_err(fail)?;
+        self.sync_folder(folder_of(&path)).map_err(fail)?;
         Ok(self.writer(file, object, &path, cut_at, syncs))
     }
 
@@ -236,12 +266,19 @@ impl Directory {
         let written = live
             .and_then(|file| file.upgrade())
             .map(|file| file.written());
-        let file = sys::open(&path, false).map_err(fail)?;
+        let source = match object {
+            Object::Table(id) => Source::Table(self.tables.get(id, path)),
+            Object::Segment(_) | Object::Archive(_) => {
+                let file = with_descriptor(|| sys::open(&path, false)).map_err(fail)?;
+                Source::Open(Arc::new(file))
+            }
+        };
+        let file = source.open().map_err(fail)?;
         let len = match written {
             Some(written) => written,
             None => file.metadata().map_err(fail)?.len(),
         };
-        Ok(FileReader::new(file, object, len, reads))
+        Ok(FileReader::new(source, object, len, reads))
     }
 
     pub(super) fn replace(&self, from: Object, to: Object) -> Result<()> {
@@ -255,10 +292,12 @@ impl Directory {
         if matches!(to, Object::Archive(_)) {
             create_folder(folder_of(&new)).map_err(fail)?;
         }
+        self.detach_readers(&from, &old, false).map_err(fail)?;
+        self.detach_readers(&to, &new, false).map_err(fail)?;
         fs::rename(&old, &new).map_err(fail)?;
-        sys::sync_dir(folder_of(&new)).map_err(fail)?;
+        self.sync_folder(folder_of(&new)).map_err(fail)?;
         if folder_of(&old) != folder_of(&new) {
-            sys::sync_dir(folder_of(&old)).map_err(fail)?;
+            self.sync_folder(folder_of(&old)).map_err(fail)?;
         }
         Ok(())
     }
@@ -271,7 +310,7 @@ impl Directory {
             if let Some(below) = &self.below {
                 below.remove(&object);
             }
-            names::ignore_missing(fs::remove_file(path))
+            self.unlink(&object, &path)
                 .map_err(|error| failure("removing the file", &error).on(object))?;
         }
         Ok(())
@@ -302,7 +341,7 @@ pub(super) fn create_folder(path: &Path) -> io::Result<()> {
 
 /// Writes a small file whole and syncs it, but not its name.
 pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let file = File::create(path)?;
+    let file = with_descriptor(|| File::create(path))?;
     sys::write_all_at(&file, bytes, 0)?;
     file.sync_data()
 }

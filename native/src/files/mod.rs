@@ -17,6 +17,7 @@ mod lock;
 mod names;
 mod note;
 mod read;
+mod tables;
 
 use std::future::Future;
 use std::path::{Path, PathBuf};
@@ -29,6 +30,9 @@ use trilith::{Contents, Object, Result, Storage};
 pub use append::FileWriter;
 pub use exchange::{Exchange, go_on};
 pub use read::FileReader;
+#[cfg(feature = "server")]
+pub(crate) use tables::MAX_OPEN_TABLES;
+pub use tables::set_max_open_tables;
 
 use crate::blocking;
 use crate::sys;

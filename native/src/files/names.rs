@@ -5,6 +5,7 @@
 //! LOCK.node          names the Node process that has it open
 //! META               the blob, replaced by renaming META.new
 //! 000012.table       a table
+//! 000011.table.7.removed   a table that was removed, and is still being read
 //! 000013.segment     a segment of the log
 //! archive/NAME       a file of the archive; NAME may have folders
 //! ```
@@ -26,6 +27,8 @@ pub(super) const META_NEW: &str = "META.new";
 const ARCHIVE: &str = "archive";
 /// What a file is called while it is being written by this storage itself.
 const UNFINISHED: &str = ".new";
+/// How the name of a table ends that only stays for its readers.
+const REMOVED: &str = ".removed";
 
 /// The file that holds `object`.
 pub(super) fn path_of(root: &Path, object: &Object) -> Result<PathBuf> {
@@ -35,6 +38,20 @@ pub(super) fn path_of(root: &Path, object: &Object) -> Result<PathBuf> {
         Object::Segment(id) => root.join(format!("{id:06}.segment")),
         Object::Archive(name) => root.join(ARCHIVE).join(&**name),
     })
+}
+
+/// Where the table at `path` stays for its readers once it is removed. `serial` makes the name unique.
+pub(super) fn removed(path: &Path, serial: u64) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!(".{serial}{REMOVED}"));
+    name.into()
+}
+
+fn is_removed(name: &str) -> bool {
+    let parts = name
+        .strip_suffix(REMOVED)
+        .and_then(|name| name.rsplit_once('.'));
+    parts.is_some_and(|(table, serial)| object_of(table).is_some() && serial.parse::<u64>().is_ok())
 }
 
 fn object_of(name: &str) -> Option<Object> {
@@ -104,10 +121,11 @@ fn list_archive(
     Ok(())
 }
 
-/// Removes what a crash left half written: the blob that was about to replace the old one.
+/// Removes what a crash left behind: the blob that was about to replace the old one, and removed tables.
 pub(super) fn remove_unfinished(root: &Path) -> io::Result<()> {
     for (name, entry) in entries(root)? {
         let is_ours = name == META_NEW
+            || is_removed(&name)
             || name
                 .strip_suffix(UNFINISHED)
                 .is_some_and(|name| object_of(name).is_some());

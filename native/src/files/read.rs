@@ -10,6 +10,7 @@ use bytes::Bytes;
 use trilith::{Error, Object, Reader, Result};
 
 use super::failure::failure;
+use super::tables::TableFile;
 use crate::workers::Queue;
 use crate::{blocking, sys};
 
@@ -17,8 +18,31 @@ use crate::{blocking, sys};
 #[derive(Clone)]
 pub struct FileReader(Arc<ReadFile>);
 
+/// Where a reader gets its descriptor.
+pub(super) enum Source {
+    /// Segments and files of the archive are few, and read briefly.
+    Open(Arc<File>),
+    Table(Arc<TableFile>),
+}
+
+impl Source {
+    pub(super) fn open(&self) -> io::Result<Arc<File>> {
+        match self {
+            Self::Open(file) => Ok(Arc::clone(file)),
+            Self::Table(table) => table.open(),
+        }
+    }
+
+    fn if_open(&self) -> Option<Arc<File>> {
+        match self {
+            Self::Open(file) => Some(Arc::clone(file)),
+            Self::Table(table) => table.if_open(),
+        }
+    }
+}
+
 struct ReadFile {
-    file: File,
+    source: Source,
     object: Object,
     len: u64,
     /// Cleared when the system has said that it cannot read from the cache alone.
@@ -27,9 +51,9 @@ struct ReadFile {
 }
 
 impl FileReader {
-    pub(super) fn new(file: File, object: Object, len: u64, reads: Arc<Queue>) -> Self {
+    pub(super) fn new(source: Source, object: Object, len: u64, reads: Arc<Queue>) -> Self {
         Self(Arc::new(ReadFile {
-            file,
+            source,
             object,
             len,
             can_try: AtomicBool::new(true),
@@ -65,7 +89,8 @@ impl Reader for FileReader {
 impl ReadFile {
     fn read(&self, offset: u64, len: u32) -> Result<Bytes> {
         self.check(offset, len)?;
-        sys::read_exact_at(&self.file, offset, len as usize)
+        (self.source.open())
+            .and_then(|file| sys::read_exact_at(&file, offset, len as usize))
             .map(Bytes::from)
             .map_err(|error| self.fail(offset, &error))
     }
@@ -77,7 +102,8 @@ impl ReadFile {
         if !self.can_try.load(Ordering::Relaxed) {
             return None;
         }
-        match sys::read_cached(&self.file, offset, len as usize) {
+        let file = self.source.if_open()?;
+        match sys::read_cached(&file, offset, len as usize) {
             Ok(bytes) => bytes.map(|bytes| Ok(Bytes::from(bytes))),
             Err(error) if error.kind() == io::ErrorKind::Unsupported => {
                 self.can_try.store(false, Ordering::Relaxed);

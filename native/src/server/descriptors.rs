@@ -1,31 +1,52 @@
-//! How many clients there is room for: each of them takes a descriptor, and so does each file of the store.
+//! Divides the process's file descriptors among clients, open tables, and everything else: logs, the archive, other nodes.
 
-/// Descriptors that are kept for files and other nodes; half of all where there are few.
-#[cfg(unix)]
-const RESERVED: u64 = 1000;
+use crate::files::{MAX_OPEN_TABLES, set_max_open_tables};
+use crate::sys;
 
-/// Has the system allow what so many clients need. How many there may be, which is fewer where it does not.
-#[cfg(unix)]
+/// The fewest descriptors that `maxclients` leaves; half of all where there are few.
+const MIN_RESERVED: u64 = 1000;
+
+/// Raises the soft limit as far as this many clients and the store can use it, and gives half of what clients leave to
+/// open tables. Returns how many clients there may be, which is fewer if the hard limit is low.
 pub fn make_room(clients: u64) -> u64 {
-    use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-    let limits = getrlimit(Resource::Nofile);
-    let mut allowed = limits.current.unwrap_or(u64::MAX);
-    let wanted = clients.saturating_add(RESERVED);
-    if allowed < wanted {
-        let raised = limits.maximum.map_or(wanted, |most| most.min(wanted));
-        let asked = Rlimit {
-            current: Some(raised),
-            maximum: limits.maximum,
-        };
-        if setrlimit(Resource::Nofile, asked).is_ok() {
-            allowed = raised;
-        }
+    // Some systems reject a soft limit that is far below the hard one.
+    for reserved in [2 * MAX_OPEN_TABLES, MIN_RESERVED] {
+        raise_limit(clients.saturating_add(reserved));
     }
-    clients.min(allowed - RESERVED.min(allowed / 2))
+    let limit = sys::descriptor_limit();
+    let clients = clients.min(limit - MIN_RESERVED.min(limit / 2));
+    set_max_open_tables((limit - clients) / 2);
+    clients
 }
 
-/// Descriptors are not counted here.
+#[cfg(unix)]
+fn raise_limit(wanted: u64) {
+    use rustix::process::{Resource, getrlimit, setrlimit};
+    let mut limits = getrlimit(Resource::Nofile);
+    let wanted = limits.maximum.map_or(wanted, |hard| hard.min(wanted));
+    if limits.current.is_some_and(|soft| soft < wanted) {
+        limits.current = Some(wanted);
+        if let Err(error) = setrlimit(Resource::Nofile, limits) {
+            tracing::debug!(%error, wanted, "could not raise the limit on open files");
+        }
+    }
+}
+
 #[cfg(not(unix))]
-pub fn make_room(clients: u64) -> u64 {
-    clients
+fn raise_limit(_wanted: u64) {}
+
+/// Whether a connection has to be closed because it took one of the last descriptors, which the store needs. The system
+/// assigns the lowest free number, so the highest numbers stay available whatever has used up the others.
+#[cfg(unix)]
+pub fn is_reserved(socket: &impl std::os::fd::AsRawFd) -> bool {
+    const MAX_KEPT_FREE: u64 = 128;
+    let limit = sys::descriptor_limit();
+    u64::try_from(socket.as_raw_fd())
+        .is_ok_and(|number| number >= limit - MAX_KEPT_FREE.min(limit / 4))
+}
+
+/// Sockets and files do not compete here.
+#[cfg(not(unix))]
+pub fn is_reserved<T>(_socket: &T) -> bool {
+    false
 }

@@ -71,6 +71,9 @@ async fn accept<B: Backend>(
         let (Ok(()), Ok(to)) = (stream.set_nodelay(true), stream.local_addr()) else {
             continue;
         };
+        if super::descriptors::is_reserved(&stream) {
+            continue;
+        }
         let origin = Origin::Network { from, to };
         // Beyond the limit a connection is closed at once.
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {

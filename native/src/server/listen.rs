@@ -20,6 +20,7 @@ use tokio::net::{UnixListener, UnixStream};
 use super::backend::Backend;
 use super::clients::{Entry, Origin};
 use super::connection::Connection;
+use super::descriptors;
 use super::live::Setting;
 use super::shared::{Shared, stopped};
 use super::tls::ClientTls;
@@ -114,6 +115,16 @@ impl Arrival {
         -1
     }
 
+    /// Whether it holds a descriptor that the store needs.
+    fn takes_reserved_descriptor(&self) -> bool {
+        match self {
+            Self::Plain(stream) | Self::Private(stream, _) => descriptors::is_reserved(stream),
+            #[cfg(unix)]
+            Self::Local(stream) => descriptors::is_reserved(stream),
+            Self::Page(_) => false,
+        }
+    }
+
     async fn open(self) -> io::Result<Stream> {
         match self {
             Self::Plain(stream) => Ok(Stream::Plain(stream)),
@@ -182,6 +193,12 @@ pub async fn receive<F>(
     if shared.clients.count() >= shared.live.size(Setting::MaxClients) {
         shared.counters.connections_rejected.fetch_add(1, Relaxed);
         let why = "-ERR max number of clients reached\r\n";
+        return arrival.reject(why).await;
+    }
+    if arrival.takes_reserved_descriptor() {
+        shared.counters.connections_rejected.fetch_add(1, Relaxed);
+        let why =
+            "-ERR max number of clients reached: too many open files (ulimit -n, LimitNOFILE)\r\n";
         return arrival.reject(why).await;
     }
     arrival.set_options(shared.live.get(Setting::TcpKeepalive));

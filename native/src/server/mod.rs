@@ -166,6 +166,9 @@ impl Server {
     /// # Errors
     /// As [`Member::open`], or the ACL file is missing and nothing else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
+        // Before the store opens its tables.
+        let clients = self.shared.live.get(live::Setting::MaxClients);
+        descriptors::make_room(clients.unsigned_abs());
         let config = &self.shared.config;
         // A new node must fail before it founds or joins a cluster.
         let has_store = config.data.join("META").exists();

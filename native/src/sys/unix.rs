@@ -7,6 +7,8 @@ use std::path::Path;
 
 use rustix::buffer::spare_capacity;
 use rustix::fs::OFlags;
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
 
 /// Opens an existing file; a symbolic link is refused.
 pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
@@ -46,7 +48,7 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
         let at = offset + bytes.len() as u64;
         match rustix::io::pread(file, spare_capacity(&mut bytes), at) {
             Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
-            Ok(_) | Err(rustix::io::Errno::INTR) => {}
+            Ok(_) | Err(Errno::INTR) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -57,6 +59,32 @@ pub(crate) fn read_exact_at(file: &File, offset: u64, len: usize) -> io::Result<
 /// Makes the names in a directory survive a power loss.
 pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
+}
+
+/// A directory that stays open, to be synced.
+pub(crate) struct OpenDir(File);
+
+impl OpenDir {
+    pub(crate) fn open(path: &Path) -> io::Result<Self> {
+        File::open(path).map(Self)
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+}
+
+/// The soft limit on the open files of this process.
+pub(crate) fn descriptor_limit() -> u64 {
+    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+}
+
+/// Whether the process, or the system, has too many open files.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    matches!(
+        Errno::from_io_error(error),
+        Some(Errno::MFILE | Errno::NFILE)
+    )
 }
 
 /// Bytes free to this process on the file system that holds `path`.

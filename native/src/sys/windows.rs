@@ -68,6 +68,30 @@ pub(crate) fn sync_dir(_path: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Stands for an open directory; see [`sync_dir`].
+pub(crate) struct OpenDir;
+
+impl OpenDir {
+    pub(crate) fn open(_path: &Path) -> io::Result<Self> {
+        Ok(Self)
+    }
+
+    pub(crate) fn sync(&self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Handles have no limit that a store could reach.
+pub(crate) fn descriptor_limit() -> u64 {
+    u64::MAX
+}
+
+/// Whether the process has too many open files.
+pub(crate) fn is_out_of_descriptors(error: &io::Error) -> bool {
+    const ERROR_TOO_MANY_OPEN_FILES: i32 = 4;
+    error.raw_os_error() == Some(ERROR_TOO_MANY_OPEN_FILES)
+}
+
 /// std does not tell.
 pub(crate) fn room(_path: &Path) -> io::Result<Option<u64>> {
     Ok(None)

@@ -9,6 +9,7 @@ mod clients;
 mod collections;
 mod crowd;
 mod databases;
+mod descriptors;
 mod foreign;
 mod hostile;
 mod memory;

@@ -1,6 +1,7 @@
 //! What the engine is promised of its storage, held against the storage in files.
 
 mod checkpoint;
+mod tables;
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};

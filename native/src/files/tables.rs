@@ -1,0 +1,163 @@
+//! Files of tables and large values, of which only a bounded number is open.
+//!
+//! A reader holds a path, and borrows a descriptor for each read from a cache that all stores of the process share, as
+//! they share its limit. A file that is removed while it has readers is only renamed, and unlinked when the last of
+//! them is dropped.
+
+use std::collections::HashMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
+
+use parking_lot::Mutex;
+use quick_cache::sync::Cache;
+use quick_cache::{OptionsBuilder, UnitWeighter};
+
+use super::names;
+use crate::sys;
+
+/// Bounds on the number of open tables, whatever the limit of the process is.
+const MIN_OPEN_TABLES: u64 = 4;
+pub(crate) const MAX_OPEN_TABLES: u64 = 8192;
+
+/// Descriptors by [`TableFile::key`]. Unless told otherwise, it leaves three quarters of the limit to the program.
+static OPEN: LazyLock<Cache<u64, Arc<File>>> = LazyLock::new(|| {
+    let tables = sys::descriptor_limit() / 4;
+    let tables = tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES);
+    let options = OptionsBuilder::new()
+        // Each shard holds at least one file.
+        .shards(MIN_OPEN_TABLES as usize)
+        .estimated_items_capacity(tables as usize)
+        .weight_capacity(tables)
+        .build()
+        .expect("both capacities are set");
+    Cache::with_options(
+        options,
+        UnitWeighter,
+        Default::default(),
+        Default::default(),
+    )
+});
+
+static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
+
+/// Sets how many tables and files of large values all stores of this process together keep open: at least 4 and at most
+/// 8,192. The default is a quarter of the soft limit on open files. Other files are opened again when they are read.
+pub fn set_max_open_tables(tables: u64) {
+    OPEN.set_capacity(tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES));
+}
+
+/// Runs `open`, and closes tables for as long as it fails for lack of a descriptor.
+pub(super) fn with_descriptor<T>(mut open: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+    loop {
+        match open() {
+            Err(error) if sys::is_out_of_descriptors(&error) => {
+                let Some((key, _)) = OPEN.iter().next() else {
+                    return Err(error);
+                };
+                OPEN.remove(&key);
+            }
+            opened => return opened,
+        }
+    }
+}
+
+/// The tables of one directory that have readers, by id.
+#[derive(Default)]
+pub(super) struct Tables(Mutex<HashMap<u64, Weak<TableFile>>>);
+
+impl Tables {
+    /// The table `id` at `path`. All of its readers share one descriptor.
+    pub(super) fn get(&self, id: u64, path: PathBuf) -> Arc<TableFile> {
+        let mut tables = self.0.lock();
+        let known = tables.get(&id).and_then(Weak::upgrade);
+        if let Some(table) = known.filter(|table| table.location.lock().path == path) {
+            return table;
+        }
+        let table = Arc::new(TableFile {
+            key: NEXT_KEY.fetch_add(1, Relaxed),
+            location: Mutex::new(Location {
+                path,
+                is_removed: false,
+            }),
+            pinned: OnceLock::new(),
+        });
+        tables.insert(id, Arc::downgrade(&table));
+        table
+    }
+
+    /// Lets the readers of a table continue when the caller removes, replaces or renames its file at `path`.
+    pub(super) fn detach(&self, id: u64, path: &Path, is_removed: bool) -> io::Result<()> {
+        let Some(table) = self.0.lock().get(&id).and_then(Weak::upgrade) else {
+            self.0.lock().remove(&id);
+            return Ok(());
+        };
+        // A rename can fail on a full disk, where unlinking does not.
+        if !is_removed || table.set_aside(path).is_err() {
+            let pinned = table.open().map(|file| drop(table.pinned.set(file)));
+            names::ignore_missing(pinned)?;
+        }
+        self.0.lock().remove(&id);
+        Ok(())
+    }
+}
+
+/// A file that can be read for as long as this exists, whether it is open or not.
+pub(super) struct TableFile {
+    /// Unique in the process.
+    key: u64,
+    /// Locked while the file is opened or renamed.
+    location: Mutex<Location>,
+    /// The descriptor of a file that has lost its name.
+    pinned: OnceLock<Arc<File>>,
+}
+
+struct Location {
+    path: PathBuf,
+    /// The file only stays for its readers.
+    is_removed: bool,
+}
+
+impl TableFile {
+    /// The file, if it is open. Never waits for the disk.
+    pub(super) fn if_open(&self) -> Option<Arc<File>> {
+        self.pinned.get().cloned().or_else(|| OPEN.get(&self.key))
+    }
+
+    /// The file, opened if necessary.
+    pub(super) fn open(&self) -> io::Result<Arc<File>> {
+        if let Some(file) = self.if_open() {
+            return Ok(file);
+        }
+        let location = self.location.lock();
+        if let Some(file) = self.if_open() {
+            return Ok(file);
+        }
+        let file = Arc::new(with_descriptor(|| sys::open(&location.path, false))?);
+        OPEN.insert(self.key, Arc::clone(&file));
+        Ok(file)
+    }
+
+    /// Frees the name `path`. A file elsewhere belongs to a store that is only read, and stays there.
+    fn set_aside(&self, path: &Path) -> io::Result<()> {
+        let mut location = self.location.lock();
+        if location.path == path {
+            let aside = names::removed(path, self.key);
+            fs::rename(path, &aside)?;
+            (location.path, location.is_removed) = (aside, true);
+        }
+        Ok(())
+    }
+}
+
+impl Drop for TableFile {
+    fn drop(&mut self) {
+        OPEN.remove(&self.key);
+        let Location { path, is_removed } = self.location.get_mut();
+        if *is_removed && let Err(error) = names::ignore_missing(fs::remove_file(&path)) {
+            tracing::warn!(%error, path = %path.display(), "could not remove a table; opening the store will");
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! A node that has few file descriptors, or none left.
+#![cfg(target_os = "linux")]
+
+use std::net::TcpStream;
+use std::process::Command;
+use std::time::Duration;
+
+use trilith_tests::cluster::await_some;
+use trilith_tests::{Client, Reply, Server, ServerOptions};
+
+use super::trial::say;
+
+/// Long enough to be stored in a file of large values, of which each flush writes one.
+const VALUE_BYTES: usize = 20_000;
+/// Keys that are written at once.
+const BATCH: usize = 20;
+
+fn options(limits: &str) -> ServerOptions {
+    ServerOptions::default()
+        .appendfsync("everysec")
+        .arguments(["--memory", "16mb"])
+        .within(["prlimit", &format!("--nofile={limits}")])
+}
+
+/// Writes the keys of one batch, and returns the first error.
+fn write(client: &mut Client, batch: usize) -> Option<String> {
+    let set = |key| {
+        vec![
+            "SET".into(),
+            format!("{batch}:{key}"),
+            "x".repeat(VALUE_BYTES),
+        ]
+    };
+    let commands: Vec<Vec<String>> = (0..BATCH).map(set).collect();
+    let replies = client.pipeline(&commands).unwrap();
+    replies.into_iter().find_map(|reply| match reply {
+        Reply::Error(text) => Some(text),
+        _ => None,
+    })
+}
+
+fn assert_stored(client: &mut Client, batches: usize) {
+    for batch in 0..batches {
+        let value = client.call(&["GET", &format!("{batch}:0")]).unwrap();
+        assert!(
+            value == Reply::bulk("x".repeat(VALUE_BYTES)),
+            "batch {batch}"
+        );
+    }
+}
+
+fn set_soft_limit(server: &Server, limit: u64) {
+    let arguments = [
+        format!("--pid={}", server.pid()),
+        format!("--nofile={limit}:"),
+    ];
+    assert!(
+        Command::new("prlimit")
+            .args(arguments)
+            .status()
+            .unwrap()
+            .success()
+    );
+}
+
+#[test]
+fn a_store_with_more_tables_than_descriptors_serves_a_crowd_and_restarts() {
+    let directory = tempfile::tempdir().unwrap();
+    let (data, options) = (directory.path().join("store"), options("48:48"));
+    let server = options.start(&data).unwrap();
+    let mut client = server.connect().unwrap();
+    let connect = |address| (0..40).map(move |_| TcpStream::connect(address).unwrap());
+    let mut crowd: Vec<_> = connect(server.address()).collect();
+    crowd.extend(connect(server.http_address()));
+    let mut batches = 0;
+    while std::fs::read_dir(&data).unwrap().count() < 56 {
+        assert_eq!(write(&mut client, batches), None);
+        batches += 1;
+    }
+    server.kill().unwrap();
+    let server = options.start(&data).unwrap();
+    assert_stored(&mut server.connect().unwrap(), batches);
+}
+
+#[test]
+fn without_descriptors_writes_are_rejected_with_the_cause_and_resume() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = options("200:200")
+        .start(&directory.path().join("store"))
+        .unwrap();
+    let mut client = server.connect().unwrap();
+    // The connection has been accepted once it is answered.
+    assert_eq!(say(&mut client, "PING"), "PONG");
+    set_soft_limit(&server, 3);
+    let failed = (0..1_000).find(|&batch| write(&mut client, batch).is_some());
+    let batches = failed.expect("memory is not flushed, and holds less than this");
+    let error = write(&mut client, batches).unwrap();
+    assert!(
+        error.starts_with("READONLY") && error.contains("Too many open files"),
+        "{error}"
+    );
+    set_soft_limit(&server, 200);
+    let is_written = || write(&mut client, batches).is_none().then_some(());
+    await_some("writes", Duration::from_secs(60), is_written).unwrap();
+    assert_stored(&mut client, batches + 1);
+}
+
+#[test]
+fn the_soft_limit_is_raised_for_tables_too() {
+    let directory = tempfile::tempdir().unwrap();
+    let options = options("32:3000").arguments(["--maxclients", "10"]);
+    let server = options.start(&directory.path().join("store")).unwrap();
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", server.pid())).unwrap();
+    let files = limits
+        .lines()
+        .find(|line| line.starts_with("Max open files"));
+    assert_eq!(files.unwrap().split_whitespace().nth(3), Some("3000"));
+}
