@@ -139,7 +139,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             Some((standing, now_ms)) => (Some(standing), now_ms),
             // Entries that are stuck were not acknowledged, so a read need not see them.
             None if !command.is_write() && self.store.trouble().is_some() => {
-                (None, self.runtime.wall_ms())
+                (None, self.latest_time())
             }
             None => return Ok(None),
         };
