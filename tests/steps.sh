@@ -34,6 +34,7 @@ LONG=(
   "failover   1800 redis                 failover"
   "redis-long 7200 -                     tests/redis-suite/run --long target/release/trilith"
   "upgrade    3600 -                     cargo test --release -p trilith-tests --test released -- --ignored"
+  "valgrind   3600 valgrind              sandbox_under_valgrind"
   "fuzz      20000 -                     fuzz 600"
   "rules      1800 -                     cargo test --workspace --test ring_model"
   "rows       3600 -                     env TRILITH_LONG=1 cargo test --release -p trilith-tests --test sim"
@@ -143,6 +144,14 @@ deny() {
   else
     echo "SKIPPED advisories: their database cannot be fetched here"
   fi
+}
+
+# The tests of the Lua sandbox, with checks for invalid accesses and leaks. Cargo prefixes the runner to the test program.
+sandbox_under_valgrind() {
+  local host runner='valgrind --quiet --error-exitcode=1 --leak-check=full --show-leak-kinds=definite,indirect'
+  host=$(rustc --print host-tuple)
+  cargo test --workspace --lib --config "target.$host.runner='$runner --errors-for-leak-kinds=definite,indirect'" \
+    -- --test-threads=1 script::tests:: script::libs::
 }
 
 # Each fuzz target for this many seconds.

@@ -4,28 +4,27 @@ use bytes::Bytes;
 use trilith::command::{Protocol, Reply};
 use trilith::double;
 
+use super::Stopped;
 use super::stack::{Exit, Kind, Stack, before_nul};
 
 /// The deepest nesting of a script's result. Replies are encoded and dropped recursively.
 const DEPTH_MAX: usize = 128;
 /// The slots that one level of nesting needs.
 const SLOTS: i32 = 8;
+/// The work of pushing one element of a reply, besides its bytes.
+const ELEMENT_WORK: usize = 16;
+/// How many copies of a status or an error exist at a time while a reply is made of it.
+const TEXT_COPIES: usize = 4;
 
 /// Pushes a list of strings. It is incomplete if they are over the limits, and the run then does not start.
 pub(super) fn push_strings(stack: &Stack<'_>, strings: &[Bytes]) {
     stack.push_table(strings.len(), 0);
     for (index, string) in (1..).zip(strings) {
-        if push_string(stack, string).is_err() {
+        if stack.push_string(string).is_err() {
             return;
         }
         stack.set_element(-2, index);
     }
-}
-
-fn push_string(stack: &Stack<'_>, string: &[u8]) -> Result<(), Exit> {
-    stack.shared.budget.afford(string.len())?;
-    stack.push_bytes(string);
-    Ok(())
 }
 
 /// Replaces the top value by `{ [name] = value }`.
@@ -44,13 +43,14 @@ pub(super) fn push_wrapped(stack: &Stack<'_>, name: &str, text: impl AsRef<[u8]>
 /// Pushes a reply as a client of `protocol` would get it.
 pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -> Result<(), Exit> {
     use Protocol::{Resp2, Resp3};
+    stack.shared.work(ELEMENT_WORK)?;
     let push = |reply: &Reply| push_reply(stack, reply, protocol);
     match (reply, protocol) {
         (Reply::Simple(text), _) => push_wrapped(stack, "ok", &**text),
         (Reply::Error(text), _) => push_wrapped(stack, "err", &**text),
         (Reply::Int(number), _) => stack.push_number(*number as f64),
         (Reply::Bulk(bytes), _) | (Reply::Double(bytes) | Reply::BigNumber(bytes), Resp2) => {
-            push_string(stack, bytes)?
+            stack.push_string(bytes)?
         }
         (Reply::Null | Reply::NullArray, Resp2) => stack.push_bool(false),
         (Reply::Null | Reply::NullArray, Resp3) => stack.push_nil(),
@@ -61,14 +61,14 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
             stack.push_number(double::parse(text).unwrap_or(f64::NAN));
             wrap(stack, "double");
         }
-        (Reply::Verbatim(text), _) => push_verbatim(stack, b"txt", text.as_bytes(), protocol),
+        (Reply::Verbatim(text), _) => push_verbatim(stack, b"txt", text.as_bytes(), protocol)?,
         (Reply::Formatted(text), _) => {
             push_verbatim(
                 stack,
                 text.get(..3).unwrap_or_default(),
                 text.get(4..).unwrap_or_default(),
                 protocol,
-            );
+            )?;
         }
         (Reply::Array(items), _) | (Reply::Set(items), Resp2) => push_list(stack, items, push)?,
         (Reply::Map(pairs) | Reply::Pairs(pairs), Resp2) => {
@@ -131,19 +131,44 @@ fn push_map(
     Ok(())
 }
 
-fn push_verbatim(stack: &Stack<'_>, format: &[u8], text: &[u8], protocol: Protocol) {
-    stack.push_bytes(text);
+fn push_verbatim(
+    stack: &Stack<'_>,
+    format: &[u8],
+    text: &[u8],
+    protocol: Protocol,
+) -> Result<(), Exit> {
+    stack.push_string(text)?;
     if protocol == Protocol::Resp3 {
         wrap(stack, "string");
         stack.push_bytes(format);
         stack.set_field(-2, "format");
         wrap(stack, "verbatim_string");
     }
+    Ok(())
 }
 
-/// The text of a status or an error, which ends at a NUL as it does in Redis.
-pub(super) fn line(text: &[u8]) -> String {
-    String::from_utf8_lossy(before_nul(text)).into_owned()
+/// Checks that the run has room for `bytes` as UTF-8, in which an invalid byte takes three, besides `held_bytes`.
+pub(super) fn afford_text(
+    stack: &Stack<'_>,
+    bytes: &[u8],
+    held_bytes: usize,
+) -> Result<(), Stopped> {
+    let invalid = bytes
+        .utf8_chunks()
+        .filter(|chunk| !chunk.invalid().is_empty());
+    let copies = (bytes.len() + 2 * invalid.count()).saturating_mul(TEXT_COPIES);
+    stack.shared.work(bytes.len())?;
+    stack
+        .shared
+        .budget
+        .afford(copies.saturating_add(held_bytes))
+}
+
+/// The text of a status or an error, which ends at a NUL as it does in Redis. See [`afford_text`].
+pub(super) fn line(stack: &Stack<'_>, text: &[u8], held_bytes: usize) -> Result<String, Stopped> {
+    let text = before_nul(text);
+    afford_text(stack, text, held_bytes)?;
+    Ok(String::from_utf8_lossy(text).into_owned())
 }
 
 /// Pops a script's result. No metamethod runs.
@@ -174,6 +199,13 @@ impl<'a> Reader<'a> {
     fn string(&mut self, at: i32) -> Result<&'a [u8], Exit> {
         let string = self.stack.bytes(at).unwrap_or_default();
         self.charge(string.len()).map(|()| string)
+    }
+
+    /// The string on top, as a [`line`].
+    fn line(&mut self) -> Result<String, Exit> {
+        let text = self.stack.bytes(-1).unwrap_or_default();
+        let text = line(self.stack, text, self.bytes)?;
+        self.charge(text.capacity()).map(|()| text)
     }
 
     fn pop(&mut self, depth: usize) -> Result<Reply, Exit> {
@@ -209,22 +241,23 @@ impl<'a> Reader<'a> {
         let stack = self.stack;
         Ok(Some(if self.has(table, "err", Kind::String) {
             Reply::Error(
-                line(self.string(-1)?)
+                self.line()?
                     .trim_end_matches(['\r', '\n'])
                     .to_owned()
                     .into(),
             )
         } else if self.has(table, "ok", Kind::String) {
-            Reply::Simple(line(self.string(-1)?).into())
+            Reply::Simple(self.line()?.into())
         } else if self.has(table, "double", Kind::Number) {
             Reply::Double(double::text(stack.number(-1).unwrap_or_default()))
         } else if self.has(table, "big_number", Kind::String) {
-            Reply::BigNumber(line(self.string(-1)?).replace(['\r', '\n'], " ").into())
+            Reply::BigNumber(self.line()?.replace(['\r', '\n'], " ").into())
         } else if self.has(table, "verbatim_string", Kind::Table)
             && stack.get_field(-1, "format") == Kind::String
             && stack.get_field(-2, "string") == Kind::String
         {
-            let format = [before_nul(self.string(-2)?), b"   "].concat();
+            let format = before_nul(self.string(-2)?);
+            let format = [&format[..format.len().min(3)], b"   "].concat();
             Reply::Formatted([&format[..3], b":", self.string(-1)?].concat().into())
         } else {
             return Ok(None);
@@ -233,9 +266,9 @@ impl<'a> Reader<'a> {
 
     fn aggregate(&mut self, table: i32, depth: usize) -> Result<Reply, Exit> {
         let stack = self.stack;
+        // A vector begins with room for four items.
+        self.charge(4 * size_of::<(Reply, Reply)>())?;
         if self.has(table, "map", Kind::Table) {
-            // Walking a table takes time for its empty slots too, which `charge` does not see.
-            stack.shared.check()?;
             let mut pairs = Vec::new();
             stack.for_each(-1, || {
                 let value = self.pop(depth)?;
@@ -245,7 +278,6 @@ impl<'a> Reader<'a> {
         }
         let mut items = Vec::new();
         if self.has(table, "set", Kind::Table) {
-            stack.shared.check()?;
             stack.for_each(-1, || {
                 stack.pop(1);
                 self.pop(depth).map(|key| items.push(key))

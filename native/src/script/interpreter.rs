@@ -1,21 +1,25 @@
 //! Owns a Lua state, and ties it to the limits with an allocator and a hook.
 
+use std::alloc::{self, Layout};
 use std::cell::{Cell, RefCell};
-use std::ffi::c_void;
+use std::ffi::{c_int, c_void};
 use std::ptr::{self, NonNull};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use mlua::{Lua, LuaOptions, StdLib, ffi};
+use mlua_sys as ffi;
 
 use super::limits::Budget;
 use super::stack::Stack;
 use super::vm::Session;
 use super::{Host, Limits, Stopped};
 
-/// A stopped run is still given blocks of up to this size, and may double one. Lua's stack and `mlua`'s own
-/// bookkeeping grow that way, at points where an error would jump over Rust frames.
+/// A stopped run is still given blocks of up to this size, and may double one. `coroutine.resume` grows the stack of a
+/// suspended coroutine that way, outside any protected call, where an error would end the process.
 const GRACE_BYTES: usize = 256 << 10;
+
+/// Enough for every type that Lua stores.
+const BLOCK_ALIGNMENT: usize = 8;
 
 /// What the allocator, the hook and native functions share. Lua holds it as its allocator's user data.
 pub(super) struct Shared {
@@ -23,13 +27,11 @@ pub(super) struct Shared {
     pub(super) session: RefCell<Session>,
     /// Whether Lua code is running, as opposed to a native function. Only then may an allocation fail.
     pub(super) is_in_lua: Cell<bool>,
-    /// The coroutine that is running, or the main thread.
+    /// The coroutine that is running, or the main thread. Null while the state is created.
     pub(super) thread: Cell<*mut ffi::lua_State>,
     /// Both are set only within [`Interpreter::enter`], which borrows them.
     host: Cell<Option<NonNull<dyn Host>>>,
     kill: Cell<Option<NonNull<AtomicBool>>>,
-    /// The allocator of `mlua`, which does the allocating.
-    inner: (ffi::lua_Alloc, *mut c_void),
 }
 
 impl Shared {
@@ -44,52 +46,58 @@ impl Shared {
     pub(super) fn with_host<T>(&self, call: impl FnOnce(&mut dyn Host) -> T) -> Option<T> {
         let mut host = self.host.take()?;
         // SAFETY: the pointer is set only while `enter` borrows the host, and is out of its cell while it is used.
-        let result = call(unsafe { host.as_mut() });
+        let borrowed = unsafe { host.as_mut() };
+        let result = call(borrowed);
+        self.budget.held_by_host(borrowed.held_bytes());
         self.host.set(Some(host));
         Some(result)
     }
 
     /// Sets when the running thread next calls the hook.
     pub(super) fn arm_hook(&self) {
-        let count = self.budget.hook_instructions();
-        // SAFETY: a running thread is alive, and `lua_sethook` only stores its arguments, so it may be called anywhere.
-        unsafe { ffi::lua_sethook(self.thread.get(), Some(hook), ffi::LUA_MASKCOUNT, count) };
+        let (thread, count) = (self.thread.get(), self.budget.hook_instructions());
+        if !thread.is_null() {
+            // SAFETY: a running thread is alive, and `lua_sethook` only stores its arguments, so it may be called
+            // anywhere.
+            unsafe { ffi::lua_sethook(thread, Some(hook), ffi::LUA_MASKCOUNT, count) };
+        }
     }
 }
 
 /// A Lua state with the base, string, table and math libraries.
 pub(super) struct Interpreter {
-    pub(super) lua: Lua,
     pub(super) shared: Rc<Shared>,
     main: *mut ffi::lua_State,
 }
 
 impl Interpreter {
-    pub(super) fn new() -> mlua::Result<Self> {
-        let lua = Lua::new_with(
-            StdLib::STRING | StdLib::TABLE | StdLib::MATH,
-            LuaOptions::new(),
-        )?;
-        let (mut main, mut data) = (ptr::null_mut(), ptr::null_mut());
-        // SAFETY: the closure leaves the stack alone. No coroutine exists yet, so its state is the main one.
-        let inner = unsafe {
-            lua.exec_raw::<()>((), |state| main = state)?;
-            ffi::lua_getallocf(main, &mut data)
-        };
+    pub(super) fn new() -> Self {
         let shared = Rc::new(Shared {
             budget: Budget::default(),
             session: RefCell::default(),
             is_in_lua: Cell::new(false),
-            thread: Cell::new(main),
+            thread: Cell::new(ptr::null_mut()),
             host: Cell::new(None),
             kill: Cell::new(None),
-            inner: (inner, data),
         });
-        shared.budget.resized(0, lua.used_memory());
-        lua.set_app_data(Rc::clone(&shared));
-        // SAFETY: `allocate` passes every block on to the old allocator, which `drop` puts back before `shared` goes.
-        unsafe { ffi::lua_setallocf(main, allocate, Rc::as_ptr(&shared).cast_mut().cast()) };
-        Ok(Self { lua, shared, main })
+        // SAFETY: `drop` closes the state before `shared` goes. Outside a run no allocation fails, so the state exists
+        // and opening the libraries raises no error.
+        let main = unsafe {
+            let main = ffi::lua_newstate(allocate, Rc::as_ptr(&shared).cast_mut().cast());
+            ffi::lua_atpanic(main, unprotected_error);
+            for open in [
+                ffi::luaopen_base,
+                ffi::luaopen_string,
+                ffi::luaopen_table,
+                ffi::luaopen_math,
+            ] {
+                ffi::lua_pushcfunction(main, open);
+                ffi::lua_call(main, 0, 0);
+            }
+            main
+        };
+        shared.thread.set(main);
+        Self { shared, main }
     }
 
     /// Runs `body` on the main thread within `limits`. Its result does not count if the run was stopped.
@@ -104,6 +112,7 @@ impl Interpreter {
             fn drop(&mut self) {
                 self.0.host.set(None);
                 self.0.kill.set(None);
+                self.0.budget.held_by_host(0);
             }
         }
 
@@ -129,12 +138,9 @@ impl Interpreter {
 
 impl Drop for Interpreter {
     fn drop(&mut self) {
-        let (inner, data) = self.shared.inner;
-        // SAFETY: the state is still open, and all its blocks come from this allocator.
-        unsafe {
-            ffi::lua_sethook(self.main, None, 0, 0);
-            ffi::lua_setallocf(self.main, inner, data);
-        }
+        self.shared.thread.set(ptr::null_mut());
+        // SAFETY: the state is open and nothing runs on it. It has no finalizers, so closing it only frees memory.
+        unsafe { ffi::lua_close(self.main) };
     }
 }
 
@@ -147,30 +153,59 @@ unsafe extern "C" fn allocate(
     // SAFETY: `Interpreter::new` registered this function with a `Shared` that outlives the registration.
     let shared = unsafe { &*data.cast::<Shared>() };
     let budget = &shared.budget;
+    let is_largest = budget.record_block(new);
     let has_stopped = new > old
         && shared
             .work(new - old)
             .and(budget.afford(new - old))
             .is_err();
-    if has_stopped && shared.is_in_lua.get() && new - old > old + GRACE_BYTES {
-        shared.arm_hook();
-        return ptr::null_mut();
-    }
-    let is_largest = new > budget.largest_block();
-    budget.resized(old, new);
     if has_stopped || is_largest {
         shared.arm_hook();
     }
-    let (inner, data) = shared.inner;
-    // SAFETY: Lua's arguments go unchanged to the allocator that made the block.
-    unsafe { inner(data, block, old, new) }
+    if has_stopped && shared.is_in_lua.get() && new - old > old + GRACE_BYTES {
+        return ptr::null_mut();
+    }
+    budget.held(old, new);
+    // SAFETY: Lua passes a block that it got here, with its size, or null and 0.
+    unsafe { resize(block.cast(), old, new).cast() }
+}
+
+/// Allocates, resizes or frees a block. As elsewhere in Rust, the process aborts if the system has no memory.
+///
+/// # Safety
+/// `block` is null, or a block of `old` bytes from this function.
+unsafe fn resize(block: *mut u8, old: usize, new: usize) -> *mut u8 {
+    let layout = |bytes| {
+        Layout::from_size_align(bytes, BLOCK_ALIGNMENT).expect("the limits keep blocks far smaller")
+    };
+    // SAFETY: the caller's promise. No size that reaches the allocator is zero.
+    let resized = unsafe {
+        match (block.is_null(), new) {
+            (true, 0) => return ptr::null_mut(),
+            (false, 0) => {
+                alloc::dealloc(block, layout(old));
+                return ptr::null_mut();
+            }
+            (true, _) => alloc::alloc(layout(new)),
+            (false, _) => alloc::realloc(block, layout(old), layout(new).size()),
+        }
+    };
+    if resized.is_null() {
+        alloc::handle_alloc_error(layout(new));
+    }
+    resized
+}
+
+/// Lua would exit without a message.
+extern "C-unwind" fn unprotected_error(_: *mut ffi::lua_State) -> c_int {
+    tracing::error!("Lua raised an error outside a protected call: please report this bug");
+    std::process::abort()
 }
 
 unsafe extern "C-unwind" fn hook(state: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
     // SAFETY: only an interpreter's threads have this hook. A hook may raise errors, and this frame owns nothing.
     unsafe {
         let stack = Stack::of(state);
-        stack.shared.is_in_lua.set(true);
         if stack.shared.check().is_err() {
             stack.shared.arm_hook();
             stack.push_nil();

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith::command::Reply;
 
-use super::convert::push_strings;
+use super::convert::{afford_text, push_strings};
 use super::redis::raise;
-use super::stack::{Exit, Kind, Stack};
+use super::stack::{Exit, Kind, Stack, excerpt};
 use super::vm::{self, ChunkId, Kept};
 use super::{Flags, Host, Limits, Stopped, refusal, shebang};
 
@@ -36,21 +36,22 @@ pub struct Library {
 /// What the library that is loading has registered so far.
 #[derive(Default)]
 pub(super) struct Registrations {
+    /// What they count against the memory limit.
+    bytes: usize,
     functions: Vec<Function>,
     /// In lower case, as FCALL ignores case.
     names: BTreeSet<String>,
-    bytes: usize,
 }
 
 impl Library {
-    /// Runs a library's code to learn its functions. Blocks for up to half a second.
+    /// Runs a library's code to learn its functions. Takes up to half a second of processor time.
     ///
     /// # Errors
     /// The reply for a wrong shebang, an error in the code, or a library without functions.
     pub fn load(code: &[u8]) -> Result<Self, Reply> {
         let (id, name) = (ChunkId::new(), shebang::library_name(code)?);
         let mut functions = Vec::new();
-        let outcome = vm::enter(None, &Limits::LOADING, |stack| {
+        let outcome = vm::enter(None, &Limits::loading(), |stack| {
             id.push(stack, || {
                 register_all(stack, code).map(|registered| functions = registered)
             })
@@ -130,6 +131,8 @@ fn register_all(stack: &Stack<'_>, code: &[u8]) -> Result<Vec<Function>, Reply> 
     let outcome = stack.call(0, 0, 0);
     show(Kept::Globals);
     let registrations = stack.shared.session.borrow_mut().registrations.take();
+    let registrations = registrations.unwrap_or_default();
+    stack.shared.budget.held(registrations.bytes, 0);
     outcome.map_err(|exit| {
         refusal(format!(
             "Error registering functions: {}",
@@ -137,7 +140,7 @@ fn register_all(stack: &Stack<'_>, code: &[u8]) -> Result<Vec<Function>, Reply> 
         ))
     })?;
     Kept::Callbacks.push(stack);
-    Ok(registrations.unwrap_or_default().functions)
+    Ok(registrations.functions)
 }
 
 /// `redis.register_function(name, callback)`, or with one table of named arguments.
@@ -157,7 +160,7 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
         }
         (2, None) => return fail("first argument to redis.register_function must be a string"),
         (2, Some(name)) if stack.kind(2) == Kind::Function => Function {
-            name: String::from_utf8_lossy(name).into_owned(),
+            name: function_name(stack, name)?,
             ..Function::default()
         },
         (2, _) => return fail("second argument to redis.register_function must be a function"),
@@ -170,14 +173,21 @@ pub(super) fn register_function(stack: &Stack<'_>) -> Result<i32, Exit> {
     {
         return fail("Function already exists in the library");
     }
-    registrations.bytes +=
-        2 * function.name.len() + function.description.as_ref().map_or(0, Bytes::len);
-    stack.shared.budget.afford(registrations.bytes)?;
+    // The list of functions and the set of names are at least half full.
+    let bytes = 2 * (size_of::<Function>() + size_of::<String>() + function.name.len())
+        + function.description.as_ref().map_or(0, Bytes::len);
+    registrations.bytes += bytes;
+    stack.shared.budget.held(0, bytes);
     Kept::Callbacks.push(stack);
     stack.push_copy(2);
     stack.set_field(-2, &function.name);
     registrations.functions.push(function);
     Ok(0)
+}
+
+fn function_name(stack: &Stack<'_>, name: &[u8]) -> Result<String, Exit> {
+    afford_text(stack, name, 0)?;
+    Ok(String::from_utf8_lossy(name).into_owned())
 }
 
 /// Reads the table at 1, and puts the callback at 2.
@@ -192,11 +202,14 @@ fn named_arguments(stack: &Stack<'_>) -> Result<Function, Exit> {
     let (mut name, mut description, mut flags) = (None, None, Flags::default());
     stack.set_top(2);
     stack.for_each(1, || {
-        match &stack.bytes(-2).unwrap_or_default().to_ascii_lowercase()[..] {
-            b"function_name" => {
-                name = Some(String::from_utf8_lossy(string("function_name")?).into_owned())
+        let field = excerpt(stack.bytes(-2).unwrap_or_default()).to_ascii_lowercase();
+        match field.as_bytes() {
+            b"function_name" => name = Some(function_name(stack, string("function_name")?)?),
+            b"description" => {
+                let text = string("description")?;
+                stack.shared.budget.afford(text.len())?;
+                description = Some(Bytes::copy_from_slice(text));
             }
-            b"description" => description = Some(Bytes::copy_from_slice(string("description")?)),
             b"callback" if stack.kind(-1) == Kind::Function => stack.replace(2),
             b"callback" => return Err(wrong("callback", "function")),
             b"flags" => flags = read_flags(stack).map_err(|text| raise(stack, text))?,
@@ -241,7 +254,7 @@ fn read_flags(stack: &Stack<'_>) -> Result<Flags, &'static str> {
         }
         stack
             .bytes(-1)
-            .and_then(|name| flags.set(&name.to_ascii_lowercase()))
+            .and_then(|name| flags.set(excerpt(name).to_ascii_lowercase().as_bytes()))
             .ok_or("unknown flag given")?;
         stack.pop(1);
     }

@@ -8,11 +8,14 @@
 //! | `program`, `library`, `shebang` | what EVAL and FUNCTION LOAD take |
 //! | `vm` | a thread's VM, and one run on it |
 //! | `interpreter`, `stack` | Lua's C API: all unsafe code |
-//! | `limits` | when a run has to stop |
+//! | `arguments` | how native functions read theirs |
+//! | `limits`, `buffer` | when a run has to stop, and strings that are built within its limits |
 //! | `redis`, `convert` | the `redis` table, and replies as Lua values |
 //! | `stdlib` | what is changed in Lua's own library, and the read-only globals |
 //! | `libs` | `cjson`, `cmsgpack`, `struct` and `bit` |
 
+mod arguments;
+mod buffer;
 mod convert;
 mod interpreter;
 mod library;
@@ -44,6 +47,9 @@ pub trait Host {
     /// # Errors
     /// The script has to end at once.
     fn call(&mut self, words: &mut Vec<Bytes>) -> Result<Reply, Stopped>;
+
+    /// The memory that the run's calls have left with the host so far. It counts against the run's limit.
+    fn held_bytes(&self) -> usize;
 
     /// Whether the script's user may run this command; `None` if there is no such command.
     fn may_call(&mut self, words: &[Bytes]) -> Option<bool>;

@@ -29,7 +29,7 @@ pub struct Program {
 }
 
 impl Program {
-    /// Checks a script. Blocks for up to half a second.
+    /// Checks a script. Takes up to half a second of processor time.
     ///
     /// # Errors
     /// The reply for a wrong shebang or a syntax error.
@@ -40,7 +40,7 @@ impl Program {
             sha: sha1_hex(body),
             body: Bytes::copy_from_slice(body),
         };
-        vm::enter(None, &Limits::LOADING, |stack| program.push(stack)).map_err(|_| {
+        vm::enter(None, &Limits::loading(), |stack| program.push(stack)).map_err(|_| {
             refusal("Error compiling script (new function): it takes too much time or memory")
         })??;
         Ok(program)

@@ -129,7 +129,7 @@ fn has_one_string(stack: &Stack<'_>) -> bool {
 /// The first word of the text is the error's code. A single word gets the code `ERR`.
 fn error_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
     let text = match has_one_string(stack) {
-        true => line(stack.bytes(1).unwrap_or_default()),
+        true => line(stack, stack.bytes(1).unwrap_or_default(), 0)?,
         false => WRONG_ARGUMENTS.to_owned(),
     };
     let text = text.strip_prefix('-').unwrap_or(&text);
@@ -163,7 +163,7 @@ fn log(stack: &Stack<'_>) -> Result<i32, Exit> {
     stack
         .shared
         .budget
-        .afford(parts.iter().map(|part| part.len()).sum())?;
+        .afford(parts.iter().map(|part| part.len() + 1).sum())?;
     stack.shared.check()?;
     stack
         .shared

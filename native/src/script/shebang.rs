@@ -4,6 +4,9 @@ use trilith::command::Reply;
 
 use super::refusal;
 
+/// A longer shebang is invalid. Its words take many times its size.
+const LINE_BYTES_MAX: usize = 1 << 20;
+
 /// What a script or function declares about itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
@@ -58,6 +61,7 @@ fn line(code: &[u8]) -> Option<&[u8]> {
     let len = code
         .strip_prefix(b"#!")?
         .iter()
+        .take(LINE_BYTES_MAX)
         .position(|&byte| byte == b'\n')?;
     Some(&code[..2 + len])
 }

@@ -14,7 +14,8 @@ use super::{Host, Limits, Stopped, convert, libs, refusal, stdlib};
 
 /// A VM that has more than this after a run is dropped, with its garbage and the chunks of forgotten scripts.
 const IDLE_BYTES_MAX: usize = 16 << 20;
-/// So is one that has had a larger block than this, which makes its hook run often.
+/// So is one that has had a larger block than this, which makes its hook run often. That includes a block that
+/// was denied, after which a table may be half resized.
 const IDLE_BLOCK_BYTES_MAX: usize = 256 << 10;
 
 static GENERATION: AtomicU64 = AtomicU64::new(0);
@@ -27,6 +28,11 @@ thread_local! {
 /// Has every thread drop its VM before its next run.
 pub fn flush() {
     GENERATION.fetch_add(1, Relaxed);
+    drop_idle();
+}
+
+/// Drops this thread's VM.
+pub(super) fn drop_idle() {
     IDLE.take();
 }
 
@@ -62,17 +68,12 @@ pub(super) enum Kept {
 impl Kept {
     pub(super) const COUNT: i32 = Self::Matches as i32 + 1;
 
-    /// `mlua` uses the positive indexes of the registry.
-    pub(super) fn index_of(number: i32) -> i32 {
-        -1 - number
-    }
-
     pub(super) fn push(self, stack: &Stack<'_>) {
-        stack.get_element(REGISTRY, Self::index_of(self as i32));
+        stack.get_element(REGISTRY, self as i32);
     }
 
     pub(super) fn replace(self, stack: &Stack<'_>) {
-        stack.set_element(REGISTRY, Self::index_of(self as i32));
+        stack.set_element(REGISTRY, self as i32);
     }
 }
 
@@ -114,6 +115,8 @@ pub(super) struct Session {
     pub(super) failed_at: Option<(String, i32)>,
     /// Set while a library loads.
     pub(super) registrations: Option<Registrations>,
+    /// The settings of the global `cjson`.
+    pub(super) json: libs::JsonSettings,
     pub(super) random: stdlib::Rand48,
     /// The words of a command, and the buffer that they are cut from. Both are kept for their allocations.
     pub(super) words: Vec<Bytes>,
@@ -128,22 +131,24 @@ struct Vm {
 }
 
 impl Vm {
-    fn new(generation: u64) -> mlua::Result<Box<Self>> {
-        let mut interpreter = Interpreter::new()?;
-        libs::install(&interpreter.lua)?;
+    fn new(generation: u64) -> Result<Box<Self>, String> {
+        let mut interpreter = Interpreter::new();
         let limits = Limits {
             time: Duration::MAX,
-            ..Limits::LOADING
+            processor_time: None,
+            ..Limits::loading()
         };
-        let install =
-            |stack: &Stack<'_>| stdlib::install(stack).map_err(|exit| error_text(stack, exit));
+        let install = |stack: &Stack<'_>| {
+            libs::install(stack);
+            stdlib::install(stack).map_err(|exit| error_text(stack, exit))
+        };
         match interpreter.enter(None, &limits, install) {
             Ok(Ok(())) => Ok(Box::new(Self {
                 interpreter,
                 generation,
                 reported_bytes: 0,
             })),
-            failure => Err(mlua::Error::runtime(format!("{failure:?}"))),
+            failure => Err(format!("{failure:?}")),
         }
     }
 
@@ -185,8 +190,10 @@ pub(super) fn enter<T>(
             ))));
         }
     };
-    libs::reset(&vm.interpreter.lua);
-    vm.interpreter.shared.session.borrow_mut().protocol = Protocol::Resp2;
+    {
+        let mut session = vm.interpreter.shared.session.borrow_mut();
+        (session.protocol, session.json) = (Protocol::Resp2, libs::JsonSettings::default());
+    }
     let outcome = vm.interpreter.enter(host, limits, body);
     vm.release();
     outcome
@@ -233,7 +240,10 @@ pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
     };
     stdlib::unwrap_error(stack);
     match (stack.bytes(-1), stack.kind(-1)) {
-        (Some(text), _) => format!("{code}{}", convert::line(text)),
+        (Some(text), _) => match convert::line(stack, text, 0) {
+            Ok(text) => format!("{code}{text}"),
+            Err(stopped) => error_text(stack, stopped.into()),
+        },
         (_, Kind::Table) => "ERR unknown error".to_owned(),
         (_, Kind::Boolean) => format!("ERR {}", stack.is_true(-1)),
         _ => format!("ERR {}", stack.type_name(-1)),

@@ -36,6 +36,17 @@ fn a_script_that_is_run_again_writes_and_publishes_once() {
 }
 
 #[test]
+fn messages_and_values_share_the_memory_limit_of_a_script() {
+    let trial = Trial::new(&["--script-memory-limit", "8mb"]);
+    let mut client = trial.connect();
+    let publish = "local s = ('m'):rep(1e5) for _ = 1, 50 do redis.call('publish', 'c', s) end";
+    let build = "return #('x'):rep(2.5e6)";
+    assert_eq!(eval(&mut client, publish), "(nil)");
+    assert_eq!(eval(&mut client, build), "2500000");
+    assert!(eval(&mut client, &format!("{publish} {build}")).contains("script-memory-limit"));
+}
+
+#[test]
 fn scripts_of_many_clients_lose_no_update() {
     let trial = Trial::new(&[]);
     let add = "redis.call('set', 'undeclared', (redis.call('get', 'undeclared') or 0) + 1)";

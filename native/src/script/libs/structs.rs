@@ -1,17 +1,14 @@
 //! `struct`: values as the bytes of a C structure. Sizes and the default byte order are those of x86-64 everywhere.
 
-use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
-
-use super::call::{Call, Meter, Output, define};
+use super::{VALUE_WORK, reserve_result};
+use crate::script::buffer::Buffer;
+use crate::script::stack::{Exit, Stack};
 
 const INTEGER_BYTES_MAX: usize = 32;
 
-pub fn library(lua: &Lua) -> Result<Table> {
-    let library = lua.create_table()?;
-    define(lua, &library, "pack", pack)?;
-    define(lua, &library, "unpack", unpack)?;
-    define(lua, &library, "size", size)?;
-    Ok(library)
+pub fn push_library(stack: &Stack<'_>) {
+    stack.push_table(0, 0);
+    stack.define(&[("pack", pack), ("unpack", unpack), ("size", size)]);
 }
 
 #[derive(Clone, Copy)]
@@ -39,7 +36,7 @@ impl Field {
         self.alignment.wrapping_sub(offset & (self.alignment - 1)) & (self.alignment - 1)
     }
 
-    fn put_number(&self, number: f64, out: &mut Output<'_>) -> Result<()> {
+    fn put_number(&self, number: f64, out: &mut Buffer<'_>) -> Result<(), Exit> {
         let bits = match (self.kind, self.size) {
             (Kind::Float, 4) => (number as f32).to_bits().into(),
             (Kind::Float, _) => number.to_bits(),
@@ -70,25 +67,27 @@ impl Field {
     }
 }
 
-/// Visits the fields of the format, which is the first argument.
-fn for_each_field(call: &Call<'_>, mut visit: impl FnMut(Field) -> Result<()>) -> Result<()> {
-    let format = call.string(1)?;
-    let format = format.as_bytes();
-    let (mut left, mut meter) = (&format[..], Meter::default());
+fn for_each_field(
+    stack: &Stack<'_>,
+    mut left: &[u8],
+    mut visit: impl FnMut(Field) -> Result<(), Exit>,
+) -> Result<(), Exit> {
     let (mut alignment_max, mut is_big_endian) = (1, false);
     while let Some(&option @ 1..) = left.split_off_first() {
-        meter.step(call.lua, 0)?;
+        stack.shared.work(VALUE_WORK)?;
         match option {
             b' ' => {}
             b'<' | b'>' => is_big_endian = option == b'>',
-            b'!' => match read_size(call, &mut left, 8)? {
+            b'!' => match read_size(&mut left, 8)? {
                 size if size.is_power_of_two() => alignment_max = size,
                 size => {
-                    return Err(call.error(format_args!("alignment {size} is not a power of 2")));
+                    return Err(Exit::Message(format!(
+                        "alignment {size} is not a power of 2"
+                    )));
                 }
             },
             _ => {
-                let (kind, size) = read_field(call, option, &mut left)?;
+                let (kind, size) = read_field(stack, option, &mut left)?;
                 let alignment = if option == b'c' {
                     1
                 } else {
@@ -106,7 +105,7 @@ fn for_each_field(call: &Call<'_>, mut visit: impl FnMut(Field) -> Result<()>) -
     Ok(())
 }
 
-fn read_field(call: &Call<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, usize)> {
+fn read_field(stack: &Stack<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, usize), Exit> {
     let integer = if option.is_ascii_lowercase() {
         Kind::Signed
     } else {
@@ -116,10 +115,10 @@ fn read_field(call: &Call<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, us
         b'b' | b'B' => (integer, 1),
         b'h' | b'H' => (integer, 2),
         b'l' | b'L' | b'T' => (integer, 8),
-        b'i' | b'I' => match read_size(call, left, 4)? {
+        b'i' | b'I' => match read_size(left, 4)? {
             size @ ..=INTEGER_BYTES_MAX => (integer, size),
             size => {
-                return Err(call.error(format_args!(
+                return Err(Exit::Message(format!(
                     "integral size {size} is larger than limit of {INTEGER_BYTES_MAX}"
                 )));
             }
@@ -127,107 +126,107 @@ fn read_field(call: &Call<'_>, option: u8, left: &mut &[u8]) -> Result<(Kind, us
         b'f' => (Kind::Float, 4),
         b'd' => (Kind::Float, 8),
         b'x' => (Kind::Padding, 1),
-        b'c' => (Kind::Characters, read_size(call, left, 1)?),
+        b'c' => (Kind::Characters, read_size(left, 1)?),
         b's' => (Kind::Terminated, 0),
         _ => {
-            return Err(call.bad_argument(
+            return Err(stack.bad_argument(
                 1,
-                format_args!("invalid format option '{}'", char::from(option)),
+                &format!("invalid format option '{}'", char::from(option)),
             ));
         }
     })
 }
 
-fn read_size(call: &Call<'_>, left: &mut &[u8], default: usize) -> Result<usize> {
+fn read_size(left: &mut &[u8], default: usize) -> Result<usize, Exit> {
     let digits;
     (digits, *left) = left.split_at(left.iter().take_while(|byte| byte.is_ascii_digit()).count());
     match String::from_utf8_lossy(digits).parse::<i32>() {
         Ok(size) => Ok(size as usize),
         Err(_) if digits.is_empty() => Ok(default),
-        Err(_) => Err(call.error("integral size overflow")),
+        Err(_) => Err("integral size overflow".into()),
     }
 }
 
-fn pack(call: &Call<'_>) -> Result<LuaString> {
+fn pack(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let format = stack.string_argument(1)?;
     // In Redis a missing value is reported as nil.
-    let mut arguments = call.arguments.clone();
-    arguments.push_back(Value::Nil);
-    let values = Call {
-        lua: call.lua,
-        arguments,
-    };
-    let (mut out, mut at) = (Output::new(call.lua), 1);
-    for_each_field(call, |field| {
+    stack.push_nil();
+    let (mut out, mut at) = (Buffer::new(stack), 1);
+    for_each_field(stack, format, |field| {
         out.put(&[0; INTEGER_BYTES_MAX][..field.gap(out.len())])?;
-        at += usize::from(!matches!(field.kind, Kind::Padding));
+        at += i32::from(!matches!(field.kind, Kind::Padding));
         match (field.kind, field.size) {
             (Kind::Padding, _) => out.put([0]),
-            (Kind::Terminated, _) => out.put(values.string(at)?.as_bytes_with_nul()),
-            (Kind::Characters, 0) => out.put(values.string(at)?.as_bytes()),
-            (Kind::Characters, size) => match values.string(at)?.as_bytes().get(..size) {
+            (Kind::Terminated, _) => {
+                out.put(stack.string_argument(at)?)?;
+                out.put([0])
+            }
+            (Kind::Characters, 0) => out.put(stack.string_argument(at)?),
+            (Kind::Characters, size) => match stack.string_argument(at)?.get(..size) {
                 Some(bytes) => out.put(bytes),
                 // Redis names the argument after it.
-                None => Err(call.bad_argument(at + 1, "string too short")),
+                None => Err(stack.bad_argument(at + 1, "string too short")),
             },
-            _ => field.put_number(values.number(at)?, &mut out),
+            _ => field.put_number(stack.number_argument(at)?, &mut out),
         }
     })?;
-    out.finish()
+    out.finish().map(|()| 1)
 }
 
 /// Returns the values, and then the position after them.
-fn unpack(call: &Call<'_>) -> Result<MultiValue> {
-    let data = call.string(2)?;
-    let data = data.as_bytes();
-    let start = usize::try_from(call.integer_or(3, 1)?)
+fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let (format, data) = (stack.string_argument(1)?, stack.string_argument(2)?);
+    let start = usize::try_from(stack.integer_or(3, 1)?)
         .unwrap_or(usize::MAX)
         .checked_sub(1);
-    let mut at = start.ok_or_else(|| call.bad_argument(3, "offset must be 1 or greater"))?;
-    let too_short = || call.bad_argument(2, "data string too short");
+    let mut at = start.ok_or_else(|| stack.bad_argument(3, "offset must be 1 or greater"))?;
+    let too_short = || stack.bad_argument(2, "data string too short");
     if at > data.len() {
         return Err(too_short());
     }
-    let mut results = MultiValue::new();
-    for_each_field(call, |field| {
+    stack.set_top(2);
+    for_each_field(stack, format, |field| {
         at = at.saturating_add(field.gap(at));
         let rest = data.get(at..).ok_or_else(too_short)?;
         let size = match (field.kind, field.size) {
             (Kind::Terminated, _) => {
                 let end = rest.iter().position(|&byte| byte == 0);
-                end.ok_or_else(|| call.error("unfinished string in data"))? + 1
+                end.ok_or("unfinished string in data")? + 1
             }
-            (Kind::Characters, 0) => match call
-                .lua
-                .coerce_number(results.pop_back().unwrap_or_default())?
-            {
-                Some(size) => usize::try_from(size as i64).unwrap_or(usize::MAX),
-                None => return Err(call.error("format 'c0' needs a previous size")),
-            },
+            (Kind::Characters, 0) => {
+                let size = stack.number(-1).filter(|_| stack.top() > 2);
+                let size = size.ok_or("format 'c0' needs a previous size")?;
+                stack.pop(1);
+                usize::try_from(size as i64).unwrap_or(usize::MAX)
+            }
             (_, size) => size,
         };
         let bytes = rest.get(..size).ok_or_else(too_short)?;
         at += size;
-        let value = match field.kind {
-            Kind::Padding => return Ok(()),
-            Kind::Characters => Value::String(call.lua.create_string(bytes)?),
-            Kind::Terminated => Value::String(call.lua.create_string(&bytes[..size - 1])?),
-            _ => Value::Number(field.number(bytes)),
-        };
-        call.push_result(&mut results, value)
+        reserve_result(stack)?;
+        match field.kind {
+            Kind::Padding => {}
+            Kind::Characters => stack.push_string(bytes)?,
+            Kind::Terminated => stack.push_string(&bytes[..size - 1])?,
+            _ => stack.push_number(field.number(bytes)),
+        }
+        Ok(())
     })?;
-    call.push_result(&mut results, Value::Number(at as f64 + 1.0))?;
-    Ok(results)
+    reserve_result(stack)?;
+    stack.push_number(at as f64 + 1.0);
+    Ok(stack.top() - 2)
 }
 
-fn size(call: &Call<'_>) -> Result<usize> {
-    let mut total = 0usize;
-    for_each_field(call, |field| match (field.kind, field.size) {
-        (Kind::Terminated, _) => Err(call.bad_argument(1, "option 's' has no fixed size")),
-        (Kind::Characters, 0) => Err(call.bad_argument(1, "option 'c0' has no fixed size")),
+fn size(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let (format, mut total) = (stack.string_argument(1)?, 0usize);
+    for_each_field(stack, format, |field| match (field.kind, field.size) {
+        (Kind::Terminated, _) => Err(stack.bad_argument(1, "option 's' has no fixed size")),
+        (Kind::Characters, 0) => Err(stack.bad_argument(1, "option 'c0' has no fixed size")),
         (_, size) => {
             total = total.saturating_add(field.gap(total) + size);
             Ok(())
         }
     })?;
-    Ok(total)
+    stack.push_number(total as f64);
+    Ok(1)
 }

@@ -1,6 +1,6 @@
 //! Each test is a Lua chunk. Those about results and errors pass in Redis 7.0 too.
 
-use mlua::Lua;
+use crate::script::tests::eval;
 
 const PRELUDE: &str = "
     local function same(found, expected) assert(found == expected, tostring(found)) end
@@ -13,9 +13,7 @@ const PRELUDE: &str = "
 fn run(chunk: &'static str) {
     let thread = std::thread::Builder::new().stack_size(crate::threads::STACK_BYTES);
     let thread = thread.spawn(move || {
-        let lua = Lua::new();
-        super::install(&lua).unwrap();
-        lua.load(format!("{PRELUDE} {chunk}")).exec().unwrap();
+        assert_eq!(eval(&format!("{PRELUDE} {chunk} return 1")), ":1");
     });
     thread.unwrap().join().unwrap();
 }
@@ -95,10 +93,21 @@ fn depth_and_results_are_bounded_whatever_is_asked() {
 
 #[test]
 fn a_setting_does_not_reach_the_next_script() {
-    let lua = Lua::new();
-    super::install(&lua).unwrap();
-    lua.load("cjson.encode_max_depth(1)").exec().unwrap();
-    assert!(lua.load("cjson.encode({{}})").exec().is_err());
-    super::reset(&lua);
-    lua.load("cjson.encode({{}})").exec().unwrap();
+    assert!(eval("cjson.encode_max_depth(1) cjson.encode({{}})").contains("excessive nesting"));
+    assert_eq!(eval("return cjson.encode({{}})"), "$4 [{}]");
+}
+
+#[test]
+fn each_instance_of_cjson_has_its_own_settings() {
+    run(r"
+        local one, other = cjson.new(), cjson.new()
+        cjson.encode_max_depth(7)
+        same(one.encode_invalid_numbers('null'), 'null')
+        same(one.encode({0/0}), '[null]')
+        same(other.encode_invalid_numbers(), false)
+        same(cjson.encode_invalid_numbers(), false)
+        same(one.encode_max_depth(), 1000)
+        same(table.concat({select(2, other.encode_sparse_array(nil, 5))}, ' '), '5 10')
+        fails([[invalid option 'null']], one.encode_keep_buffer, 'null')
+    ");
 }

@@ -11,7 +11,7 @@ pub(super) const GLOBAL: &[(&str, Native)] = &[
 
 pub(super) const COROUTINE: &[(&str, Native)] = &[("resume", resume)];
 
-/// Replaces the error on top by its text if it is an error reply, or the error of an `mlua` function.
+/// Replaces the error on top by its text if it is an error reply.
 pub(in crate::script) fn unwrap_error(stack: &Stack<'_>) {
     if stack.kind(-1) == Kind::Table {
         match stack.get_field(-1, "err") {
@@ -19,26 +19,6 @@ pub(in crate::script) fn unwrap_error(stack: &Stack<'_>) {
             _ => stack.pop(1),
         }
     }
-    unwrap_userdata(stack);
-}
-
-/// Scripts never see an error of `mlua` as it is: a userdata whose text has a prefix and a traceback.
-fn unwrap_userdata(stack: &Stack<'_>) {
-    let error = stack.top();
-    if stack.kind(error) != Kind::Userdata || !stack.push_metatable(error) {
-        return;
-    }
-    stack.get_field(-1, "__tostring");
-    stack.push_copy(error);
-    let text = stack.call(1, 1, 0).ok().and_then(|()| stack.bytes(-1));
-    let text = String::from_utf8_lossy(text.unwrap_or(b"error in error handling"));
-    let text = text.strip_prefix("runtime error: ").unwrap_or(&text);
-    stack.push_bytes(
-        text.rsplit_once("\nstack traceback:")
-            .map_or(text, |(text, _)| text),
-    );
-    stack.replace(error);
-    stack.set_top(error);
 }
 
 /// Whether a call has succeeded. An error stays on the stack; a stop goes on to the caller.
@@ -75,7 +55,6 @@ fn xpcall(stack: &Stack<'_>) -> Result<i32, Exit> {
     if caught(stack.call(0, ALL_RESULTS, 0))? {
         return Ok(stack.top() - 2);
     }
-    unwrap_userdata(stack);
     stack.replace(3);
     if !caught(stack.call(1, 1, 0))? {
         stack.push_bytes("error in error handling");
@@ -97,9 +76,6 @@ fn resume(stack: &Stack<'_>) -> Result<i32, Exit> {
     });
     outcome.ok_or_else(|| stack.bad_argument(1, "coroutine expected"))??;
     stack.shared.check()?;
-    if !stack.is_true(2) {
-        unwrap_userdata(stack);
-    }
     Ok(stack.top() - 1)
 }
 

@@ -12,7 +12,7 @@ mod tables;
 pub(super) use base::unwrap_error;
 pub(super) use random::Rand48;
 
-use super::stack::{Exit, GLOBALS, Kind, REGISTRY, Stack};
+use super::stack::{Exit, GLOBALS, REGISTRY, Stack};
 use super::vm::{self, Kept};
 use super::{library, redis};
 
@@ -47,46 +47,7 @@ pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
     ]);
     stack.call(1, Kept::COUNT, 0)?;
     for number in (0..Kept::COUNT).rev() {
-        stack.set_element(REGISTRY, Kept::index_of(number));
+        stack.set_element(REGISTRY, number);
     }
     Ok(())
-}
-
-/// Arguments, with the errors of Lua's auxiliary library.
-impl Stack<'_> {
-    fn bad_argument(&self, at: i32, why: &str) -> Exit {
-        let (name, is_method) = self
-            .frame(0)
-            .map(|frame| (frame.name, frame.is_method))
-            .unwrap_or_default();
-        Exit::Message(format!(
-            "bad argument #{} to '{name}' ({why})",
-            at - i32::from(is_method)
-        ))
-    }
-
-    fn wrong_type(&self, at: i32, expected: &str) -> Exit {
-        self.bad_argument(
-            at,
-            &format!("{expected} expected, got {}", self.type_name(at)),
-        )
-    }
-
-    fn string_argument(&self, at: i32) -> Result<&[u8], Exit> {
-        self.bytes(at).ok_or_else(|| self.wrong_type(at, "string"))
-    }
-
-    /// An integer; the nearest one of 32 bits if it has more.
-    fn integer_argument(&self, at: i32) -> Result<i32, Exit> {
-        Ok(self
-            .number(at)
-            .ok_or_else(|| self.wrong_type(at, "number"))? as i32)
-    }
-
-    fn integer_or(&self, at: i32, default: i32) -> Result<i32, Exit> {
-        match self.kind(at) {
-            Kind::Nil => Ok(default),
-            _ => self.integer_argument(at),
-        }
-    }
 }

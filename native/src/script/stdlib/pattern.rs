@@ -159,9 +159,10 @@ impl<'a> Matcher<'a> {
             _ if self.state.at > at + least => Alternative::Shorter(at + least),
             _ => return Ok(self.state.at == at + least),
         };
+        // The vector doubles when it is full.
         self.shared
             .budget
-            .afford(size_of_val(&self.alternatives[..]))?;
+            .afford(2 * size_of_val(&self.alternatives[..]))?;
         self.alternatives.push((self.state, alternative));
         Ok(true)
     }

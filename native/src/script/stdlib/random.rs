@@ -44,9 +44,7 @@ fn random(stack: &Stack<'_>) -> Result<i32, Exit> {
 
 fn randomseed(stack: &Stack<'_>) -> Result<i32, Exit> {
     // The low bits count: seeds are often times in milliseconds.
-    let seed = stack
-        .number(1)
-        .ok_or_else(|| stack.wrong_type(1, "number"))? as i64 as u32;
+    let seed = stack.number_argument(1)? as i64 as u32;
     stack.shared.session.borrow_mut().random = Rand48(u64::from(seed) << 16 | 0x330E);
     Ok(0)
 }

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use super::pattern::{CAPTURES_MAX, Capture, Matcher};
+use crate::script::buffer::Buffer;
 use crate::script::stack::{Exit, Kind, Native, Stack, before_nul};
 use crate::script::vm::Kept;
 
@@ -134,9 +135,8 @@ fn push_captures(stack: &Stack<'_>, text: &[u8], captures: &[Capture]) -> Result
     for &capture in captures {
         match capture {
             Capture::Position(at) => stack.push_number(at as f64 + 1.0),
-            Capture::Text(start, end) => stack.push_bytes(&text[start..end]),
+            Capture::Text(start, end) => stack.push_string(&text[start..end])?,
         }
-        stack.shared.budget.status()?;
     }
     Ok(captures.len() as i32)
 }
@@ -151,13 +151,13 @@ fn gsub(stack: &Stack<'_>) -> Result<i32, Exit> {
     let mut matcher = Matcher::new(stack.shared, text, pattern, true);
     let mut out = Output {
         stack,
-        bytes: Vec::new(),
+        bytes: Buffer::new(stack),
     };
     let (mut count, mut copied, mut from) = (0, 0, 0);
     while count < most
         && let Some(found) = matcher.find(from)?
     {
-        out.append(&text[copied..found.start])?;
+        out.bytes.put(&text[copied..found.start])?;
         match template {
             Some(template) => out.expand(template, &matcher, &found)?,
             None => out.look_up(&mut matcher, &found)?,
@@ -167,34 +167,19 @@ fn gsub(stack: &Stack<'_>) -> Result<i32, Exit> {
             break;
         }
     }
-    out.append(&text[copied..])?;
-    stack.push_bytes(&out.bytes);
+    out.bytes.put(&text[copied..])?;
+    out.bytes.finish()?;
     stack.push_number(count.into());
     Ok(2)
 }
 
-/// The result of `gsub`. It counts as the VM's memory, since a callback can begin another one.
+/// The result of `gsub`.
 struct Output<'a> {
     stack: &'a Stack<'a>,
-    bytes: Vec<u8>,
-}
-
-impl Drop for Output<'_> {
-    fn drop(&mut self) {
-        self.stack.shared.budget.resized(self.bytes.len(), 0);
-    }
+    bytes: Buffer<'a>,
 }
 
 impl Output<'_> {
-    fn append(&mut self, bytes: &[u8]) -> Result<(), Exit> {
-        let shared = self.stack.shared;
-        shared.work(8 + bytes.len())?;
-        shared.budget.afford(bytes.len())?;
-        shared.budget.resized(0, bytes.len());
-        self.bytes.extend_from_slice(bytes);
-        Ok(())
-    }
-
     /// Appends `template`, with the match for `%0` and the captures for `%1` to `%9`.
     fn expand(
         &mut self,
@@ -203,20 +188,24 @@ impl Output<'_> {
         found: &Range<usize>,
     ) -> Result<(), Exit> {
         while let Some(percent) = template.iter().position(|&byte| byte == b'%') {
-            self.append(&template[..percent])?;
+            self.bytes.put(&template[..percent])?;
             match template.get(percent + 1).copied().unwrap_or(0) {
-                b'0' => self.append(&matcher.text[found.clone()])?,
+                b'0' => self.bytes.put(&matcher.text[found.clone()])?,
                 digit @ b'1'..=b'9' => match matcher.captures()?.get(usize::from(digit - b'1')) {
-                    Some(&Capture::Text(start, end)) => self.append(&matcher.text[start..end])?,
-                    Some(&Capture::Position(at)) => self.append((at + 1).to_string().as_bytes())?,
-                    None if digit == b'1' => self.append(&matcher.text[found.clone()])?,
+                    Some(&Capture::Text(start, end)) => {
+                        self.bytes.put(&matcher.text[start..end])?
+                    }
+                    Some(&Capture::Position(at)) => {
+                        self.bytes.put((at + 1).to_string().as_bytes())?
+                    }
+                    None if digit == b'1' => self.bytes.put(&matcher.text[found.clone()])?,
                     None => return Err("invalid capture index".into()),
                 },
-                other => self.append(&[other])?,
+                other => self.bytes.put([other])?,
             }
             template = template.get(percent + 2..).unwrap_or_default();
         }
-        self.append(template)
+        self.bytes.put(template)
     }
 
     /// Appends what the third argument, a function or a table, has for the match.
@@ -233,8 +222,8 @@ impl Output<'_> {
         stack.shared.check()?;
         stack.call(stack.top() - 4, 1, 0)?;
         match stack.bytes(-1) {
-            Some(replacement) => self.append(replacement),
-            None if !stack.is_true(-1) => self.append(&matcher.text[found.clone()]),
+            Some(replacement) => self.bytes.put(replacement),
+            None if !stack.is_true(-1) => self.bytes.put(&matcher.text[found.clone()]),
             None => Err(Exit::Message(format!(
                 "invalid replacement value (a {})",
                 stack.type_name(-1)

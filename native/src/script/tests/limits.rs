@@ -1,15 +1,16 @@
 //! Scripts that would not end, fill the memory, or reach a fault of the interpreter.
 
-use std::sync::atomic::AtomicBool;
-use std::time::Instant;
-
 use super::*;
+
+fn thread_time() -> Duration {
+    crate::sys::thread_time().unwrap_or_default()
+}
 
 fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: Stopped) {
     for body in scripts.trim().lines() {
-        let start = Instant::now();
+        let start = thread_time();
         assert_eq!(run(body, limits).err(), Some(reason), "{body}");
-        assert!(start.elapsed() < Duration::from_secs(5), "{body}");
+        assert!(thread_time() - start < Duration::from_secs(5), "{body}");
         assert_eq!(eval("return 1"), ":1");
     }
 }
@@ -34,11 +35,59 @@ fn nothing_outlasts_the_time_limit_or_a_kill() {
         load(math.random)
         loadstring('local a return ' .. ('a or '):rep(6e4) .. 'a')
         while true do collectgarbage() end
+        local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)
         while true do redis.pcall('ok') end";
     let time = Duration::from_millis(20);
     assert_stopped(scripts, &Limits { time, ..AMPLE }, Stopped::Time);
+    let processor_time = Some(time);
+    assert_stopped(
+        scripts,
+        &Limits {
+            processor_time,
+            ..AMPLE
+        },
+        Stopped::Time,
+    );
     let kill = Some(&AtomicBool::new(true));
     assert_stopped(scripts, &Limits { kill, ..AMPLE }, Stopped::Killed);
+}
+
+#[cfg(unix)]
+#[test]
+fn waiting_does_not_count_as_processor_time() {
+    let limits = Limits::new(10 * SLEEP, AMPLE.memory_bytes);
+    let body = "for _ = 1, 12 do redis.call('sleep') end return 1";
+    assert_eq!(run(body, &limits), Ok(Reply::Int(1)));
+}
+
+#[test]
+fn a_script_that_only_waits_is_stopped_by_the_clock() {
+    let limits = Limits {
+        time: 2 * SLEEP,
+        processor_time: Some(AMPLE.time),
+        ..AMPLE
+    };
+    let body = "for _ = 1, 4 do redis.call('sleep') end";
+    assert_eq!(run(body, &limits), Err(Stopped::Time));
+}
+
+/// Keys with the same hash come out of `pairs` in an order that depends on their insertion alone.
+#[test]
+fn every_byte_of_a_string_is_hashed() {
+    let body = "
+        local function order(position)
+            local set, numbers = {}, {}
+            for number = 1, 32 do
+                set[('x'):rep(position - 1) .. string.char(number) .. ('x'):rep(100 - position)] = number
+            end
+            for _, number in pairs(set) do numbers[#numbers + 1] = number end
+            return table.concat(numbers, ' ')
+        end
+        local orders, count = {}, 0
+        for position = 1, 100 do orders[order(position)] = true end
+        for _ in pairs(orders) do count = count + 1 end
+        return count";
+    assert_eq!(eval(body), ":100");
 }
 
 #[test]
@@ -99,7 +148,7 @@ fn deep_recursion_is_an_error_on_a_small_stack() {
 }
 
 #[test]
-fn a_finalizer_at_the_end_of_the_call_stack_leaves_the_vm_intact() {
+fn errors_at_the_end_of_the_call_stack_leave_the_vm_intact() {
     let body = "
         local function descend(depth)
             if depth > 0 then return pcall(descend, depth - 1) end

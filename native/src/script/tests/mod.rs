@@ -1,9 +1,13 @@
 //! Tests of the sandbox with a host that has a few fixed replies.
 
 mod api;
+mod heap;
 mod limits;
+mod memory;
 mod stdlib;
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
 use trilith::command::{Encoder, Protocol};
@@ -11,14 +15,20 @@ use trilith::command::{Encoder, Protocol};
 use super::*;
 
 const AMPLE: Limits<'_> = Limits {
-    time: Duration::from_secs(60),
+    time: Duration::from_secs(600),
+    processor_time: None,
     memory_bytes: 64 << 20,
     kill: None,
 };
 
+/// How long the command `sleep` takes.
+const SLEEP: Duration = Duration::from_millis(50);
+
 #[derive(Default)]
 struct Fixed {
     calls: usize,
+    held: Vec<Bytes>,
+    is_killed: Arc<AtomicBool>,
 }
 
 impl Host for Fixed {
@@ -34,9 +44,25 @@ impl Host for Fixed {
             b"keyed" => Reply::Keyed(pairs()),
             b"set" => Reply::Set(vec![Reply::Int(7)]),
             b"text" => Reply::Verbatim("hello".into()),
+            b"hold" => {
+                self.held.push(words[1].clone());
+                Reply::OK
+            }
+            b"sleep" => {
+                std::thread::sleep(SLEEP);
+                Reply::OK
+            }
+            b"kill" => {
+                self.is_killed.store(true, Relaxed);
+                Reply::OK
+            }
             b"stop" => return Err(Stopped::Host),
             _ => Reply::error("CODE no"),
         })
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.held.iter().map(Bytes::len).sum()
     }
 
     fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
@@ -68,7 +94,7 @@ fn show(reply: &Reply, protocol: Protocol) -> String {
         .to_owned()
 }
 
-fn eval(body: &str) -> String {
+pub(super) fn eval(body: &str) -> String {
     show(&run(body, &AMPLE).unwrap(), Protocol::Resp3).replace(&sha1_hex(body.as_bytes()), "SHA")
 }
 

@@ -49,13 +49,20 @@ const CALLS: &str = r#"
 
 #[test]
 fn replaced_functions_answer_as_the_originals() {
-    let expected: Vec<String> = mlua::Lua::new().load(CALLS).eval().unwrap();
+    let original = interpreter::Interpreter::new().enter(None, &AMPLE, |stack| {
+        let compiled = stack.compile(CALLS.as_bytes(), b"@user_script");
+        let called = compiled.and_then(|()| stack.call(0, 1, 0));
+        called.and_then(|()| convert::pop_reply(stack)).ok()
+    });
+    let Ok(Some(Reply::Array(expected))) = original else {
+        panic!("{original:?}")
+    };
     let reply = run(CALLS, &AMPLE);
     let Ok(Reply::Array(lines)) = reply else {
         panic!("{reply:?}")
     };
     for (line, expected) in lines.iter().zip(&expected) {
-        assert_eq!(*line, Reply::text(expected));
+        assert_eq!(line, expected);
     }
     assert_eq!(lines.len(), expected.len());
 }

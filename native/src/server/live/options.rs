@@ -55,7 +55,7 @@ pub struct LimitSettings {
     /// Messages that wait for a subscriber; beyond it the subscriber is cut off.
     #[arg(long, value_name = "SIZE", default_value = "32mb", value_parser = parse_size, env = "TRILITH_PUBSUB_BUFFER_LIMIT")]
     pub pubsub_buffer_limit: u64,
-    /// A script that runs for longer is stopped, and writes nothing; 0 for never.
+    /// A script that uses more processor time is stopped, and writes nothing; 0 for never.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
     pub script_time_limit: u32,
     /// A script that takes more memory is stopped, and writes nothing.

@@ -33,6 +33,8 @@ pub(super) struct ScriptHost<'a, 'b, 'c> {
     pub(super) deferred: Deferred,
     /// What its messages may take.
     pub(super) memory_bytes: usize,
+    /// What they take so far.
+    pub(super) published_bytes: usize,
     /// The reason behind [`Stopped::Host`].
     pub(super) interrupt: Option<Interrupt>,
 }
@@ -43,13 +45,8 @@ impl Host for ScriptHost<'_, '_, '_> {
             Ok(spec) => spec,
             Err(refusal) => return Ok(refusal),
         };
-        if self
-            .invocation
-            .caller
-            .shared
-            .attention
-            .is_for(Cause::Monitor)
-        {
+        let attention = &self.invocation.caller.shared.attention;
+        if attention.is_for(Cause::Monitor) && bytes_of(words) <= NOTES_BYTES_MAX {
             self.note(Effect::Monitor(watch::line(words, self.database, None)));
         }
         match spec.parse(words) {
@@ -68,16 +65,24 @@ impl Host for ScriptHost<'_, '_, '_> {
         }
     }
 
+    fn held_bytes(&self) -> usize {
+        self.published_bytes
+    }
+
     fn may_call(&mut self, words: &[Bytes]) -> Option<bool> {
         Some(self.denial(find(words.first()?)?, words).is_none())
     }
 
     fn log(&mut self, level: u8, message: &[u8]) {
-        self.note(Effect::Log(
-            level,
-            String::from_utf8_lossy(message).into_owned(),
-        ));
+        if message.len() <= NOTES_BYTES_MAX {
+            let text = String::from_utf8_lossy(message).into_owned();
+            self.note(Effect::Log(level, text));
+        }
     }
+}
+
+fn bytes_of(words: &[Bytes]) -> usize {
+    words.iter().map(Bytes::len).sum()
 }
 
 impl ScriptHost<'_, '_, '_> {
@@ -161,6 +166,8 @@ impl ScriptHost<'_, '_, '_> {
                     Ok(published) => published,
                     Err(reply) => return Ok(reply),
                 };
+                // The list of effects doubles when it is full.
+                self.published_bytes += 2 * size_of::<Effect>() + bytes_of(words);
                 let receivers = channels.receivers(&published);
                 self.deferred
                     .push(Effect::Publish(published), self.memory_bytes)?;

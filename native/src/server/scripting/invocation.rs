@@ -18,6 +18,7 @@ use super::failed;
 use super::host::ScriptHost;
 use super::libraries::Loaded;
 use super::running::{Kind, Listed, Run, duration};
+use crate::block_on;
 use crate::bus::Backlog;
 use crate::script::{Flags, Library, Limits, Program, Stopped};
 use crate::server::access::Pass;
@@ -30,16 +31,14 @@ use crate::server::live::Setting;
 use crate::server::session::Client;
 use crate::server::shared::Shared;
 use crate::workers::Workers;
-use crate::{block_on, sys};
 
 /// What a script may take on a thread that serves clients.
 const INLINE_TIME: Duration = Duration::from_millis(5);
 const INLINE_BYTES: usize = 16 << 20;
 
-/// Slow scripts that run at a time; more wait.
+/// Slow scripts that run at a time; more wait. Their threads have normal priority, because a script that is retried
+/// holds up the node's writes.
 const THREADS_MAX: usize = 8;
-/// Their priority, below that of serving threads.
-const NICE: i32 = 10;
 
 static THREADS: LazyLock<Workers> = LazyLock::new(|| Workers::new("trilith-script", THREADS_MAX));
 
@@ -224,6 +223,7 @@ impl Invocation {
             database: self.database,
             deferred: Deferred::default(),
             memory_bytes: limits.memory_bytes,
+            published_bytes: 0,
             interrupt: None,
         };
         let (keys, args) = self.words[HEAD_WORDS..].split_at(self.key_count);
@@ -275,6 +275,7 @@ impl Script for Invocation {
         if !calls.may_take_long() {
             let limits = Limits {
                 time: INLINE_TIME,
+                processor_time: None,
                 memory_bytes: memory_bytes.min(INLINE_BYTES),
                 kill: None,
             };
@@ -289,21 +290,17 @@ impl Script for Invocation {
             })
         });
         let _listed = Listed::new(run, shared);
-        let time = duration(&shared.live, Setting::ScriptTimeLimit);
-        self.run_within(
-            &Limits {
-                time,
-                memory_bytes,
-                kill: Some(&run.is_killed),
-            },
-            calls,
-        )
+        let processor_time = duration(&shared.live, Setting::ScriptTimeLimit);
+        let mut limits = Limits::new(processor_time, memory_bytes);
+        // Each record that has to be loaded restarts the script, so only a limit over all attempts is sure to end it.
+        limits.time = limits.time.saturating_sub(run.began.elapsed());
+        limits.kill = Some(&run.is_killed);
+        self.run_within(&limits, calls)
     }
 
     fn spawn(&self, task: Pin<Box<dyn Task>>) {
         let runtime = self.caller.runtime.clone();
         THREADS.queue().submit(move || {
-            sys::give_way(NICE);
             let _within = runtime.enter();
             block_on(task);
         });

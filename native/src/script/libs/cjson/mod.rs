@@ -7,13 +7,8 @@ mod decode;
 mod encode;
 mod tokens;
 
-use std::cell::Cell;
-use std::rc::Rc;
-
-use mlua::{IntoLua, Lua, MultiValue, Result, Table, Value};
-
-use super::DEPTH_MAX;
-use super::call::{Call, define};
+use super::{DEPTH_MAX, push_versioned};
+use crate::script::stack::{Exit, Kind, Native, Stack, excerpt};
 
 /// The positions of a switch, by number. Only one switch has the third.
 const POSITIONS: [&str; 3] = ["off", "on", "null"];
@@ -22,7 +17,7 @@ const ON: u32 = 1;
 const NULL: u32 = 2;
 
 #[derive(Clone, Copy)]
-struct Settings {
+pub struct Settings {
     /// Whether an array with too many holes becomes an object instead of an error.
     converts_sparse: u32,
     sparse_ratio: u32,
@@ -48,7 +43,11 @@ const DEFAULTS: Settings = Settings {
     decodes_invalid_numbers: ON,
 };
 
-type Shared = Rc<Cell<Settings>>;
+impl Default for Settings {
+    fn default() -> Self {
+        DEFAULTS
+    }
+}
 
 /// The values that a setting can have.
 #[derive(Clone, Copy)]
@@ -69,101 +68,139 @@ const POSITIVE: Domain = Domain::Integer {
 
 type Parameter = (Domain, fn(&mut Settings) -> &mut u32);
 
-/// The functions that set and answer settings, one for each argument.
+/// The arguments of all functions that set and return settings.
 #[rustfmt::skip]
-const CONFIGURATION: [(&str, &[Parameter]); 7] = [
-    ("encode_sparse_array", &[
-        (SWITCH, |all| &mut all.converts_sparse),
-        (NATURAL, |all| &mut all.sparse_ratio),
-        (NATURAL, |all| &mut all.sparse_safe_len),
-    ]),
-    ("encode_max_depth", &[(POSITIVE, |all| &mut all.encode_depth_max)]),
-    ("decode_max_depth", &[(POSITIVE, |all| &mut all.decode_depth_max)]),
-    ("encode_number_precision", &[(Domain::Integer { min: 1, max: 14 }, |all| &mut all.digits)]),
-    ("encode_keep_buffer", &[(SWITCH, |all| &mut all.keeps_buffer)]),
-    ("encode_invalid_numbers", &[(Domain::Switch { last: NULL }, |all| &mut all.encodes_invalid_numbers)]),
-    ("decode_invalid_numbers", &[(SWITCH, |all| &mut all.decodes_invalid_numbers)]),
+const PARAMETERS: [Parameter; 9] = [
+    (SWITCH, |all| &mut all.converts_sparse),
+    (NATURAL, |all| &mut all.sparse_ratio),
+    (NATURAL, |all| &mut all.sparse_safe_len),
+    (POSITIVE, |all| &mut all.encode_depth_max),
+    (POSITIVE, |all| &mut all.decode_depth_max),
+    (Domain::Integer { min: 1, max: 14 }, |all| &mut all.digits),
+    (SWITCH, |all| &mut all.keeps_buffer),
+    (Domain::Switch { last: NULL }, |all| &mut all.encodes_invalid_numbers),
+    (SWITCH, |all| &mut all.decodes_invalid_numbers),
 ];
 
-pub fn library(lua: &Lua) -> Result<Table> {
-    let settings = Shared::new(DEFAULTS.into());
-    lua.set_app_data(settings.clone());
-    instance(lua, &settings)
+#[rustfmt::skip]
+const FUNCTIONS: &[(&str, Native)] = &[
+    ("new", new),
+    ("encode", |stack| convert(stack, encode::encode)),
+    ("decode", |stack| convert(stack, decode::decode)),
+    ("encode_sparse_array", |stack| configure(stack, &PARAMETERS[0..3])),
+    ("encode_max_depth", |stack| configure(stack, &PARAMETERS[3..4])),
+    ("decode_max_depth", |stack| configure(stack, &PARAMETERS[4..5])),
+    ("encode_number_precision", |stack| configure(stack, &PARAMETERS[5..6])),
+    ("encode_keep_buffer", |stack| configure(stack, &PARAMETERS[6..7])),
+    ("encode_invalid_numbers", |stack| configure(stack, &PARAMETERS[7..8])),
+    ("decode_invalid_numbers", |stack| configure(stack, &PARAMETERS[8..9])),
+];
+
+pub fn push_library(stack: &Stack<'_>) {
+    stack.push_nil();
+    push_instance(stack);
 }
 
-/// Undoes what an earlier script has configured.
-pub fn reset(lua: &Lua) {
-    if let Some(settings) = lua.app_data_ref::<Shared>() {
-        settings.set(DEFAULTS);
-    }
+/// Replaces the context on top by a copy of the library. The context is nil for the global one, whose settings are in
+/// the session, and otherwise a list of the values of [`PARAMETERS`].
+fn push_instance(stack: &Stack<'_>) {
+    let context = stack.top();
+    push_versioned(stack, "cjson", "2.1.0");
+    stack.push_null();
+    stack.set_field(-2, "null");
+    stack.define_with_context(context, FUNCTIONS);
+    stack.replace(context);
 }
 
-/// A copy of the library with settings of its own.
-fn instance(lua: &Lua, settings: &Shared) -> Result<Table> {
-    let library = lua.create_table_from([("_NAME", "cjson"), ("_VERSION", "2.1.0")])?;
-    library.raw_set("null", Value::NULL)?;
-    define(lua, &library, "new", |call| {
-        instance(call.lua, &Shared::new(DEFAULTS.into()))
-    })?;
-    for (name, convert) in ["encode", "decode"]
-        .into_iter()
-        .zip([encode::encode, decode::decode])
-    {
-        let settings = settings.clone();
-        define(lua, &library, name, move |call| {
-            match call.arguments.len() {
-                1 => convert(call, settings.get()),
-                _ => Err(call.bad_argument(1, "expected 1 argument")),
+fn new(stack: &Stack<'_>) -> Result<i32, Exit> {
+    stack.push_table(PARAMETERS.len(), 0);
+    DEFAULTS.write_list(stack);
+    push_instance(stack);
+    Ok(1)
+}
+
+impl Settings {
+    /// Those of the running function's library.
+    fn load(stack: &Stack<'_>) -> Self {
+        let mut settings = stack.shared.session.borrow().json;
+        if stack.push_context() == Kind::Table {
+            for (index, (_, field)) in (1..).zip(PARAMETERS) {
+                stack.get_element(-1, index);
+                *field(&mut settings) = stack.number(-1).unwrap_or_default() as u32;
+                stack.pop(1);
             }
-        })?;
+        }
+        stack.pop(1);
+        settings
     }
-    for (name, parameters) in CONFIGURATION {
-        let settings = settings.clone();
-        define(lua, &library, name, move |call| {
-            configure(call, parameters, &settings)
-        })?;
+
+    fn store(self, stack: &Stack<'_>) {
+        match stack.push_context() {
+            Kind::Table => self.write_list(stack),
+            _ => stack.shared.session.borrow_mut().json = self,
+        }
+        stack.pop(1);
     }
-    Ok(library)
+
+    /// Writes them to the table on top.
+    fn write_list(mut self, stack: &Stack<'_>) {
+        for (index, (_, field)) in (1..).zip(PARAMETERS) {
+            stack.push_number((*field(&mut self)).into());
+            stack.set_element(-2, index);
+        }
+    }
 }
 
-fn configure(call: &Call<'_>, parameters: &[Parameter], shared: &Shared) -> Result<MultiValue> {
-    if call.arguments.len() > parameters.len() {
-        return Err(call.bad_argument(parameters.len() + 1, "found too many arguments"));
+fn convert(
+    stack: &Stack<'_>,
+    push_result: fn(&Stack<'_>, Settings) -> Result<(), Exit>,
+) -> Result<i32, Exit> {
+    if stack.top() != 1 {
+        return Err(stack.bad_argument(1, "expected 1 argument"));
     }
-    let (mut settings, mut results) = (shared.get(), MultiValue::new());
+    push_result(stack, Settings::load(stack)).map(|()| 1)
+}
+
+fn configure(stack: &Stack<'_>, parameters: &[Parameter]) -> Result<i32, Exit> {
+    let count = parameters.len() as i32;
+    if stack.top() > count {
+        return Err(stack.bad_argument(count + 1, "found too many arguments"));
+    }
+    stack.set_top(count);
+    let mut settings = Settings::load(stack);
     for (at, &(domain, field)) in (1..).zip(parameters) {
         let setting = field(&mut settings);
-        if !call.value(at).is_nil() {
-            *setting = domain.read(call, at)?;
+        if stack.kind(at) != Kind::Nil {
+            *setting = domain.read(stack, at)?;
         }
-        results.push_back(match (domain, *setting) {
-            (Domain::Integer { .. }, number) => Value::Number(number.into()),
-            (Domain::Switch { .. }, NULL) => "null".into_lua(call.lua)?,
-            (Domain::Switch { .. }, position) => Value::Boolean(position == ON),
-        });
+        match (domain, *setting) {
+            (Domain::Integer { .. }, number) => stack.push_number(number.into()),
+            (Domain::Switch { .. }, NULL) => stack.push_bytes("null"),
+            (Domain::Switch { .. }, position) => stack.push_bool(position == ON),
+        }
     }
-    shared.set(settings);
-    Ok(results)
+    settings.store(stack);
+    Ok(count)
 }
 
 impl Domain {
-    fn read(self, call: &Call<'_>, at: usize) -> Result<u32> {
-        match (self, call.value(at)) {
-            (Self::Switch { .. }, &Value::Boolean(is_on)) => Ok(is_on.into()),
-            (Self::Switch { last }, _) => {
-                let name = call.string(at)?;
-                let position = (OFF..=last).find(|&position| name == POSITIONS[position as usize]);
+    fn read(self, stack: &Stack<'_>, at: i32) -> Result<u32, Exit> {
+        match self {
+            Self::Switch { .. } if stack.kind(at) == Kind::Boolean => Ok(stack.is_true(at).into()),
+            Self::Switch { last } => {
+                let name = stack.string_argument(at)?;
+                let position =
+                    (OFF..=last).find(|&position| name == POSITIONS[position as usize].as_bytes());
                 position.ok_or_else(|| {
-                    call.bad_argument(at, format_args!("invalid option '{}'", name.display()))
+                    stack.bad_argument(at, &format!("invalid option '{}'", excerpt(name)))
                 })
             }
-            (Self::Integer { min, max }, _) => {
-                match call.number(at)? as i32 {
-                    number if (min..=max).contains(&number) => Ok(number as u32),
-                    _ => Err(call
-                        .bad_argument(1, format_args!("expected integer between {min} and {max}"))),
+            Self::Integer { min, max } => match stack.integer_argument(at)? {
+                number if (min..=max).contains(&number) => Ok(number as u32),
+                _ => {
+                    Err(stack.bad_argument(1, &format!("expected integer between {min} and {max}")))
                 }
-            }
+            },
         }
     }
 }

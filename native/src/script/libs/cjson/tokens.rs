@@ -1,7 +1,5 @@
 //! Splits JSON into tokens. As in Redis a zero byte ends the text, and numbers are what C's `strtod` reads.
 
-use std::borrow::Cow;
-
 use trilith::double;
 
 /// Bytes, and the letters that stand for them after a backslash.
@@ -19,7 +17,10 @@ pub const ESCAPES: [(u8, u8); 8] = [
 pub enum Token<'a> {
     /// A bracket, a brace, a colon or a comma.
     Mark(u8),
-    String(Cow<'a, [u8]>),
+    /// The content of a string without escapes.
+    String(&'a [u8]),
+    /// A valid string with escapes, including its quotes.
+    Escaped(&'a [u8]),
     Number(f64),
     Boolean(bool),
     Null,
@@ -37,7 +38,7 @@ impl Token<'_> {
             Self::Mark(b']') => "T_ARR_END",
             Self::Mark(b':') => "T_COLON",
             Self::Mark(_) => "T_COMMA",
-            Self::String(_) => "T_STRING",
+            Self::String(_) | Self::Escaped(_) => "T_STRING",
             Self::Number(_) => "T_NUMBER",
             Self::Boolean(_) => "T_BOOLEAN",
             Self::Null => "T_NULL",
@@ -157,29 +158,47 @@ fn digits_len(text: &[u8], is_digit: fn(&u8) -> bool, exponent_mark: &str) -> Op
     Some(len)
 }
 
-/// The string that a text begins with and its length, or a fault and its offset.
-fn string(text: &[u8]) -> Result<(Token<'_>, usize), (&'static str, usize)> {
-    let (mut bytes, mut at) = (Vec::new(), 1);
+/// What is wrong with a string, and its offset.
+type Fault = (&'static str, usize);
+
+/// The string that a text begins with, and its length.
+fn string(text: &[u8]) -> Result<(Token<'_>, usize), Fault> {
+    let mut pieces = 0;
+    let len = read_string(text, |_| pieces += 1)?;
+    Ok(match pieces {
+        1 => (Token::String(&text[1..len - 1]), len),
+        _ => (Token::Escaped(&text[..len]), len),
+    })
+}
+
+/// The content of a [`Token::Escaped`], which is shorter than the token.
+pub fn unescape(quoted: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(quoted.len());
+    let read = read_string(quoted, |piece| bytes.extend_from_slice(piece));
+    debug_assert_eq!(read, Ok(quoted.len()));
+    bytes
+}
+
+/// Passes the content of the string that a text begins with to `put`, in pieces. Returns the string's length.
+fn read_string(text: &[u8], mut put: impl FnMut(&[u8])) -> Result<usize, Fault> {
+    let mut at = 1;
     loop {
         let plain = &text[at..][..span(&text[at..], |byte| !matches!(byte, 0 | b'"' | b'\\'))];
         at += plain.len();
-        if bytes.is_empty() && text.get(at) == Some(&b'"') {
-            return Ok((Token::String(plain.into()), at + 1));
-        }
-        bytes.extend_from_slice(plain);
+        put(plain);
         match &text[at..] {
-            [b'"', ..] => return Ok((Token::String(bytes.into()), at + 1)),
+            [b'"', ..] => return Ok(at + 1),
             [b'\\', b'u', ..] => {
                 let character =
                     unicode_escape(&text[at..]).ok_or(("invalid unicode escape code", at))?;
-                bytes.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+                put(character.encode_utf8(&mut [0; 4]).as_bytes());
                 at += UNIT_BYTES * character.len_utf16();
             }
             [b'\\', rest @ ..] => {
                 let escape = ESCAPES
                     .iter()
                     .find(|(_, letter)| rest.first() == Some(letter));
-                bytes.push(escape.ok_or(("invalid escape code", at))?.0);
+                put(&[escape.ok_or(("invalid escape code", at))?.0]);
                 at += 2;
             }
             _ => return Err(("unexpected end of string", at)),

@@ -3,9 +3,8 @@
 mod pack;
 mod unpack;
 
-use mlua::{Lua, Result, Table};
-
-use super::call::define;
+use super::push_versioned;
+use crate::script::stack::Stack;
 
 /// The first byte of a value. Of a family with several widths it is that of the narrowest; the wider ones follow.
 mod tag {
@@ -26,16 +25,16 @@ mod tag {
     pub const NEGATIVE_FIXINT: u8 = 0xe0;
 }
 
-pub fn library(lua: &Lua) -> Result<Table> {
-    let library =
-        lua.create_table_from([("_NAME", "cmsgpack"), ("_VERSION", "lua-cmsgpack 0.4.0")])?;
-    define(lua, &library, "pack", pack::pack)?;
-    define(lua, &library, "unpack", |call| unpack::unpack(call, 0, 0))?;
-    define(lua, &library, "unpack_one", |call| {
-        unpack::unpack(call, 1, call.integer_or(2, 0)?)
-    })?;
-    define(lua, &library, "unpack_limit", |call| {
-        unpack::unpack(call, call.number(2)? as i64, call.integer_or(3, 0)?)
-    })?;
-    Ok(library)
+pub fn push_library(stack: &Stack<'_>) {
+    push_versioned(stack, "cmsgpack", "lua-cmsgpack 0.4.0");
+    stack.define(&[
+        ("pack", pack::pack),
+        ("unpack", |stack| unpack::unpack(stack, 0, 0)),
+        ("unpack_one", |stack| {
+            unpack::unpack(stack, 1, stack.integer_or(2, 0)?)
+        }),
+        ("unpack_limit", |stack| {
+            unpack::unpack(stack, stack.integer_argument(2)?, stack.integer_or(3, 0)?)
+        }),
+    ]);
 }

@@ -1,100 +1,114 @@
 //! MessagePack to Lua values. Nothing is allocated for a length before its bytes have been seen.
 
-use mlua::{Error, MultiValue, Result, Value};
-
 use super::tag;
-use crate::script::libs::DEPTH_MAX;
-use crate::script::libs::call::{Call, Meter};
+use crate::script::libs::{DEPTH_MAX, SLOTS, VALUE_WORK, reserve_result};
+use crate::script::stack::{Exit, Kind, Stack};
 
 /// With a `limit` and an `offset` of 0, returns all values. Otherwise the next offset comes first, or -1 at the end.
-pub fn unpack(call: &Call<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
-    let input = call.string(1)?;
-    let input = input.as_bytes();
+pub fn unpack(stack: &Stack<'_>, limit: i32, offset: i32) -> Result<i32, Exit> {
+    let input = stack.string_argument(1)?;
     let len = input.len();
-    let (Ok(limit), Ok(offset)) = (usize::try_from(limit), usize::try_from(offset)) else {
+    if limit < 0 || offset < 0 {
         // Redis gives the length where it says "limit".
-        return Err(call.error(format_args!(
+        return Err(Exit::Message(format!(
             "Invalid request to unpack with offset of {offset} and limit of {len}."
         )));
-    };
-    let Some(left) = input.get(offset..) else {
-        return Err(call.error(format_args!(
+    }
+    let Some(left) = input.get(offset as usize..) else {
+        return Err(Exit::Message(format!(
             "Start offset {offset} greater than input length {len}."
         )));
     };
     let wants_all = limit == 0 && offset == 0;
-    let mut reader = Reader {
-        call,
-        left,
-        meter: Meter::default(),
-    };
-    let mut results = MultiValue::new();
-    while !reader.left.is_empty() && (wants_all || results.len() < limit) {
-        call.push_result(&mut results, reader.value(0)?)?;
+    let mut reader = Reader { stack, left };
+    stack.set_top(1);
+    while !reader.left.is_empty() && (wants_all || stack.top() - 1 < limit) {
+        reserve_result(stack)?;
+        reader.value(0)?;
     }
     if !wants_all {
-        results.push_front(Value::Number(match reader.left.len() {
+        reserve_result(stack)?;
+        stack.push_number(match reader.left.len() {
             0 => -1.0,
             left => (len - left) as f64,
-        }));
+        });
+        stack.insert(2);
     }
-    Ok(results)
+    Ok(stack.top() - 1)
 }
 
 struct Reader<'a> {
-    call: &'a Call<'a>,
+    stack: &'a Stack<'a>,
     left: &'a [u8],
-    meter: Meter,
 }
 
-/// A value without parts, or the beginning of one with so many.
+/// A value without parts, which has been pushed, or the beginning of one with so many.
 enum Item {
-    Scalar(Value),
+    Scalar,
     Array(u64),
     Map(u64),
 }
 
 impl<'a> Reader<'a> {
-    fn value(&mut self, depth: u32) -> Result<Value> {
+    /// Pushes the next value.
+    fn value(&mut self, depth: u32) -> Result<(), Exit> {
+        let stack = self.stack;
         let (len, has_keys) = match self.item()? {
-            Item::Scalar(value) => return Ok(value),
-            _ if depth == DEPTH_MAX => {
-                return Err(self.call.error("stack overflow (too many nested tables)"));
-            }
+            Item::Scalar => return Ok(()),
+            _ if depth == DEPTH_MAX => return Err("stack overflow (too many nested tables)".into()),
             Item::Array(len) => (len, false),
             Item::Map(len) => (len, true),
         };
-        let table = self.call.lua.create_table()?;
+        stack.reserve(SLOTS)?;
+        stack.push_table(0, 0);
         for index in 1..=len {
-            let key = if has_keys {
-                self.value(depth + 1)?
-            } else {
-                Value::Number(index as f64)
-            };
-            match (key, self.value(depth + 1)?) {
-                (Value::Nil, _) => return Err(Error::runtime("table index is nil")),
-                (Value::Number(key), _) if key.is_nan() => {
-                    return Err(Error::runtime("table index is NaN"));
-                }
-                (key, value) => table.raw_set(key, value)?,
+            match has_keys {
+                true => self.value(depth + 1)?,
+                false => stack.push_number(index as f64),
             }
+            self.value(depth + 1)?;
+            self.check_key()?;
+            stack.set(-3);
         }
-        Ok(Value::Table(table))
+        Ok(())
+    }
+
+    /// Raises Lua's own error if the key below the top value cannot be one.
+    fn check_key(&self) -> Result<(), Exit> {
+        let stack = self.stack;
+        if stack.kind(-2) == Kind::Nil {
+            stack.push_bytes("table index is nil");
+        } else if stack.plain_number(-2).is_some_and(f64::is_nan) {
+            stack.push_bytes("table index is NaN");
+        } else {
+            return Ok(());
+        }
+        Err(Exit::Raise)
     }
 
     /// Not inlined, which keeps the frames of the recursion small.
     #[inline(never)]
-    fn item(&mut self) -> Result<Item> {
-        self.meter.step(self.call.lua, 0)?;
-        let number = |number| Item::Scalar(Value::Number(number));
+    fn item(&mut self) -> Result<Item, Exit> {
+        let stack = self.stack;
+        stack.shared.work(VALUE_WORK)?;
+        let number = |number| {
+            stack.push_number(number);
+            Item::Scalar
+        };
         let first = self.unsigned(1)? as u8;
         Ok(match first {
             ..tag::FIXMAP | tag::NEGATIVE_FIXINT.. => number((first as i8).into()),
             tag::FIXMAP..tag::FIXARRAY => Item::Map((first - tag::FIXMAP).into()),
             tag::FIXARRAY..tag::FIXSTR => Item::Array((first - tag::FIXARRAY).into()),
             tag::FIXSTR..tag::NIL => self.string((first - tag::FIXSTR).into())?,
-            tag::NIL => Item::Scalar(Value::Nil),
-            tag::FALSE | tag::TRUE => Item::Scalar(Value::Boolean(first == tag::TRUE)),
+            tag::NIL => {
+                stack.push_nil();
+                Item::Scalar
+            }
+            tag::FALSE | tag::TRUE => {
+                stack.push_bool(first == tag::TRUE);
+                Item::Scalar
+            }
             tag::FLOAT_32 => number(f32::from_bits(self.unsigned(4)? as u32).into()),
             tag::FLOAT_64 => number(f64::from_bits(self.unsigned(8)?)),
             // As in Redis, those from 2^63 on become negative.
@@ -114,25 +128,25 @@ impl<'a> Reader<'a> {
             tag::MAP_16..tag::NEGATIVE_FIXINT => {
                 Item::Map(self.unsigned(2 << (first - tag::MAP_16))?)
             }
-            _ => return Err(self.call.error("Bad data format in input.")),
+            _ => return Err("Bad data format in input.".into()),
         })
     }
 
-    fn take(&mut self, len: usize) -> Result<&'a [u8]> {
+    fn take(&mut self, len: usize) -> Result<&'a [u8], Exit> {
         self.left
             .split_off(..len)
-            .ok_or_else(|| self.call.error("Missing bytes in input."))
+            .ok_or_else(|| "Missing bytes in input.".into())
     }
 
-    fn unsigned(&mut self, bytes: usize) -> Result<u64> {
+    fn unsigned(&mut self, bytes: usize) -> Result<u64, Exit> {
         Ok(self
             .take(bytes)?
             .iter()
             .fold(0, |number, &byte| number << 8 | u64::from(byte)))
     }
 
-    fn string(&mut self, len: usize) -> Result<Item> {
-        let string = self.call.lua.create_string(self.take(len)?)?;
-        Ok(Item::Scalar(Value::String(string)))
+    fn string(&mut self, len: usize) -> Result<Item, Exit> {
+        self.stack.push_string(self.take(len)?)?;
+        Ok(Item::Scalar)
     }
 }

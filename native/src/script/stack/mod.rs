@@ -1,27 +1,25 @@
-//! Lua's stack, for the functions that every script calls. `mlua`'s values cost a protected call and a reference each.
+//! Lua's stack, through which all native functions work.
 //!
 //! Lua raises errors with `longjmp`, which must not cross a Rust frame that owns anything. So no method here raises
-//! one: tables are accessed raw, calls are protected, and allocations do not fail while Rust code runs. A [`Native`]
-//! returns its error, which is raised once its frames are gone.
+//! one: tables are accessed raw, calls are protected, allocations do not fail while Rust code runs, and no value has a
+//! finalizer for the collector to call. A [`Native`] returns its error, which is raised once its frames are gone.
 //!
 //! Callers keep the rules of the C API: an index names a slot that exists, more than 20 values need
 //! [`Stack::reserve`], and the bytes of a string are used only while the string is on the stack.
 
-use std::ffi::{CStr, c_char, c_int, c_void};
+use std::ffi::{CStr, c_char, c_int};
 use std::{mem, ptr, slice};
 
-use mlua::ffi;
-pub(super) use mlua::ffi::{
+use mlua_sys as ffi;
+pub(super) use mlua_sys::{
     LUA_GLOBALSINDEX as GLOBALS, LUA_MULTRET as ALL_RESULTS, LUA_REGISTRYINDEX as REGISTRY,
 };
 
 use super::Stopped;
 use super::interpreter::Shared;
 
-/// The lexer counts the `=` of a long bracket in an `int` (CVE-2025-46819). No source this short can overflow it.
-const SOURCE_BYTES_MAX: usize = 64 << 20;
-/// The parser gets its source in pieces of this size, and the limits are checked between them.
-const SOURCE_PIECE_BYTES: usize = 512;
+/// Error messages quote at most this much of a script's names and arguments.
+const EXCERPT_BYTES_MAX: usize = 256;
 
 /// A function that Lua calls. It returns the number of its results.
 pub(super) type Native = fn(&Stack<'_>) -> Result<i32, Exit>;
@@ -59,8 +57,8 @@ pub(super) enum Kind {
     String,
     Table,
     Function,
-    /// The only full userdata that scripts can cause are the errors of `mlua` functions.
-    Userdata,
+    /// `cjson.null`, the only userdata that scripts can see.
+    Null,
     Other,
 }
 
@@ -86,6 +84,10 @@ macro_rules! api {
         unsafe { ffi::$function($stack.state, $($argument),*) }
     }};
 }
+
+// After the macro, which they use.
+mod compile;
+mod native;
 
 impl Stack<'_> {
     /// # Safety
@@ -138,7 +140,7 @@ impl Stack<'_> {
             ffi::LUA_TSTRING => Kind::String,
             ffi::LUA_TTABLE => Kind::Table,
             ffi::LUA_TFUNCTION => Kind::Function,
-            ffi::LUA_TUSERDATA => Kind::Userdata,
+            ffi::LUA_TLIGHTUSERDATA => Kind::Null,
             _ => Kind::Other,
         }
     }
@@ -155,6 +157,11 @@ impl Stack<'_> {
     /// A number, or a string that reads as one.
     pub(super) fn number(&self, at: i32) -> Option<f64> {
         (api!(self.lua_isnumber(at)) != 0).then(|| api!(self.lua_tonumber(at)))
+    }
+
+    /// A number, but no string.
+    pub(super) fn plain_number(&self, at: i32) -> Option<f64> {
+        (self.kind(at) == Kind::Number).then(|| api!(self.lua_tonumber(at)))
     }
 
     /// A string. A number is turned into one in its slot.
@@ -174,6 +181,10 @@ impl Stack<'_> {
         api!(self.lua_pushnil());
     }
 
+    pub(super) fn push_null(&self) {
+        api!(self.lua_pushlightuserdata(ptr::null_mut()));
+    }
+
     pub(super) fn push_bool(&self, value: bool) {
         api!(self.lua_pushboolean(value.into()));
     }
@@ -182,6 +193,16 @@ impl Stack<'_> {
         api!(self.lua_pushnumber(number));
     }
 
+    /// Pushes a string of any size, if the limits allow it.
+    pub(super) fn push_string(&self, string: &[u8]) -> Result<(), Exit> {
+        // Lua hashes it even if it has an equal one, and allocates nothing then.
+        self.shared.work(string.len())?;
+        self.shared.budget.afford(string.len())?;
+        self.push_bytes(string);
+        Ok(())
+    }
+
+    /// Pushes a string that is short, or that the caller has checked against the limits.
     pub(super) fn push_bytes(&self, bytes: impl AsRef<[u8]>) {
         let bytes = bytes.as_ref();
         api!(self.lua_pushlstring_(bytes.as_ptr().cast(), bytes.len()));
@@ -252,6 +273,8 @@ impl Stack<'_> {
         mut visit: impl FnMut() -> Result<(), Exit>,
     ) -> Result<(), Exit> {
         let (table, key) = (self.table(table), self.top() + 1);
+        // Passing empty slots takes time too. No table has more of them than the largest block has bytes.
+        self.shared.work(self.shared.budget.largest_block())?;
         self.push_nil();
         while api!(self.lua_next(table)) != 0 {
             self.push_copy(key);
@@ -260,27 +283,6 @@ impl Stack<'_> {
             self.set_top(key);
         }
         Ok(())
-    }
-
-    /// Sets these fields of the table on top. Each function keeps the one that it replaces, for [`Exit::Original`].
-    pub(super) fn define(&self, functions: &[(&str, Native)]) {
-        for &(name, function) in functions {
-            self.get_field(-1, name);
-            // The original runs in the frame of its replacement, and finds its own first upvalue there.
-            if api!(self.lua_getupvalue(-1, 1)).is_null() {
-                self.push_nil();
-            }
-            self.insert(-2);
-            api!(self.lua_pushlightuserdata(function as *mut c_void));
-            api!(self.lua_pushcfunction(do_nothing));
-            api!(self.lua_pushcclosure(trampoline, 4));
-            self.set_field(-2, name);
-        }
-    }
-
-    /// Pushes the function that the running native function replaces.
-    pub(super) fn push_original(&self) {
-        self.push_copy(ffi::lua_upvalueindex(2));
     }
 
     /// Calls the function below its `arguments`. `handler` is the index of an error handler, or 0.
@@ -313,30 +315,6 @@ impl Stack<'_> {
         Some(result)
     }
 
-    /// Compiles source text and pushes it as a function, or pushes an error.
-    pub(super) fn compile(&self, source: &[u8], name: &[u8]) -> Result<(), Exit> {
-        // Lua 5.1 does not verify bytecode well enough to run that of a client.
-        let refusal = match source {
-            [0x1b, ..] => Some("attempt to load a binary chunk"),
-            _ => (source.len() > SOURCE_BYTES_MAX).then_some("the source is too long"),
-        };
-        if let Some(refusal) = refusal {
-            self.push_bytes(refusal);
-            return Err(Exit::Raise);
-        }
-        // The parser does not protect the chunk's name from the collector (CVE-2025-49844). Strings are interned, so
-        // this equal one on the stack does.
-        self.push_bytes(before_nul(name));
-        let name = api!(self.lua_tostring(-1));
-        let mut rest = source;
-        let outcome =
-            self.protected(|| api!(self.lua_load(read_source, (&raw mut rest).cast(), name)));
-        if !matches!(outcome, Err(Exit::Stopped(_))) {
-            self.replace(-2);
-        }
-        outcome
-    }
-
     /// The running function (level 0), or one of its callers.
     pub(super) fn frame(&self, level: i32) -> Option<Frame> {
         // SAFETY: zeros are a valid `lua_Debug`, and `lua_getinfo` fills it with C strings or null.
@@ -354,33 +332,16 @@ impl Stack<'_> {
             })
         }
     }
-
-    /// Pushes the error of `exit`. Returns `false` if it is none.
-    fn push_error(&self, exit: Exit) -> bool {
-        match exit {
-            Exit::Original => return false,
-            Exit::Raise => {}
-            Exit::Message(message) => {
-                let position = self
-                    .frame(1)
-                    .and_then(|caller| Some(format!("{}:{}: ", caller.source, caller.line?)));
-                self.set_top(0);
-                self.push_bytes(position.unwrap_or_default() + &message);
-            }
-            Exit::Stopped(reason) => {
-                self.shared.budget.stop(reason);
-                self.shared.arm_hook();
-                self.set_top(0);
-                self.push_nil();
-            }
-        }
-        true
-    }
 }
 
 /// What C sees of a string.
 pub(super) fn before_nul(bytes: &[u8]) -> &[u8] {
     CStr::from_bytes_until_nul(bytes).map_or(bytes, CStr::to_bytes)
+}
+
+/// The beginning of a text, for an error message.
+pub(super) fn excerpt(text: &[u8]) -> String {
+    String::from_utf8_lossy(&text[..text.len().min(EXCERPT_BYTES_MAX)]).into_owned()
 }
 
 /// # Safety
@@ -390,52 +351,5 @@ unsafe fn text(start: *const c_char) -> String {
         return "?".to_owned();
     }
     // SAFETY: the caller's promise.
-    unsafe { CStr::from_ptr(start) }
-        .to_string_lossy()
-        .into_owned()
-}
-
-extern "C-unwind" fn do_nothing(_: *mut ffi::lua_State) -> c_int {
-    0
-}
-
-unsafe extern "C-unwind" fn trampoline(state: *mut ffi::lua_State) -> c_int {
-    // SAFETY: only `define` makes closures of this function, with the original and a `Native` as upvalues 2 and 3.
-    // The frame owns nothing by the time an error is raised.
-    unsafe {
-        let stack = Stack::of(state);
-        let function = mem::transmute::<*mut c_void, Native>(ffi::lua_touserdata(
-            state,
-            ffi::lua_upvalueindex(3),
-        ));
-        // Any allocation may call a finalizer of `mlua`, which fails if the call stack is full. This empty call
-        // fails in its place, before there are Rust frames to jump over.
-        ffi::lua_pushvalue(state, ffi::lua_upvalueindex(4));
-        ffi::lua_call(state, 0, 0);
-        stack.shared.is_in_lua.set(false);
-        let outcome = function(&stack).map_err(|exit| stack.push_error(exit));
-        stack.shared.is_in_lua.set(true);
-        match outcome {
-            Ok(results) => results,
-            Err(true) => ffi::lua_error(state),
-            Err(false) => ffi::lua_tocfunction(state, ffi::lua_upvalueindex(2))
-                .map_or(0, |original| original(state)),
-        }
-    }
-}
-
-unsafe extern "C-unwind" fn read_source(
-    state: *mut ffi::lua_State,
-    data: *mut c_void,
-    size: *mut usize,
-) -> *const c_char {
-    // SAFETY: `compile` passes a pointer to the rest of its source, and Lua one to a size.
-    let (stack, rest, size) = unsafe { (Stack::of(state), &mut *data.cast::<&[u8]>(), &mut *size) };
-    *size = stack
-        .shared
-        .check()
-        .map_or(0, |()| rest.len().min(SOURCE_PIECE_BYTES));
-    let piece = rest.as_ptr();
-    *rest = &rest[*size..];
-    piece.cast()
+    excerpt(unsafe { CStr::from_ptr(start) }.to_bytes())
 }

@@ -1,0 +1,55 @@
+//! A string that a native function builds outside the VM.
+
+use super::stack::{Exit, Stack};
+
+const GROWTH_BYTES_MIN: usize = 256;
+
+/// Its capacity counts against the run's memory limit until it is dropped, and appending checks the other limits.
+pub(super) struct Buffer<'a> {
+    stack: &'a Stack<'a>,
+    bytes: Vec<u8>,
+}
+
+impl<'a> Buffer<'a> {
+    pub(super) fn new(stack: &'a Stack<'a>) -> Self {
+        Self {
+            stack,
+            bytes: Vec::new(),
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
+    pub(super) fn put(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Exit> {
+        let bytes = bytes.as_ref();
+        self.stack.shared.work(8 + bytes.len())?;
+        if self.bytes.capacity() - self.len() < bytes.len() {
+            self.grow(bytes.len())?;
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    /// Grows by a quarter, because doubling would charge for much that is never used.
+    fn grow(&mut self, needed: usize) -> Result<(), Exit> {
+        let (budget, old) = (&self.stack.shared.budget, self.bytes.capacity());
+        let room = needed + GROWTH_BYTES_MIN.max(self.len() / 4);
+        budget.afford(self.len() + room - old)?;
+        self.bytes.reserve_exact(room);
+        budget.held(old, self.bytes.capacity());
+        Ok(())
+    }
+
+    /// Pushes the string.
+    pub(super) fn finish(self) -> Result<(), Exit> {
+        self.stack.push_string(&self.bytes)
+    }
+}
+
+impl Drop for Buffer<'_> {
+    fn drop(&mut self) {
+        self.stack.shared.budget.held(self.bytes.capacity(), 0);
+    }
+}

@@ -1,0 +1,113 @@
+//! What runs take from the process's heap, inside the VM and outside, and what they leave there.
+
+use super::heap::{Usage, measure};
+use super::*;
+
+/// Runs a script on a new VM, and drops that afterwards.
+fn usage(body: &str, memory_bytes: usize) -> (Option<Stopped>, Usage) {
+    let program = Program::compile(body.as_bytes()).unwrap();
+    vm::drop_idle();
+    let mut stopped = None;
+    let usage = measure(|| {
+        let mut host = Fixed::default();
+        let is_killed = Arc::clone(&host.is_killed);
+        let limits = Limits {
+            memory_bytes,
+            kill: Some(&is_killed),
+            ..AMPLE
+        };
+        stopped = program.run(&[], &[], &mut host, &limits).err();
+        vm::drop_idle();
+    });
+    (stopped, usage)
+}
+
+#[test]
+fn a_run_that_is_stopped_while_json_is_unescaped_leaks_nothing() {
+    let body = r#"
+        local text = '"' .. ('\\u00e9'):rep(1.6e5) .. '"'
+        redis.call('kill')
+        cjson.decode(text)"#;
+    let (stopped, usage) = usage(body, AMPLE.memory_bytes);
+    assert_eq!((stopped, usage.left_bytes), (Some(Stopped::Killed), 0));
+}
+
+#[test]
+fn no_way_of_stopping_a_native_function_leaks() {
+    // Larger than the blocks that a stopped run is still given.
+    let inputs = r#"
+        local s = ('x'):rep(3e5)
+        local json, packed = '["\\n' .. s .. '", {"a": [1, 2', '\146\219\0\4\0\0' .. s"#;
+    let calls = "
+        cjson.decode(json .. ']}]')
+        cjson.decode(json)
+        cjson.encode({s, {a = s}})
+        cjson.encode({s, type})
+        cmsgpack.pack({s, {a = s}})
+        cmsgpack.unpack(packed)
+        struct.pack('ss', s, s)
+        struct.pack('sd', s, s)
+        struct.unpack('c290000c290000', s)
+        s:rep(2)
+        s:gsub('^(x)(.*)', '%2%2')
+        s:gsub('^.*', function(all) return all .. all end)
+        (s .. 'y'):gsub('y', function() redis.call('stop') end)
+        (s .. 'y'):gsub('y', error)
+        redis.call('echo', s, s)
+        redis.error_reply(s)
+        coroutine.wrap(function() return cjson.encode({s, s}) end)()
+        loadstring('return [[' .. s .. ']]')
+        {s, {err = s}, {map = {[s] = s}}}";
+    for call in calls.trim().lines() {
+        let cases = [800, 1100, 1400, 1700, 64_000].map(|kilobytes| ("", kilobytes * 1000));
+        for (before, limit) in [("redis.call('kill')", 64 << 20)].iter().chain(&cases) {
+            let (_, usage) = usage(&format!("{inputs} {before} return {call}"), *limit);
+            assert_eq!(usage.left_bytes, 0, "{before} {call} within {limit} bytes");
+        }
+    }
+}
+
+#[test]
+fn memory_outside_the_vm_counts_against_the_limit() {
+    const LIMIT: usize = 2 << 20;
+    /// A new VM, and what it takes to notice the limit.
+    const SLACK: usize = 256 << 10;
+    let inputs = r"
+        local s, t = ('\255'):rep(3e5), {}
+        for i = 1, 100 do t[i] = s end";
+    let scripts = r#"
+        cjson.encode(t)
+        cjson.encode({s, s, s, s})
+        cjson.decode('"\\n' .. s:rep(2) .. '"')
+        cmsgpack.pack(t)
+        cmsgpack.pack(s, s, s, s)
+        cmsgpack.unpack('\221\0\1\0\0' .. ('\144'):rep(2^16))
+        struct.pack(('s'):rep(100), unpack(t))
+        struct.pack('ssss', s, s, s, s)
+        s:rep(4)
+        s:gsub('.+', '%0%0%0%0')
+        s:match(('.?'):rep(1e5))
+        redis.call('echo', unpack(t))
+        redis.log(0, unpack(t))
+        redis.error_reply(s)
+        for i = 1, 4 do redis.call('hold', s) end s:rep(2)
+        error(s)
+        return t
+        return {ok = s}
+        for i = 1, 100 do t[i] = {err = s:sub(1, 1e4)} end return t
+        for i = 1, 20 do t = {{{{t}}}, {{{t}}}} end return t
+        t = {} for i = 1, 20 do t = {{map = {t}}, {map = {t}}} end return t"#;
+    for script in scripts.trim().lines() {
+        let (stopped, usage) = usage(&format!("{inputs} {script}"), LIMIT);
+        assert_eq!(stopped, Some(Stopped::Memory), "{script}");
+        let peak = usage.peak_bytes as usize;
+        assert!(peak <= LIMIT + SLACK, "{script}: {peak} bytes");
+    }
+}
+
+#[test]
+fn a_shebang_of_many_words_takes_no_memory_for_each() {
+    let body = format!("#!lua{}\n", " a".repeat(1 << 20));
+    let usage = measure(|| assert!(Program::compile(body.as_bytes()).is_err()));
+    assert!(usage.peak_bytes < 1 << 10);
+}
