@@ -1,30 +1,30 @@
 //! Every input that a fuzzer ever found worth keeping, and every kind of real file, once more.
 
-use trilith_fuzz::replay;
+use std::ops::Range;
 
-const FILES_MIN: usize = 100;
+use trilith_fuzz::{mutate, replay};
+
+/// The seeds of the mutations that each target gets. `TRILITH_MUTATIONS=FROM..TO` asks for others.
+fn seeds() -> Range<u64> {
+    std::env::var("TRILITH_MUTATIONS").map_or(0..200, |text| {
+        let (from, to) = text.split_once("..").expect("it is FROM..TO");
+        from.parse().expect("it is FROM..TO")..to.parse().expect("it is FROM..TO")
+    })
+}
 
 macro_rules! corpus {
-    ($($target:ident),*) => {$(
+    ($files_min:literal: $($target:ident),*) => {$(
         #[test]
         fn $target() {
             let replayed = replay(stringify!($target), trilith_fuzz::$target);
-            assert!(replayed.files >= FILES_MIN, "{replayed:?}");
+            assert!(replayed.files >= $files_min, "{replayed:?}");
             // Some seeds are made to be refused; when most are, the format has moved on.
             assert!(replayed.understood * 10 >= replayed.seeds * 8, "{replayed:?}");
+            let panicked = mutate(stringify!($target), trilith_fuzz::$target, seeds());
+            assert!(panicked.is_empty(), "mutations {panicked:?}");
         }
     )*};
 }
 
-corpus!(
-    aof,
-    bus,
-    command_decode,
-    hot_keys,
-    log_replay,
-    manifest,
-    rdb,
-    resp,
-    sstable,
-    values
-);
+corpus!(100: aof, bus, command_decode, hot_keys, log_replay, manifest, rdb, resp, sstable, values);
+corpus!(10: cluster, dump, follow, lua, payload, records, settings);

@@ -28,6 +28,11 @@ pub(crate) struct Census {
     pub(super) counts: Databases,
 }
 
+/// Reads a number that is small enough for sums of a few not to overflow.
+fn read_count(from: &mut Decoder<'_>) -> Option<i64> {
+    Some(from.varint()? as i64).filter(|count| count.unsigned_abs() < 1 << 56)
+}
+
 impl Census {
     /// The census in a record, if there is one.
     pub(crate) fn decode(record: Option<&[u8]>) -> Result<Self> {
@@ -39,14 +44,14 @@ impl Census {
 
     fn read(mut from: Decoder<'_>) -> Option<Self> {
         let mut census = Self {
-            last_id: from.varint()?,
-            garbage: from.varint()?,
+            last_id: read_count(&mut from)?.try_into().ok()?,
+            garbage: read_count(&mut from)?.try_into().ok()?,
             ..Self::default()
         };
         while let Some(database) = from.u8() {
             *census.counts.get_mut(usize::from(database))? = Counts {
-                keys: from.varint()? as i64,
-                with_deadline: from.varint()? as i64,
+                keys: read_count(&mut from)?,
+                with_deadline: read_count(&mut from)?,
             };
         }
         Some(census)

@@ -24,6 +24,7 @@ mod events;
 mod expiry;
 mod extended;
 mod floats;
+pub mod fuzz;
 mod geo;
 mod hashes;
 mod hyperloglog;

@@ -14,7 +14,7 @@ use crate::halt::Halt;
 /// See the module. Expired keys and the nodes of removed collections are never swept.
 #[derive(Clone, Debug, Default)]
 pub struct Volatile {
-    records: BTreeMap<Bytes, (Bytes, Meta)>,
+    pub(super) records: BTreeMap<Bytes, (Bytes, Meta)>,
     /// The sizes that collections aim at.
     pub limits: Limits,
     /// The commands so far, which seed the next one.

@@ -7,7 +7,9 @@ use trilith::ring::node::Packet;
 
 use super::frame::{Kind, Opener, Seal, Sealer};
 use super::handshake::Hello;
+use super::news::News;
 use super::packets::{self, Gather};
+use super::published;
 use super::published::{Expected, Incoming, Listener, Outgoing};
 use super::version::OLDEST_PROTOCOL;
 use crate::block_on;
@@ -97,4 +99,22 @@ pub fn read(bytes: &[u8]) -> Option<Packet> {
 /// Whether the first words of a node that connects are understood.
 pub fn greet(mut bytes: &[u8]) -> bool {
     block_on(Hello::read(&mut bytes, OLDEST_PROTOCOL)).is_ok()
+}
+
+/// Whether these bytes are the news in a sign of life.
+pub fn news(bytes: &[u8]) -> bool {
+    let Some(news) = News::decode(bytes) else {
+        return false;
+    };
+    assert_eq!(News::decode(&news.encode()), Some(news));
+    true
+}
+
+/// Whether these bytes are a published message.
+pub fn message(bytes: &[u8]) -> bool {
+    let message = published::decode(Bytes::copy_from_slice(bytes));
+    if let Some(again) = message.as_ref().and_then(published::encode) {
+        assert_eq!(again, bytes);
+    }
+    message.is_some()
 }

@@ -146,7 +146,7 @@ fn cost(payload: &[u8]) -> u64 {
 }
 
 /// `None` if the message is longer than [`Published::MAX_BYTES`].
-fn encode(published: &Published) -> Option<Bytes> {
+pub(super) fn encode(published: &Published) -> Option<Bytes> {
     let len = published.channel.len() + published.message.len();
     (len <= Published::MAX_BYTES).then(|| {
         let mut out = Vec::with_capacity(size_of::<u32>() + len);
@@ -156,7 +156,7 @@ fn encode(published: &Published) -> Option<Bytes> {
     })
 }
 
-fn decode(mut payload: Bytes) -> Option<Published> {
+pub(super) fn decode(mut payload: Bytes) -> Option<Published> {
     let (channel, is_shard) = take_channel(&mut payload)?;
     Some(Published {
         channel,

@@ -10,6 +10,8 @@ mod checkpoint;
 mod directory;
 mod exchange;
 mod failure;
+#[doc(hidden)]
+pub mod fuzz;
 mod group_sync;
 mod growth;
 mod kill_point;

@@ -36,7 +36,7 @@ pub(super) fn holder(root: &Path) -> Option<Holder> {
 }
 
 /// What is in the file.
-struct Note<'a> {
+pub(super) struct Note<'a> {
     pid: u32,
     /// When the process began: ids are used again.
     began: &'a str,
@@ -47,7 +47,7 @@ struct Note<'a> {
 impl<'a> Note<'a> {
     /// `None` where the writer does not count: it had the lock too, and so has ended; or it is still writing, and will
     /// see the lock.
-    fn read(text: &'a str) -> Option<Self> {
+    pub(super) fn read(text: &'a str) -> Option<Self> {
         let words: Vec<&str> = text.strip_suffix('\n')?.split(' ').collect();
         let (pid, began, numbered_in) = match words.as_slice() {
             [_, _, _, names::LOCK] => return None,

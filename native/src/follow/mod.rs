@@ -9,6 +9,8 @@ mod changes;
 mod copier;
 mod directory;
 mod fence;
+#[doc(hidden)]
+pub mod fuzz;
 mod output;
 mod receiver;
 mod replica;

@@ -16,6 +16,8 @@ mod databases;
 mod debug;
 mod descriptors;
 mod failure;
+#[doc(hidden)]
+pub mod fuzz;
 mod hint;
 mod http;
 mod info;

@@ -7,6 +7,9 @@
 //! was understood, so that a corpus that no longer is what its target reads does not go unnoticed.
 
 mod input;
+pub mod keyspace;
+mod lua;
+pub mod node;
 mod replay;
 
 use bytes::{Bytes, BytesMut};
@@ -21,7 +24,10 @@ use trilith_server::bus::fuzz as wire;
 use trilith_server::resp::{RequestReader, Requests};
 
 use input::{SliceReader, split_first_byte};
-pub use replay::replay;
+pub use keyspace::{dump, payload, records};
+pub use lua::lua;
+pub use node::{cluster, follow, settings};
+pub use replay::{mutate, replay};
 
 /// The id of the file that a target reads, which stands in the file too.
 pub const ID: u64 = 1;

@@ -256,7 +256,7 @@ fn map(random: &mut Random) -> Map {
     map
 }
 
-fn configuration(random: &mut Random) -> Configuration {
+pub fn configuration(random: &mut Random) -> Configuration {
     let mut voters = || Voters {
         members: (0..1 + random.below(3)).map(|_| member(random)).collect(),
         quorum: Quorum::ALONE,

@@ -22,6 +22,8 @@ type Outcome<T = ()> = Result<T, Box<dyn std::error::Error>>;
 
 mod aof;
 mod bus;
+mod keyspace;
+mod node;
 mod rdb;
 
 const FILES: u64 = 110;
@@ -48,6 +50,19 @@ fn main() -> Outcome {
         let mut encoded = Vec::new();
         command.encode(&mut encoded);
         write("command_decode", number as u64, &encoded)?;
+    }
+    for (target, seeds) in [
+        ("cluster", node::cluster()?),
+        ("dump", keyspace::dump()),
+        ("follow", node::follow()),
+        ("lua", node::lua()),
+        ("payload", keyspace::payload()),
+        ("records", keyspace::records()),
+        ("settings", node::settings()),
+    ] {
+        for (number, seed) in (0..).zip(seeds) {
+            write(target, number, &seed)?;
+        }
     }
     Ok(())
 }

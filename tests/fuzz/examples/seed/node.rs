@@ -1,0 +1,116 @@
+//! The cluster's state, settings, replication streams, and input for Lua.
+
+use trilith::random::Random;
+use trilith::ring::NodeId;
+use trilith::ring::Quorum;
+use trilith::ring::meta::{Proposal, Replacement, encode_map, encode_proposal};
+use trilith_fuzz::keyspace::COMMANDS;
+use trilith_fuzz::node::map;
+
+use super::Outcome;
+
+fn seed(how: u8, bytes: impl AsRef<[u8]>) -> Vec<u8> {
+    [&[how], bytes.as_ref()].concat()
+}
+
+pub fn cluster() -> Outcome<Vec<Vec<u8>>> {
+    let proposals = [
+        Proposal::join(NodeId(4), "127.0.0.4:6379".into(), "far".into()),
+        Proposal::Drain(NodeId(2)),
+        Proposal::Remove(NodeId(3)),
+        Proposal::Quorum(Quorum::ALONE),
+        Proposal::Semantics {
+            semantics: 3,
+            known_by: [1, 2, 3].map(NodeId).into(),
+        },
+        Proposal::Users(vec![Replacement {
+            name: "u".into(),
+            before: None,
+            after: Some("on".into()),
+        }]),
+        Proposal::Libraries(vec![Replacement {
+            name: "l".into(),
+            before: None,
+            after: Some("#!lua".into()),
+        }]),
+    ];
+    let mut changed = map(3);
+    let mut seeds = vec![seed(0, encode_map(&map(1)))];
+    for proposal in &proposals {
+        seeds.push(seed(1, encode_proposal(proposal)));
+        let _may_be_rejected = changed.apply(proposal);
+    }
+    let configuration = super::bus::configuration(&mut Random::new(1));
+    seeds.extend([
+        seed(0, encode_map(&changed)),
+        seed(2, serde_json::to_vec(&changed)?),
+        seed(3, configuration.encode()),
+        seed(
+            4,
+            b"\x01\x01\0\0\0\0\0\0\0\0clock_ms\0\x02\0\0\0\0\0\0\0stamp_ms\x03a:1",
+        ),
+        seed(5, b"\x04\0\0\0newsrain"),
+    ]);
+    Ok(seeds)
+}
+
+pub fn settings() -> Vec<Vec<u8>> {
+    let files = [
+        "# Ours\nport = 7000\nmemory = \"1gb\"\nbind = [\"127.0.0.1\", \"::1\"]\n",
+        "appendonly = true\r\nscript-time-limit = 100\r\ndata = 'a b'\r\n",
+        "port 7000\nsave 900 1\nsave 60 1000\nmaxmemory 1gb\nappendonly yes\n",
+        "dir \"a\\x20b\\n\"\nrequirepass 'x y'\nbind 127.0.0.1 -::1\nloglevel notice\n",
+        "client-output-buffer-limit pubsub 32mb 8mb 60\nnotify-keyspace-events KEA\ntimeout 0\n",
+    ];
+    let values = ["256mb", "50%", "5s", "-1", "900 1 60 1000"];
+    let notes = ["12 345 token\n", "12 345 token pid:[4026]\n"];
+    let kinds = (0..).zip([&files[..], &values, &notes]);
+    kinds
+        .flat_map(|(how, texts)| texts.iter().map(move |text| seed(how, text)))
+        .collect()
+}
+
+pub fn follow() -> Vec<Vec<u8>> {
+    let position = r#"{"replication_id":"ab","offset":7,"database":0}"#;
+    let states = [position, "null"].map(|position| {
+        seed(0, format!(r#"{{"source":"a","target":"b","position":{position},"skipped":{{"c":1}},"summary":null}}"#))
+    });
+    let streams = [
+        "SELECT 1; MULTI; SET k v PXAT 1700000000000; PEXPIREAT k 1; EXEC",
+        "PING; REPLCONF GETACK *; UNLINK k; FLUSHDB ASYNC",
+        "XCLAIM k g c 0 1-1 TIME 5 RETRYCOUNT 1 FORCE JUSTID LASTID 1-1; XGROUP SETID k g 1-1 ENTRIESREAD 1",
+    ];
+    let streams = streams.into_iter().chain(COMMANDS.map(|(_, lines)| lines));
+    let streams = streams.map(|lines| {
+        let mut out = vec![1];
+        for line in lines.split("; ") {
+            trilith::archive::aof::encode::command(&mut out, &super::words(line));
+        }
+        out
+    });
+    states.into_iter().chain(streams).collect()
+}
+
+pub fn lua() -> Vec<Vec<u8>> {
+    let inputs: [(u8, &str, &[u8]); 14] = [
+        (0, "", br#"{"a":[1,-2.5e3,true,null,{}],"b\n":"\u00e9\ud83d\ude00"}"#),
+        (0, "", b" [+1, 0x1p4, -inf, nan, 01, [[[\"\"]]]]"),
+        (1, "", b"\x83\xa1a\x93\x01\xff\xc3\xcd\x01\x00\xcb\x3f\xf8\0\0\0\0\0\0\xd9\x01b\xc0"),
+        (1, "", b"\xdc\0\x02\xde\0\x01\xd1\xff\x7f\xca\x3f\0\0\0\xdb\0\0\0\x01x\xcf12345678"),
+        (2, ">!4bi3sc2 x<Hd", b"\x01\0\0\0\xff\xff\xfea\0xy01234567890123456789"),
+        (2, "Bc0fI16lT", b"\x02ab0123456789012345678901234567890123456789"),
+        (3, "^(%a+)%s*=%s*([^%s,]-)()$", b"key = value"),
+        (3, "%f[%w](%w)%1.?%b()", b"a aa-(b(c)) [x]"),
+        (3, "[]%]a-f^]+%d*%.", b"]a^12.f."),
+        (4, "", b"#!lua flags=no-writes,allow-oom\nreturn redis.call('get', ARGV[2], 1.5)"),
+        (4, "", b"return {1, 'a', {ok = 'b'}, {map = {c = {double = 2}}}, {set = {d = true}}, bit.tohex(-1)}"),
+        (4, "", b"local f = coroutine.wrap(function(...) return pcall(error, {err = 'e'}) end) return {f()}"),
+        (5, "", b"#!lua name=a\nredis.register_function('f', function(keys, args) return args end)"),
+        (5, "", b"#!LUA name='b'\nredis.register_function{function_name='f', callback=function() end, \
+            flags={'no-writes'}, description='d'}"),
+    ];
+    let seed = |(how, first, second): (u8, &str, &[u8])| {
+        [&[how, first.len() as u8], first.as_bytes(), second].concat()
+    };
+    inputs.map(seed).into()
+}

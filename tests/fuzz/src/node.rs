@@ -1,0 +1,104 @@
+//! Targets for what a node or a tool reads besides data: the cluster's state, settings, and a source to follow.
+
+use std::sync::LazyLock;
+
+use bytes::Bytes;
+use trilith::archive::aof;
+use trilith::command::{Reply, parse};
+use trilith::db::{Content, Entry};
+use trilith::restore::as_clients_send_it;
+use trilith::ring::NodeId;
+use trilith::ring::Quorum;
+use trilith::ring::membership::Configuration;
+use trilith::ring::meta::{Map, Proposal, apply_entry, decode_map, encode_map};
+use trilith_server::resp::read_reply;
+use trilith_server::{bus, files, server};
+
+use crate::input::split_first_byte;
+
+/// The map of a cluster with so many members.
+pub fn map(members: u64) -> Map {
+    let address = |id: u64| format!("127.0.0.{id}:6379");
+    let mut map = Map::alone(NodeId(1), address(1), "here".into(), Quorum::ALONE);
+    for id in 2..=members {
+        let join = Proposal::join(NodeId(id), address(id), "there".into());
+        map.apply(&join).expect("the node is new");
+    }
+    map
+}
+
+/// By the first byte the cluster's map, a proposal to change it, the map as JSON, a range's configuration, the news in
+/// a sign of life, or a published message.
+pub fn cluster(data: &[u8]) -> bool {
+    let (how, data) = split_first_byte(data);
+    match how % 6 {
+        0 => decode_map(data).ok().flatten().inspect(survives).is_some(),
+        1 => proposal(data),
+        2 => serde_json::from_slice(data).inspect(survives).is_ok(),
+        3 => Configuration::decode(data).is_ok(),
+        4 => bus::fuzz::news(data),
+        _ => bus::fuzz::message(data),
+    }
+}
+
+fn survives(map: &Map) {
+    let again = decode_map(&encode_map(map)).expect("what was encoded decodes");
+    assert_eq!(again.as_ref(), Some(map));
+}
+
+fn proposal(data: &[u8]) -> bool {
+    static BEFORE: LazyLock<Bytes> = LazyLock::new(|| encode_map(&map(3)));
+    let entry = Entry {
+        term: 1,
+        index: 2,
+        time_ms: 0,
+        seed: 0,
+        content: Content::Command(Bytes::copy_from_slice(data)),
+    };
+    let (after, reply) = apply_entry(Some(BEFORE.clone()), &entry).expect("no entry fails");
+    decode_map(&after).expect("an entry leaves a sound map");
+    reply != Reply::error("ERR this is no proposal")
+}
+
+/// By the first byte a configuration file, the value of a setting, or the file LOCK.node.
+pub fn settings(data: &[u8]) -> bool {
+    let (how, data) = split_first_byte(data);
+    let text = String::from_utf8_lossy(data);
+    match how % 3 {
+        0 => server::fuzz::config_file(&text),
+        1 => server::fuzz::value(&text),
+        _ => files::fuzz::lock_note(&text),
+    }
+}
+
+/// By the first byte the state file of `trilith follow`, or a replication stream, whose commands are prepared as there.
+pub fn follow(data: &[u8]) -> bool {
+    let (how, mut data) = split_first_byte(data);
+    if how % 4 == 0 {
+        return trilith_server::follow::fuzz::state(data);
+    }
+    let mut understood = false;
+    while let Ok(Some((message, len))) = read_reply(data) {
+        assert!(
+            matches!(read_reply(&data[..len - 1]), Ok(None)),
+            "a message that is cut short is incomplete"
+        );
+        data = &data[len..];
+        let Reply::Array(items) = message else {
+            continue;
+        };
+        let words = items.into_iter().filter_map(|item| match item {
+            Reply::Bulk(word) => Some(word),
+            _ => None,
+        });
+        let mut command = aof::Command {
+            offset: 0,
+            args: words.collect(),
+        };
+        if !command.args.is_empty() {
+            as_clients_send_it(&mut command);
+            understood |= parse(&mut command.args).is_ok();
+        }
+    }
+    understood
+}
