@@ -45,6 +45,24 @@ export const a_full_store_in_private_files_is_read_deleted_from_closed_and_opene
   canBeUsed(browser, { storage: 'opfs' }, 65_536);
 export const a_store_that_small_values_have_filled_is_too = (browser) => canBeUsed(browser, { storage: 'opfs' }, 1000);
 
+export const a_store_that_large_values_have_filled_recovers_after_clear_and_a_reload = async (browser) => {
+  const length = 1 << 20;
+  const { page, quota, open } = await tabWith(browser, {});
+  await quota(QUOTA);
+  await open();
+  const count = await page.evaluate((length) => full.fill(store, length), length);
+  assert.ok(count >= 2, `only ${count} values`);
+  await page.evaluate(() => store.clear());
+  await page.reload();
+  await open();
+  assert.equal(await page.evaluate(() => store.size()), 0);
+  const more = await page.evaluate(([count, length]) => full.takesWritesAgain(store, count, length), [count, length]);
+  await page.evaluate((length) => full.fill(store, length), length);
+  await page.evaluate(() => store.close());
+  await page.close();
+  return `${count} values, and ${more} once they were deleted`;
+};
+
 export const a_store_opens_read_only_where_nothing_can_be_written = async (browser) => {
   // IndexedDB remembers for a while how much room there was.
   const { page, quota, open } = await tabWith(browser, { storage: 'opfs' });

@@ -102,8 +102,6 @@ pub(crate) struct TakenBack {
     pub epoch: u64,
     /// Entries up to here were durable, and stay.
     pub kept_upto: u64,
-    /// Whether the segment can be cut back to there.
-    pub can_be_cut: bool,
     /// The error that their submitters get, once the log does not have them any more.
     pub error: Option<Error>,
 }

@@ -11,12 +11,14 @@ use super::core::Core;
 use super::machine::Machine;
 use super::outputs::{KeptDeletes, LargeValues, Outputs};
 use super::ranges::{Forwarded, FrozenRanges};
+use super::sources::Source;
 use super::stats::FLUSH;
 use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
-use crate::lsm::cursor::{Cursor, Position};
+use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::levels::Edit;
 use crate::lsm::manifest::RangeRecord;
-use crate::lsm::memtable::{Memtable, RunCursor};
+use crate::lsm::memtable::Memtable;
+use crate::lsm::merge::MergeCursor;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{SEQ_MAX, hash_key};
 use crate::storage::Durability;
@@ -63,7 +65,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 })
                 .await;
             let Some(frozen) = next else { return };
-            match self.flush(&frozen).await {
+            match self.flush_oldest(frozen).await {
                 Ok(()) => self.counters.set_background_error(FLUSH, None),
                 // What is not flushed is in the log.
                 Err(_) if self.work.stopping.load(SeqCst) => return,
@@ -82,19 +84,35 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
     }
 
-    async fn flush(&self, frozen: &Frozen) -> Result<()> {
-        let bytes_before = self.counters.flush_bytes.load(Relaxed);
-        let mut frozen = frozen;
-        let front;
+    async fn flush_oldest(&self, mut oldest: Frozen) -> Result<()> {
         if M::HAS_RANGES {
             // The flush commits the frozen counts, which may be corrected during this wait: read them again.
             boxed(self.await_counts()).await?;
-            front = self.tree.frozen.lock().front().cloned();
-            frozen = front.as_ref().unwrap_or(frozen);
+            oldest = self.tree.frozen.lock().front().cloned().unwrap_or(oldest);
         }
-        let edit = self.write_level0(frozen).await?;
+        let flushed = self.flush(&[oldest]).await;
+        let is_full = matches!(&flushed, Err(error) if error.kind() == ErrorKind::Full);
+        if !is_full || !self.reserve.is_short() {
+            return flushed;
+        }
+        // The deletes that are to make room are in newer memtables. Flushing them all as one drops the deleted records
+        // instead of writing them first.
+        let all: Vec<Frozen> = self.tree.frozen.lock().iter().cloned().collect();
+        match all.len() {
+            0 | 1 => flushed,
+            _ => self.flush(&all).await,
+        }
+    }
+
+    /// Flushes the oldest frozen memtables, given oldest first, with one commit of the manifest.
+    async fn flush(&self, all: &[Frozen]) -> Result<()> {
+        let Some(frozen) = all.last() else {
+            return Ok(());
+        };
+        let bytes_before = self.counters.flush_bytes.load(Relaxed);
+        let edit = self.write_level0(all).await?;
         let added = edit.added();
-        let dropped = match self.finish_flush(frozen, edit).await {
+        let dropped = match self.finish_flush(all, frozen, edit).await {
             Ok(dropped) => dropped,
             Err(error) => {
                 self.discard_unless_committed(added, &error).await;
@@ -120,7 +138,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         }
     }
 
-    async fn finish_flush(&self, frozen: &Frozen, edit: Edit) -> Result<Vec<Object>> {
+    async fn finish_flush(
+        &self,
+        all: &[Frozen],
+        frozen: &Frozen,
+        edit: Edit,
+    ) -> Result<Vec<Object>> {
         let mut forwarded = None;
         // The log of a ring's node must not end before what its tables hold. Entries that are being replayed are synced
         // when the log is opened to append.
@@ -131,7 +154,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         } else if !self.log.replaying.load(SeqCst) {
             self.sync_log(frozen.position).await?;
         }
-        self.install_flush(frozen, edit, forwarded).await
+        self.install_flush(all, frozen, edit, forwarded).await
     }
 
     /// Freezes the active memtable and waits until everything in memory is in tables. Fails with what keeps the flush
@@ -151,9 +174,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .await
     }
 
-    async fn write_level0(&self, frozen: &Frozen) -> Result<Edit> {
-        let memtable = &frozen.memtable;
-        let own = RangeDeletes::clone(&memtable.range_deletes());
+    async fn write_level0(&self, all: &[Frozen]) -> Result<Edit> {
+        let mut deletes = all.iter().map(|frozen| frozen.memtable.range_deletes());
+        let mut own: RangeDeletes = deletes.next().as_deref().cloned().unwrap_or_default();
+        own.extend(deletes.flat_map(|newer| newer.clip(&[], None)));
         let rules = Rules {
             snapshots: self.snapshot_seqs(),
             // Expired records are left to compaction, which knows what lies below.
@@ -161,15 +185,22 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             zero: false,
             deletes: own.clone(),
         };
-        // Later snapshots see only the newest version that the memtable has of each key.
-        let within = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
-        let cursor = memtable.sort(within.copied().max().unwrap_or(0));
-        let kept = KeptDeletes::new(Retain::new(rules.clone()), own, None);
-        let mut outputs = Outputs::new(self, 0, LargeValues::Memtable(Arc::clone(memtable)), kept);
-        match self
-            .flush_into(cursor, Retain::new(rules), &mut outputs)
-            .await
-        {
+        let sort = |frozen: &Frozen| {
+            // Later snapshots see only the newest version that the memtable has of each key.
+            let within = rules.snapshots.iter().filter(|&&seq| seq < frozen.seq);
+            frozen.memtable.sort(within.copied().max().unwrap_or(0))
+        };
+        let retain = Retain::new(rules.clone());
+        let kept = KeptDeletes::new(retain.clone(), own, None);
+        let mut outputs = Outputs::new(self, 0, LargeValues::Memtables(all.to_vec()), kept);
+        let written = if let [only] = all {
+            self.flush_into(sort(only), retain, &mut outputs).await
+        } else {
+            let runs = all.iter().map(sort).map(Source::<S::Reader>::Run);
+            let merged = MergeCursor::new(runs.collect(), Direction::Forward);
+            self.flush_into(merged, retain, &mut outputs).await
+        };
+        match written {
             Ok(()) => outputs.finish().await,
             Err(error) => {
                 outputs.abandon().await;
@@ -180,7 +211,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     async fn flush_into(
         &self,
-        mut cursor: RunCursor,
+        mut cursor: impl Cursor,
         mut retain: Retain,
         outputs: &mut Outputs<'_, S, R, M>,
     ) -> Result<()> {
@@ -203,9 +234,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         self.reach(ticket, Durability::Synced).await.map(drop)
     }
 
-    /// Commits the manifest, then lets readers see the table in place of the memtable.
+    /// Commits the manifest, then lets readers see the table in place of `all` memtables, of which `frozen` is the newest.
     async fn install_flush(
         &self,
+        all: &[Frozen],
         frozen: &Frozen,
         edit: Edit,
         forwarded: Option<Forwarded>,
@@ -239,29 +271,32 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         // Under the manifest's lock, so that views follow each other as manifests do.
         self.change_view(|view| {
             view.frozen
-                .retain(|memtable| memtable.id != frozen.memtable.id);
+                .retain(|kept| all.iter().all(|gone| gone.memtable.id != kept.id));
             view.levels = levels;
             opened.add_to(view);
         });
         self.ranges.flushed(&frozen.ranges);
         drop(manifest);
-        self.tree.frozen.lock().pop_front();
-        self.retire(&frozen.memtable).await;
+        self.tree.frozen.lock().drain(..all.len());
+        self.retire(all).await;
         self.pressure_changed();
         self.changed.notify();
         self.work.compaction_wanted.notify();
         Ok(self.drop_segments_before(first_segment))
     }
 
-    /// Removes from the hash table and the list of range deletes what must not outlive the memtable.
-    async fn retire(&self, memtable: &Arc<Memtable>) {
-        if memtable.has_large() {
-            memtable.for_each_large(|addr, record| {
+    /// Removes from the hash table and the list of range deletes what must not outlive the memtables.
+    async fn retire(&self, all: &[Frozen]) {
+        for frozen in all.iter().filter(|frozen| frozen.memtable.has_large()) {
+            frozen.memtable.for_each_large(|addr, record| {
                 self.tree.memory.forget_if(hash_key(record.key), addr)
             });
         }
-        let ranges = memtable.range_deletes();
-        if !ranges.is_empty() {
+        for frozen in all {
+            let ranges = frozen.memtable.range_deletes();
+            if ranges.is_empty() {
+                continue;
+            }
             // From here on no range delete in memory hides these records.
             let covered = |key: &[u8], seq| ranges.covering_seq(key, SEQ_MAX) > seq;
             for () in self.tree.memory.sweep(ranges.newest(), covered) {
@@ -282,6 +317,30 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .rev()
             .find(|&&(_, start)| start <= position);
         holding.map_or(commit.log.segment(), |&(segment, _)| segment)
+    }
+
+    /// Removes the log segments before the current one if every entry is in tables. A flush does that too, but a
+    /// segment that was current during the last flush would otherwise stay until the next.
+    pub(super) async fn drop_flushed_segments(&self) -> Result<()> {
+        let first = {
+            let _applying = self.begin_apply().await?;
+            let is_flushed = self.view().memtables().all(|table| table.entries() == 0);
+            let commit = self.log.commit.lock();
+            let is_idle = commit.pending.is_empty() && !commit.rotating && !commit.repairing;
+            if !is_flushed || !is_idle || commit.segments.len() < 2 {
+                return Ok(());
+            }
+            commit.log.segment()
+        };
+        let mut manifest = self.tree.manifest.lock().await;
+        let mut next = manifest.clone();
+        next.log_start = next.log_start.max(first);
+        self.note_watermark(&mut next);
+        self.storage.commit(next.encode()).await?;
+        *manifest = next;
+        let dropped = self.drop_segments_before(first);
+        drop(manifest);
+        self.remove(dropped).await
     }
 
     fn drop_segments_before(&self, first: u64) -> Vec<Object> {

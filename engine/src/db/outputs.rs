@@ -9,12 +9,12 @@ use bytes::Bytes;
 
 use super::applier::IN_MEMTABLE;
 use super::core::Core;
+use super::flush::Frozen;
 use super::machine::Machine;
 use super::view::{IdMap, View};
 use crate::lsm::compaction::below::Below;
 use crate::lsm::compaction::filter::Retain;
 use crate::lsm::levels::{Deadlines, Edit, Span, TableMeta, ValuesFile, ValuesRef};
-use crate::lsm::memtable::Memtable;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::sstable::{Compression, Table, TableOptions, TableSummary, TableWriter};
 use crate::lsm::values::{ValueRef, ValuesReader, ValuesWriter};
@@ -30,8 +30,8 @@ const SLICE_BYTES: u64 = 64 << 10;
 
 /// Where large values come from, and which of them are to be written again.
 pub(crate) enum LargeValues<S: Storage> {
-    /// A memtable: all of them get a file.
-    Memtable(Arc<Memtable>),
+    /// Memtables, oldest first: all of them get a file.
+    Memtables(Vec<Frozen>),
     /// The next record's, given with it.
     Given(Bytes),
     /// Tables: they stay where they are, but for those in these files, most of which is garbage.
@@ -153,7 +153,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Outputs<'a, S, R, M> {
             self.table = Some(self.begin_table().await?);
         }
         let rewritten = match record.kind {
-            Kind::PutSeparated(_) => self.place_large(record.value).await?,
+            Kind::PutSeparated(_) => self.place_large(record.value, record.seq).await?,
             _ => None,
         };
         let Some(table) = &mut self.table else {
@@ -288,12 +288,18 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Outputs<'a, S, R, M> {
 
     /// Writes a separated value to a new values file, if it is in none yet or is to leave its own. Returns the new
     /// reference, if there is one.
-    async fn place_large(&mut self, reference: &[u8]) -> Result<Option<Vec<u8>>> {
+    async fn place_large(&mut self, reference: &[u8], seq: u64) -> Result<Option<Vec<u8>>> {
         let reference = ValueRef::decode_in(reference, IN_MEMTABLE)?;
         let value = match &self.large {
             LargeValues::Given(value) => value.clone(),
-            LargeValues::Memtable(memtable) => memtable
-                .large(reference.offset & u64::from(u32::MAX))
+            LargeValues::Memtables(all) => all
+                .iter()
+                .find(|frozen| seq <= frozen.seq)
+                .and_then(|frozen| {
+                    frozen
+                        .memtable
+                        .large(reference.offset & u64::from(u32::MAX))
+                })
                 .ok_or_else(|| {
                     Error::corrupt("flushing", "a memtable lacks one of its large values")
                 })?,

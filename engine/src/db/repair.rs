@@ -16,6 +16,7 @@ use super::commit::{Commit, Pending, TakenBack, Ticket};
 use super::core::Core;
 use super::machine::Machine;
 use crate::log::{HEADER_BYTES, Log};
+use crate::storage::{Durability, Writer as _};
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// How often to check whether there is room again.
@@ -50,19 +51,21 @@ impl<S: Storage, M: Machine> Commit<S, M> {
         self.repairing
     }
 
+    /// The length of the durable part of a segment, which includes its header.
+    fn durable_bytes_of(&self, log: &Log<S::Writer>) -> u64 {
+        let header_end = log.start() + HEADER_BYTES as u64;
+        self.durable_upto.max(header_end) - log.start()
+    }
+
     /// Takes back the entries that are not durable. Returns the length of their payloads.
     fn take_back(&mut self) -> usize {
         let durable_upto = self.durable_upto;
         let kept = |pending: &Pending<M>| pending.position <= durable_upto;
         let dropped = self.pending.split_off(self.pending.partition_point(kept));
         self.next_index -= dropped.len() as u64;
-        // Such entries may lie in the segment before, which has been synced meanwhile.
-        let first = dropped.front();
-        let is_within = first.is_none_or(|first| first.position > self.log.start());
         self.taken_back = Some(TakenBack {
             epoch: self.epoch,
             kept_upto: durable_upto,
-            can_be_cut: is_within && !self.rotating,
             error: None,
         });
         let payloads = dropped.iter().map(|pending| pending.entry.payload().len());
@@ -109,8 +112,13 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     }
 
     async fn repair_log(&self, mut error: Error) -> Result<()> {
-        if !M::HAS_RANGES && error.kind() == ErrorKind::Full && self.can_cut_back() {
-            return self.cut_back(&error).await;
+        if !M::HAS_RANGES && error.kind() == ErrorKind::Full {
+            // Writing a new log needs a flush, which may need deletes first, which need a log. A cut needs no room.
+            self.await_rotation().await;
+            let has_segment = self.log.commit.lock().log.bytes() > 0;
+            if has_segment {
+                return self.cut_back(&error).await;
+            }
         }
         let cause = error.clone();
         let mut attempts = 0;
@@ -158,33 +166,91 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         self.changed.notify();
     }
 
-    fn can_cut_back(&self) -> bool {
-        let commit = self.log.commit.lock();
-        let of_this = |taken_back: &&TakenBack| taken_back.epoch + 1 == commit.epoch;
-        let taken_back = commit.taken_back.as_ref().filter(of_this);
-        taken_back.map_or(commit.log.bytes() > 0, |taken_back| taken_back.can_be_cut)
+    /// Waits for a rotation that is under way: it ends by itself, finished or not.
+    async fn await_rotation(&self) {
+        self.changed
+            .wait(|| (!self.log.commit.lock().rotating).then_some(()))
+            .await;
     }
 
-    /// Goes on with the present segment, cut back to what was durable.
-    async fn cut_back(&self, error: &Error) -> Result<()> {
+    /// Repeats `attempt` until it succeeds or the store stops.
+    async fn keep_trying<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T>>,
+    {
+        loop {
+            match attempt().await {
+                Err(_) if !self.work.stopping.load(SeqCst) => self.nap(PROBE_EVERY).await,
+                done => return done,
+            }
+        }
+    }
+
+    /// Cuts the current segment back to what was durable.
+    async fn cut_current_segment(&self) -> Result<()> {
         let (segment, cut_at) = {
             let commit = self.log.commit.lock();
-            let start = commit.log.start();
-            let header_end = start + HEADER_BYTES as u64;
-            (
-                commit.log.segment(),
-                commit.durable_upto.max(header_end) - start,
-            )
+            (commit.log.segment(), commit.durable_bytes_of(&commit.log))
         };
-        let writer = loop {
+        let resume = || self.storage.resume(Object::Segment(segment), cut_at);
+        let writer = self.keep_trying(resume).await?;
+        self.log.commit.lock().log.cut_back(writer, cut_at);
+        Ok(())
+    }
+
+    /// After a rotation that failed: cuts the previous segment back to what was durable and syncs it, unless it was
+    /// synced whole. Returns the position at which it ends.
+    async fn cut_previous_segment(&self) -> Result<u64> {
+        let (segment, start, cut_at) = {
+            let commit = self.log.commit.lock();
+            let Some(previous) = &commit.previous else {
+                return Ok(commit.log.start());
+            };
+            let cut_at = commit.durable_bytes_of(previous);
+            (previous.segment(), previous.start(), cut_at)
+        };
+        let cut = || async move {
             match self.storage.resume(Object::Segment(segment), cut_at).await {
-                Ok(writer) => break writer,
-                Err(error) if self.work.stopping.load(SeqCst) => return Err(error),
-                Err(_) => self.nap(PROBE_EVERY).await,
+                // A flush has removed it: all its entries are in tables.
+                Err(error) if error.kind() == ErrorKind::Missing => Ok(()),
+                resumed => {
+                    let writer = resumed?;
+                    let synced = writer.settle(cut_at, Durability::Synced);
+                    synced.await
+                }
             }
         };
-        self.log.commit.lock().log.cut_back(writer, cut_at);
-        self.tell_taken_back(error);
+        self.keep_trying(cut).await?;
+        Ok(start + cut_at)
+    }
+
+    /// Begins the segment of a failed rotation again, at `start`. No record has reached it.
+    async fn restart_segment(&self, start: u64) -> Result<()> {
+        let (segment, time_ms) = {
+            let commit = self.log.commit.lock();
+            (commit.log.segment(), commit.last_time_ms)
+        };
+        let begin = || self.begin_log(segment, start, time_ms);
+        let log = self.keep_trying(begin).await?;
+        let mut commit = self.log.commit.lock();
+        commit.segments.pop_back();
+        commit.segments.push_back((segment, start));
+        commit.previous = None;
+        commit.log = log;
+        Ok(())
+    }
+
+    /// Continues with the log as it is, cut back to what was durable.
+    async fn cut_back(&self, error: &Error) -> Result<()> {
+        let has_rotation_failed = self.log.commit.lock().log.is_held();
+        if has_rotation_failed {
+            let end = self.cut_previous_segment().await?;
+            self.tell_taken_back(error);
+            self.restart_segment(end).await?;
+        } else {
+            self.cut_current_segment().await?;
+            self.tell_taken_back(error);
+        }
         // The log is sound. Where there is a reserve, `reserve` decides which writes there is room for.
         while self.reserve.is_short() && !self.work.stopping.load(SeqCst) {
             if self.has_some_room().await {
@@ -217,10 +283,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     /// Writes everything that is applied to tables, and everything else to a new log.
     async fn write_log_anew(&self) -> Result<()> {
-        // A rotation that was under way ends by itself.
-        self.changed
-            .wait(|| (!self.log.commit.lock().rotating).then_some(()))
-            .await;
+        self.await_rotation().await;
         let applying = self.flush_applied().await?;
         let (start, time_ms) = {
             let commit = self.log.commit.lock();

@@ -16,6 +16,7 @@ use bytes::Bytes;
 use super::core::Core;
 use super::machine::Machine;
 use super::stats::{COMPACTION, FLUSH};
+use crate::log::HEADER_BYTES;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
 use crate::storage::{Contents, Durability, Writer as _};
@@ -244,7 +245,9 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     async fn free_what_is_dead(&self) -> Result<()> {
         let epoch = {
             let mut commit = self.log.commit.lock();
-            let begins = !commit.rotating && !commit.repairing;
+            // This is repeated while there is no room, and empty segments would use up the rest.
+            let has_entries = commit.log.bytes() > HEADER_BYTES as u64;
+            let begins = has_entries && !commit.rotating && !commit.repairing;
             commit.rotating |= begins;
             begins.then_some(commit.epoch)
         };
@@ -260,6 +263,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         self.counters.set_background_error(FLUSH, None);
         self.counters.set_background_error(COMPACTION, None);
         self.flush_all().await?;
+        self.drop_flushed_segments().await?;
         self.quiesce().await?;
         let levels = Arc::clone(&self.view().levels);
         let holds_deletes = |meta: &TableMeta| meta.deletes > 0 || meta.range_deletes > 0;

@@ -80,6 +80,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 // A repair has begun another one.
                 return Ok(());
             }
+            if !M::HAS_RANGES && commit.epoch != epoch {
+                // The old segment may hold entries that were taken back: the repair cuts it, and finishes the rotation.
+                return Ok(());
+            }
             commit.log.note_synced(last);
             // Also where submitters have not noticed yet: a repair of the new segment must not take back entries in the
             // old one.

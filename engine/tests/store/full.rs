@@ -5,7 +5,10 @@ use std::time::Duration;
 use trilith::db::Access;
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
-use trilith::{Db, ErrorKind, FaultyStorage, MemoryStorage, Options, Range, Result, Runtime, Sync};
+use trilith::storage::faulty::{CrashMode, Fault, Op, OpKind, Plan, When};
+use trilith::{
+    Db, ErrorKind, FaultyStorage, MemoryStorage, Object, Options, Range, Result, Runtime, Sync,
+};
 
 type Store = Db<FaultyStorage, TestRuntime>;
 
@@ -180,6 +183,125 @@ fn a_store_opens_read_only_where_nothing_can_be_written() {
         is_whole(&db, 0, count, 5000).await;
         db.close().await.unwrap();
     });
+}
+
+/// The first memtable is too large for the room that its log leaves, so it can never be flushed by itself.
+#[test]
+fn deleting_values_that_cannot_be_flushed_makes_room() {
+    for (seed, len) in (0..12).zip([256 << 10, 1 << 20, 5 << 19].into_iter().cycle()) {
+        let runtime = TestRuntime::new(seed);
+        let mut storage = storage();
+        storage.set_capacity(Some(len.max(1 << 20) as u64 * 7 / 4));
+        storage.set_plan(Plan::slow(seed, seed % 4 * 10));
+        let mut process = runtime.process();
+        runtime.block_on(async {
+            let mut db = open(&storage, &process).await.unwrap();
+            db.put(b"first", b"stays").await.unwrap();
+            let count = fill(&db, len).await;
+            is_stored(&db, count, len).await;
+            if seed % 2 == 0 {
+                db.delete_range(&key(0), None).await.unwrap();
+            } else {
+                for at in 0..count {
+                    db.delete(&key(at)).await.unwrap();
+                }
+            }
+            if seed >= 6 {
+                process.kill();
+                storage = storage.restart(CrashMode::ProcessKilled);
+                process = runtime.process();
+                db = open(&storage, &process).await.unwrap();
+            }
+            runtime.sleep(Duration::from_secs(5)).await;
+            takes_writes_within(&db, &runtime, 30).await;
+            assert_eq!(db.get(&key(0)).await.unwrap(), None);
+            assert_eq!(db.get(b"first").await.unwrap().unwrap(), &b"stays"[..]);
+            takes_as_much_again(&db, &runtime, count, len).await;
+            db.close().await.unwrap();
+        });
+    }
+}
+
+/// The first `count` values are there, and the next one is not.
+async fn is_stored(db: &Store, count: u64, len: usize) {
+    for at in 0..=count {
+        let expected = (at < count).then(|| value(at, len));
+        let found = db.get(&key(at)).await.unwrap();
+        assert!(found.as_deref() == expected.as_deref(), "{at} of {count}");
+    }
+}
+
+fn no_room_for_tables(plan: Plan) -> Plan {
+    let of_table = |op: &Op| matches!(op.objects[..], [Object::Table(_)]);
+    plan.always(When::kind(OpKind::Create).matching(of_table), Fault::Full)
+}
+
+#[test]
+fn memtables_that_are_flushed_together_keep_what_snapshots_see() {
+    let runtime = TestRuntime::new(5);
+    let storage = storage();
+    let len = 300 << 10;
+    runtime.block_on(async {
+        let db = open(&storage, &runtime).await.unwrap();
+        storage.set_plan(no_room_for_tables(Plan::new()));
+        db.put(b"large", &value(100, 5000)).await.unwrap();
+        let snapshot = db.snapshot();
+        db.put(b"large", &value(101, 5000)).await.unwrap();
+        fill(&db, len).await;
+        db.delete_range(&key(1), Some(b"l")).await.unwrap();
+        runtime.sleep(Duration::from_secs(3)).await;
+        let objects = storage.objects().len();
+        runtime.sleep(Duration::from_secs(60)).await;
+        assert_eq!(storage.objects().len(), objects, "retries take no room");
+        // Enough for one value, and not for the first memtable.
+        let used: u64 = storage.objects().iter().map(|(_, len)| len).sum();
+        storage.set_capacity(Some(used + 400_000));
+        storage.set_plan(Plan::new());
+        runtime.sleep(Duration::from_secs(3)).await;
+        assert_eq!(db.unflushed_bytes(), 0);
+        assert_eq!(
+            snapshot.get(b"large").await.unwrap().unwrap(),
+            value(100, 5000)
+        );
+        let survivor = storage.survivor(CrashMode::PowerLoss);
+        for db in [db, open(&survivor, &runtime).await.unwrap()] {
+            is_stored(&db, 1, len).await;
+            assert_eq!(db.get(b"large").await.unwrap().unwrap(), value(101, 5000));
+            db.close().await.unwrap();
+        }
+    });
+}
+
+/// Each write of the log fails in turn, those of a rotation included, while no flush can succeed.
+#[test]
+fn a_log_that_finds_no_room_takes_deletes_without_a_flush() {
+    let len = 20_000;
+    let options = || Options {
+        segment_bytes: 32 << 10,
+        ..Options::default()
+    };
+    for (seed, nth) in (0..4).flat_map(|seed| (0..16).map(move |nth| (seed, nth))) {
+        let runtime = TestRuntime::new(seed);
+        let storage = storage();
+        runtime.block_on(async {
+            let db = Db::open(storage.clone(), runtime.clone(), options())
+                .await
+                .unwrap();
+            let write = When::kind(OpKind::SettleWritten)
+                .or_kind(OpKind::SettleSynced)
+                .matching(|op| matches!(op.objects[..], [Object::Segment(_)]));
+            let plan = Plan::slow(seed, seed * 5).once(write.after(nth), Fault::Full);
+            storage.set_plan(no_room_for_tables(plan));
+            let count = fill(&db, len).await;
+            db.delete(b"absent").await.unwrap();
+            db.sync().await.unwrap();
+            let survivor = storage.survivor(CrashMode::PowerLoss);
+            for db in [db, open(&survivor, &runtime).await.unwrap()] {
+                is_stored(&db, count, len).await;
+                db.close().await.unwrap();
+            }
+        });
+    }
 }
 
 #[test]
