@@ -6,6 +6,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './app.mjs';
 import { withBrowser } from './harness.mjs';
+import { shapesIn } from './page/value-kinds.js';
 
 const FIXTURES = fileURLToPath(new URL('../fixtures/', import.meta.url));
 
@@ -36,6 +37,13 @@ const readers = {
     const pairs = await allOf(store.scan());
     await store.close();
     return pairs.map((pair) => pair.map(latin1));
+  },
+  kinds: async (folder) => {
+    const { open } = await import('../../web/dist/node.js');
+    const store = await open(folder);
+    const pairs = await shapesIn(store);
+    await store.close();
+    return pairs;
   },
   level: async (folder) => {
     const { TrilithLevel } = await import('../../web/dist/level-node.js');
@@ -68,8 +76,8 @@ export const stores_of_released_versions_have_every_key = async () => {
     try {
       await run(folder, 'tar', '-xJf', path.join(FIXTURES, name, 'npm.tar.xz'));
       const held = JSON.parse(await readFile(path.join(FIXTURES, name, 'npm.json'), 'utf8'));
-      for (const [store, read] of Object.entries(readers)) {
-        const expected = held[store].filter(isStillThere);
+      for (const [store, pairs] of Object.entries(held)) {
+        const [read, expected] = [readers[store], pairs.filter(isStillThere)];
         // The second time today's package has written to it.
         for (const _ of [1, 2]) assert.deepEqual(await read(path.join(folder, 'npm', store)), expected, `${name}, ${store}`);
       }
@@ -85,7 +93,10 @@ const openInPage = async (databases) => {
     request.onsuccess = () => resolve(request.result);
     request.onerror = () => reject(request.error);
   });
-  const bytes = (value) => (value?.base64 === undefined ? value : Uint8Array.from(atob(value.base64), (char) => char.charCodeAt(0)));
+  const bytes = (value) => {
+    if (value?.zeros !== undefined) return new Uint8Array(value.zeros);
+    return value?.base64 === undefined ? value : Uint8Array.from(atob(value.base64), (char) => char.charCodeAt(0));
+  };
   for (const { name, version, stores } of databases) {
     const opening = indexedDB.open(name, version);
     opening.onupgradeneeded = () => {
@@ -108,14 +119,18 @@ const openInPage = async (databases) => {
     await store.close();
     rounds.push(pairs);
   }
-  return rounds;
+  const { shapesIn } = await import('/page/value-kinds.js');
+  const other = await open('kinds');
+  const kinds = await shapesIn(other);
+  await other.close();
+  return { rounds, kinds };
 };
 
 export const stores_that_pages_of_released_versions_kept_have_every_key = async () => {
   for (const version of await versions()) {
-    const { databases, held } = JSON.parse(await readFile(path.join(FIXTURES, version, 'page.json'), 'utf8'));
+    const { databases, held, kinds = [] } = JSON.parse(await readFile(path.join(FIXTURES, version, 'page.json'), 'utf8'));
     assert.ok(held.length > 50);
-    const rounds = await withBrowser(async (browser) => (await browser.tab()).evaluate(openInPage, databases));
-    assert.deepEqual(rounds, [held, held], version);
+    const found = await withBrowser(async (browser) => (await browser.tab()).evaluate(openInPage, databases));
+    assert.deepEqual(found, { rounds: [held, held], kinds }, version);
   }
 };
