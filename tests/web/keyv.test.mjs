@@ -7,6 +7,7 @@ import { after, test } from 'node:test';
 import { Keyv as Keyv6 } from 'keyv';
 import { Keyv as Keyv5 } from 'keyv5';
 import { KeyvTrilith } from '../../web/dist/keyv-node.js';
+import { open } from '../../web/dist/node.js';
 
 const folder = mkdtempSync(path.join(tmpdir(), 'trilith-keyv-'));
 after(() => {
@@ -41,6 +42,16 @@ for (const [version, Keyv] of Object.entries({ 5: Keyv5, 6: Keyv6 })) {
     assert.equal(await again.get('stays'), 1);
     await again.disconnect();
     assert.deepEqual(errors, []);
+  });
+
+  test(`without a namespace, clear and iterator leave other namespaces alone: Keyv ${version}`, async () => {
+    const store = await open(fresh());
+    const [plain, users] = [undefined, 'users'].map((namespace) => new Keyv({ store: new KeyvTrilith(store), namespace }));
+    await Promise.all([plain.set('a', 1), plain.set('z', 2), users.set('a', 3)]);
+    assert.deepEqual((await all(plain.iterator())).map(([, value]) => value), [1, 2]);
+    await plain.clear();
+    assert.deepEqual([await plain.getMany(['a', 'z']), await users.get('a')], [[undefined, undefined], 3]);
+    await store.close();
   });
 }
 

@@ -1,11 +1,11 @@
 // The package in Node: `node --test package.test.mjs`.
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { open as openMemory } from '../../web/dist/memory-node.js';
-import { open as openFiles } from '../../web/dist/node.js';
+import { destroy, open as openFiles } from '../../web/dist/node.js';
 import * as cases from './page/package-cases.js';
 import { withTraps } from './page/traps.js';
 
@@ -18,7 +18,7 @@ const fresh = () => `store-${(count += 1)}`;
 const inFiles = ({ name = fresh(), ...options } = {}) => openFiles(path.join(folder, name), options);
 
 for (const [name, run] of Object.entries(cases)) {
-  test(`memory: ${name}`, () => run({ open: (options) => openMemory(fresh(), options), isKept: false }));
+  test(`memory: ${name}`, () => run({ open: ({ name = fresh(), ...options } = {}) => openMemory(name, options), isKept: false }));
   test(`files: ${name}`, () => run({ open: inFiles, isKept: true }));
 }
 
@@ -28,6 +28,34 @@ test('a second store in the same directory is refused', async () => {
   await assert.rejects(inFiles({ name }), { name: 'TrilithError', code: 'locked' });
   await store.close();
   await (await inFiles({ name })).close();
+});
+
+test('a Buffer is a prefix like any other, and stays as it is', async () => {
+  const store = await openMemory('x');
+  await Promise.all([store.put('a/1', 1), store.put('b/1', 1)]);
+  const prefix = Buffer.from('a/');
+  await store.clear({ prefix });
+  assert.deepEqual([String(prefix), await store.getMany(['a/1', 'b/1'])], ['a/', [undefined, 1]]);
+  await store.close();
+});
+
+test('destroy removes a store that is not open, even a damaged one, and no other file', async () => {
+  const directory = path.join(folder, fresh());
+  await destroy(directory);
+  await (await openFiles(directory)).destroy();
+  assert.equal(existsSync(directory), false);
+
+  const store = await openFiles(directory);
+  await store.put('key', 1);
+  await assert.rejects(destroy(directory), { name: 'TrilithError', code: 'locked' });
+  assert.equal(await store.get('key'), 1);
+  await store.close();
+  writeFileSync(path.join(directory, 'META'), 'damaged');
+  await assert.rejects(openFiles(directory));
+  mkdirSync(path.join(directory, 'archive'), { recursive: true });
+  for (const name of ['notes.txt', 'archive/letter.txt']) writeFileSync(path.join(directory, name), 'mine');
+  await destroy(directory);
+  assert.deepEqual(readdirSync(directory, { recursive: true }).sort(), ['archive', path.join('archive', 'letter.txt'), 'notes.txt']);
 });
 
 test('an unknown storage names those that there are', async () => {
@@ -105,6 +133,18 @@ test('an instance that traps is rebuilt from what was written', () =>
     assert.equal((await store.stats()).rebuilt, 1);
     for (let at = 0; at < 50; at++) assert.equal(await store.get(`key ${at}`), at);
     await store.close();
+  }));
+
+test('close settles when the instance traps meanwhile', () =>
+  withTraps(async (arm) => {
+    const name = fresh();
+    const store = await inFiles({ name });
+    await store.put('key', 1);
+    arm();
+    await assert.rejects(store.close(), { code: 'unknown' });
+    const again = await inFiles({ name });
+    assert.equal(await again.get('key'), 1);
+    await again.close();
   }));
 
 test('a store in memory does not outlive its instance, and says so', () =>

@@ -99,3 +99,12 @@ test('collections, blocking pops and databases work through any node', async () 
   assert.equal(await ask('TYPE user', 2), 'none');
   ring.close();
 });
+
+test('options that a ring does not know are rejected', async () => {
+  for (const options of [{ node: 3 }, { time: 'real' }, 3]) await assert.rejects(openRing(options), { code: 'invalid' });
+  const ring = await openRing({ nodes: 3 });
+  await assert.rejects(ring.put('key', 'value', { ttl: 5 }), { code: 'invalid' });
+  assert.throws(() => ring.kill(1, true), { code: 'invalid' });
+  assert.throws(() => ring.load({ perSecond: 0 }), { code: 'invalid' });
+  ring.close();
+});

@@ -4,10 +4,13 @@
 // becomes. Entries lie at the top (index, node, worker, memory); `store` is what programs see, `engine` the wasm instance,
 // `host` what it keeps files by, `remote` calls through messages, `tabs` who owns a store, `platform` what differs between a
 // browser and Node. `open.ts` puts them together.
-import { opener, type Open } from './open.js';
+import { destroyer, opener, type Destroy, type Open } from './open.js';
 import { browser } from './platform/browser.js';
 
 export * from './api.js';
 
 /** Opens a store, or makes one. */
 export const open: Open = /* @__PURE__ */ opener(browser);
+
+/** Deletes a store that is not open. */
+export const destroy: Destroy = /* @__PURE__ */ destroyer(browser);

@@ -1,7 +1,8 @@
 // The package as one file, for pages that cannot fetch a second one: the wasm module lies in the script, and the store runs
 // in the page, as a worker would be another file. `build/inline.mjs` makes dist/inline.js of this and all that it imports.
-import { opener, type Open } from './open.js';
+import { destroyer, opener, type Destroy, type Open } from './open.js';
 import { page } from './platform/page.js';
+import type { Platform } from './platform/platform.js';
 import { gzipped } from './wasm/inlined.js';
 
 export * from './api.js';
@@ -13,5 +14,10 @@ const wasm = (): Response => {
   return new Response(stream, { headers: { 'content-type': 'application/wasm' } });
 };
 
+const platform: Platform = { ...page, wasm, worker: undefined };
+
 /** Opens a store, or makes one. */
-export const open: Open = /* @__PURE__ */ opener({ ...page, wasm, worker: undefined });
+export const open: Open = /* @__PURE__ */ opener(platform);
+
+/** Deletes a store that is not open. */
+export const destroy: Destroy = /* @__PURE__ */ destroyer(platform);

@@ -10,16 +10,19 @@ import { moduleOf } from './engine/instance.js';
 import { ownSession } from './engine/session.js';
 import type { Platform } from './platform/platform.js';
 import { inWorker } from './remote/in-worker.js';
+import { unlessAborted } from './store/abort.js';
+import { checkChoice, checkProperties } from './store/arguments.js';
 import { codecOf, Text } from './store/codec.js';
 import { TrilithError } from './store/errors.js';
 import { Gathered } from './store/gather.js';
-import type { EngineSettings, OpenOptions } from './store/options.js';
+import { OPEN_OPTIONS, type EngineSettings, type OpenOptions } from './store/options.js';
 import type { KeyForm } from './store/reader.js';
 import { Store, type Place } from './store/store.js';
 import { Watches } from './store/watch.js';
 import { canShare, TabsBackend } from './tabs/tabs.js';
 
 const OPEN_TIMEOUT_MS = 10_000;
+const CLOSE_TIMEOUT_MS = 30_000;
 /** The browser takes its time to let go of what a dead worker held. Who owns a shared store knows that nobody else is left;
  *  others are told soon that it is taken. */
 const PATIENCE_MS = { shared: 5_000, opfs: 500, other: 0 };
@@ -37,17 +40,30 @@ export interface Open {
   <V = unknown, F extends KeyForm = 'string'>(name: string, options?: OpenOptions<V, F>): Promise<Store<V, KeyOf<F>>>;
 }
 
+/** Deletes stores on a platform. */
+export interface Destroy {
+  /**
+   * Deletes a store that is not open, also one that is damaged. Does nothing if there is none. Takes the options of `open`,
+   * of which `storage` says where the store is.
+   *
+   * @throws {TrilithError} `locked` if it is open anywhere, `invalid`, `failed`
+   */
+  <V = unknown, F extends KeyForm = 'string'>(name: string, options?: OpenOptions<V, F>): Promise<void>;
+}
+
 const settingsOf = (platform: Platform, name: string, options: AnyOptions): EngineSettings => {
   if (typeof name !== 'string' || name === '') throw new TrilithError('invalid', 'a store has a name, which is not empty');
+  checkProperties(options, OPEN_OPTIONS, 'the options');
   const storage = options.storage ?? platform.defaultStorage();
   if (!platform.storages.includes(storage)) {
     const those = platform.storages.map((one) => JSON.stringify(one)).join(', ');
     throw new TrilithError('invalid', `storage ${JSON.stringify(storage)} is not to be had here; there are ${those}`);
   }
   const { durability = 'everysec', wasm, memoryBytes, memtableBytes, largeValueBytes } = options;
-  if (!['always', 'everysec', 'no'].includes(durability)) {
-    throw new TrilithError('invalid', `durability ${JSON.stringify(durability)}; it is "always", "everysec" or "no"`);
-  }
+  checkChoice('durability', durability, ['always', 'everysec', 'no']);
+  checkChoice('keys', options.keys, ['string', 'bytes']);
+  checkChoice('shared', options.shared, [true, false]);
+  if (typeof options.worker !== 'function') checkChoice('worker', options.worker, [true, false]);
   const shared = storage !== 'memory' && storage !== 'files' && (options.shared ?? true);
   const openTimeoutMs = options.openTimeoutMs ?? OPEN_TIMEOUT_MS;
   return { name, storage, durability, shared, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
@@ -88,9 +104,11 @@ type Listening = Parameters<typeof ownSession>[1];
 export const opener =
   (platform: Platform): Open =>
   async <V, F extends KeyForm>(name: string, options: OpenOptions<V, F> = {}): Promise<Store<V, KeyOf<F>>> => {
-    const { signal, keys = 'string' } = options;
-    signal?.throwIfAborted();
     const settings = settingsOf(platform, name, options as AnyOptions);
+    const { signal, keys = 'string', closeTimeoutMs = CLOSE_TIMEOUT_MS } = options;
+    if (!(closeTimeoutMs > 0)) throw new TrilithError('invalid', `a closeTimeoutMs of ${closeTimeoutMs}; it is a number above 0`);
+    signal?.throwIfAborted();
+    const destroy = destructionOf(platform, settings);
     const text = new Text();
     const codec = codecOf<V>(options.values ?? 'json', text);
     const watches = new Watches();
@@ -104,7 +122,27 @@ export const opener =
     const keyOf = (bytes: Uint8Array) => (keys === 'bytes' ? bytes.slice() : text.decode(bytes, 'a key')) as KeyOf<F>;
     const gathered = new Gathered(backend);
     const persist = (): Promise<boolean> => (settings.storage === 'memory' ? Promise.resolve(false) : platform.persist());
-    return new Store<V, KeyOf<F>>({ backend: gathered, codec, text, keyOf, watches, place, persist });
+    return new Store<V, KeyOf<F>>({ backend: gathered, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy });
+  };
+
+/** What deletes the store that the settings name now: the working directory may change later. */
+const destructionOf = (platform: Platform, settings: EngineSettings): (() => Promise<void>) => {
+  const name = platform.resolve(settings.name);
+  return async () => {
+    try {
+      if (settings.storage !== 'memory') await platform.destroy({ ...settings, name });
+    } catch (error) {
+      throw TrilithError.from(error);
+    }
+  };
+};
+
+export const destroyer =
+  (platform: Platform): Destroy =>
+  async <V, F extends KeyForm>(name: string, options: OpenOptions<V, F> = {}): Promise<void> => {
+    const destroy = destructionOf(platform, settingsOf(platform, name, options as AnyOptions));
+    options.signal?.throwIfAborted();
+    return unlessAborted(options.signal, destroy());
   };
 
 /** The backend, in a worker if there is one to be had. */

@@ -2,6 +2,7 @@
 // page and in a worker. Each case is given `open(options)`, for a store of its own, and `isKept`.
 import { check, equal, fails } from './assert.js';
 
+export * from './argument-cases.js';
 export * from './value-cases.js';
 
 const all = async (walk) => {
@@ -239,4 +240,15 @@ export const what_was_written_is_there_again = async ({ open, isKept }) => {
   equal(await again.size(), 500);
   equal(await again.getMany(['key 7', 'key 499', 'key 500']), [7, 499, undefined]);
   await again.close();
+};
+
+export const a_destroyed_store_is_closed_and_opens_empty = async ({ open }) => {
+  const name = `destroyed-${Math.random().toString(36).slice(2)}`;
+  const store = await open({ name, memtableBytes: 8192 });
+  for (let at = 0; at < 4; at++) await store.put(`key ${at}`, 'x'.repeat(5000));
+  await store.destroy();
+  await fails(() => store.get('key 0'), 'closed');
+  const again = await open({ name });
+  equal(await again.size(), 0);
+  await again.destroy();
 };

@@ -1,5 +1,5 @@
 // The package in a page: over IndexedDB, in the page and in a worker; over OPFS in a worker; in memory.
-import { open as openStore } from '/web/dist/index.js';
+import { destroy, open as openStore } from '/web/dist/index.js';
 import { open as openMemory } from '/web/dist/memory.js';
 import * as cases from './package-cases.js';
 import { check, equal, fails } from './assert.js';
@@ -8,7 +8,7 @@ import { withTraps } from './traps.js';
 const fresh = () => `package-${Math.random().toString(36).slice(2)}`;
 
 const places = {
-  memory: { open: (options) => openMemory(fresh(), options), isKept: false },
+  memory: { open: ({ name = fresh(), ...options } = {}) => openMemory(name, options), isKept: false },
   page: { worker: false },
   'page alone': { worker: false, shared: false },
   worker: {},
@@ -95,6 +95,54 @@ export const what_opening_fails_with_comes_out_of_the_worker = async () => {
   await alone.close();
   await fails(() => openStore(fresh(), { wasm: '/web/nothing.wasm' }), 'failed');
   await fails(() => openStore(fresh(), { storage: 'files' }), 'invalid');
+};
+
+export const destroy_leaves_nothing_of_a_store_and_spares_one_that_is_open = async () => {
+  const root = await navigator.storage.getDirectory();
+  const stored = async () => [...(await indexedDB.databases()).map(({ name }) => name), ...(await Array.fromAsync(root.keys()))];
+  await Promise.all([{}, { shared: false }, { storage: 'opfs' }, { storage: 'opfs', shared: false }].map(async (options) => {
+    const name = fresh();
+    await destroy(name, options);
+    const store = await openStore(name, options);
+    await store.put('key', 1);
+    const other = options.shared === false ? undefined : await openStore(name, options);
+    await fails(() => (other ? store.destroy() : destroy(name, options)), 'locked');
+    equal(await (other ?? store).get('key'), 1);
+    await (other ?? store).close();
+    check((await stored()).includes(name));
+    await destroy(name, options);
+    check(!(await stored()).includes(name), `left of ${JSON.stringify(options)}`);
+  }));
+};
+
+export const destroy_spares_a_database_that_is_not_a_store = async () => {
+  const name = fresh();
+  const opening = indexedDB.open(name);
+  await new Promise((resolve) => (opening.onsuccess = resolve));
+  opening.result.close();
+  await fails(() => destroy(name), 'invalid');
+  check((await indexedDB.databases()).some((database) => database.name === name));
+};
+
+export const close_settles_while_the_database_does_not_answer = async () => {
+  await Promise.all([{}, { worker: false }, { worker: false, shared: false }].flatMap((options) => [true, false].map(async (isWriting) => {
+    const name = fresh();
+    const store = await openStore(name, { ...options, closeTimeoutMs: 200 });
+    await store.put('acknowledged', 1);
+    // A transaction that always has a request left holds up all others.
+    const opening = indexedDB.open(name);
+    await new Promise((resolve) => (opening.onsuccess = resolve));
+    const rows = opening.result.transaction('store', 'readwrite').objectStore('store');
+    let isHeld = true;
+    const hold = () => isHeld && (rows.get('nothing').onsuccess = hold);
+    await new Promise((resolve) => (rows.get('nothing').onsuccess = () => resolve(hold())));
+    await Promise.all([isWriting && fails(() => store.put('under way', 1), 'unknown'), fails(() => store.close(), 'unknown')]);
+    isHeld = false;
+    opening.result.close();
+    const again = await openStore(name, { ...options, shared: true });
+    equal(await again.get('acknowledged'), 1);
+    await again.close();
+  })));
 };
 
 export const stores_of_one_page_share_by_name = async () => {

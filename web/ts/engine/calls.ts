@@ -1,5 +1,6 @@
 // What can be asked of a store, in bytes. The engine in this realm, a worker and another tab all answer the same calls:
 // that they are plain data is what lets them be sent.
+import type { TrilithError } from '../store/errors.js';
 import type { Explanation, StoreStats } from '../wasm/trilith.js';
 
 /** The caller's name for something that lives where the store is: a cursor, a snapshot, an export, an import. */
@@ -86,4 +87,6 @@ export interface Backend {
    *  is under way may be seen or not. Answered at once where memory can answer. */
   call<M extends Method>(method: M, ...args: Args<M>): MaybePromise<Answer<M>>;
   close(): Promise<void>;
+  /** Releases the store without waiting for anything. Calls that have no answer yet reject with `error`. */
+  terminate(error: TrilithError): void;
 }

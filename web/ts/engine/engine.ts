@@ -49,6 +49,8 @@ export class Engine {
   readonly #waiting = new Set<Waiting>();
   readonly #listeners = new Set<Listener>();
   #closing: Promise<void> | undefined;
+  /** The instance that was running when it began to close. */
+  #closed: Running | undefined;
 
   private constructor(options: EngineOptions) {
     this.#options = options;
@@ -131,6 +133,10 @@ export class Engine {
 
   /** The instance has panicked: what it held is let go of, and another takes its place. */
   #onEnd(generation: number, message: string): void {
+    const what = `the instance has panicked (${message})`;
+    const errorOf = (isWrite: boolean): TrilithError => new TrilithError(isWrite ? 'unknown' : 'poisoned', what);
+    // It was being closed, and will never report that it is.
+    if (this.#state.is === 'closed') this.#rejectWaiting(errorOf);
     if (this.#state.is !== 'open' || this.#state.running.generation !== generation) return;
     const { releases } = this.#state.running;
     for (const release of releases) {
@@ -140,15 +146,17 @@ export class Engine {
         // What cannot be let go of shows when the store is opened again.
       }
     }
-    const what = `the instance has panicked (${message})`;
     if (this.#options.isKept) void this.#begin(REBUILD_PATIENCE_MS).catch(() => {});
     else this.#state = { is: 'broken', error: new TrilithError('lost', `${what}, and a store in memory ends with it`) };
+    this.#rejectWaiting(errorOf);
+    for (const listener of this.#listeners) listener.missed();
+  }
+
+  #rejectWaiting(errorOf: (isWrite: boolean) => TrilithError): void {
     for (const waiting of [...this.#waiting]) {
-      const code = waiting.isWrite ? 'unknown' : 'poisoned';
-      waiting.reject(new TrilithError(code, what));
+      waiting.reject(errorOf(waiting.isWrite));
       this.#end(waiting);
     }
-    for (const listener of this.#listeners) listener.missed();
   }
 
   /** Calls into the store, or behind its opening if that is under way. */
@@ -237,14 +245,29 @@ export class Engine {
       this.#state = { is: 'closed' };
       return;
     }
-    const { store, releases } = this.#state.running;
-    const closing = this.#now(true, () => store.close(), this.#state.running);
+    const { running } = this.#state;
+    this.#closed = running;
     this.#state = { is: 'closed' };
     this.#listeners.clear();
     try {
-      await closing;
+      await this.#now(true, (store) => store.close(), running);
     } finally {
-      for (const release of releases) release();
+      for (const release of running.releases.splice(0)) release();
     }
+  }
+
+  /** Releases the storage as if the process had ended. */
+  terminate(error: TrilithError): void {
+    const running = this.#state.is === 'open' ? this.#state.running : this.#closed;
+    this.#state = { is: 'closed' };
+    try {
+      running?.store.abandon();
+      // Stops its background tasks, which can no longer reach the storage.
+      Promise.resolve(running?.store.close()).catch(() => {});
+    } catch {
+      // It has panicked, or has failed to close at once.
+    }
+    for (const release of running?.releases.splice(0) ?? []) release();
+    this.#rejectWaiting(() => error);
   }
 }

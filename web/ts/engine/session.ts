@@ -154,6 +154,10 @@ export class Session implements Backend {
     this.leave();
     await this.#options.onClose?.();
   }
+
+  terminate(error: TrilithError): void {
+    this.#engine.terminate(error);
+  }
 }
 
 /** A session that owns its engine: that of who opened the store for itself. */

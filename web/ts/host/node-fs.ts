@@ -1,5 +1,5 @@
 // Files in a directory of Node's: the host of a store, see `FileHost` in the types. The layout is that of the native
-// store, so that each opens what the other has written. Only this module and the lock import anything of Node's.
+// store, so that each opens what the other has written. Only the hosts for Node import anything of Node's.
 import * as fs from 'node:fs';
 import * as path from 'node:path';
 import type { FileHost, FileHostContents } from '../wasm/trilith.js';
@@ -9,7 +9,7 @@ const META = 'META';
 const META_NEW = 'META.new';
 const ARCHIVE_DEPTH_MAX = 4;
 
-const syncDirectory = (directory: string): void => {
+export const syncDirectory = (directory: string): void => {
   // Windows cannot, and need not.
   if (process.platform === 'win32') return;
   const handle = fs.openSync(directory, 'r');

@@ -17,6 +17,7 @@ export interface KeyvEntry {
 
 /** No name of a namespace holds it. */
 const SEPARATOR = '\0';
+const CLEARED_AT_ONCE = 1000;
 
 /** What the entries make their `KeyvTrilith` of. */
 export class KeyvAdapter implements AsyncDisposable {
@@ -103,17 +104,29 @@ export class KeyvAdapter implements AsyncDisposable {
     return were.includes(true) && were;
   }
 
-  /** Removes all keys of the namespace, or of the store where there is none. */
+  /** Removes all keys of the namespace; where there is none, the keys that are in no namespace. */
   async clear(): Promise<void> {
     const prefix = this.#prefix;
-    await (await this.store()).clear(prefix === '' ? {} : { prefix });
+    const store = await this.store();
+    if (prefix !== '') return store.clear(prefix);
+    // Key by key: a range between two namespaces could take one with it that is first written to meanwhile.
+    let steps: BatchStep<unknown>[] = [];
+    for await (const key of store.keys()) {
+      if (!key.includes(SEPARATOR)) steps.push({ type: 'delete', key });
+      if (steps.length < CLEARED_AT_ONCE) continue;
+      await store.batch(steps);
+      steps = [];
+    }
+    await store.batch(steps);
   }
 
-  /** Keys of the namespace, without it, and their values. */
+  /** The same keys, without the namespace, and their values. */
   async *iterator(): AsyncGenerator<[key: string, value: unknown], void> {
     const prefix = this.#prefix;
     const store = await this.store();
-    for await (const [key, value] of store.scan({ prefix })) yield [key.slice(prefix.length), value];
+    for await (const [key, value] of store.scan(prefix)) {
+      if (prefix !== '' || !key.includes(SEPARATOR)) yield [key.slice(prefix.length), value];
+    }
   }
 
   async disconnect(): Promise<void> {

@@ -1,5 +1,6 @@
 // What a page has, whether or not this package's files lie beside it.
 import { OpfsFiles } from '../host/opfs.js';
+import { destroyInOrigin } from '../host/origin-destroy.js';
 import type { Platform } from './platform.js';
 
 export const page: Omit<Platform, 'wasm' | 'worker'> = {
@@ -13,6 +14,8 @@ export const page: Omit<Platform, 'wasm' | 'worker'> = {
   },
   storages: ['indexeddb', 'opfs', 'memory'],
   files: ({ name }) => new OpfsFiles(name),
+  resolve: (name) => name,
+  destroy: destroyInOrigin,
   read: (address) => fetch(address),
   persist: async () => {
     if (typeof navigator === 'undefined' || !('storage' in navigator)) return false;

@@ -10,6 +10,10 @@ export interface Platform {
   readonly storages: readonly StorageName[];
   /** Keeps the files of a store, for the storages that are files. */
   files(settings: EngineSettings): FileHost;
+  /** A name for the same store that does not depend on the working directory. */
+  resolve(name: string): string;
+  /** Deletes a store from a storage other than memory, unless it is open. */
+  destroy(settings: EngineSettings): Promise<void>;
   /** Where the wasm module is. */
   wasm(): WasmSource;
   read(address: string | URL): Promise<Response | Uint8Array>;

@@ -54,6 +54,7 @@ export const inWorker = async (
     {
       transfers: true,
       send: post,
+      terminate: () => { worker.terminate(); },
       close: async () => {
         try {
           await new Promise<void>((resolve, reject) => {

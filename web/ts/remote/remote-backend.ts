@@ -7,6 +7,8 @@ export interface Sender {
   send(message: Requests, transfer: ArrayBuffer[]): void;
   /** Called when the store is closed. What was asked before is answered first. */
   close(): Promise<void>;
+  /** Ends the worker that is asked, if there is one. */
+  terminate?(): void;
   /** Whether bytes that are nobody else's go over without a copy. What was sent so cannot be sent again. */
   transfers: boolean;
 }
@@ -142,5 +144,10 @@ export class RemoteBackend implements Backend {
     this.#flush();
     await this.#sender.close();
     this.fail(new TrilithError('closed', 'the store was closed'));
+  }
+
+  terminate(error: TrilithError): void {
+    this.#sender.terminate?.();
+    this.fail(error);
   }
 }

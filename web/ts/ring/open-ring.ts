@@ -2,12 +2,16 @@
 import { instantiate, moduleOf, type WasmSource } from '../engine/instance.js';
 import type { Ring as Inner } from '../wasm-ring/trilith.js';
 import { makeInstance, type Instance } from '../wasm-ring/instance.js';
+import { checkChoice, checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
 import { inIndexedDb, Keeper, type RingStorage } from './kept.js';
 import type { RingKeeping, RingOptions, RingSetup } from './options.js';
 import { Ring } from './ring.js';
 
 type Read = (address: string | URL) => Promise<Response | Uint8Array>;
+
+const SETUP = ['time', 'speed', 'wasm', 'onAdvance'];
+const OPTIONS = ['nodes', 'n', 'w', 'r', 'seed', 'sync', 'memoryBytes', 'memtableBytes', 'archive', 'storage', 'name', ...SETUP];
 
 const opened = async (
   read: Read,
@@ -16,6 +20,8 @@ const opened = async (
   make: (instance: Instance) => Inner,
   storage?: RingStorage,
 ) => {
+  checkProperties(setup, SETUP, 'the options');
+  checkChoice('time', setup.time, ['virtual', 'told', 'wall']);
   const module = await moduleOf(setup.wasm ?? ours, read);
   let ring: Ring | undefined;
   const { instance } = await instantiate(makeInstance, module, (message) => ring?.poison(message));
@@ -42,6 +48,7 @@ const storageOf = ({ storage = 'memory', name = 'ring' }: RingKeeping): RingStor
 
 export const ringOpener = (read: Read, ours: () => WasmSource) => ({
   openRing: async (given: RingOptions & RingSetup & RingKeeping = {}): Promise<Ring> => {
+    checkProperties(given, OPTIONS, 'the options');
     const { time, speed, wasm, onAdvance, storage: place, name, ...options } = given;
     const storage = storageOf({ storage: place, name });
     const script = await storage?.load();

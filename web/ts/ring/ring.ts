@@ -1,6 +1,7 @@
 // A whole cluster inside one page: real nodes, each with its own store, over a simulated network. It is the code of the
 // native node and of its simulator; this gives it promises, types and a clock.
 import type { Ring as Inner } from '../wasm-ring/trilith.js';
+import { checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
 import { Clock } from './clock.js';
 import type { Keeper } from './kept.js';
@@ -126,14 +127,18 @@ export class Ring implements Disposable {
   }
 
   /** The same, with the request's number in the trace and in frames. Throws where nothing could be asked. */
-  request(words: readonly (string | Uint8Array)[], { node = 1, ...how }: AskOptions = {}): Request {
+  request(words: readonly (string | Uint8Array)[], options: AskOptions = {}): Request {
+    checkProperties(options, ['node', 'w', 'r', 'weak'], 'the options');
+    const { node = 1, ...how } = options;
     const given = Object.fromEntries(Object.entries(how).filter(([, value]) => value !== undefined));
     const id = this.#do(() => this.#inner.ask(node, [...words], given));
     return { id, answer: this.#await(id) };
   }
 
   /** The same, to be told which way it takes. */
-  async explain(words: readonly (string | Uint8Array)[], { node = 1 }: Pick<AskOptions, 'node'> = {}): Promise<Reply> {
+  async explain(words: readonly (string | Uint8Array)[], options: Pick<AskOptions, 'node'> = {}): Promise<Reply> {
+    checkProperties(options, ['node'], 'the options');
+    const { node = 1 } = options;
     return this.#await(this.#do(() => this.#inner.explain(node, [...words])));
   }
 
@@ -190,8 +195,9 @@ export class Ring implements Disposable {
 
   // Doing
 
-  kill(node: number, { power = false } = {}): void {
-    this.#do(() => { this.#inner.kill(node, power); });
+  kill(node: number, options: { power?: boolean | undefined } = {}): void {
+    checkProperties(options, ['power'], 'the options');
+    this.#do(() => { this.#inner.kill(node, options.power); });
   }
 
   restart(node: number): void {
@@ -247,6 +253,7 @@ export class Ring implements Disposable {
 
   /** Clients ask by themselves. */
   load(load: Load): void {
+    checkProperties(load, ['perS', 'keys', 'pattern', 'reads', 'valueBytes'], 'the load');
     this.#do(() => { this.#inner.load(load); });
   }
 

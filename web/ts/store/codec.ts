@@ -47,7 +47,8 @@ export class Text {
 /** A key's bytes: the caller's own, which are copied before anything waits. */
 export const keyBytes = (key: Key, text: Text): Uint8Array => {
   if (typeof key === 'string') return text.encode(key);
-  if (key instanceof Uint8Array) return key;
+  // The `slice` of a Buffer does not copy.
+  if (key instanceof Uint8Array) return key.constructor === Uint8Array ? key : new Uint8Array(key.buffer, key.byteOffset, key.length);
   throw new TrilithError('invalid', `a key of type ${typeof key}; it is a string or a Uint8Array`);
 };
 
@@ -77,8 +78,7 @@ export const codecOf = <V>(codec: CodecName | Codec<V>, text: Text): StoreCodec<
       decode: (bytes) => bytes,
     },
   };
-  if (typeof codec !== 'string') return codec;
-  const found = named[codec] as StoreCodec<V> | undefined;
-  if (found) return found;
+  if (typeof codec === 'string' && Object.hasOwn(named, codec)) return named[codec] as StoreCodec<V>;
+  if (typeof codec === 'object' && typeof codec.encode === 'function' && typeof codec.decode === 'function') return codec;
   throw new TrilithError('invalid', `codec ${JSON.stringify(codec)}; it is "json", "string", "bytes" or { encode, decode }`);
 };

@@ -1,7 +1,7 @@
 // What is issued within one turn of the event loop goes to the store as one call: writes as one write, and reads as one
 // getMany where each call is a message. Calls keep their order: whatever is of another kind sends what was gathered first.
 import { WRITES, type Answer, type Args, type Backend, type MaybePromise, type Method } from '../engine/calls.js';
-import { isTrilithError } from './errors.js';
+import { isTrilithError, type TrilithError } from './errors.js';
 import { decodeValues, encodeKeys, joined } from './flat.js';
 
 /** A write is sent when it has become so long, even if the turn goes on. */
@@ -34,6 +34,8 @@ export class Gathered implements Backend {
   #growths = 0;
   /** Deletes are sent apart from other writes, as the storage has been full. */
   #isApart = false;
+  /** Counts the gathered writes that have ended, however that was. */
+  writesEnded = 0;
 
   constructor(backend: Backend) {
     this.#backend = backend;
@@ -86,6 +88,10 @@ export class Gathered implements Backend {
     return this.#backend.close();
   }
 
+  terminate(error: TrilithError): void {
+    this.#backend.terminate(error);
+  }
+
   #schedule(): void {
     if (this.#isScheduled) return;
     this.#isScheduled = true;
@@ -108,6 +114,8 @@ export class Gathered implements Backend {
       settle = resolve;
       fail = reject;
     });
+    const count = (): void => { this.writesEnded += 1; };
+    done.then(count, count);
     return { parts: [], bytes: 0, frees: true, growth: 0, done, settle, fail };
   }
 

@@ -33,10 +33,18 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
   largeValueBytes?: number | undefined;
   /** How long opening may take, in milliseconds. 10 s by default. */
   openTimeoutMs?: number | undefined;
+  /** How long closing may go without progress, in milliseconds, before the store is released as it is. 30 s by default. */
+  closeTimeoutMs?: number | undefined;
   /** Told when something is not as it was asked for, and the store goes on: a worker that does not start. By default the
    *  console is told. */
   onNotice?: ((notice: string) => void) | undefined;
 }
+
+/** The names of all options, so that a misspelt one is rejected. */
+export const OPEN_OPTIONS: readonly (keyof OpenOptions<unknown>)[] = [
+  'storage', 'values', 'keys', 'durability', 'worker', 'shared', 'wasm',
+  'memoryBytes', 'memtableBytes', 'largeValueBytes', 'openTimeoutMs', 'closeTimeoutMs', 'onNotice', 'signal',
+];
 
 /** What of the options goes to where the engine runs: data that can be sent. */
 export interface EngineSettings {

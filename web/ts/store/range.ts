@@ -1,4 +1,5 @@
 // Which keys: a prefix, or bounds. As bytes a range begins with `start` and ends before `end`.
+import { checkProperties } from './arguments.js';
 import { keyBytes, type Key, type Text } from './codec.js';
 import { TrilithError } from './errors.js';
 
@@ -15,6 +16,19 @@ export interface KeyRange {
   /** Less than, or this one. */
   lte?: Key | undefined;
 }
+
+export const RANGE_PROPERTIES = ['prefix', 'gt', 'gte', 'lt', 'lte'];
+
+/**
+ * The range that a call was given, with its options; a key stands for a prefix.
+ *
+ * @throws {TrilithError} `invalid` for anything else, and for properties that are neither a range's nor among `options`
+ */
+export const rangeIn = <T extends KeyRange>(given: Key | T, options: readonly string[]): Partial<T> => {
+  if (typeof given === 'string' || given instanceof Uint8Array) return { prefix: given } as Partial<T>;
+  checkProperties(given, [...RANGE_PROPERTIES, ...options], 'the range');
+  return given;
+};
 
 export interface ByteRange {
   start: Uint8Array | undefined;

@@ -1,10 +1,11 @@
 // A walk over keys, in pages that are asked for one ahead of need.
 import type { Backend, Handle } from '../engine/calls.js';
 import { unlessAborted, type Abortable } from './abort.js';
-import { decodePart } from './codec.js';
+import { checkChoice } from './arguments.js';
+import { decodePart, type Key } from './codec.js';
 import { TrilithError } from './errors.js';
 import { decodePage } from './flat.js';
-import { byteRange, type KeyRange } from './range.js';
+import { byteRange, rangeIn, type KeyRange } from './range.js';
 import type { Context } from './reader.js';
 
 export interface ScanOptions extends KeyRange, Abortable {
@@ -45,7 +46,9 @@ class Walk<V, K> implements AsyncIterableIterator<Entry<V, K> | K | V> {
   /** Calls of `next` that wait for their turn. */
   #waiting = 0;
 
-  constructor(context: Context<V, K>, options: ScanOptions, fields: Fields, snapshot: Handle | undefined) {
+  constructor(context: Context<V, K>, given: Key | ScanOptions, fields: Fields, snapshot: Handle | undefined) {
+    const options = rangeIn(given, ['reverse', 'limit', 'signal']);
+    checkChoice('reverse', options.reverse, [true, false]);
     this.#context = context;
     this.#fields = fields;
     this.#signal = options.signal;
@@ -132,11 +135,11 @@ export const release = (backend: Backend, handle: Handle): void => {
   }
 };
 
-export const scanEntries = <V, K>(context: Context<V, K>, options: ScanOptions, snapshot?: Handle) =>
+export const scanEntries = <V, K>(context: Context<V, K>, options: Key | ScanOptions, snapshot?: Handle) =>
   new Walk(context, options, undefined, snapshot) as AsyncIterableIterator<Entry<V, K>>;
 
-export const scanKeys = <V, K>(context: Context<V, K>, options: ScanOptions, snapshot?: Handle) =>
+export const scanKeys = <V, K>(context: Context<V, K>, options: Key | ScanOptions, snapshot?: Handle) =>
   new Walk(context, options, 'keys', snapshot) as AsyncIterableIterator<K>;
 
-export const scanValues = <V, K>(context: Context<V, K>, options: ScanOptions, snapshot?: Handle) =>
+export const scanValues = <V, K>(context: Context<V, K>, options: Key | ScanOptions, snapshot?: Handle) =>
   new Walk(context, options, 'values', snapshot) as AsyncIterableIterator<V>;

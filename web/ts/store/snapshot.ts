@@ -1,6 +1,7 @@
 // A store as it was, to be read from until it is closed.
 import type { Handle } from '../engine/calls.js';
 import { unlessAborted, type Abortable } from './abort.js';
+import { checkOptions } from './arguments.js';
 import type { Key } from './codec.js';
 import { bytesOf, type Context } from './reader.js';
 import { release, scanEntries, scanKeys, scanValues, type Entry, type ScanOptions } from './scan.js';
@@ -17,7 +18,9 @@ export class Snapshot<V, K = string> implements AsyncDisposable {
   }
 
   /** The value of a key at that time; `undefined` if it was not there. */
-  async get(key: Key, { signal }: Abortable = {}): Promise<V | undefined> {
+  async get(key: Key, options?: Abortable): Promise<V | undefined> {
+    checkOptions(options);
+    const signal = options?.signal;
     signal?.throwIfAborted();
     const work = this.#context.backend.call('get', bytesOf(this.#context, key), this.#handle);
     const bytes = await unlessAborted(signal, work);
@@ -25,15 +28,15 @@ export class Snapshot<V, K = string> implements AsyncDisposable {
   }
 
   /** Entries in the order of their keys' bytes. */
-  scan(options: ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
+  scan(options: Key | ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
     return scanEntries(this.#context, options, this.#handle);
   }
 
-  keys(options: ScanOptions = {}): AsyncIterableIterator<K> {
+  keys(options: Key | ScanOptions = {}): AsyncIterableIterator<K> {
     return scanKeys(this.#context, options, this.#handle);
   }
 
-  values(options: ScanOptions = {}): AsyncIterableIterator<V> {
+  values(options: Key | ScanOptions = {}): AsyncIterableIterator<V> {
     return scanValues(this.#context, options, this.#handle);
   }
 

@@ -2,12 +2,14 @@
 import type { Answer, Args, Handle, ImportResult, MaybePromise, Method, Stats } from '../engine/calls.js';
 import type { Access, Explanation } from '../wasm/trilith.js';
 import { unlessAborted, type Abortable } from './abort.js';
+import { checkOptions, checkProperties, listOf } from './arguments.js';
+import { closeOrTerminate } from './closing.js';
 import { decodePart, type Key, type StoreCodec, type Text } from './codec.js';
 import { TrilithError } from './errors.js';
 import { decodeValues, encodeChanges, encodeKeys, type Put } from './flat.js';
 import type { Gathered } from './gather.js';
 import { InTurn, type Coming } from './in-turn.js';
-import { byteRange, type KeyRange } from './range.js';
+import { byteRange, RANGE_PROPERTIES, rangeIn, type KeyRange } from './range.js';
 import { bytesOf, type Context } from './reader.js';
 import { scanEntries, scanKeys, scanValues, type Entry, type ScanOptions } from './scan.js';
 import { Snapshot } from './snapshot.js';
@@ -25,6 +27,13 @@ export type BatchStep<V> =
   | { type: 'delete'; key: Key }
   | ({ type: 'clear' } & KeyRange);
 
+const PUT_OPTIONS = ['ttl', 'signal'];
+const STEP_PROPERTIES = new Map<unknown, readonly string[]>([
+  ['put', ['type', 'key', 'value', 'ttl']],
+  ['delete', ['type', 'key']],
+  ['clear', ['type', ...RANGE_PROPERTIES]],
+]);
+
 /** Where a store's engine runs. */
 export type Place = 'here' | 'worker';
 
@@ -35,7 +44,10 @@ export interface StoreParts<V, K> {
   keyOf(bytes: Uint8Array): K;
   watches: Watches;
   place: Place;
+  closeTimeoutMs: number;
   persist(): Promise<boolean>;
+  /** Deletes the store, which is closed by then. */
+  destroy(): Promise<void>;
 }
 
 /**
@@ -48,16 +60,20 @@ export class Store<V, K = string> implements AsyncDisposable {
   readonly #context: Context<V, K> & { backend: Gathered };
   readonly #watches: Watches;
   readonly #persist: () => Promise<boolean>;
+  readonly #destroy: () => Promise<void>;
+  readonly #closeTimeoutMs: number;
   readonly #inTurn = new InTurn();
   #lastHandle: Handle = 0;
   #isClosed = false;
   #closing: Promise<void> | undefined;
 
   /** @internal */
-  constructor({ backend, codec, text, keyOf, watches, place, persist }: StoreParts<V, K>) {
+  constructor({ backend, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy }: StoreParts<V, K>) {
     this.#context = { backend, codec, text, keyOf, newHandle: () => (this.#lastHandle += 1) };
     this.#watches = watches;
     this.#persist = persist;
+    this.#destroy = destroy;
+    this.#closeTimeoutMs = closeTimeoutMs;
     this.place = place;
   }
 
@@ -70,25 +86,25 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /** The values of many keys, in their order. */
-  async getMany(keys: Iterable<Key>, { signal }: Abortable = {}): Promise<(V | undefined)[]> {
-    const flat = encodeKeys(Array.from(keys, (key) => bytesOf(this.#context, key)));
-    const values = decodeValues(await this.#call(signal, 'getMany', flat));
+  async getMany(keys: Iterable<Key>, options?: Abortable): Promise<(V | undefined)[]> {
+    const flat = encodeKeys(listOf(keys, 'the keys', (key) => bytesOf(this.#context, key)));
+    const values = decodeValues(await this.#call(options, 'getMany', flat));
     return values.map((bytes) => bytes && decodePart(this.#context.codec, bytes));
   }
 
   /** Whether a key is there. */
-  async has(key: Key, { signal }: Abortable = {}): Promise<boolean> {
-    return this.#call(signal, 'has', bytesOf(this.#context, key));
+  async has(key: Key, options?: Abortable): Promise<boolean> {
+    return this.#call(options, 'has', bytesOf(this.#context, key));
   }
 
   /** When a key goes, in milliseconds since the Unix epoch: 0 for never, `undefined` if it is not there. */
-  async deadline(key: Key, { signal }: Abortable = {}): Promise<number | undefined> {
-    return this.#call(signal, 'deadline', bytesOf(this.#context, key));
+  async deadline(key: Key, options?: Abortable): Promise<number | undefined> {
+    return this.#call(options, 'deadline', bytesOf(this.#context, key));
   }
 
   /** Sets a key. Fulfilled when the write is as durable as the store was opened for. */
   async put(key: Key, value: V, options?: PutOptions): Promise<void> {
-    this.#check(options);
+    this.#check(options, PUT_OPTIONS);
     const { codec } = this.#context;
     const change: Coming = { type: 'put', key: bytesOf(this.#context, key), value: codec.encode(value), ttlMs: options?.ttl };
     return this.#write([change], options?.signal);
@@ -103,13 +119,17 @@ export class Store<V, K = string> implements AsyncDisposable {
   /** Does all of it or nothing, also through a crash. Later steps on a key win. */
   async batch(steps: Iterable<BatchStep<V>>, options?: Abortable): Promise<void> {
     this.#check(options);
-    const changes = Array.from(steps, (step) => this.#changeOf(step));
+    const changes = listOf(steps, 'the steps', (step) => this.#changeOf(step));
     if (changes.length > 0) await this.#write(changes, options?.signal);
   }
 
-  /** Removes all keys of a range; all keys where none is said. */
-  async clear({ signal, ...range }: KeyRange & Abortable = {}): Promise<void> {
-    return this.batch([{ type: 'clear', ...range }], { signal });
+  /** Removes all keys of a range, or with a prefix; without an argument, all keys. */
+  async clear(range: Key | (KeyRange & Abortable) = {}, options?: Abortable): Promise<void> {
+    const given = rangeIn(range, ['signal']);
+    checkOptions(options);
+    const signal = options?.signal ?? given.signal;
+    this.#check({ signal });
+    return this.#write([this.#clearing(given)], signal);
   }
 
   /**
@@ -120,9 +140,10 @@ export class Store<V, K = string> implements AsyncDisposable {
     key: Key,
     expected: V | undefined,
     value: V | undefined,
-    { ttl, signal }: PutOptions = {},
+    options?: PutOptions,
   ): Promise<boolean> {
-    this.#check({ signal });
+    this.#check(options, PUT_OPTIONS);
+    const { ttl, signal } = options ?? {};
     const keyed = bytesOf(this.#context, key);
     const puts = [expected, value].map((given): Coming => {
       const bytes = given === undefined ? new Uint8Array() : this.#context.codec.encode(given);
@@ -139,19 +160,19 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /** Entries in the order of their keys' bytes, as they were when this was called. */
-  scan(options: ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
+  scan(options: Key | ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
     this.#check();
     return scanEntries(this.#context, options);
   }
 
   /** The same, keys only. */
-  keys(options: ScanOptions = {}): AsyncIterableIterator<K> {
+  keys(options: Key | ScanOptions = {}): AsyncIterableIterator<K> {
     this.#check();
     return scanKeys(this.#context, options);
   }
 
   /** The same, values only. */
-  values(options: ScanOptions = {}): AsyncIterableIterator<V> {
+  values(options: Key | ScanOptions = {}): AsyncIterableIterator<V> {
     this.#check();
     return scanValues(this.#context, options);
   }
@@ -161,15 +182,16 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /** The store as it is now. To be closed, as it keeps what it shows. */
-  async snapshot({ signal }: Abortable = {}): Promise<Snapshot<V, K>> {
+  async snapshot(options?: Abortable): Promise<Snapshot<V, K>> {
     const handle = this.#context.newHandle();
-    await this.#call(signal, 'snapshot', handle);
+    await this.#call(options, 'snapshot', handle);
     return new Snapshot(this.#context, handle);
   }
 
   /** Changes of keys that begin with `prefix`, whoever makes them, from now on. */
   watch(prefix: Key = '', options: Abortable = {}): Watch<V, K> {
     this.#check();
+    checkOptions(options);
     const bytes = bytesOf(this.#context, prefix).slice();
     const range = { ...byteRange({ prefix: bytes }, this.#context.text), prefix: bytes };
     const { keyOf, codec, backend } = this.#context;
@@ -198,29 +220,30 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /** How many keys there are in a range; in all where none is said. Walks over them. */
-  async size({ signal, ...range }: KeyRange & Abortable = {}): Promise<number> {
-    const { start, end } = byteRange(range, this.#context.text);
-    return this.#call(signal, 'count', start, end);
+  async size(range: Key | (KeyRange & Abortable) = {}): Promise<number> {
+    const given = rangeIn(range, ['signal']);
+    const { start, end } = byteRange(given, this.#context.text);
+    return this.#call({ signal: given.signal }, 'count', start, end);
   }
 
   /** Numbers about the store. */
-  async stats({ signal }: Abortable = {}): Promise<Stats> {
-    return this.#call(signal, 'stats');
+  async stats(options?: Abortable): Promise<Stats> {
+    return this.#call(options, 'stats');
   }
 
   /** What the store takes at present. Where it is not all writes, it comes back to that by itself once there is room. */
-  async access({ signal }: Abortable = {}): Promise<Access> {
-    return (await this.stats({ signal })).access;
+  async access(options?: Abortable): Promise<Access> {
+    return (await this.stats(options)).access;
   }
 
   /** Reads a key and tells which way the read took. */
-  async explain(key: Key, { signal }: Abortable = {}): Promise<Explanation> {
-    return this.#call(signal, 'explain', bytesOf(this.#context, key));
+  async explain(key: Key, options?: Abortable): Promise<Explanation> {
+    return this.#call(options, 'explain', bytesOf(this.#context, key));
   }
 
   /** What was acknowledged so far survives a loss of power from here on. */
-  async sync({ signal }: Abortable = {}): Promise<void> {
-    return this.#call(signal, 'sync');
+  async sync(options?: Abortable): Promise<void> {
+    return this.#call(options, 'sync');
   }
 
   /**
@@ -235,27 +258,45 @@ export class Store<V, K = string> implements AsyncDisposable {
   /** The store as an RDB file, in pieces. */
   export(options: Abortable = {}): Export {
     this.#check();
+    checkOptions(options);
     return new Export(this.#context.backend, this.#context.newHandle, options);
   }
 
   /** Writes what is in an RDB file over what is in the store. Nothing is written before all of it was read and checked. */
   async import(source: ImportSource, options: Abortable = {}): Promise<ImportResult> {
-    this.#check();
+    this.#check(options);
     await this.#inTurn.idle();
     return importFrom(this.#context.backend, this.#context.newHandle(), source, options);
   }
 
-  /** Ends the store in good order: what was issued is done first. Calls from now on reject with `closed`. */
+  /**
+   * Ends the store in good order: what was issued is done first. Calls from now on reject with `closed`.
+   *
+   * @throws {TrilithError} `unknown` if it makes no progress for `closeTimeoutMs`: the store is released all the same
+   */
   close(): Promise<void> {
     this.#isClosed = true;
     this.#closing ??= this.#end();
     return this.#closing;
   }
 
+  /**
+   * Closes the store and deletes it from its storage.
+   *
+   * @throws {TrilithError} `locked` if it is open elsewhere too: then it is only closed here
+   */
+  async destroy(options?: Abortable): Promise<void> {
+    checkOptions(options);
+    options?.signal?.throwIfAborted();
+    // What could not be saved is about to be deleted anyway.
+    const closed = this.close().catch(() => {});
+    return unlessAborted(options?.signal, closed.then(this.#destroy));
+  }
+
   async #end(): Promise<void> {
-    await this.#inTurn.idle();
+    const { backend } = this.#context;
     try {
-      await this.#context.backend.close();
+      await closeOrTerminate(this.#inTurn.idle().then(() => backend.close()), backend, this.#closeTimeoutMs);
     } finally {
       this.#watches.finish();
     }
@@ -265,29 +306,32 @@ export class Store<V, K = string> implements AsyncDisposable {
     await this.close();
   }
 
-  #check(options?: Abortable): void {
+  #check(options?: Abortable, known?: readonly string[]): void {
     if (this.#isClosed) throw new TrilithError('closed', 'the store was closed');
+    checkOptions(options, known);
     options?.signal?.throwIfAborted();
   }
 
-  #call<M extends Method>(signal: AbortSignal | undefined, method: M, ...args: Args<M>): MaybePromise<Answer<M>> {
-    if (this.#isClosed) throw new TrilithError('closed', 'the store was closed');
-    signal?.throwIfAborted();
-    return unlessAborted(signal, this.#context.backend.call(method, ...args));
+  #call<M extends Method>(options: Abortable | undefined, method: M, ...args: Args<M>): MaybePromise<Answer<M>> {
+    this.#check(options);
+    return unlessAborted(options?.signal, this.#context.backend.call(method, ...args));
   }
 
   #changeOf(step: BatchStep<V>): Coming {
+    const known = STEP_PROPERTIES.get((step as BatchStep<V> | undefined)?.type);
+    if (!known) throw new TrilithError('invalid', 'a step of a batch is of type "put", "delete" or "clear"');
+    checkProperties(step, known, 'a step of the batch');
     if (step.type === 'put') {
       const key = bytesOf(this.#context, step.key);
       return { type: 'put', key, value: this.#context.codec.encode(step.value), ttlMs: step.ttl };
     }
     if (step.type === 'delete') return { type: 'delete', key: bytesOf(this.#context, step.key) };
-    if (step.type !== 'clear') {
-      throw new TrilithError('invalid', 'a step of a batch is of type "put", "delete" or "clear"');
-    }
-    const { type, ...range } = step;
+    return this.#clearing(step);
+  }
+
+  #clearing(range: KeyRange): Coming {
     const { start, end } = byteRange(range, this.#context.text);
-    return { type, start: start ?? new Uint8Array(), end };
+    return { type: 'clear', start: start ?? new Uint8Array(), end };
   }
 
   #write(changes: readonly Coming[], signal: AbortSignal | undefined): MaybePromise<void> {

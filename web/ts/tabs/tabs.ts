@@ -39,6 +39,8 @@ export class TabsBackend implements Backend {
   /** Told when the store can be called, or cannot be opened. */
   #onSettled: ((error?: TrilithError) => void)[] = [];
   #letGo: (() => void) | undefined;
+  /** Set from when it owns the store, and while it closes it. */
+  #engine: Engine | undefined;
   #ownership: Promise<void> | undefined;
 
   private constructor(settings: EngineSettings, openEngine: () => Promise<Engine>, listener: Listener) {
@@ -139,6 +141,7 @@ export class TabsBackend implements Backend {
       await engine.close();
       return;
     }
+    this.#engine = engine;
     const held = new Promise<void>((letGo) => (this.#letGo = letGo));
     const session = new Session(engine, { syncs: false, listener: this.#listener });
     const desk = new Desk(engine, this.#names, this.#me, this.#common, this.#settings.durability === 'always');
@@ -225,6 +228,12 @@ export class TabsBackend implements Backend {
     // It may have become the owner meanwhile.
     if ((this.#role as Role).is === 'owner') await this.close();
     else await this.#end();
+  }
+
+  terminate(error: TrilithError): void {
+    this.#engine?.terminate(error);
+    this.#remote.fail(error);
+    void this.#end();
   }
 
   async #end(): Promise<void> {
