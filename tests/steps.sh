@@ -40,7 +40,7 @@ LONG=(
   "rows       3600 -                     env TRILITH_LONG=1 cargo test --release -p trilith-tests --test sim"
   "soak       1800 -                     env TRILITH_LONG=1 cargo test --release -p trilith-tests --test soak"
   "cases     14400 -                     env PROPTEST_CASES=20000 TRILITH_LONG=1 cargo test --release --workspace --exclude trilith-tests --lib --tests"
-  "www        1800 node,chromium         www"
+  "www        1800 node,chromium,redis   www"
   "web-suites 1800 node,chromium         web_suites"
   "wasm-pack  1800 node                  tests/web/wasm-pack"
   "wasm-models 3600 node,wasm32-wasip1   wasm --test store"

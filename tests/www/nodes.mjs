@@ -1,4 +1,4 @@
-// Three real nodes on loopback, as `trilith cluster start` starts them.
+// Real nodes, three by default, on loopback, as `trilith cluster start` starts them.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
@@ -30,20 +30,20 @@ const freeBase = async () => {
 };
 
 /** Gives `use` the nodes with their ports and processes, and ends them with it. */
-export const withNodes = async (use, options = []) => {
+export const withNodes = async (use, options = [], count = NODES) => {
   const folder = await mkdtemp(path.join(tmpdir(), 'trilith-www-'));
   const base = await freeBase();
-  const words = ['cluster', 'start', '--http', '--nodes', String(NODES), '--dir', folder, '--base-port', String(base), ...options];
+  const words = ['cluster', 'start', '--http', '--nodes', String(count), '--dir', folder, '--base-port', String(base), ...options];
   const cluster = spawn(program, words, { stdio: ['ignore', 'pipe', 'inherit'] });
   const ended = once(cluster, 'exit');
   try {
     const nodes = [];
     for await (const line of createInterface(cluster.stdout)) {
       const [, number, port, pid] = /^node (\d+) .*:(\d+) pid (\d+)/.exec(line) ?? [];
-      if (number) nodes.push({ number: Number(number), pid: Number(pid), http: `http://127.0.0.1:${Number(port) + HTTP_ABOVE}/` });
-      if (nodes.length === NODES) break;
+      if (number) nodes.push({ number: Number(number), port: Number(port), pid: Number(pid), http: `http://127.0.0.1:${Number(port) + HTTP_ABOVE}/` });
+      if (nodes.length === count) break;
     }
-    if (nodes.length < NODES) throw new Error(`${program} has not started ${NODES} nodes`);
+    if (nodes.length < count) throw new Error(`${program} has not started ${count} nodes`);
     return await use(nodes);
   } finally {
     cluster.kill('SIGTERM');

@@ -1,5 +1,7 @@
 // What was asked by hand, and what came of it.
 import { signal } from '@preact/signals';
+import type { Word } from '../source/source.js';
+import { typed } from './words.js';
 
 export interface Exchange {
   id: number;
@@ -16,9 +18,9 @@ export class Exchanges {
   #lastId = 0;
 
   /** Notes what is asked, and gives the function that notes the answer. */
-  begin(words: readonly string[]): (said: string | undefined, isError?: boolean) => void {
+  begin(words: readonly Word[]): (said: string | undefined, isError?: boolean) => void {
     const id = (this.#lastId += 1);
-    const asked = words.map((word) => (/^[^\s"']+$/.test(word) ? word : JSON.stringify(word))).join(' ');
+    const asked = words.map(typed).join(' ');
     const show = (said: string | undefined, isError = false): void => {
       const others = this.all.peek().filter((exchange) => exchange.id !== id);
       this.all.value = [...others.slice(1 - EXCHANGES_MAX), { id, asked, said, isError }].sort((one, other) => one.id - other.id);

@@ -2,12 +2,10 @@
 import { signal } from '@preact/signals';
 import { Kept } from '../kept/kept.js';
 import { readContents, type Contents } from '../source/contents.js';
-import type { Reply, Source } from '../source/source.js';
+import type { Reply, Source, Word } from '../source/source.js';
 import { commandOf } from './commands.js';
 import { Exchanges } from './exchanges.js';
-import { textOf } from './words.js';
-
-const decoder = new TextDecoder();
+import { readable, textOf } from './words.js';
 
 export class Session {
   readonly exchanges = new Exchanges();
@@ -23,12 +21,12 @@ export class Session {
   }
 
   /** Asks a node. When an answer to a write is shown, the key is kept. */
-  async ask(words: readonly string[], node: number): Promise<Reply> {
+  async ask(words: readonly Word[], node: number): Promise<Reply> {
     const show = this.exchanges.begin(words);
     try {
       const reply = await this.#reply(words, node);
       const [verb = '', key] = words;
-      const command = commandOf(verb);
+      const command = commandOf(readable(verb));
       if (command?.name === 'SELECT') this.#database = Number(key);
       if (key !== undefined && command?.isWrite && this.#database === 0) await this.#keep(key, node);
       show(textOf(reply));
@@ -41,24 +39,24 @@ export class Session {
     }
   }
 
-  async #reply(words: readonly string[], node: number): Promise<Reply> {
+  async #reply(words: readonly Word[], node: number): Promise<Reply> {
     const { reply, error } = await this.#source.ask(words, { node });
     if (error !== undefined) throw new Error(error);
     return reply ?? null;
   }
 
   /** Shows nothing if the key cannot be read: the command itself has succeeded. */
-  async #showCollection(key: string, node: number): Promise<void> {
+  async #showCollection(key: Word, node: number): Promise<void> {
     const contents = await readContents((command, ...rest) => this.#reply([command, key, ...rest], node)).catch(() => undefined);
-    this.shown.value = contents && !['none', 'string'].includes(contents.type) ? { ...contents, key } : undefined;
+    this.shown.value = contents && !['none', 'string'].includes(contents.type) ? { ...contents, key: readable(key) } : undefined;
   }
 
   /** Keeps a key as the ring has it now, if it is a string. */
-  async #keep(key: string, node: number): Promise<void> {
+  async #keep(key: Word, node: number): Promise<void> {
     const { reply, error } = await this.#source.ask(['GET', key], { node });
     if (error !== undefined) return;
     try {
-      await this.kept.put(key, reply instanceof Uint8Array ? decoder.decode(reply) : undefined);
+      await this.kept.put(key, reply instanceof Uint8Array ? reply : undefined);
     } catch (cause) {
       throw new Error(`The ring has done it, and this browser cannot keep it: ${(cause as Error).message}`, { cause });
     }

@@ -1,5 +1,6 @@
 // A command line: what was asked and said, and a field that knows the commands.
 import { useEffect, useRef, useState } from 'preact/hooks';
+import type { Word } from '../source/source.js';
 import type { Exchange } from './exchanges.js';
 import { wordsOf } from './words.js';
 
@@ -17,7 +18,7 @@ interface Props {
   commandOf(line: string): Offer | undefined;
   /** Commands that a line may become. */
   completionsOf(line: string): readonly Offer[];
-  send(words: string[]): void;
+  send(words: Word[]): void;
 }
 
 const OFFERS_MAX = 7;
@@ -25,6 +26,7 @@ const OFFERS_MAX = 7;
 export const Terminal = ({ exchanges, placeholder, commandOf, completionsOf, send }: Props) => {
   const [text, setText] = useState('');
   const [past, setPast] = useState(0);
+  const [error, setError] = useState('');
   const end = useRef<HTMLLIElement>(null);
   useEffect(() => { end.current?.scrollIntoView({ block: 'nearest' }); }, [exchanges]);
   const offers = completionsOf(text);
@@ -32,7 +34,14 @@ export const Terminal = ({ exchanges, placeholder, commandOf, completionsOf, sen
 
   const submit = (event: Event): void => {
     event.preventDefault();
-    const words = wordsOf(text);
+    let words: Word[];
+    try {
+      words = wordsOf(text);
+    } catch (cause) {
+      setError((cause as Error).message);
+      return;
+    }
+    setError('');
     if (words.length === 0) return;
     setText('');
     setPast(0);
@@ -76,6 +85,7 @@ export const Terminal = ({ exchanges, placeholder, commandOf, completionsOf, sen
           <button type="submit" class="button small">Send</button>
         </form>
       </div>
+      {error && <p class="small wrong" role="alert">{error}</p>}
       <p class="offers small soft mono">
         {command ? <span title={command.summary}>{command.usage}</span> : offers.slice(0, OFFERS_MAX).map(({ name }) => (
           <button key={name} type="button" onClick={() => { setText(`${name} `); }}>{name}</button>

@@ -1,22 +1,65 @@
 // A line as a command's words, and a reply as redis-cli prints it.
-import type { Reply } from '../source/source.js';
+import type { Reply, Word } from '../source/source.js';
 
-/** Words are parted by blanks; quotes keep them together. */
-export const wordsOf = (line: string): string[] =>
-  [...line.matchAll(/"((?:[^"\\]|\\.)*)"|'([^']*)'|(\S+)/g)].map(([, double, single, plain]) =>
-    double?.replace(/\\(.)/g, (_, sign: string) => ({ n: '\n', t: '\t' })[sign] ?? sign) ?? single ?? plain ?? '');
+const encoder = new TextEncoder();
+const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-const decoder = new TextDecoder('utf-8', { fatal: true });
+/** Unquoted text, then at most one quoted part, which has to end the word. */
+const WORD = /([^ \t\n\r"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\'|\\(?!'))*)')?(?:[ \t-\r]+|$)/sy;
+const ESCAPES: Partial<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
 
-/** Bytes as redis-cli shows them: text as it is, and what is no text by its numbers. */
-export const quoted = (bytes: Uint8Array): string => {
+/** A string where the bytes are UTF-8, otherwise the bytes. */
+export const wordOf = (bytes: Uint8Array): Word => {
   try {
-    return JSON.stringify(decoder.decode(bytes));
+    return decoder.decode(bytes);
   } catch {
-    const signs = Array.from(bytes, (byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte).replace(/["\\]/, '\\$&') : `\\x${byte.toString(16).padStart(2, '0')}`));
-    return `"${signs.join('')}"`;
+    return bytes;
   }
 };
+
+export const bytesOf = (word: Word): Uint8Array => (typeof word === 'string' ? encoder.encode(word) : word);
+
+/** One character for each byte. */
+const binaryOf = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
+
+const unescaped = (text: string): string =>
+  text.replace(/\\(?:x([\da-fA-F]{2})|(.))/gs, (_, hex: string | undefined, char: string) =>
+    hex === undefined ? ESCAPES[char] ?? char : String.fromCharCode(parseInt(hex, 16)));
+
+/** Splits a line into the same bytes as redis-cli. Throws where redis-cli rejects the line. */
+export const wordsOf = (line: string): Word[] => {
+  const binary = binaryOf(encoder.encode(line)).replace(/^[ \t-\r]+/, '');
+  const words: Word[] = [];
+  for (WORD.lastIndex = 0; WORD.lastIndex < binary.length; ) {
+    const match = WORD.exec(binary);
+    if (!match) throw new Error('Invalid arguments: every quote must be closed, and a closing quote must end its word.');
+    const [, plain = '', double = '', single = ''] = match;
+    const word = plain + unescaped(double) + single.replaceAll("\\'", "'");
+    words.push(wordOf(Uint8Array.from(word, (char) => char.charCodeAt(0))));
+  }
+  return words;
+};
+
+const escaped = (byte: number): string => {
+  const char = String.fromCharCode(byte);
+  if (char === '"' || char === '\\') return `\\${char}`;
+  if (byte >= 32 && byte < 127) return char;
+  return `\\${Object.keys(ESCAPES).find((name) => ESCAPES[name] === char) ?? `x${byte.toString(16).padStart(2, '0')}`}`;
+};
+
+/** Quotes with redis-cli's escapes, so that `wordsOf` gives the same bytes back. UTF-8 text stays readable. */
+export const quoted = (bytes: Uint8Array): string => {
+  const word = wordOf(bytes);
+  const escapeAll = (part: Word): string => Array.from(bytesOf(part), escaped).join('');
+  return `"${typeof word === 'string' ? word.replace(/["\\\p{Cc}\u2028\u2029\ufeff]/gu, escapeAll) : escapeAll(word)}"`;
+};
+
+/** A word as it is typed: quoted only where necessary. */
+export const typed = (word: Word): string =>
+  typeof word === 'string' && /^[^\s"'\p{Cc}]+$/u.test(word) ? word : quoted(bytesOf(word));
+
+/** A word for display: text as it is, other bytes quoted. */
+export const readable = (word: Word): string => (typeof word === 'string' ? word : quoted(word));
 
 export const textOf = (reply: Reply | undefined, indent = ''): string => {
   if (reply === null || reply === undefined) return '(nil)';

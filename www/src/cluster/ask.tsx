@@ -7,13 +7,17 @@ export const Ask = ({ model }: { model: Console }) => {
   const { line } = model;
   const path = model.path();
   const node = model.chosen.value;
-  useEffect(() => { line.learn(path).catch(() => {}); }, [line, path]);
+  const state = line.state();
+  const { own } = model.watch;
+  const isOpen = own.state.value.is === 'open';
+  useEffect(() => { if (isOpen) line.learn(own).catch(() => {}); }, [line, own, isOpen]);
   return (
     <>
       <h2>Command line</h2>
       <p class="soft">
         {node === undefined ? 'The node that this page came from is asked; choose another in the picture.' : `Node ${node} is asked.`} Tab completes.
       </p>
+      <p class="small mono" role="status" aria-label="Session">{state.join(', ')}</p>
       <Terminal
         exchanges={line.exchanges.all.value}
         placeholder="GET user:001"

@@ -1,11 +1,12 @@
-// What a visitor asks nodes by hand. It has connections of its own: what is said on one, such as MULTI, holds for it alone.
+// What a visitor asks nodes by hand. It has connections of its own, so that SELECT or MULTI does not affect the other views.
 import { signal } from '@preact/signals';
 import { Exchanges } from '../asking/exchanges.js';
 import type { Offer } from '../asking/terminal.js';
-import { textOf } from '../asking/words.js';
+import { readable, textOf } from '../asking/words.js';
+import { Client } from '../source/cluster/client.js';
 import { offersIn } from '../source/cluster/docs.js';
-import { Link, type Credentials } from '../source/cluster/link.js';
-import type { Reply } from '../source/source.js';
+import type { Credentials, Link } from '../source/cluster/link.js';
+import type { Reply, Word } from '../source/source.js';
 
 /** These are answered for ever, or not at all. */
 const ENDLESS = /^(monitor|[ps]?subscribe|client reply)\b/i;
@@ -14,19 +15,18 @@ const COMMON = ['SET', 'GET', 'DEL', 'SCANRANGE', 'EXPLAIN', 'INFO', 'RING STATU
 export class Line {
   readonly exchanges = new Exchanges();
   readonly offers = signal<readonly Offer[]>([]);
-  readonly #links = new Map<string, Link>();
-  readonly #credentials: () => Credentials | undefined;
+  readonly #client: Client;
 
   constructor(credentials: () => Credentials | undefined) {
-    this.#credentials = credentials;
+    this.#client = new Client(credentials);
   }
 
   /** Asks the node that a path leads to, and shows what comes of it. */
-  async ask(words: readonly string[], path: string): Promise<Reply> {
+  async ask(words: readonly Word[], path: string): Promise<Reply> {
     const show = this.exchanges.begin(words);
     try {
-      if (ENDLESS.test(words.join(' '))) throw new Error('this goes on for ever: the view Trace and redis-cli can show it');
-      const reply = await this.#link(path).ask(...words);
+      if (ENDLESS.test(words.slice(0, 2).map(readable).join(' '))) throw new Error('this goes on for ever: the view Trace and redis-cli can show it');
+      const reply = await this.#client.ask(words, path);
       show(textOf(reply));
       return reply;
     } catch (error) {
@@ -35,10 +35,23 @@ export class Line {
     }
   }
 
+  /** The state in which the next command runs, where that is not the initial one. */
+  state(): string[] {
+    const shown = this.#client.settings.value.flatMap(({ name, words }) => {
+      const given = words.slice(1).map(readable);
+      if (name === 'SELECT') return `database ${given[0]}`;
+      if (name === 'AUTH') return `user ${given.length > 1 ? given[0] : 'default'}`;
+      return name === 'CONSISTENCY' ? `consistency ${given.join(' ').toUpperCase()}` : [];
+    });
+    const transaction = this.#client.transaction.value;
+    if (transaction) shown.push(`${transaction.queued ? 'MULTI' : 'WATCH'} is open: commands go to the node where it began`);
+    return shown;
+  }
+
   /** Learns which commands there are. */
-  async learn(path: string): Promise<void> {
+  async learn(link: Link): Promise<void> {
     if (this.offers.peek().length > 0) return;
-    this.offers.value = offersIn(await this.#link(path).ask('COMMAND', 'DOCS'));
+    this.offers.value = offersIn(await link.ask('COMMAND', 'DOCS'));
   }
 
   /** The command that a line is about: of two words, if there is one. */
@@ -55,11 +68,5 @@ export class Line {
 
   #named(name: string): Offer | undefined {
     return this.offers.value.find((offer) => offer.name === name);
-  }
-
-  #link(path: string): Link {
-    let link = this.#links.get(path);
-    if (!link) this.#links.set(path, (link = new Link(path, this.#credentials)));
-    return link;
   }
 }

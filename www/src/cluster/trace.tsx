@@ -27,14 +27,20 @@ const read = (line: string): [at: string, words: string] => {
 const listen = (model: Console, show: (lines: readonly Heard[]) => void): (() => void) => {
   let lines: Heard[] = [];
   let lastId = 0;
+  const add = (node: number, at: string, words: string): void => {
+    lines = [...lines.slice(1 - LINES_MAX), { id: (lastId += 1), node, at, words }];
+  };
   const links = (model.survey.peek()?.nodes ?? []).filter(({ heard }) => heard).map(({ number, member }) => {
     const link = new Link(model.pathTo(member.id), model.who, (line) => {
       const text = textIn(line);
       if (OWN.test(text)) return;
-      const [at, words] = read(text);
-      lines = [...lines.slice(1 - LINES_MAX), { id: (lastId += 1), node: number, at, words }];
+      add(number, ...read(text));
     });
-    link.ask('MONITOR').catch((error: unknown) => { lines = [...lines, { id: (lastId += 1), node: number, at: '', words: (error as Error).message }]; });
+    // MONITOR ends with its connection: each new one needs it again.
+    link.state.subscribe(({ is, why }) => {
+      if (is === 'open') link.ask('MONITOR').catch((error: unknown) => { add(number, '', (error as Error).message); });
+      else if (is !== 'connecting') add(number, '', `(not listening: ${why || 'the node wants a password'})`);
+    });
     return link;
   });
   const timer = setInterval(() => { show(lines); }, SHOW_MS);

@@ -1,5 +1,6 @@
 // The visitor's own keys, and the ways in and out.
 import { useEffect, useRef } from 'preact/hooks';
+import { readable, typed } from '../asking/words.js';
 import type { Model } from '../state/model.js';
 
 const SHOWN_MOST = 8;
@@ -31,7 +32,7 @@ export const KeptKeys = ({ model }: { model: Model }) => {
       <h3>Yours, kept</h3>
       {entries.length === 0 ? <p class="small soft">Nothing yet.</p> : (
         <ul class="mono small">
-          {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={key}><b>{key}</b> <span>{value}</span></li>)}
+          {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={typed(key)}><b>{readable(key)}</b> <span>{readable(value)}</span></li>)}
           {entries.length > SHOWN_MOST && <li class="soft">and {entries.length - SHOWN_MOST} more</li>}
         </ul>
       )}

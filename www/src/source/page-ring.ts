@@ -2,7 +2,7 @@
 // while nobody sees it.
 import { Frame } from './frame.js';
 import type { Call, Calls, FromWorker, Snapshot, ToWorker } from './protocol.js';
-import type { Abilities, AskOptions, Asked, NodeView, Pace, Packet, Replay, RingOptions, Setting, Source, Verdict } from './source.js';
+import type { Abilities, AskOptions, Asked, NodeView, Pace, Packet, Replay, RingOptions, Setting, Source, Verdict, Word } from './source.js';
 import type { TraceRow } from './trace.js';
 
 /** However long a frame took, no more time passes in the next one. */
@@ -121,7 +121,7 @@ export class PageRing implements Source {
     this.pause(false);
   }
 
-  ask(words: readonly string[], options: AskOptions = {}): Promise<Asked> {
+  ask(words: readonly Word[], options: AskOptions = {}): Promise<Asked> {
     return this.#change(this.#call('ask', words, options));
   }
   inspect(node: number): Promise<NodeView> { return this.#call('inspect', node); }

@@ -1,13 +1,13 @@
 // What the page and the ring's worker tell each other.
 import type { RingOptions } from 'trilith/ring';
-import type { Asked, AskOptions, NodeView, Packet, Replay, Setting, Verdict } from './source.js';
+import type { Asked, AskOptions, NodeView, Packet, Replay, Setting, Verdict, Word } from './source.js';
 import type { TraceRow } from './trace.js';
 
 /** What the page may ask for, each with its answer. */
 export interface Calls {
   open(options: RingOptions): void;
   replay(script: string): void;
-  ask(words: readonly string[], options: AskOptions): Asked;
+  ask(words: readonly Word[], options: AskOptions): Asked;
   inspect(node: number): NodeView;
   packet(id: number): Packet | undefined;
   setting(): Setting;

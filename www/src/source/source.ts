@@ -6,6 +6,9 @@ import type { TraceRow } from './trace.js';
 
 export type { CopyView, NodeView, Packet, Reply, RingOptions, RunningView, Setting, TableView, Verdict } from 'trilith/ring';
 
+/** An argument of a command. A string stands for its UTF-8. */
+export type Word = string | Uint8Array;
+
 /** What can be done to a source, besides looking and asking. */
 export interface Abilities {
   /** Its time can be stopped, stepped and sped up. */
@@ -56,7 +59,7 @@ export interface Source {
   listen(hear: (frame: Frame, rows: readonly TraceRow[]) => void): () => void;
 
   /** A client asks a node. What goes wrong is in the answer. */
-  ask(words: readonly string[], options?: AskOptions): Promise<Asked>;
+  ask(words: readonly Word[], options?: AskOptions): Promise<Asked>;
   inspect(node: number): Promise<NodeView>;
   packet(id: number): Promise<Packet | undefined>;
   setting(): Promise<Setting>;

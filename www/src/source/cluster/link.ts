@@ -1,7 +1,7 @@
 // A connection to a node, for as long as the page is open. When it is lost it comes back by itself.
 import { signal } from '@preact/signals';
-import type { Reply } from '../source.js';
-import { encode, Refusal, Replies, type Word } from './resp.js';
+import type { Reply, Word } from '../source.js';
+import { encode, Refusal, Replies } from './resp.js';
 
 export interface Credentials {
   user: string;
@@ -28,6 +28,8 @@ interface Waiting {
 
 export class Link {
   readonly state = signal<LinkState>({ is: 'connecting', why: '' });
+  /** How often the connection was lost, and with it all that the node knew of it. */
+  losses = 0;
   readonly #path: string;
   readonly #credentials: () => Credentials | undefined;
   readonly #hear: (reply: Reply) => void;
@@ -116,6 +118,7 @@ export class Link {
   }
 
   async #lose(url: URL, wasOpen: boolean): Promise<void> {
+    this.losses += 1;
     for (const { reject } of this.#waiting.splice(0)) reject(new Error(LOST));
     if (this.#isEnded) return;
     this.#failures += 1;

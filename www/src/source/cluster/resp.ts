@@ -1,7 +1,5 @@
 // Redis's protocol: commands out, replies in. Pairs come as a list of names and values in turn.
-import type { Reply } from '../source.js';
-
-export type Word = string | Uint8Array;
+import type { Reply, Word } from '../source.js';
 
 /** A node's refusal, in its words. */
 export class Refusal extends Error {}

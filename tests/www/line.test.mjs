@@ -1,0 +1,130 @@
+// The command line: the same bytes as redis-cli, and no command in another state than the user has set up.
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import { test } from 'node:test';
+import { withBrowser } from '../web/harness.mjs';
+import { withNodes } from './nodes.mjs';
+import { open, until, view, visit } from './visit.mjs';
+
+const VALUES = String.raw`"\x41\r\n"
+"\xff\x00\xFe"
+"\a\b\t\f\v\0\u00e9\\\"\x4\xzz\X41\é"
+"\xef\xbb\xbfmark\x01\x7f\x0c"
+'it\'s \n \x41 \\ "so"'
+a"b \x41"
+a'b c'
+back\slash\x41
+""`.split('\n').concat('no\u00a0break林');
+const MALFORMED = ['"open', "'open", String.raw`"a\"`, String.raw`'a\'`, '"a"b', `'a'"b"`, "it's"];
+
+const field = (page) => page.getByRole('textbox', { name: 'Command' });
+
+/** Enters a line and returns the answer. */
+const enter = async (page, line) => {
+  const answers = page.locator('.terminal pre');
+  const before = await answers.count();
+  if (line !== undefined) await field(page).fill(line);
+  await field(page).press('Enter');
+  await answers.nth(before).filter({ hasNotText: /^…$/ }).waitFor();
+  return answers.nth(before).textContent();
+};
+
+/** Gives `use` the command line of a node, redis-cli for the same node, and a function that ends the page's connections. */
+const withLine = (use) =>
+  withNodes(([node]) => withBrowser(async ({ context }) => {
+    const cli = (...lines) => execFileSync('redis-cli', ['-p', String(node.port), '--no-raw'], { input: `${lines.join('\n')}\n`, encoding: 'utf8' }).trim();
+    const connections = () => [...cli('CLIENT LIST').matchAll(/\bid=(\d+) .*? name=(\S*)/g)].filter(([, , name]) => name === 'console').map(([, id]) => id);
+    const reconnect = async () => {
+      const before = connections();
+      cli('CLIENT KILL TYPE normal');
+      await until('the page is connected again', () => connections().filter((id) => !before.includes(id)).length >= before.length);
+    };
+    const page = await context.newPage();
+    await page.goto(node.http);
+    await page.getByRole('button', { name: 'Node 1, running' }).waitFor();
+    await view(page, 'Command line');
+    await use({ page, cli, reconnect });
+  }), [], 1);
+
+test('the console stores the bytes that redis-cli stores, also from its history and its replies', () =>
+  withLine(async ({ page, cli }) => {
+    for (const value of VALUES) {
+      const [, expected] = cli(`SET theirs ${value}`, 'GET theirs').split('\n');
+      const stored = () => cli('GETDEL ours');
+      await enter(page, `SET ours ${value}`);
+      assert.equal(stored(), expected, value);
+      await field(page).press('ArrowUp');
+      await enter(page);
+      assert.equal(stored(), expected, `${value} from the history`);
+      await enter(page, `SET ours ${await enter(page, 'GET theirs')}`);
+      assert.equal(stored(), expected, `${value} from a reply`);
+    }
+    for (const value of MALFORMED) {
+      assert.match(cli(`SET theirs ${value}`), /Invalid argument/);
+      await field(page).fill(`SET ours ${value}`);
+      await field(page).press('Enter');
+      await page.getByRole('alert').getByText(/Invalid arguments/).waitFor();
+      assert.equal(await enter(page, 'GET ours'), '(nil)', value);
+    }
+  }));
+
+test('database, user and consistency hold after a reconnect, or the command is not sent', () =>
+  withLine(async ({ page, cli, reconnect }) => {
+    cli('SET kept 1', 'SELECT 3', 'SET flushed 1', 'ACL SETUSER ada on >secret ~* +@all');
+    for (const line of ['MULTI', 'SELECT 3', 'EXEC', 'HELLO 3 AUTH ada secret', 'CONSISTENCY WEAK', 'SELECT 99']) await enter(page, line);
+    const consistency = await enter(page, 'CONSISTENCY');
+    assert.equal(await page.getByRole('status', { name: 'Session' }).textContent(), 'database 3, user ada, consistency WEAK');
+    await reconnect();
+    assert.equal(await enter(page, 'FLUSHDB'), 'OK');
+    assert.equal(cli('DBSIZE', 'SELECT 3', 'DBSIZE'), '(integer) 1\nOK\n(integer) 0');
+    assert.equal(await enter(page, 'ACL WHOAMI'), '"ada"');
+    assert.equal(await enter(page, 'CONSISTENCY'), consistency);
+
+    cli('ACL SETUSER ada resetpass >other');
+    await reconnect();
+    for (const _ of [1, 2]) assert.match(await enter(page, 'FLUSHALL'), /^not sent: the earlier AUTH failed/);
+    await enter(page, 'RESET');
+    assert.equal(await enter(page, 'GET kept'), '"1"');
+  }));
+
+test('what was meant for a transaction does not run once its connection is lost', () =>
+  withLine(async ({ page, cli, reconnect }) => {
+    await enter(page, 'MULTI');
+    await reconnect();
+    for (const line of ['SET a 1', 'SET b 1']) assert.match(await enter(page, line), /^not sent: .* the open transaction/);
+    assert.match(await enter(page, 'EXEC'), /^nothing was executed/);
+    await enter(page, 'WATCH a');
+    await reconnect();
+    for (const line of ['MULTI', 'SET a 1']) assert.match(await enter(page, line), /^not sent: .* the watched keys/);
+    assert.equal(cli('DBSIZE'), '(integer) 0');
+    for (const line of ['DISCARD', 'SET a 1']) assert.equal(await enter(page, line), 'OK');
+
+    await view(page, 'Trace');
+    await page.getByRole('button', { name: 'Listen' }).click();
+    const isTraced = (key) => async () => cli(`GET ${key}`) && (await page.locator('.trace').getByText(`GET ${key}`).count()) > 0;
+    await until('commands are traced', isTraced('before'));
+    await reconnect();
+    await until('commands are traced again', isTraced('after'));
+  }));
+
+test('the database holds at another node', () =>
+  withNodes(([node]) => withBrowser(async ({ context }) => {
+    const page = await context.newPage();
+    await page.goto(node.http);
+    await view(page, 'Command line');
+    await enter(page, 'SELECT 3');
+    await page.getByRole('button', { name: 'Node 2, running' }).click();
+    await page.getByText('Node 2 is asked.').waitFor();
+    assert.match(await enter(page, 'CLIENT INFO'), / db=3 /);
+  })));
+
+test('the demo keeps bytes that are no text through a reload', () =>
+  visit(async (page) => {
+    await view(page, 'Command line');
+    assert.equal(await enter(page, String.raw`SET "k\xff" "\x41\r\n\xfe"`), 'OK');
+    await page.reload();
+    await open(page);
+    await page.getByText(/from last time/).waitFor();
+    await view(page, 'Command line');
+    assert.equal(await enter(page, String.raw`GET "k\xFF"`), String.raw`"A\r\n\xfe"`);
+  }));
