@@ -1,6 +1,7 @@
 //! One client's connection: read what is there, run all complete commands as one batch, write the replies.
 
 mod admit;
+mod batch;
 mod blocking;
 mod exec;
 mod own;
@@ -16,8 +17,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::watch;
 use trilith::command::table::find;
-use trilith::command::{Command, KEY_EXISTS, Long, Parsed, Protocol, Reply, parse, restored_key};
-use trilith::ring::driver::{Consistency, View};
+use trilith::command::{Command, Parsed, Reply, parse, restored_key};
+use trilith::ring::driver::View;
 
 use super::attention::Cause;
 use super::backend::Backend;
@@ -28,7 +29,7 @@ use super::messages;
 use super::scripting::{Caller, Invocation};
 use super::session::{Client, Replies};
 use super::shared::Shared;
-use super::watch::{Round, Stopwatch, Which};
+use super::watch::{Round, Which};
 use crate::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
 use crate::stream::Stream;
 
@@ -42,9 +43,6 @@ const BATCH_MAX: usize = 1024;
 
 /// How many keys of a pipeline of reads are prefetched together.
 const PREFETCH_KEYS: usize = 32;
-
-/// A value from this size on is sent from where it lies instead of being copied among the replies.
-const COPY_BYTES_MAX: usize = 64 * 1024;
 
 const NO_REPLY: Reply = Reply::error("ERR the store gave no reply");
 
@@ -434,105 +432,6 @@ impl<B: Backend> Connection<B> {
             self.slots.push(Slot::Known(reply));
         }
     }
-
-    /// Runs the batch and writes all replies that waited for it.
-    async fn finish_batch(&mut self) -> io::Result<()> {
-        self.view = None;
-        if self.slots.is_empty() {
-            return Ok(());
-        }
-        let count = self.batch.len();
-        let batch = std::mem::take(&mut self.batch);
-        let limit = self.shared.slow_from();
-        let watch = Stopwatch::start(limit);
-        let how = Consistency {
-            streams: true,
-            ..self.client.cluster_session.consistency
-        };
-        let mut replies = self.backend.execute(batch, how).await;
-        if let Some(limit) = limit {
-            let took = watch.elapsed();
-            if took >= limit {
-                self.slow.push(Slow {
-                    took,
-                    commands: count,
-                    first: self.first,
-                });
-            }
-        }
-        debug_assert_eq!(replies.len(), count, "one reply a command");
-        let has_effects = |slot: &Slot| matches!(slot, Slot::Script(..) | Slot::Transaction(_));
-        if self.slots.iter().any(has_effects) {
-            // Boxed, so that a connection's task is no larger for it.
-            Box::pin(self.release_effects(&mut replies)).await;
-        }
-        let protocol = self.client.protocol;
-        let mut replies = replies.into_iter();
-        for slot in self.slots.drain(..) {
-            let reply = match slot {
-                Slot::Known(reply) => reply,
-                Slot::Batch(which) | Slot::Script(which, _) => {
-                    let reply = replies.next().unwrap_or(NO_REPLY);
-                    if reply.is_error() {
-                        self.shared.note_reply(&reply);
-                        self.round.fail(which);
-                    }
-                    reply
-                }
-                Slot::Unless(which, wrong) => {
-                    let reply = match replies.next() {
-                        Some(Reply::Int(0)) | None => wrong,
-                        Some(Reply::Int(_)) => KEY_EXISTS,
-                        Some(error) => error,
-                    };
-                    self.shared.note_reply(&reply);
-                    self.round.fail(which);
-                    reply
-                }
-                Slot::Transaction(_) => {
-                    let reply = replies.next().unwrap_or(NO_REPLY);
-                    self.shared.note_reply(&reply);
-                    reply
-                }
-            };
-            match reply {
-                Reply::Bulk(value) if value.len() > COPY_BYTES_MAX => {
-                    self.wire.encoder(protocol).bulk_header(value.len());
-                    self.wire.send().await?;
-                    self.wire.send_bytes(&value).await?;
-                    self.wire.out.extend_from_slice(b"\r\n");
-                }
-                Reply::Long(long) => send_long(long, protocol, &mut self.wire).await?,
-                reply => self.wire.encoder(protocol).reply(&reply),
-            }
-            if self.wire.out.len() >= SEND_BYTES {
-                self.wire.send().await?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Sends a long reply page by page, as fast as the client takes it.
-async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
-    if wire.is_mute {
-        return Ok(());
-    }
-    // The header promises all elements, so an error cannot be a reply any more.
-    let broken = |error| {
-        tracing::warn!(%error, "a connection is ended: the rest of a long reply cannot be read");
-        io::Error::other(error)
-    };
-    long.header(&mut wire.encoder(protocol));
-    while let Some(page) = long.next().await.map_err(broken)? {
-        long.write(&page, &mut wire.encoder(protocol));
-        if wire.out.len() >= SEND_BYTES {
-            wire.send().await?;
-        }
-        // Pages in memory and a fast client would keep the thread from other connections.
-        tokio::task::yield_now().await;
-    }
-    Ok(())
 }
 
 fn has_stopped(stopping: &watch::Receiver<bool>) -> bool {

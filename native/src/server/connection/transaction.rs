@@ -17,8 +17,15 @@ use crate::server::watched_keys::Watch;
 
 /// How much a transaction may hold: it becomes one record of the log.
 const GATHERED_BYTES_MAX: usize = 256 << 20;
+/// What a queued command takes in memory besides its words. Together they may take as much as the memory budget.
+const COMMAND_BYTES: u64 = 256;
+/// So many commands may be queued however small the budget is.
+const MIN_COMMANDS: u64 = 1 << 17;
 
 const BROKEN: Reply = Reply::error("EXECABORT Transaction discarded because of previous errors.");
+const TOO_MANY: Reply = Reply::error(
+    "ERR the transaction has too many commands for the memory budget: split it, or raise maxmemory",
+);
 const TOO_LARGE: Reply = Reply::error(
     "ERR the transaction is too large: the most that one may hold is 256 MiB, its commands taken together",
 );
@@ -117,8 +124,10 @@ impl<B: Backend> Connection<B> {
         let gathered = self.client.multi.gathered.get_or_insert_default();
         gathered.bytes += bytes;
         let is_too_large = gathered.bytes > GATHERED_BYTES_MAX;
+        let max_commands = (self.shared.live.memory() / COMMAND_BYTES).max(MIN_COMMANDS);
         let reply = match queued {
             Ok(_) if is_too_large => TOO_LARGE,
+            Ok(_) if gathered.commands.len() as u64 >= max_commands => TOO_MANY,
             Ok(queued) => {
                 // Nothing is gathered in vain.
                 let which = self.round.put_back();

@@ -1,0 +1,129 @@
+//! Runs a connection's batch of commands, and writes the replies in order.
+
+use std::io;
+
+use trilith::command::{Command, KEY_EXISTS, Long, Protocol, Reply};
+use trilith::ring::driver::Consistency;
+
+use super::wire::{SEND_BYTES, Wire};
+use super::{Connection, NO_REPLY, Slot, Slow};
+use crate::server::backend::Backend;
+use crate::server::watch::Stopwatch;
+
+/// A value from this size on is sent from where it lies instead of being copied among the replies.
+const COPY_BYTES_MAX: usize = 64 * 1024;
+
+impl<B: Backend> Connection<B> {
+    /// Runs the batch and writes all replies that waited for it.
+    pub(super) async fn finish_batch(&mut self) -> io::Result<()> {
+        self.view = None;
+        let mut batch = std::mem::take(&mut self.batch);
+        while !self.slots.is_empty() {
+            let replies = self.run_some(&mut batch).await;
+            // The slots of the commands that are left stay, with those after them.
+            let slots = self.slots.iter().enumerate();
+            let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
+            let next = (!batch.is_empty()).then(|| of_batch.nth(replies.len()));
+            let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
+            self.write_replies(replies, answered).await?;
+        }
+        Ok(())
+    }
+
+    /// Runs commands from the front of a batch, until their replies take much memory.
+    async fn run_some(&mut self, batch: &mut Vec<Command>) -> Vec<Reply> {
+        let limit = self.shared.slow_from();
+        let watch = Stopwatch::start(limit);
+        let how = Consistency {
+            streams: true,
+            ..self.client.cluster_session.consistency
+        };
+        let mut replies = self.backend.execute_some(batch, how).await;
+        if let Some(limit) = limit {
+            let took = watch.elapsed();
+            if took >= limit {
+                self.slow.push(Slow {
+                    took,
+                    commands: replies.len(),
+                    first: self.first,
+                });
+            }
+        }
+        let has_effects = |slot: &Slot| matches!(slot, Slot::Script(..) | Slot::Transaction(_));
+        if self.slots.iter().any(has_effects) {
+            // Boxed, so that a connection's task is no larger for it.
+            Box::pin(self.release_effects(&mut replies)).await;
+        }
+        replies
+    }
+
+    /// Writes the first `answered` slots, and fills in the replies of the batch.
+    async fn write_replies(&mut self, replies: Vec<Reply>, answered: usize) -> io::Result<()> {
+        let protocol = self.client.protocol;
+        let mut replies = replies.into_iter();
+        for slot in self.slots.drain(..answered) {
+            let reply = match slot {
+                Slot::Known(reply) => reply,
+                Slot::Batch(which) | Slot::Script(which, _) => {
+                    let reply = replies.next().unwrap_or(NO_REPLY);
+                    if reply.is_error() {
+                        self.shared.note_reply(&reply);
+                        self.round.fail(which);
+                    }
+                    reply
+                }
+                Slot::Unless(which, wrong) => {
+                    let reply = match replies.next() {
+                        Some(Reply::Int(0)) | None => wrong,
+                        Some(Reply::Int(_)) => KEY_EXISTS,
+                        Some(error) => error,
+                    };
+                    self.shared.note_reply(&reply);
+                    self.round.fail(which);
+                    reply
+                }
+                Slot::Transaction(_) => {
+                    let reply = replies.next().unwrap_or(NO_REPLY);
+                    self.shared.note_reply(&reply);
+                    reply
+                }
+            };
+            match reply {
+                Reply::Bulk(value) if value.len() > COPY_BYTES_MAX => {
+                    self.wire.encoder(protocol).bulk_header(value.len());
+                    self.wire.send().await?;
+                    self.wire.send_bytes(&value).await?;
+                    self.wire.out.extend_from_slice(b"\r\n");
+                }
+                Reply::Long(long) => send_long(long, protocol, &mut self.wire).await?,
+                reply => self.wire.encoder(protocol).reply(&reply),
+            }
+            if self.wire.out.len() >= SEND_BYTES {
+                self.wire.send().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sends a long reply page by page, as fast as the client takes it.
+async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
+    if wire.is_mute {
+        return Ok(());
+    }
+    // The header promises all elements, so an error cannot be a reply any more.
+    let broken = |error| {
+        tracing::warn!(%error, "a connection is ended: the rest of a long reply cannot be read");
+        io::Error::other(error)
+    };
+    long.header(&mut wire.encoder(protocol));
+    while let Some(page) = long.next().await.map_err(broken)? {
+        long.write(&page, &mut wire.encoder(protocol));
+        if wire.out.len() >= SEND_BYTES {
+            wire.send().await?;
+        }
+        // Pages in memory and a fast client would keep the thread from other connections.
+        tokio::task::yield_now().await;
+    }
+    Ok(())
+}
