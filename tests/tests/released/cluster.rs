@@ -9,8 +9,9 @@ use trilith_tests::cluster::await_some;
 use trilith_tests::server::cluster_port;
 use trilith_tests::{Server, ServerOptions};
 
-use crate::held::{assert_has, await_answers, unpack, versions};
-use crate::upgrade::{refuses_types, takes_types};
+use crate::answers::has_types;
+use crate::held::{assert_has, assert_has_user, await_answers, unpack, versions};
+use crate::upgrade::{await_newest_semantics, refuses_types, takes_types};
 
 /// Starts all nodes at once, at other addresses than they had: each is told where one of the others is.
 fn start(directory: &Path) -> io::Result<Vec<Server>> {
@@ -39,6 +40,10 @@ fn a_cluster_has_every_key_at_every_node() -> io::Result<()> {
             let mut client = node.connect()?;
             await_answers(&mut client, &version, "cluster")?;
             assert_has(&mut client, &version, "cluster")?;
+            await_newest_semantics(&mut client)?;
+            if has_types(&version) {
+                assert_has_user(&mut client)?;
+            }
         }
     }
     Ok(())

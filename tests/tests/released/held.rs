@@ -9,6 +9,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Client, Reply, source};
 
+use crate::answers::{answers, assert_answers};
+
 /// A key, its value, and what PEXPIRETIME says of it.
 struct Pair {
     key: Vec<u8>,
@@ -93,15 +95,33 @@ pub fn assert_has(client: &mut Client, version: &Path, name: &str) -> io::Result
         let key = pair.key.escape_ascii();
         assert!(found == expected, "{name}, {key}: {found:?}");
     }
-    Ok(())
+    assert_answers(client, version, name)
 }
 
 /// The same of a server that is alone, which has no other keys.
 pub fn assert_has_only(client: &mut Client, version: &Path, name: &str) -> io::Result<()> {
     assert_has(client, version, name)?;
     let pairs = held(version, name).into_iter();
-    let count = pairs.filter(|pair| !is_gone(pair)).count();
-    let keys = client.call(&["KEYS", "*"])?;
-    assert!(matches!(keys, Reply::Array(keys) if keys.len() == count));
+    let mut counts = [0; 16];
+    counts[0] = pairs.filter(|pair| !is_gone(pair)).count();
+    for (database, command, _) in answers(version, name)? {
+        counts[usize::from(database)] += usize::from(command[0] == "TYPE");
+    }
+    for (database, count) in counts.into_iter().enumerate().rev() {
+        client.call(&["SELECT", &database.to_string()])?;
+        let keys = client.call(&["KEYS", "*"])?;
+        let is_all = matches!(&keys, Reply::Array(keys) if keys.len() == count);
+        assert!(is_all, "{name}, database {database}: {keys:?}");
+    }
+    Ok(())
+}
+
+/// Fails unless a server has the fixtures' user, with its password and its rights.
+pub fn assert_has_user(client: &mut Client) -> io::Result<()> {
+    let login = ["AUTH", "reader", "a reader's password"];
+    assert_eq!(client.call(&login)?, Reply::ok());
+    assert_eq!(client.call(&["GET", "user:000"])?, Reply::bulk("name of 0"));
+    let refused = client.call(&["SET", "user:000", ""])?;
+    assert!(matches!(refused, Reply::Error(text) if text.starts_with("NOPERM")));
     Ok(())
 }

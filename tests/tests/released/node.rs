@@ -8,7 +8,8 @@ use std::time::Duration;
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server, ServerOptions};
 
-use crate::held::{assert_has_only, unpack, versions};
+use crate::answers::has_types;
+use crate::held::{assert_has_only, assert_has_user, unpack, versions};
 
 /// Runs the program, which must succeed.
 fn trilith(arguments: &[&str]) -> io::Result<()> {
@@ -46,12 +47,7 @@ fn a_node_that_was_stopped_has_every_key_user_and_setting() -> io::Result<()> {
         let length = client.call(&["CONFIG", "GET", "slowlog-max-len"])?;
         let expected = ["slowlog-max-len", "64"].map(Reply::bulk);
         assert_eq!(length, Reply::Array(expected.into()));
-
-        let login = ["AUTH", "reader", "a reader's password"];
-        assert_eq!(client.call(&login)?, Reply::ok());
-        assert_eq!(client.call(&["GET", "user:000"])?, Reply::bulk("name of 0"));
-        let refused = client.call(&["SET", "user:000", ""])?;
-        assert!(matches!(refused, Reply::Error(text) if text.starts_with("NOPERM")));
+        assert_has_user(&mut client)?;
     }
     Ok(())
 }
@@ -62,6 +58,9 @@ fn a_node_that_was_killed_has_all_that_it_acknowledged() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let data = unpack(&version, "killed", root.path());
         assert_opens(&data, &version, "killed")?;
+        if has_types(&version) {
+            assert_has_user(&mut Server::start(&data)?.connect()?)?;
+        }
     }
     Ok(())
 }
@@ -80,6 +79,9 @@ fn an_archive_and_a_backup_are_restored() -> io::Result<()> {
             trilith(&["check-archive", text(&from)])?;
             trilith(&["restore", "--from", text(&from), "--into", text(&into)])?;
             assert_opens(&into, &version, held)?;
+            if name == "backup" && has_types(&version) {
+                assert_has_user(&mut Server::start(&into)?.connect()?)?;
+            }
         }
     }
     Ok(())

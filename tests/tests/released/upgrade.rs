@@ -1,5 +1,6 @@
-//! From the version that had strings only to today's, node by node.
+//! From each released version to today's, node by node. `TRILITH_OLD_BIN` names the program of one of them.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -8,31 +9,36 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use trilith::command::SEMANTICS;
+use trilith::ring::meta::OLDEST_SEMANTICS;
 use trilith_tests::cluster::await_some;
 use trilith_tests::source::root;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, Server, ServerOptions};
 
 use crate::held::{unpack, versions};
 
-/// A commit of that version.
-const OLD_COMMIT: &str = "395cab1475e1fe36412d06a33237f861ce3cb120";
+/// The released commits: with strings only, and with all types.
+const RELEASED_COMMITS: [&str; 2] = [
+    "395cab1475e1fe36412d06a33237f861ce3cb120",
+    "6d02c394e8683a11a43bfeffd0f03dc4d91f1f96",
+];
+
+/// The semantics that brought collections, databases and scripts.
+const TYPES_SEMANTICS: u8 = 3;
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// Its program: `TRILITH_OLD_BIN`, or built from the repository's history.
-fn old_program() -> io::Result<PathBuf> {
-    if let Some(program) = std::env::var_os("TRILITH_OLD_BIN") {
-        return Ok(program.into());
-    }
-    let source = Path::new(env!("CARGO_TARGET_TMPDIR")).join(OLD_COMMIT);
+/// Builds the program of a commit from the repository's history.
+fn build(commit: &str) -> io::Result<PathBuf> {
+    let source = Path::new(env!("CARGO_TARGET_TMPDIR")).join(commit);
     let script = r#"mkdir -p "$1" && git archive "$0" | tar -x -C "$1" && cd "$1" &&
         cargo build --quiet --locked --target-dir target --bin trilith"#;
     let built = Command::new("sh")
-        .args(["-c", script, OLD_COMMIT])
+        .args(["-c", script, commit])
         .arg(&source)
         .current_dir(root())
         .status()?;
-    assert!(built.success(), "is {OLD_COMMIT} in this clone's history?");
+    assert!(built.success(), "is {commit} in this clone's history?");
     Ok(source.join("target/debug/trilith"))
 }
 
@@ -49,55 +55,102 @@ pub fn refuses_types(client: &mut Client) -> bool {
     matches!(client.call(&["SADD", "upgraded", "no"]), Ok(Reply::Error(text)) if text.contains("upgrade"))
 }
 
-/// Writes a key in one of several ways that log entries have. Returns whether that was acknowledged.
-fn write(address: SocketAddr, number: usize) -> io::Result<bool> {
-    let key = &*format!("key:{number}");
-    let commands = match number % 5 {
-        0 => vec![vec!["SET", key, key]],
-        1 => vec![vec!["SET", key, key, "EX", "100000"]],
-        2 => vec![vec!["SETRANGE", key, "0", key]],
-        3 => vec![
-            vec!["SET", "expires", "", "PX", "1"],
-            vec!["APPEND", key, key],
-        ],
-        _ => vec![
-            vec!["WATCH", key],
-            vec!["MULTI"],
-            vec!["SET", key, key],
-            vec!["EXEC"],
-        ],
+/// The semantics that a node's cluster has adopted.
+fn semantics(client: &mut Client) -> io::Result<u8> {
+    let Reply::Bulk(info) = client.call(&["INFO", "cluster"])? else {
+        return Err(io::Error::other("INFO was refused"));
     };
-    let last = Client::connect(address)?.pipeline(&commands)?.pop();
-    Ok(!matches!(last, Some(Reply::Error(_) | Reply::Nil)))
+    let info = String::from_utf8_lossy(&info);
+    let field = info
+        .lines()
+        .find_map(|line| line.strip_prefix("semantics:"));
+    // The oldest version has no such field.
+    Ok(field.map_or(OLDEST_SEMANTICS, |number| number.parse().unwrap()))
+}
+
+/// Waits until a node knows that its cluster's upgrade is complete.
+pub fn await_newest_semantics(client: &mut Client) -> io::Result<()> {
+    await_some("the newest semantics", PATIENCE, || {
+        (semantics(client).ok()? == SEMANTICS).then_some(())
+    })
+}
+
+/// Ways to write a key with its own name as the value, one for each kind of log entry; and how to read it back.
+const STRING_WRITES: [(&str, &str); 6] = [
+    ("SET @ @", "GET @"),
+    ("SET @ @ EX 100000", "GET @"),
+    ("SETRANGE @ 0 @", "GET @"),
+    ("SET expires v PX 1; APPEND @ @", "GET @"),
+    ("WATCH @; MULTI; SET @ @; EXEC", "GET @"),
+    ("SETBIT bits 9000 1; MSET @ @ other @", "GET @"),
+];
+
+/// The same for versions with collections, databases and scripts.
+const TYPED_WRITES: [(&str, &str); 5] = [
+    ("RPUSH large @; RPUSH @ @", "LINDEX @ 0"),
+    ("SELECT 3; HSET @ f @", "SELECT 3; HGET @ f; SELECT 0"),
+    (
+        "MULTI; ZADD @ 1 @; ZADD @ 2 x; ZREM @ x; EXEC",
+        "ZRANDMEMBER @",
+    ),
+    ("SADD @ @; EXPIRE @ 100000", "SRANDMEMBER @"),
+    (
+        "EVAL return(redis.call('SET',KEYS[1],KEYS[1])) 1 @",
+        "GET @",
+    ),
+];
+
+/// Runs lines of commands about a key.
+fn run(client: &mut Client, lines: &str, key: &str) -> io::Result<Vec<Reply>> {
+    let lines = lines.replace('@', key);
+    let commands = lines.split("; ").map(|line| line.split(' ').collect());
+    client.pipeline(&commands.collect::<Vec<Vec<&str>>>())
+}
+
+/// Returns whether the write was acknowledged.
+fn write(address: SocketAddr, lines: &str, key: &str) -> io::Result<bool> {
+    let replies = run(&mut Client::connect(address)?, lines, key)?;
+    let has_failed = |reply: &Reply| matches!(reply, Reply::Error(_) | Reply::Nil);
+    Ok(!replies.iter().any(has_failed))
 }
 
 /// Writes at all nodes in turn while `act` runs, and then finds every acknowledged write at each.
 fn under_load(
     cluster: &mut Cluster,
+    has_types: bool,
     act: impl FnOnce(&mut Cluster) -> io::Result<()>,
 ) -> io::Result<()> {
     let addresses = cluster.addresses();
     let running = Arc::new(());
     let watched = Arc::downgrade(&running);
+    let mut ways = STRING_WRITES.to_vec();
+    ways.extend(TYPED_WRITES.into_iter().filter(|_| has_types));
+    let way_count = ways.len();
     let writer = thread::spawn(move || {
         let numbers = (0..).take_while(|_| watched.strong_count() > 0);
-        let acknowledged = numbers.filter(|&number: &usize| {
+        let acknowledged = numbers.filter_map(|number: usize| {
             thread::sleep(Duration::from_millis(2));
-            write(addresses[number % addresses.len()], number).unwrap_or(false)
+            let (key, (lines, read)) = (format!("key:{number}"), ways[number % ways.len()]);
+            let address = addresses[number / ways.len() % addresses.len()];
+            write(address, lines, &key)
+                .ok()?
+                .then_some((key, lines, read))
         });
-        acknowledged
-            .map(|number| format!("key:{number}"))
-            .collect::<Vec<_>>()
+        acknowledged.collect::<Vec<_>>()
     });
     act(cluster)?;
     drop(running);
     let keys = writer.join().unwrap();
     println!("{} writes were acknowledged", keys.len());
     assert!(keys.len() >= 50);
-    let gets: Vec<_> = keys.iter().map(|key| vec!["GET", key]).collect();
+    let ways: BTreeSet<&str> = keys.iter().map(|&(_, lines, _)| lines).collect();
+    assert_eq!(ways.len(), way_count, "only {ways:?} were acknowledged");
     for node in cluster.running() {
-        for (key, value) in keys.iter().zip(cluster.connect(node)?.pipeline(&gets)?) {
-            assert_eq!(value, Reply::bulk(key), "{key} at node {node}");
+        let mut client = cluster.connect(node)?;
+        for (key, lines, read) in &keys {
+            let replies = run(&mut client, read, key)?;
+            let is_there = replies.contains(&Reply::bulk(key));
+            assert!(is_there, "{key} of {lines} at node {node}: {replies:?}");
         }
     }
     Ok(())
@@ -130,35 +183,42 @@ fn a_node_that_is_alone_takes_the_new_types_at_once() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         for name in ["node", "killed"] {
             let server = Server::start(&unpack(&version, name, root.path()))?;
-            assert!(takes_types(&mut server.connect()?), "{name}");
+            let mut client = server.connect()?;
+            assert!(takes_types(&mut client), "{name}");
+            assert_eq!(semantics(&mut client)?, SEMANTICS, "{name}");
         }
     }
     Ok(())
 }
 
-#[test]
-#[ignore = "compiles the old program: tests/all --long"]
-fn a_cluster_is_upgraded_node_by_node_under_load() -> io::Result<()> {
+/// Upgrades a cluster of an old program node by node, and then tries to bring that program back.
+fn upgrade_cluster(program: &Path) -> io::Result<()> {
     let root = tempfile::tempdir()?;
-    let old = ServerOptions::default().program(&old_program()?);
+    let old = ServerOptions::default().program(program);
     let options = ClusterOptions::default()
         .moves_at_once(64)
         .server(old.clone());
     let mut cluster = options.start(root.path())?;
+    let before = semantics(&mut cluster.connect(0)?)?;
+    assert!(before < SEMANTICS, "{} is not older", program.display());
+    let has_types = before >= TYPES_SEMANTICS;
     upgrade(&mut cluster, 0)?;
     assert_eq!(cluster.connect(0)?.call(&["FLUSHDB"])?, Reply::ok());
-    under_load(&mut cluster, |cluster| {
+    under_load(&mut cluster, has_types, |cluster| {
         upgrade(cluster, 1)?;
         // An old node still joins, and gets its ranges from both versions.
         cluster.set_server(old.clone());
         cluster.add()?;
         cluster.await_settled(PATIENCE)?;
         for node in [2, 3] {
-            assert!(refuses_types(&mut cluster.connect(0)?));
+            let mut client = cluster.connect(0)?;
+            assert_eq!(semantics(&mut client)?, before);
+            assert_eq!(refuses_types(&mut client), !has_types);
             upgrade(cluster, node)?;
         }
         for node in cluster.running() {
             let mut client = cluster.connect(node)?;
+            await_newest_semantics(&mut client)?;
             await_some("the new types", PATIENCE, || {
                 takes_types(&mut client).then_some(())
             })?;
@@ -169,12 +229,23 @@ fn a_cluster_is_upgraded_node_by_node_under_load() -> io::Result<()> {
 
     cluster.set_server(old);
     let refused = cluster.add().unwrap_err().to_string();
-    assert!(
-        refused.contains("it speaks version 3, and this node 2"),
-        "{refused}"
-    );
+    // Each version of the bus's protocol has the number of its semantics.
+    let versions = format!("it speaks version {SEMANTICS}, and this node {before}");
+    assert!(refused.contains(&versions), "{refused}");
     cluster.stop(1)?;
     let refused = cluster.restart(1).unwrap_err().to_string();
     assert!(refused.contains("written by a newer version"), "{refused}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "compiles the old programs: tests/all --long"]
+fn a_cluster_is_upgraded_node_by_node_under_load() -> io::Result<()> {
+    if let Some(program) = std::env::var_os("TRILITH_OLD_BIN") {
+        return upgrade_cluster(Path::new(&program));
+    }
+    for commit in RELEASED_COMMITS {
+        upgrade_cluster(&build(commit)?)?;
+    }
     Ok(())
 }
