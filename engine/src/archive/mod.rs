@@ -30,6 +30,9 @@ pub const DUMP: &str = "dump.rdb";
 /// The field of a snapshot with the entry of each range up to which it has everything, as `range=index,range=index`.
 pub const POSITIONS_FIELD: &str = "trilith-at";
 
+/// The field of a snapshot that says that it includes the libraries of functions. Older versions left them out.
+pub(crate) const LIBRARIES_FIELD: &str = "trilith-functions";
+
 /// The file of the archive that becomes `name` when it is complete.
 ///
 /// ```

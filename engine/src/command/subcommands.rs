@@ -152,7 +152,7 @@ const GENERAL: &[Subcommand] = &[
     row("pubsub", "numsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Answers how many subscribers channels have."),
     row("pubsub", "shardchannels", &[Messages, Loading, Stale], -2, "[pattern]", "Answers the shard channels with subscribers."),
     row("pubsub", "shardnumsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Answers how many subscribers shard channels have."),
-    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "OPEN range | RDB | NEXT | CLOSE", "Reads a range at one index, part by part, for `trilith backup`: each connection one range at a time."),
+    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "PIN | OPEN range [PINNED] | RDB | NEXT | CLOSE", "Reads a range at one index, part by part, for `trilith backup`: each connection one range at a time. PIN holds all ranges of a lone node at one moment."),
     row("ring", "drain", &[Admin, NoScript, Loading, Stale], 3, "node", "Lets a node give up all that it holds, so that it can leave."),
     row("ring", "help", &[Loading, Stale], 2, "", "Lists the subcommands."),
     row("ring", "moving", &[Admin, NoScript, Loading, Stale], -3, "PAUSE | RESUME | RATE bytes-per-second at-once", "Says whether and how fast copies are moved."),

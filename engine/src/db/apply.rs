@@ -260,6 +260,10 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
                 // The flush waits for the counts, and only the holder of the right to apply can correct them.
                 return boxed(self.core.count_while_applying()).await;
             }
+            let is_linked = M::HAS_RANGES && self.core.is_archived_with_next(pending);
+            if is_linked {
+                self.core.begin_archive_batch(&pending.entry).await?;
+            }
             applier.is_amid |= pending.goes_on;
             let reply = match M::HAS_RANGES && self.core.log.replaying.load(Relaxed) {
                 true => boxed(self.core.apply_replayed(applier, pending)).await,
@@ -273,6 +277,9 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
                 self.core.health.fail(error.clone());
                 error.into_kind(ErrorKind::Unknown)
             })?;
+            if M::HAS_RANGES && !is_linked {
+                self.core.end_archive_batch();
+            }
             if let (Some(slot), Some(reply)) = (&pending.reply, reply) {
                 slot.put(reply);
             }

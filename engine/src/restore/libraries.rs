@@ -4,16 +4,49 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::archive::rdb::read_libraries;
+use crate::archive::LIBRARIES_FIELD;
+use crate::archive::rdb::{Item, read_libraries};
+use crate::ring::meta::{LibraryChange, Map, Proposal};
 
 /// The code of each library, by its name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Libraries(BTreeMap<String, Bytes>);
+pub struct Libraries {
+    codes: BTreeMap<String, Bytes>,
+    is_recorded: bool,
+}
 
 impl Libraries {
+    /// The libraries of a cluster's map.
+    pub fn of_map(map: &Map) -> Self {
+        let codes = map.libraries.iter();
+        Self {
+            codes: codes
+                .map(|(name, code)| (name.clone(), code.clone()))
+                .collect(),
+            is_recorded: true,
+        }
+    }
+
+    /// Whether the files say which libraries there were. Archives of older versions of Trilith do not.
+    pub fn is_recorded(&self) -> bool {
+        self.is_recorded || !self.codes.is_empty()
+    }
+
+    /// The proposal that adds them to a map without libraries.
+    pub fn proposal(&self) -> Proposal {
+        let changes = self.codes.iter().map(|(name, code)| LibraryChange {
+            name: name.clone(),
+            before: None,
+            after: Some(code.clone()),
+        });
+        Proposal::Libraries(changes.collect())
+    }
+
     /// Each name with its code, in order.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &[u8])> {
-        self.0.iter().map(|(name, code)| (name.as_str(), &code[..]))
+        self.codes
+            .iter()
+            .map(|(name, code)| (name.as_str(), &code[..]))
     }
 
     /// Adds a library in the place of one with its name. False if the code's first line names none.
@@ -21,8 +54,20 @@ impl Libraries {
         let Some(name) = name_of(code) else {
             return false;
         };
-        self.0.insert(name, Bytes::copy_from_slice(code));
+        self.codes.insert(name, Bytes::copy_from_slice(code));
         true
+    }
+
+    /// Follows an item of a snapshot. False if it is not about libraries, or is not understood.
+    pub(super) fn follow_item(&mut self, item: &Item<'_>) -> bool {
+        match *item {
+            Item::Library { code } => self.add(code),
+            Item::Aux { name, .. } if name == LIBRARIES_FIELD.as_bytes() => {
+                self.is_recorded = true;
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Follows a FUNCTION command that has succeeded. False if it is not understood.
@@ -30,16 +75,17 @@ impl Libraries {
         let [_, subcommand, arguments @ ..] = words else {
             return false;
         };
+        self.is_recorded = true;
         match (&subcommand.to_ascii_lowercase()[..], arguments) {
             (b"load", [.., code]) => return self.add(code),
-            (b"delete", [name]) => drop(self.0.remove(&*String::from_utf8_lossy(name))),
-            (b"flush", _) => self.0.clear(),
+            (b"delete", [name]) => drop(self.codes.remove(&*String::from_utf8_lossy(name))),
+            (b"flush", _) => self.codes.clear(),
             (b"restore", [payload, policy @ ..]) => {
                 if policy
                     .iter()
                     .any(|word| word.eq_ignore_ascii_case(b"flush"))
                 {
-                    self.0.clear();
+                    self.codes.clear();
                 }
                 return read_libraries(payload)
                     .is_ok_and(|codes| codes.iter().all(|code| self.add(code)));

@@ -215,7 +215,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                         self.collection(&key, deadline_ms, rdb).await?;
                     }
                 }
-                rdb::Item::Library { code } if self.interpreter.libraries.add(code) => {}
+                other if self.interpreter.libraries.follow_item(&other) => {}
                 other => self.skip(&other)?,
             }
         }

@@ -1,12 +1,14 @@
 //! A folder of append-only files: its contents, and loading them.
 
+use super::libraries::Libraries;
 use super::load::{Loader, Options};
 use super::ranges::Ranges;
 use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::standing::Standing;
 use super::survey::{Found, Survey, Surveyed, look};
-use crate::archive::aof::{Chain, Covered, File, Manifest, Scan};
+use crate::archive::aof::{self, Chain, Covered, File, Line, Manifest, Scan};
+use crate::archive::rdb;
 use crate::storage::{Object, Reader as _};
 use crate::{Error, ErrorKind, MaybeSend, Result, Storage};
 
@@ -261,6 +263,46 @@ impl<S: Storage> Log<S> {
             }
         }
         loader.finish().await
+    }
+
+    /// The libraries of functions in a chain of Trilith's own files, at the moment that `survey` was made for; and the
+    /// last second up to that moment that the chain has.
+    ///
+    /// # Errors
+    /// `Corrupt`; those of storage.
+    pub async fn libraries(&self, survey: &Survey, chain: &Chain) -> Result<(Libraries, u64)> {
+        let (mut libraries, mut last) = (Libraries::default(), 0);
+        for file in chain.files() {
+            let object = self.object(file);
+            let reader = self.storage.open(object.clone()).await?;
+            let Some(scan) = scan_of(survey, file) else {
+                let mut base = rdb::Reader::open(reader, object).await?;
+                // Libraries come before the first key.
+                while let Some(item) = base.next().await?
+                    && !matches!(item, rdb::Item::Entry { .. } | rdb::Item::Collection { .. })
+                {
+                    libraries.follow_item(&item);
+                }
+                continue;
+            };
+            let mut commands = aof::Reader::new(reader, object).upto(scan.end());
+            while let Some(item) = commands.next().await? {
+                match item {
+                    aof::Item::Command(command) if command.is("function") => {
+                        libraries.follow(&command.args);
+                    }
+                    aof::Item::Annotation {
+                        line: Line::Timestamp(second),
+                        ..
+                    } => last = second,
+                    _ => {}
+                }
+            }
+            if scan.cut.is_some() {
+                break;
+            }
+        }
+        Ok((libraries, last))
     }
 }
 

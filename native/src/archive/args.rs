@@ -8,7 +8,7 @@ use crate::server::parse_size;
 /// Back up all keys of a cluster that runs: a file for each range, in a format that Redis reads, and a manifest.
 ///
 /// Each range is backed up as it is at one index of its log, with everything that was acknowledged before the backup
-/// began. Ranges that have not changed since the last backup are linked from there. A backup that was broken off goes
+/// began; all ranges of a lone node are of one moment. Ranges that have not changed since the last backup are linked from there. A backup that was broken off goes
 /// on when the same command is given again.
 #[derive(Clone, Debug, clap::Args)]
 pub struct BackupArgs {
@@ -36,7 +36,7 @@ pub struct BackupArgs {
     #[arg(long)]
     pub full: bool,
 
-    /// How many ranges are read at a time.
+    /// How many ranges are read at a time. Those of a lone node are read one after another.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=16))]
     pub parallel: u8,
 

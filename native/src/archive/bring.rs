@@ -2,11 +2,13 @@
 
 use std::path::Path;
 
+use trilith::restore::Report;
+
 use super::args::CarriedArgs;
 use super::destination::{Destination, Where};
 use super::restore::{Wanted, load};
 use super::source::Source;
-use super::{backup, part, show, time};
+use super::{backup, libraries, part, show, time};
 use crate::operate::{Problem, put_out};
 
 /// What is brought, and how.
@@ -48,7 +50,7 @@ impl Bringing<'_> {
         let is_new = destination.is_empty();
         let loaded = load(self.from, &source, self.wanted, &mut destination).await;
         let mut said = match &loaded {
-            Ok(report) => destination.install(&report.libraries).await,
+            Ok(report) => self.install(&source, report, &mut destination).await,
             Err(_) => Vec::new(),
         };
         let loaded = match (loaded, &carried, &destination) {
@@ -102,5 +104,22 @@ impl Bringing<'_> {
             ),
             "Shorten those keys in the source, or accept their loss with --skip-unsupported",
         ))
+    }
+
+    /// Installs the source's libraries of functions. Returns what was done, in words.
+    async fn install(
+        &self,
+        source: &Source,
+        report: &Report,
+        destination: &mut Destination,
+    ) -> Vec<String> {
+        // Only the files of a node have positions.
+        if matches!(source, Source::Backup(_)) || report.reached.is_none() {
+            return destination.install(&report.libraries).await;
+        }
+        match libraries::to_restore(self.from, &report.libraries, self.wanted.to.is_none()) {
+            Some(libraries) => destination.install(&libraries).await,
+            None => vec![libraries::NOT_RECORDED.to_owned()],
+        }
     }
 }

@@ -4,7 +4,6 @@ use std::path::PathBuf;
 
 use trilith::command::{Command, Reply};
 use trilith::restore::{Libraries, Sink};
-use trilith::ring::meta::{LibraryChange, Proposal};
 
 use super::live::Live;
 use super::node::{self, Draft, Node};
@@ -111,12 +110,7 @@ impl Destination {
             Self::Server(live) => super::libraries::load(&mut live.connection, libraries)
                 .map_err(|error| in_words(&error)),
             Self::Directory { node, .. } => {
-                let changes = libraries.iter().map(|(name, code)| LibraryChange {
-                    name: name.into(),
-                    before: None,
-                    after: Some(code.to_vec().into()),
-                });
-                let proposed = node.propose(Proposal::Libraries(changes.collect())).await;
+                let proposed = node.propose(libraries.proposal()).await;
                 proposed
                     .map(|_| Vec::new())
                     .map_err(|error| error.to_string())

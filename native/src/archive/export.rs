@@ -14,7 +14,7 @@ use super::node::{Draft, Node};
 use super::progress::Bar;
 use super::reading::Reading;
 use crate::operate::{Problem, put_out};
-use crate::server::human;
+use crate::server::{human, read_last_map};
 use crate::{NativeRuntime, block_on};
 
 /// Does what the command line asks for, and prints what came of it.
@@ -95,9 +95,10 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     let now_ms = NativeRuntime::new().wall_ms();
     let bar = Bar::unbounded("Exporting");
     let tell = |progress| bar.show(progress);
-    let view = node.view();
-    let libraries: Vec<_> = view
-        .map
+    // The store has the map only if the node held a replica of the meta range, and that may be behind.
+    let (view, last) = (node.view(), read_last_map(&args.from));
+    let map = view.map.iter().chain(&last).max_by_key(|map| map.version);
+    let libraries: Vec<_> = map
         .iter()
         .flat_map(|map| map.libraries.values().cloned())
         .collect();

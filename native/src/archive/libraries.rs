@@ -1,11 +1,36 @@
-//! Libraries of functions, from and to a server that runs.
+//! Libraries of functions: from and to a server that runs, and from the directory of a node.
 
 use std::io;
+use std::path::Path;
 
 use trilith::command::Reply;
 use trilith::restore::Libraries;
 
 use super::connection::Connection;
+use crate::server::read_last_map;
+
+/// Reported when neither an archive nor a `cluster.json` says which libraries there were.
+pub const NOT_RECORDED: &str = "Libraries of functions are NOT restored, as these files do not record them: load them again \
+                                with FUNCTION LOAD.";
+
+/// How far above a file of its archive a node's directory can be: `DIR/archive/appendonlydir/FILE`.
+const ARCHIVE_DEPTH: usize = 3;
+
+/// The libraries to restore from `from`, whose files have `archived`. `None` if nothing records them.
+///
+/// A node's `cluster.json` is synced before a change is acknowledged, so it is preferred for the newest state of a whole
+/// directory. It is also the fallback for archives of older versions.
+pub fn to_restore(from: &Path, archived: &Libraries, is_newest: bool) -> Option<Libraries> {
+    let of_directory = |directory| read_last_map(directory).map(|map| Libraries::of_map(&map));
+    let newest = is_newest.then(|| of_directory(from)).flatten();
+    let archived = || archived.is_recorded().then(|| archived.clone());
+    let beside = || {
+        from.ancestors()
+            .take(1 + ARCHIVE_DEPTH)
+            .find_map(of_directory)
+    };
+    newest.or_else(archived).or_else(beside)
+}
 
 /// The libraries that a server has, or the error that it answers.
 pub fn list(connection: &mut Connection) -> io::Result<Result<Libraries, String>> {

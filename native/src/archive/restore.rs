@@ -10,6 +10,7 @@ use trilith::{Error, ErrorKind, Storage};
 use super::args::RestoreArgs;
 use super::bring::Bringing;
 use super::destination::Where;
+use super::libraries::NOT_RECORDED;
 use super::part::{Origin, other_ways};
 use super::progress::Bar;
 use super::source::Source;
@@ -56,10 +57,16 @@ async fn restore_cluster(
     to: &Where,
     args: &RestoreArgs,
 ) -> Result<String, Problem> {
-    let plan = cluster::Plan::of(from, wanted, args.partial).await?;
+    let mut plan = cluster::Plan::of(from, wanted, args.partial).await?;
+    let libraries = plan.libraries().await?;
     let mut destination = to.open(false).await?;
     destination.check_empty()?;
     let loaded = plan.load(&mut destination).await;
+    match (&loaded, libraries) {
+        (Ok(_), Some(libraries)) => plan.remarks.extend(destination.install(&libraries).await),
+        (Ok(_), None) => plan.remarks.push(NOT_RECORDED.to_owned()),
+        (Err(_), _) => {}
+    }
     let (report, keys) = destination.end(loaded).await?;
     Ok(match args.loading.json {
         true => cluster::json(&plan, &report, keys).to_string(),

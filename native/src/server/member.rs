@@ -17,7 +17,7 @@ use trilith::slot::RANGE_COUNT;
 
 use super::archive::{self, Asked};
 use super::backend::{Backend, Figure, Stats};
-use super::cluster::{Backups, Cluster, Link, OpenBackup, Trouble};
+use super::cluster::{Backups, Cluster, Link, OpenBackup, PinnedRanges, Trouble};
 use super::config::Config;
 use super::failure::Failure;
 use super::info::human;
@@ -519,6 +519,12 @@ impl Cluster for Member {
         let permit = self.backups.permit()?;
         let backup = self.driver.backup(range).await?;
         Ok(self.backups.open(permit, range, backup))
+    }
+
+    async fn backup_all(&self) -> Result<Option<PinnedRanges>> {
+        let permit = self.backups.permit()?;
+        let backup = self.driver.backup_all().await?;
+        Ok(backup.map(|backup| self.backups.hold(permit, backup)))
     }
 }
 

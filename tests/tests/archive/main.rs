@@ -6,6 +6,7 @@ mod commands;
 mod export;
 mod files;
 mod from_redis;
+mod functions;
 mod keys;
 mod live;
 mod map;

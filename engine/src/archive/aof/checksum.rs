@@ -10,6 +10,11 @@ const PIECE_BYTES: u64 = 256 << 10;
 pub fn end(last: &mut Vec<u8>, before: &[u8]) {
     let mut sum = crc32fast::Hasher::new();
     sum.update(before);
+    end_summed(last, sum);
+}
+
+/// Ends one write, of which `last` is the last part and `sum` covers the rest.
+pub(crate) fn end_summed(last: &mut Vec<u8>, mut sum: crc32fast::Hasher) {
     sum.update(last);
     last.extend_from_slice(LINE);
     let sum = sum.finalize();

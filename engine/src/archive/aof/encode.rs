@@ -64,6 +64,15 @@ pub fn command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
     }
 }
 
+/// The annotation that begins a run of commands, without its line's end.
+pub(super) const BEGIN: &[u8] = b"#BEGIN";
+
+/// Appends `#BEGIN`: the commands that follow are complete only if another annotation follows them.
+pub fn begin(out: &mut Vec<u8>) {
+    out.extend_from_slice(BEGIN);
+    out.extend_from_slice(b"\r\n");
+}
+
 /// Appends `#TS:seconds`: what follows was applied in that second of Unix time, or later.
 pub fn timestamp(out: &mut Vec<u8>, seconds: u64) {
     line(out, b"#TS:", seconds);

@@ -12,6 +12,7 @@
 //! #TS:1700000000                  what follows was applied in this second (Unix time) or later: Redis's own
 //! #ATALL:3;0=17,1=9,2=40          the file has every entry of these three ranges up to these indices
 //! #AT:1=12                        and by now of this one up to here
+//! #BEGIN                          the commands that follow count only if another annotation follows them
 //! #GAP:1700000100                 here a change is missing from the commands: until the next base all after it
 //!                                 is incomplete
 //! #GAPOF:3,17-20                  but only of these ranges

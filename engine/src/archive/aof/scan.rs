@@ -1,10 +1,10 @@
 //! Scans a file without interpreting its commands: how much it holds, of which time, and how far it is whole.
 
-use super::checksum;
 use super::line::Line;
 use super::missing::ranges_of_line;
 use super::positions::Positions;
 use super::reader::{Command, Ending, Item, Reader, Tear};
+use super::{checksum, encode};
 use crate::sorted::SortedSet;
 use crate::{Error, Result, storage};
 
@@ -63,6 +63,8 @@ pub struct Scanner<R> {
     summed: u64,
     /// The last checksum was wrong: it covers the bytes from here on.
     wrong: Option<u64>,
+    /// The offset of a `#BEGIN` that no annotation has followed yet, and [`Scan::emptied`] as it was there.
+    run: Option<(u64, Option<u64>)>,
     found: Scan,
 }
 
@@ -72,6 +74,7 @@ impl<R: storage::Reader> Scanner<R> {
         Self {
             summed: reader.offset(),
             wrong: None,
+            run: None,
             reader,
             until: None,
             found: Scan::default(),
@@ -106,6 +109,7 @@ impl<R: storage::Reader> Scanner<R> {
                 Some(Some(command))
             }
             Some(Item::Annotation { offset, text, line }) => {
+                self.run = (text == encode::BEGIN).then_some((offset, self.found.emptied));
                 match line {
                     Line::Timestamp(seconds) => self.at_time(seconds, whole),
                     Line::Gap(seconds) => {
@@ -174,6 +178,12 @@ impl<R: storage::Reader> Scanner<R> {
         let Ending { whole, tear } = self.reader.ending();
         self.found.whole = whole;
         self.found.tear = tear;
+        if let Some((offset, emptied)) = self.run {
+            // The run may end in the middle of a transaction.
+            self.found.whole = whole.min(offset);
+            self.found.tear = tear.or(Some(Tear::Checksum));
+            self.found.emptied = emptied;
+        }
         if let Some(wrong) = self.wrong {
             self.found.whole = wrong;
             self.found.tear = Some(Tear::Checksum);

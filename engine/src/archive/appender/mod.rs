@@ -67,6 +67,8 @@ struct Current<W> {
     synced: u64,
     /// The end of the last complete write.
     whole: u64,
+    /// The checksum of the bytes after it.
+    sum: crc32fast::Hasher,
 }
 
 impl<S: Storage> Appender<S> {
@@ -113,13 +115,18 @@ impl<S: Storage> Appender<S> {
         self.at.extend(batch.at.iter().copied());
         self.time_s = self.time_s.max(batch.time_s);
         self.gap = Missing::joined(self.gap.take(), batch.gap.clone());
-        self.lines.clear();
-        Positions::encode(&mut self.lines, batch.at.iter().copied());
-        checksum::end(&mut self.lines, &batch.bytes);
+        current.sum.update(&batch.bytes);
         // In pieces, so that the storage need not buffer all of it.
         for piece in batch.bytes.chunks(PIECE_BYTES) {
-            current.writer.append(piece)?;
+            current.bytes = current.writer.append(piece)?;
         }
+        if batch.is_partial {
+            let settled = current.writer.settle(current.bytes, Durability::Written);
+            return settled.await;
+        }
+        self.lines.clear();
+        Positions::encode(&mut self.lines, batch.at.iter().copied());
+        checksum::end_summed(&mut self.lines, std::mem::take(&mut current.sum));
         current.bytes = current.writer.append(&self.lines)?;
         let settled = current.writer.settle(current.bytes, Durability::Written);
         settled.await?;
@@ -214,6 +221,7 @@ impl<S: Storage> Appender<S> {
             bytes,
             synced: bytes,
             whole: bytes,
+            sum: crc32fast::Hasher::new(),
         })
     }
 
@@ -334,6 +342,10 @@ impl<S: Storage> Appender<S> {
         let Some(current) = self.current.as_mut().filter(|current| current.is_hidden) else {
             return Ok(());
         };
+        if current.whole < current.bytes {
+            let detail = "a transaction is partly written";
+            return Err(Error::new(ErrorKind::Failed, "marking a gap", detail));
+        }
         self.gap = Missing::joined(self.gap_before.take(), self.gap.take());
         self.lines.clear();
         match &self.gap {

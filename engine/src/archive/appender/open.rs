@@ -201,6 +201,7 @@ impl<S: Storage> Appender<S> {
             bytes: whole,
             synced: 0,
             whole,
+            sum: crc32fast::Hasher::new(),
         });
         Ok(())
     }

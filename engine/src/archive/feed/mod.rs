@@ -9,45 +9,22 @@
 //!
 //! A range whose keys are removed at once is *held*: which keys they were is found out later, and until then nothing
 //! else of the range is added. After a crash those DELs may be added again; no other command ever is.
+//!
+//! Commands that take effect together and are added in several steps form a [`unit`](mod@unit).
+
+mod batch;
+mod state;
+mod unit;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
-use super::aof::{Missing, Positions, encode};
+use super::aof::{Missing, encode};
 use crate::sorted::{SortedMap, SortedSet};
 
-/// A buffer that has grown beyond this is freed.
-const KEPT_BYTES: usize = 4 << 20;
-
-/// A part of the feed, taken to be written.
-#[derive(Default)]
-pub(crate) struct Batch {
-    /// Commands and annotations.
-    pub bytes: Vec<u8>,
-    /// The entry of each changed range up to which a file has everything once it has these bytes.
-    pub at: Vec<(u32, u64)>,
-    /// All of the first so many entries are in the files then.
-    pub entries: u64,
-    /// The second of the newest entry.
-    pub time_s: u64,
-    /// Changes that are missing from the commands.
-    pub gap: Option<Missing>,
-    /// The next batch goes to another file, as a base is being written that has everything up to here.
-    pub ends_file: bool,
-}
-
-impl Batch {
-    fn clear(&mut self) {
-        self.bytes.clear();
-        if self.bytes.capacity() > KEPT_BYTES {
-            self.bytes = Vec::new();
-        }
-        self.at.clear();
-        self.gap = None;
-        self.ends_file = false;
-    }
-}
+pub(crate) use batch::Batch;
+use unit::{Cause, Unit};
 
 /// See the [module](self).
 #[derive(Default)]
@@ -60,6 +37,8 @@ pub(crate) struct Feed {
     held: AtomicUsize,
     /// Keys that were set or removed since the store was opened.
     changes: AtomicU64,
+    /// Whether the entries of an atomic batch are being added.
+    is_in_batch: AtomicBool,
 }
 
 #[derive(Default)]
@@ -78,12 +57,19 @@ struct State {
     held: SortedMap<u32, Held>,
     /// The last batch for a file that ends.
     sealed: Option<Batch>,
+    unit: Option<Unit>,
+    /// Ranges whose position has changed within the open unit.
+    staged: Vec<u32>,
+    /// Whether commands were added since the last annotation.
+    is_in_run: bool,
 }
 
 /// The position of a range.
 #[derive(Clone, Copy, Default)]
 struct Place {
     index: u64,
+    /// The index without the entries of the open unit: the one that the files are told.
+    complete: u64,
     is_touched: bool,
 }
 
@@ -139,7 +125,8 @@ impl Feed {
             ..State::default()
         };
         for (range, index) in at {
-            state.place(range).index = index;
+            let place = state.place(range);
+            (place.index, place.complete) = (index, index);
         }
         self.note(&state);
         self.is_on.store(true, Relaxed);
@@ -158,9 +145,14 @@ impl Feed {
         self.is_on.store(false, Relaxed);
     }
 
-    /// Entries so far, those of held ranges included.
+    /// Entries so far, including those of held ranges. Those of an unfinished atomic batch are not counted: whoever
+    /// waits for them to be written could block the rest of the batch.
     pub fn entries(&self) -> u64 {
-        self.state.lock().entries
+        let state = self.state.lock();
+        match &state.unit {
+            Some(unit) if unit.cause == Cause::Batch => unit.entries,
+            _ => state.entries,
+        }
     }
 
     /// The newest entry's time, in milliseconds since the Unix epoch.
@@ -207,6 +199,16 @@ impl Feed {
         self.any_held() && self.state.lock().held.contains_key(&range)
     }
 
+    /// Whether a command of a range must wait: the range is held, or the open unit lacks only the keys of held ranges.
+    pub fn blocks(&self, range: u32) -> bool {
+        if !self.any_held() {
+            return false;
+        }
+        let state = self.state.lock();
+        let awaits_keys = |unit: &Unit| unit.cause != Cause::Batch;
+        state.held.contains_key(&range) || state.unit.as_ref().is_some_and(awaits_keys)
+    }
+
     /// Adds the DELs of so many `keys` that the entry `index` has removed. False if its range is not held for it any
     /// more.
     pub fn delete(&self, range: u32, index: u64, commands: &[u8], keys: u64) -> bool {
@@ -214,6 +216,7 @@ impl Feed {
         if !state.is_held_for(range, index) {
             return false;
         }
+        state.open_unit(Cause::Clear(range));
         state.push(commands);
         self.changes.fetch_add(keys, Relaxed);
         self.note(&state);
@@ -228,6 +231,20 @@ impl Feed {
         {
             state.push(&held.journal);
             state.reach(range, held.index);
+            state.close_unit_if_complete();
+        }
+        self.note(&state);
+    }
+
+    /// Adds commands that belong to no entry and may be repeated. They replace any that still wait for the open unit.
+    pub fn add_absolute(&self, time_ms: u64, commands: Vec<u8>) {
+        let mut state = self.state.lock();
+        if self.is_on() {
+            state.time_ms = state.time_ms.max(time_ms);
+            match &mut state.unit {
+                Some(unit) => unit.followed_by = commands,
+                None => state.push(&commands),
+            }
         }
         self.note(&state);
     }
@@ -235,7 +252,7 @@ impl Feed {
     /// Adds the positions of all ranges, so that a reader can go on from a snapshot of this moment.
     pub fn mark(&self) {
         let mut state = self.state.lock();
-        if !state.touched.is_empty() {
+        if !state.touched.is_empty() && state.unit.is_none() {
             state.mark();
             // Ends the mark: the next one may follow without a command in between.
             let time_s = state.stamped_s;
@@ -250,11 +267,12 @@ impl Feed {
         if !self.is_on() {
             return;
         }
-        state.stamp();
+        state.begin_commands();
         encode::flush_all(&mut state.bytes);
         for (range, held) in std::mem::take(&mut state.held) {
             state.reach(range, held.index);
         }
+        state.close_unit_if_complete();
         self.changes.fetch_add(1, Relaxed);
         self.note(&state);
     }
@@ -266,9 +284,10 @@ impl Feed {
         if self.is_on() {
             let since_s = state.time_ms.max(now_ms) / 1000;
             let missing = Missing { since_s, of };
-            state.mark();
-            missing.encode(&mut state.bytes);
-            state.gap = Missing::joined(state.gap.take(), Some(missing));
+            match &mut state.unit {
+                Some(unit) => unit.gap = Missing::joined(unit.gap.take(), Some(missing)),
+                None => state.add_gap(missing),
+            }
             state.entries += 1;
         }
         self.note(&state);
@@ -281,6 +300,7 @@ impl Feed {
         if self.is_on() {
             state.held.remove(&range);
             state.reach(range, index);
+            state.close_unit_if_complete();
         }
         self.note(&state);
     }
@@ -301,7 +321,7 @@ impl Feed {
         state.sealed = Some(batch);
     }
 
-    /// Takes everything that waits. False if that is nothing.
+    /// Takes everything that waits, up to the open unit. False if that is nothing.
     pub fn take(&self, batch: &mut Batch) -> bool {
         batch.clear();
         let mut state = self.state.lock();
@@ -315,98 +335,10 @@ impl Feed {
     }
 
     fn note(&self, state: &State) -> usize {
-        self.waiting.store(state.bytes.len(), Relaxed);
+        let waiting = state.takable_bytes();
+        self.waiting.store(waiting, Relaxed);
         self.held.store(state.held.len(), Relaxed);
-        state.bytes.len()
-    }
-}
-
-impl State {
-    fn place(&mut self, range: u32) -> &mut Place {
-        let at = range as usize;
-        if self.places.len() <= at {
-            self.places.resize(at + 1, Place::default());
-        }
-        &mut self.places[at]
-    }
-
-    /// Whether an entry is new. If so it is counted.
-    fn enter(&mut self, range: u32, index: u64, time_ms: u64) -> bool {
-        if !self.held.is_empty()
-            && let Some(held) = self.held.get_mut(&range)
-        {
-            // Entries with effects wait until the range is released.
-            held.index = held.index.max(index);
-            return false;
-        }
-        if self.place(range).index >= index {
-            return false;
-        }
-        self.entries += 1;
-        self.time_ms = self.time_ms.max(time_ms);
-        true
-    }
-
-    fn is_held_for(&self, range: u32, index: u64) -> bool {
-        self.held
-            .get(&range)
-            .is_some_and(|held| held.clear_index == index)
-    }
-
-    #[inline]
-    fn push(&mut self, commands: &[u8]) {
-        if !commands.is_empty() {
-            self.stamp();
-            self.bytes.extend_from_slice(commands);
-        }
-    }
-
-    fn reach(&mut self, range: u32, index: u64) {
-        let place = self.place(range);
-        place.index = index;
-        if !std::mem::replace(&mut place.is_touched, true) {
-            self.touched.push(range);
-        }
-    }
-
-    /// Adds the positions of the ranges that have changed since the last batch, for readers that stop here.
-    fn mark(&mut self) {
-        let places = &self.places;
-        let at = self.touched.iter();
-        let at = at.map(|&range| (range, places[range as usize].index));
-        Positions::encode(&mut self.bytes, at);
-    }
-
-    /// If a new second has begun, adds the positions at the end of the one before, and the new timestamp.
-    fn stamp(&mut self) {
-        let time_s = self.time_ms / 1000;
-        if time_s > self.stamped_s {
-            self.mark();
-            encode::timestamp(&mut self.bytes, time_s);
-            self.stamped_s = time_s;
-        }
-    }
-
-    /// Moves what waits to the end of a batch. False if that is nothing.
-    fn fill(&mut self, batch: &mut Batch) -> bool {
-        let before = self.held.values().map(|held| held.before).min();
-        batch.entries = before.unwrap_or(self.entries);
-        batch.time_s = self.stamped_s;
-        if self.bytes.is_empty() && self.touched.is_empty() {
-            return false;
-        }
-        if batch.bytes.is_empty() {
-            std::mem::swap(&mut batch.bytes, &mut self.bytes);
-        } else {
-            batch.bytes.append(&mut self.bytes);
-        }
-        for range in self.touched.drain(..) {
-            let place = &mut self.places[range as usize];
-            place.is_touched = false;
-            batch.at.push((range, place.index));
-        }
-        batch.gap = Missing::joined(batch.gap.take(), self.gap.take());
-        true
+        waiting
     }
 }
 

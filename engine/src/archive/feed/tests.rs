@@ -18,6 +18,7 @@ fn taken(feed: &Feed) -> (String, Vec<(u32, u64)>, u64) {
     let mut batch = Batch::default();
     feed.take(&mut batch);
     let text = String::from_utf8(batch.bytes).unwrap();
+    let text = text.replace("#BEGIN\r\n", "");
     (text.replace("\r\n", " "), batch.at, batch.entries)
 }
 
@@ -130,4 +131,53 @@ fn nothing_is_taken_while_it_is_off() {
     feed.add(1, 7, 1_000, &set("k"), 1);
     assert_eq!(taken(&feed).0, "");
     assert_eq!((feed.entries(), feed.waiting()), (1, 0));
+}
+
+#[test]
+fn an_atomic_batch_is_taken_only_when_it_is_complete() {
+    let feed = begun();
+    feed.add(1, 6, 1_000, &set("before"), 1);
+    feed.begin_batch(1_999);
+    feed.add(1, 7, 1_999, &set("a"), 1);
+    let before = ("*3 $3 SET $6 before $1 v ".to_owned(), vec![(1, 6)], 1);
+    assert_eq!(taken(&feed), before);
+    // Neither a new second, nor a snapshot's mark, a gap or other commands come between its entries.
+    feed.mark();
+    feed.gap(2_000, None);
+    feed.add_absolute(2_000, set("absolute"));
+    feed.add(2, 1, 2_000, &set("b"), 1);
+    assert_eq!(taken(&feed), (String::new(), vec![], 1));
+    assert_eq!((feed.entries(), feed.waiting()), (1, 0));
+    feed.end_batch();
+    let (text, at, entries) = taken(&feed);
+    let batch = "*3 $3 SET $1 a $1 v *3 $3 SET $1 b $1 v #AT:1=7,2=1 #TS:2 ";
+    assert!(text.starts_with(batch), "{text}");
+    assert!(text.contains("absolute") && text.ends_with("#GAP:2 "));
+    assert_eq!((at, entries), (vec![(1, 7), (2, 1)], 4));
+}
+
+#[test]
+fn a_large_unit_is_taken_in_parts_without_positions() {
+    let feed = begun();
+    feed.begin_batch(1_000);
+    assert!(feed.add(1, 6, 1_000, &set(&"k".repeat(1 << 20)), 1) > 1 << 20);
+    let mut batch = Batch::default();
+    assert!(feed.take(&mut batch) && batch.is_partial && batch.at.is_empty());
+    assert_eq!((batch.entries, feed.waiting()), (0, 0));
+    feed.add(2, 1, 1_000, &set("k"), 1);
+    feed.end_batch();
+    assert!(feed.take(&mut batch) && !batch.is_partial);
+    assert_eq!((batch.bytes, batch.at), (set("k"), vec![(1, 6), (2, 1)]));
+}
+
+#[test]
+fn the_deletes_of_a_cleared_range_are_taken_with_the_rest_of_its_entry() {
+    let feed = begun();
+    feed.hold(1, 6, 1_000, &set("k"));
+    assert!(feed.blocks(1) && !feed.blocks(2));
+    feed.delete(1, 6, b"*2 $3 DEL $1 k ", 1);
+    assert!(feed.blocks(2));
+    assert_eq!(taken(&feed), (String::new(), vec![], 0));
+    feed.release(1, 6);
+    assert_eq!(taken(&feed).0, "*2 $3 DEL $1 k *3 $3 SET $1 k $1 v ");
 }

@@ -12,10 +12,10 @@ use super::super::snapshot::Pin;
 use super::job::Kind;
 use super::{KeyWalk, RdbItems, RdbPart};
 use crate::archive::aof::names;
-use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written};
-use crate::archive::{Batch, POSITIONS_FIELD, draft_of};
+use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written, library_items};
+use crate::archive::{Batch, LIBRARIES_FIELD, POSITIONS_FIELD, draft_of};
 use crate::sorted::SortedMap;
-use crate::{Error, ErrorKind, Object, Result, Runtime, Storage};
+use crate::{Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage};
 
 /// Bytes that are written between two checks of the time.
 const PART_BYTES: usize = 32 << 10;
@@ -68,7 +68,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             // Before its first entry a store has the time of its host.
             time_ms: match time_ms {
                 0 => self.runtime.wall_ms(),
-                time_ms => time_ms,
+                time_ms => time_ms.max(self.archive.libraries.lock().changed_ms),
             }
             // Clocks may step back, and the archive's time may not.
             .max(self.archive.feed.time_ms()),
@@ -129,15 +129,23 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .map(|(range, index)| format!("{range}={index}"));
         let at = at.collect::<Vec<_>>().join(",");
         let time_s = start.time_s().to_string();
-        let aux: [(&str, &[u8]); 4] = [
+        let mut aux: Vec<(&str, &[u8])> = vec![
             ("ctime", time_s.as_bytes()),
             ("aof-base", if kind == Kind::Rewrite { b"1" } else { b"0" }),
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
             (POSITIONS_FIELD, at.as_bytes()),
         ];
+        let libraries = self.archive.libraries.lock().codes.clone();
+        // Libraries that are not known yet follow a base as commands.
+        if libraries.is_some() || kind == Kind::Rewrite {
+            aux.push((LIBRARIES_FIELD, b"1"));
+        }
         let storage = self.storage.clone();
         let mut writer =
             Writer::create(storage, name, EncodeOptions::default(), &aux, sizes).await?;
+        if let Some(codes) = libraries.filter(|codes| !codes.is_empty()) {
+            writer.items(&library_items(codes), 0).await?;
+        }
         let core = self.myself.upgrade().ok_or_else(ending)?;
         let walk = KeyWalk::new(core, start.pin.clone(), Range::all());
         // With expired keys: commands behind a base may be about them.
@@ -198,6 +206,28 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         Ok(Some(start))
     }
 
+    /// Tries `begin` between two entries until it gives something. Replay may pause within an atomic batch, where no
+    /// snapshot may be taken.
+    pub(super) async fn between_batches<T: MaybeSend + 'static>(
+        &self,
+        begin: impl Fn(&Self) -> Result<Option<T>> + Copy + MaybeSend + 'static,
+    ) -> Result<T> {
+        loop {
+            self.await_clears().await;
+            let tried = self.between_entries(move |applying| {
+                match applying.core.archive.feed.is_in_batch() {
+                    true => Ok(None),
+                    false => begin(applying.core),
+                }
+            });
+            if let Some(begun) = tried.await? {
+                return Ok(begun);
+            }
+            self.nap(CATCH_UP).await;
+            self.check_going_on()?;
+        }
+    }
+
     /// Begins the AOF anew: with the state at one moment, and the entries since.
     pub(super) async fn rewrite(&self) -> Result<()> {
         self.await_counts().await?;
@@ -205,17 +235,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let archive = &self.archive;
         let breaks = archive.standing.lock().breaks;
         let is_on = archive.feed.is_on();
-        let start = loop {
-            self.await_clears().await;
-            if let Some(start) = self
-                .between_entries(move |applying| applying.core.cut(is_on))
-                .await?
-            {
-                break start;
-            }
-            self.nap(CATCH_UP).await;
-            self.check_going_on()?;
-        };
+        let start = self.between_batches(move |core| core.cut(is_on)).await?;
         let (first, name, seq) = match self.change_files(&start, is_on).await {
             Ok(changed) => changed,
             Err(error) => {

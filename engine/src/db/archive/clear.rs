@@ -1,9 +1,9 @@
 //! Finds out which keys a range had when all of them, or all of a database, were removed at once.
 //!
 //! FLUSHALL and FLUSHDB are an entry in each range, and none of them says which keys it removes. If the store has no
-//! key left when all of these have been applied, one FLUSHALL is archived; that is so where all ranges are here and no
-//! other client writes meanwhile. Otherwise each key gets a DEL of its own, from a snapshot that was taken before, and
-//! the entry's other commands follow those. Only writes of the same range wait for that.
+//! key left when all of these have been applied, one FLUSHALL is archived. Otherwise each key gets a DEL of its own, from
+//! a snapshot that was taken before, and the entry's other commands follow those. Writes of the same range wait for
+//! that, and all writes do while the DELs are an open unit of the feed.
 
 use std::sync::atomic::Ordering::SeqCst;
 

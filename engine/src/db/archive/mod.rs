@@ -14,6 +14,7 @@ mod clear;
 mod items;
 mod job;
 mod keys;
+mod libraries;
 mod open;
 mod save;
 mod stats;
@@ -59,6 +60,7 @@ pub(crate) struct Archive<S: Storage, R: Runtime, M: Machine> {
     wanted: Signal,
     /// So many bytes may wait to be written.
     waiting_most: usize,
+    libraries: Mutex<libraries::Libraries>,
     jobs: Mutex<job::Jobs>,
     standing: Mutex<Standing>,
 }
@@ -125,6 +127,7 @@ impl<S: Storage, R: Runtime, M: Machine> Archive<S, R, M> {
             sync_wanted: AtomicU64::new(0),
             wanted: Signal::default(),
             waiting_most: (memory_bytes / WAITING_SHARE).min(WAITING_MOST),
+            libraries: Mutex::default(),
             jobs: Mutex::default(),
             standing: Mutex::new(standing),
         }

@@ -60,6 +60,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         };
         let (at, is_incomplete) = go_on_from(&at, reaches);
         self.archive.feed.begin(at, found.time_s * 1000);
+        self.archive.libraries.lock().may_be_stale = true;
         if is_incomplete {
             tracing::warn!("the AOF does not have what the store has: a new base is written");
             self.archive.feed.gap(self.runtime.wall_ms(), None);

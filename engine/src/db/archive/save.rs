@@ -21,11 +21,9 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     pub(super) async fn save(&self) -> Result<()> {
         self.await_counts().await?;
         self.check_room().await?;
-        self.await_clears().await;
-        let starting = self.between_entries(|applying| {
-            let core = applying.core;
+        let starting = self.between_batches(|core| {
             core.archive.feed.mark();
-            Ok((core.start()?, core.archive.feed.changes()))
+            Ok(Some((core.start()?, core.archive.feed.changes())))
         });
         let (start, changes) = starting.await?;
         self.write_rdb(Kind::Save, DUMP, &start).await?;

@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
 use super::super::changes::Changes;
+use super::super::commit::Pending;
 use super::super::core::Core;
 use super::super::entry::{Content, Entry};
 use super::super::machine::Machine;
@@ -10,7 +11,7 @@ use super::clear::Clear;
 use super::task::WRITE_BYTES;
 use crate::archive::Fsync;
 use crate::sorted::SortedSet;
-use crate::{Result, Runtime, Storage};
+use crate::{ErrorKind, MaybeSync, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     /// Whether what a range's entries do is archived.
@@ -32,11 +33,14 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     #[cold]
     async fn await_archive_slowly(&self, range: u32, entry: &Entry) -> Result<()> {
         let feed = &self.archive.feed;
-        let does_something = matches!(entry.content, Content::Command(_));
-        let is_ready = || {
-            let is_held = does_something && feed.is_held(range);
-            feed.waiting() < self.archive.waiting_most && !is_held
-        };
+        let adds = matches!(entry.content, Content::Command(_)) && self.machine.is_archived(range);
+        let has_room = || feed.waiting() < self.archive.waiting_most;
+        self.await_writer(&|| has_room() && !(adds && feed.blocks(range)))
+            .await
+    }
+
+    /// Has the archive's task resolve held ranges and write what waits, until `is_ready`.
+    async fn await_writer(&self, is_ready: &(impl Fn() -> bool + MaybeSync)) -> Result<()> {
         if is_ready() {
             return Ok(());
         }
@@ -52,6 +56,41 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 is_ready().then_some(Ok(()))
             })
             .await
+    }
+
+    /// Whether the archive must keep an entry together with the next one. In replay an atomic batch is recognized by
+    /// the log record that its entries share.
+    #[inline]
+    pub(in crate::db) fn is_archived_with_next(&self, pending: &Pending<M>) -> bool {
+        let shares_record = || {
+            let commit = self.log.commit.lock();
+            let next = commit.pending.front();
+            next.is_some_and(|next| next.position == pending.position)
+        };
+        pending.goes_on || (self.log.replaying.load(Relaxed) && shares_record())
+    }
+
+    /// Called before each entry of an atomic batch but the last. The first waits for the keys of earlier clears, so
+    /// that the batch's unit does not include them.
+    pub(in crate::db) async fn begin_archive_batch(&self, entry: &Entry) -> Result<()> {
+        let feed = &self.archive.feed;
+        if !feed.is_in_batch() {
+            let resolved = self.await_writer(&|| !feed.any_held()).await;
+            resolved.map_err(|error| error.into_kind(ErrorKind::Unknown))?;
+            feed.begin_batch(entry.time_ms);
+        }
+        Ok(())
+    }
+
+    /// Called after an entry that is not archived with the next one.
+    #[inline]
+    pub(in crate::db) fn end_archive_batch(&self) {
+        if self.archive.feed.is_in_batch() {
+            self.wake_writer_for(self.archive.feed.end_batch());
+            if self.is_sync_wanted() {
+                self.archive.wake();
+            }
+        }
     }
 
     /// Called before an entry takes effect that removes keys of its range without naming them: pins them, so that they
@@ -72,6 +111,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let feed = &self.archive.feed;
         let keys = self.keys_changed(changes);
         let waiting = feed.add(range, entry.index, entry.time_ms, &changes.journal, keys);
+        self.wake_writer_for(waiting);
+    }
+
+    /// Wakes the archive's task if this many bytes are not to wait for its next tick.
+    #[inline]
+    pub(super) fn wake_writer_for(&self, waiting: usize) {
         let is_always = self.archive.options.fsync == Fsync::Always;
         if waiting >= WRITE_BYTES || (is_always && waiting > 0) {
             self.archive.wake();
@@ -110,6 +155,12 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         archive.sync_wanted.fetch_max(entries, SeqCst);
         archive.wake();
         self.changed.wait(|| is_done().then_some(())).await;
+    }
+
+    /// Whether a task waits for entries that can be synced now.
+    pub(super) fn is_sync_wanted(&self) -> bool {
+        let wanted = self.archive.sync_wanted.load(SeqCst);
+        wanted > self.archive.synced.load(SeqCst) && wanted <= self.archive_entries()
     }
 
     /// Called before the keys of these ranges are replaced, by no entry: records the gap in the AOF, and waits until it

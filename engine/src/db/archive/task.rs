@@ -54,8 +54,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     fn has_archive_work(&self) -> bool {
         let archive = &self.archive;
         let waiting = archive.feed.waiting();
-        let is_asked = archive.must_resolve.load(SeqCst)
-            || archive.sync_wanted.load(SeqCst) > archive.synced.load(SeqCst);
+        let is_asked = archive.must_resolve.load(SeqCst) || self.is_sync_wanted();
         self.work.stopping.load(SeqCst)
             || waiting >= WRITE_BYTES
             || (waiting > 0 && archive.options.fsync == Fsync::Always)
@@ -71,7 +70,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let Some(appender) = appender.as_mut().filter(|appender| appender.is_open()) else {
             return Ok(());
         };
-        let is_asked = archive.sync_wanted.load(SeqCst) > archive.synced.load(SeqCst);
+        let is_asked = self.is_sync_wanted();
         self.write_out(appender, batch).await?;
         let must_resolve = archive.must_resolve.swap(false, SeqCst);
         if archive.feed.any_held() && (is_due || is_asked || is_last || must_resolve) {

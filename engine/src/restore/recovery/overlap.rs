@@ -8,7 +8,7 @@
 use crate::archive::aof::{Command, Positions};
 
 /// Commands whose effect does not depend on the state, as a node writes them.
-const ABSOLUTE: [&str; 4] = ["set", "del", "flushall", "select"];
+const ABSOLUTE: [&str; 5] = ["set", "del", "flushall", "select", "function"];
 
 /// How a file overlaps the snapshot, as far as it has been read.
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,4 +1,5 @@
-//! Pins a range for a backup, once it is confirmed that the replica here has every acknowledged write.
+//! Pins a range, or all ranges of a lone node, for a backup, once it is confirmed that the replica here has every
+//! acknowledged write.
 
 use std::sync::Arc;
 
@@ -7,8 +8,11 @@ use super::options::Transport;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
-use crate::ring::store::RangeBackup;
+use crate::ring::store::{RangeBackup, StoreBackup};
+use crate::slot::RANGE_COUNT;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
+
+const REPLACED: &str = "the copy here is being replaced";
 
 fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "backing a range up", detail)
@@ -29,6 +33,42 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 return Ok(pinned);
             }
         }
+        let index = self.confirm_index(range).await?;
+        let pinned = self.store.backup(range).await?;
+        if pinned.position().at.index < index {
+            return Err(failed(ErrorKind::Failed, REPLACED));
+        }
+        Ok(pinned)
+    }
+
+    pub(super) async fn backup_all(self: &Arc<Self>) -> Result<Option<StoreBackup<S, R>>> {
+        if let Some(error) = self.failure() {
+            return Err(error);
+        }
+        if !self.is_all() {
+            return Ok(None);
+        }
+        let mut confirmed = Vec::new();
+        for range in 0..RANGE_COUNT.into() {
+            confirmed.push(match self.local.has(range) {
+                true => 0,
+                false => self.confirm_index(range).await?,
+            });
+        }
+        let pinned = self.store.backup_all().await?;
+        if pinned
+            .indexes()
+            .zip(confirmed)
+            .any(|(has, must)| has < must)
+        {
+            return Err(failed(ErrorKind::Failed, REPLACED));
+        }
+        // A node may have joined meanwhile.
+        Ok(self.is_all().then_some(pinned))
+    }
+
+    /// An index of the range that includes every acknowledged write, once it is applied here.
+    async fn confirm_index(self: &Arc<Self>, range: RangeId) -> Result<u64> {
         let level = ReadLevel::Strong { at_least: 0 };
         let read = |request| NodeInput::Read {
             request,
@@ -40,11 +80,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             let detail = format!("this copy could not be confirmed: {outcome:?}");
             return Err(failed(ErrorKind::Failed, detail));
         };
-        let pinned = self.store.backup(range).await?;
-        if pinned.position().at.index < index {
-            let detail = "the copy here is being replaced";
-            return Err(failed(ErrorKind::Failed, detail));
-        }
-        Ok(pinned)
+        Ok(index)
     }
 }

@@ -126,6 +126,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             drop(heard);
             // The lock is held, so that the transport learns maps in their order.
             self.transport.learn(map);
+            let libraries = map.libraries.values().cloned().collect();
+            let core = self.store.db().core();
+            core.archive_libraries(libraries, || self.time_of(META));
         }
         for shard in &self.shards {
             shard.lock().node.learn(map.clone());

@@ -53,7 +53,7 @@ use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::{Map, Proposal};
 use crate::ring::node::Packet;
 use crate::ring::range::Range;
-use crate::ring::store::{RangeBackup, RangeStore};
+use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use crate::{Error, Result, Runtime, Storage};
 
 use inner::Inner;
@@ -279,6 +279,15 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
     /// of storage.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         self.inner.backup(range).await
+    }
+
+    /// Pins the keys of all ranges at one moment, with every write that was acknowledged before this call. `None` unless
+    /// this node is the whole cluster: only then can a transaction span ranges.
+    ///
+    /// # Errors
+    /// As [`Self::backup`].
+    pub async fn backup_all(&self) -> Result<Option<StoreBackup<S, R>>> {
+        self.inner.backup_all().await
     }
 
     /// Numbers about the node.

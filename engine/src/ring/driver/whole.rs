@@ -71,6 +71,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 Err(reply) => replies[place] = Some(reply),
             }
         }
+        // Atomic on a lone node, so that no crash, backup or archive has only a part of it.
+        let is_all = self.is_all();
+        ops.iter_mut().for_each(|op| op.goes_on = is_all);
         self.run_ops(ops, how, &mut replies).await;
         let mut failed = replies.into_iter().flatten().filter(Reply::is_error);
         failed.next().unwrap_or(Reply::OK)

@@ -10,6 +10,7 @@ use crate::command::{Commands, is_alive};
 use crate::db::{Applied, KeyWalk, Pin, Range, RdbItems, RdbPart, Standing};
 use crate::record::ValueType;
 use crate::ring::ids::{LogId, RangeId};
+use crate::slot::RANGE_COUNT;
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// A position in a range's log, and when it was written.
@@ -40,6 +41,14 @@ pub struct RangeBackup<S: Storage, R: Runtime> {
     items: Box<RdbItems<S, R, Commands>>,
 }
 
+/// The keys of all ranges at one moment, pinned until this and every range that was read from it are dropped.
+pub struct StoreBackup<S: Storage, R: Runtime> {
+    store: RangeStore<S, R>,
+    pin: Pin<S, R, Commands>,
+    /// By range.
+    standings: Vec<Standing>,
+}
+
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Pins a range's keys as they are.
     ///
@@ -55,14 +64,57 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let standing = core.ranges.standing(range)?;
         let pin = Pin::unexpired(core);
         drop(applying);
-        let walk = KeyWalk::new(Arc::clone(core), pin, Range::prefix(&prefix.to_be_bytes()));
-        let items = RdbItems::new(walk, standing.applied.time_ms);
-        Ok(RangeBackup {
+        Ok(self.read_pinned(prefix, standing, pin))
+    }
+
+    /// Pins the keys of all ranges as they are, between two atomic batches.
+    ///
+    /// # Errors
+    /// `Invalid` if a range is not here.
+    pub async fn backup_all(&self) -> Result<StoreBackup<S, R>> {
+        let core = self.db().core();
+        core.await_counts().await?;
+        let _applying = core.begin_apply().await?;
+        let standings = (0..RANGE_COUNT).map(|range| core.ranges.standing(range.into()));
+        Ok(StoreBackup {
             store: self.clone(),
-            range,
-            standing,
-            items: Box::new(items),
+            pin: Pin::unexpired(core),
+            standings: standings.collect::<Result<_>>()?,
         })
+    }
+
+    fn read_pinned(
+        &self,
+        range: u16,
+        standing: Standing,
+        pin: Pin<S, R, Commands>,
+    ) -> RangeBackup<S, R> {
+        let core = Arc::clone(self.db().core());
+        let walk = KeyWalk::new(core, pin, Range::prefix(&range.to_be_bytes()));
+        RangeBackup {
+            store: self.clone(),
+            range: range.into(),
+            items: Box::new(RdbItems::new(walk, standing.applied.time_ms)),
+            standing,
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> StoreBackup<S, R> {
+    /// One of its ranges, to be read from the first key.
+    ///
+    /// # Errors
+    /// `Invalid` if the range has no keys.
+    pub fn range(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
+        let standing = self.standings.get(range as usize);
+        let standing = *standing.ok_or_else(|| refused("it has no keys"))?;
+        let pin = self.pin.clone();
+        Ok(self.store.read_pinned(range as u16, standing, pin))
+    }
+
+    /// The index of the last entry of each range that it contains, by range.
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = u64> {
+        self.standings.iter().map(|standing| standing.applied.index)
     }
 }
 

@@ -52,7 +52,7 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 pub use alone::{LocalEntry, LocalReplies};
 pub(super) use anew::anew_at;
-pub use backup::{BackedUp, Position, RangeBackup};
+pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
 pub use due::SweepCursor;
 pub use lost::LOST_WRITES;
 pub use members::Named;

@@ -23,8 +23,8 @@ const CHECKSUM_BYTES: u64 = 8;
 pub struct Target {
     folder: PathBuf,
     list: Mutex<File>,
-    /// Files that an earlier attempt has completed.
-    earlier: BTreeMap<u32, RangeFile>,
+    /// Files that are complete, of this attempt or an earlier one.
+    earlier: Mutex<BTreeMap<u32, RangeFile>>,
 }
 
 impl Target {
@@ -69,7 +69,7 @@ impl Target {
         Ok(Self {
             folder: folder.to_owned(),
             list: Mutex::new(list),
-            earlier,
+            earlier: Mutex::new(earlier),
         })
     }
 
@@ -79,8 +79,8 @@ impl Target {
     }
 
     /// A file that an earlier attempt has completed.
-    pub fn earlier(&self, range: u32) -> Option<&RangeFile> {
-        self.earlier.get(&range)
+    pub fn earlier(&self, range: u32) -> Option<RangeFile> {
+        self.earlier.lock().get(&range).cloned()
     }
 
     /// Records a file that is complete and synced.
@@ -88,6 +88,7 @@ impl Target {
         // A line of its own, which a reader sees whole or not at all.
         let mut line = serde_json::to_vec(file).unwrap_or_default();
         line.push(b'\n');
+        self.earlier.lock().insert(file.range, file.clone());
         let written = self.list.lock().write_all(&line);
         written.map_err(|error| cannot_write(&self.folder, &error))
     }
@@ -201,12 +202,12 @@ mod tests {
         let list = fs::read(&path).unwrap();
         fs::write(&path, &list[..list.len() - 5]).unwrap();
         let target = Target::open(&folder).unwrap();
-        assert_eq!(target.earlier(3), Some(&file(3)));
+        assert_eq!(target.earlier(3), Some(file(3)));
         assert_eq!(target.earlier(4), None);
         target.note(&file(4)).unwrap();
         drop(target);
         let target = Target::open(&folder).unwrap();
-        assert_eq!(target.earlier(4), Some(&file(4)));
+        assert_eq!(target.earlier(4), Some(file(4)));
 
         assert!(!folder.join(NAME).exists());
         let stray = folder.join(RANGES).join("9-9.rdb.draft");

@@ -68,10 +68,31 @@ fn refused(reply: &Reply) -> Trouble {
     })
 }
 
-/// Has a node pin a range.
-pub fn open(client: &mut Client, range: u32) -> Result<Head, Trouble> {
+/// Which state of a range is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum State {
+    /// The one that it has when it is opened.
+    Newest,
+    /// The one that [`pin_all`] has pinned on this connection.
+    Pinned,
+}
+
+/// Has a lone node pin all ranges at one moment. False if it has peers, or is of a version that cannot.
+pub fn pin_all(client: &mut Client) -> Result<bool, Trouble> {
+    let reply = client.ask(&["RING", "BACKUP", "PIN"]);
+    match reply.map_err(|error| silent(&error))? {
+        Reply::Int(pinned) => Ok(pinned == 1),
+        reply if reply == Reply::SYNTAX => Ok(false),
+        reply => Err(refused(&reply)),
+    }
+}
+
+/// Begins to read a range.
+pub fn open(client: &mut Client, range: u32, state: State) -> Result<Head, Trouble> {
     let range = range.to_string();
-    let reply = client.ask(&["RING", "BACKUP", "OPEN", &range]);
+    let mut request = vec!["RING", "BACKUP", "OPEN", &range];
+    request.extend((state == State::Pinned).then_some("PINNED"));
+    let reply = client.ask(&request);
     let reply = reply.map_err(|error| silent(&error))?;
     let head = match &reply {
         Reply::Bulk(text) => serde_json::from_slice(text).ok(),

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use trilith::archive::aof::{Chain, Covered};
 use trilith::restore::{
-    Depth, Gathered, Log, Options, Report, Sink, Standing, Survey, covered_by_all,
+    Depth, Gathered, Libraries, Log, Options, Report, Sink, Standing, Survey, covered_by_all,
 };
 use trilith::{Error, Runtime};
 
@@ -80,8 +80,8 @@ pub struct Plan {
     archives: Vec<Archive>,
     gathered: Gathered,
     wanted: Wanted,
-    /// What is not certain, or not there.
-    remarks: Vec<String>,
+    /// What is not certain, or not there; and what was restored besides keys.
+    pub remarks: Vec<String>,
 }
 
 impl Plan {
@@ -135,6 +135,29 @@ impl Plan {
             wanted,
             remarks,
         })
+    }
+
+    /// The libraries of functions; `None` if nothing records them. For an earlier moment they come from the archive
+    /// that comes closest to it, and otherwise from the newest `cluster.json`.
+    ///
+    /// # Errors
+    /// Those of the files.
+    pub async fn libraries(&self) -> Result<Option<Libraries>, Problem> {
+        let maps = self.archives.iter().flat_map(|archive| &archive.origin.map);
+        let newest = maps.max_by_key(|map| map.version).map(Libraries::of_map);
+        if self.wanted.to.is_none() && newest.is_some() {
+            return Ok(newest);
+        }
+        let mut recorded = Vec::new();
+        for archive in &self.archives {
+            if let Some((chain, _)) = &archive.told {
+                let read = archive.log.libraries(&archive.survey, chain).await;
+                recorded.push(read.map_err(|error| failed(&archive.source, &error))?);
+            }
+        }
+        recorded.retain(|(libraries, _)| libraries.is_recorded());
+        let closest = recorded.into_iter().max_by_key(|&(_, second)| second);
+        Ok(closest.map(|(libraries, _)| libraries).or(newest))
     }
 
     /// Loads everything into a sink that is empty.

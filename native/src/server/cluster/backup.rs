@@ -3,6 +3,8 @@
 //! What is being read stays pinned in the store, so it must not be forgotten: it ends with its connection, and when
 //! nothing of it was asked for during a minute. All backups of a node share the rate at which the map lets replicas be
 //! copied.
+//!
+//! On a lone node transactions span ranges, so PIN holds all of them at one moment, and OPEN with PINNED reads from that.
 
 use std::fmt;
 use std::sync::Arc;
@@ -15,7 +17,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until};
 use trilith::command::Reply;
 use trilith::ring::RangeId;
-use trilith::ring::store::{Position, RangeBackup};
+use trilith::ring::store::{Position, RangeBackup, StoreBackup};
 use trilith::{Error, ErrorKind, Result};
 
 use super::operate::{range, refused};
@@ -66,7 +68,7 @@ impl Backups {
     /// One that is read from now on.
     pub fn open(
         &self,
-        permit: OwnedSemaphorePermit,
+        permit: impl Into<Arc<OwnedSemaphorePermit>>,
         range: RangeId,
         backup: RangeBackup<FileStorage, NativeRuntime>,
     ) -> OpenBackup {
@@ -76,8 +78,48 @@ impl Backups {
             next: Arc::clone(&self.next),
             idle: self.idle,
             until: Instant::now() + self.idle,
-            _permit: permit,
+            _permit: permit.into(),
         }
+    }
+
+    /// All ranges, held for one connection from now on.
+    pub fn hold(
+        &self,
+        permit: OwnedSemaphorePermit,
+        backup: StoreBackup<FileStorage, NativeRuntime>,
+    ) -> PinnedRanges {
+        PinnedRanges {
+            backup,
+            backups: self.clone(),
+            until: Instant::now() + self.idle,
+            permit: Arc::new(permit),
+        }
+    }
+}
+
+/// All ranges at one moment, of which a connection reads one after another.
+pub struct PinnedRanges {
+    backup: StoreBackup<FileStorage, NativeRuntime>,
+    backups: Backups,
+    until: Instant,
+    permit: Arc<OwnedSemaphorePermit>,
+}
+
+impl fmt::Debug for PinnedRanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PinnedRanges").finish_non_exhaustive()
+    }
+}
+
+impl PinnedRanges {
+    /// Ready when the client has been idle for too long.
+    pub async fn lapsed(&self) {
+        sleep_until(self.until).await;
+    }
+
+    fn open(&self, range: RangeId) -> Result<OpenBackup> {
+        let backup = self.backup.range(range)?;
+        Ok(self.backups.open(Arc::clone(&self.permit), range, backup))
     }
 }
 
@@ -88,7 +130,7 @@ pub struct OpenBackup {
     next: Arc<Mutex<Instant>>,
     idle: Duration,
     until: Instant,
-    _permit: OwnedSemaphorePermit,
+    _permit: Arc<OwnedSemaphorePermit>,
 }
 
 impl fmt::Debug for OpenBackup {
@@ -207,104 +249,94 @@ pub async fn answer(
     cluster_session: &mut ClusterSession,
     cluster: &impl Cluster,
 ) -> Reply {
-    match words {
-        [word, name] if word.eq_ignore_ascii_case(b"open") => {
-            cluster_session.backup = None;
-            let range = match range(name) {
-                Ok(range) => range,
-                Err(reply) => return reply,
-            };
-            match cluster.backup(range).await {
-                Ok(open) => cluster_session.backup.insert(open).head(),
-                Err(error) => refused(format!(
-                    "range {range} cannot be read here ({error}): ask another node that has a copy, RING RANGES says which"
-                )),
-            }
+    let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
+    let reply = match words {
+        [word] if is(word, "pin") => pin(cluster_session, cluster).await,
+        [word, name] if is(word, "open") => open(name, cluster_session, cluster).await,
+        [word, name, from] if is(word, "open") && is(from, "pinned") => {
+            open_pinned(name, cluster_session)
         }
-        [word] if word.eq_ignore_ascii_case(b"next") || word.eq_ignore_ascii_case(b"rdb") => {
-            let view = cluster.view();
-            let moving = view.map.as_ref().map(|map| map.moving);
-            let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
-            let Some(open) = &mut cluster_session.backup else {
-                return refused(
-                    "this connection reads no range: begin with RING BACKUP OPEN range, and ask for more within a minute",
-                );
-            };
-            let part = open.part(word.eq_ignore_ascii_case(b"rdb"), rate).await;
-            match part {
-                Ok((reply, false)) => reply,
-                Ok((reply, true)) => {
-                    cluster_session.backup = None;
-                    reply
-                }
-                Err(error) => {
-                    cluster_session.backup = None;
-                    refused(format!("the range cannot be read on: {error}"))
-                }
-            }
+        [word] if is(word, "next") || is(word, "rdb") => {
+            next_part(is(word, "rdb"), cluster_session, cluster).await
         }
-        [word] if word.eq_ignore_ascii_case(b"close") => {
+        [word] if is(word, "close") => {
             cluster_session.backup = None;
             Reply::OK
         }
         _ => Reply::SYNTAX,
+    };
+    if let Some(pinned) = &mut cluster_session.pinned {
+        pinned.until = Instant::now() + pinned.backups.idle;
+    }
+    reply
+}
+
+/// Answers 1 if all ranges are pinned, and 0 if the cluster has other members.
+async fn pin(cluster_session: &mut ClusterSession, cluster: &impl Cluster) -> Reply {
+    (cluster_session.backup, cluster_session.pinned) = (None, None);
+    match cluster.backup_all().await {
+        Ok(pinned) => {
+            cluster_session.pinned = pinned;
+            Reply::Int(cluster_session.pinned.is_some().into())
+        }
+        Err(error) => refused(format!("the ranges cannot be pinned ({error}): try again")),
+    }
+}
+
+async fn open(name: &Bytes, cluster_session: &mut ClusterSession, cluster: &impl Cluster) -> Reply {
+    cluster_session.backup = None;
+    let range = match range(name) {
+        Ok(range) => range,
+        Err(reply) => return reply,
+    };
+    match cluster.backup(range).await {
+        Ok(open) => cluster_session.backup.insert(open).head(),
+        Err(error) => refused(format!(
+            "range {range} cannot be read here ({error}): ask another node that has a copy, RING RANGES says which"
+        )),
+    }
+}
+
+fn open_pinned(name: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
+    cluster_session.backup = None;
+    let Some(pinned) = &cluster_session.pinned else {
+        return refused(
+            "this connection has pinned nothing: begin with RING BACKUP PIN, and ask for more within a minute",
+        );
+    };
+    match range(name).map(|range| pinned.open(range)) {
+        Ok(Ok(open)) => cluster_session.backup.insert(open).head(),
+        Ok(Err(error)) => refused(error.to_string()),
+        Err(reply) => reply,
+    }
+}
+
+async fn next_part(
+    as_rdb: bool,
+    cluster_session: &mut ClusterSession,
+    cluster: &impl Cluster,
+) -> Reply {
+    let view = cluster.view();
+    let moving = view.map.as_ref().map(|map| map.moving);
+    let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
+    let Some(open) = &mut cluster_session.backup else {
+        return refused(
+            "this connection reads no range: begin with RING BACKUP OPEN range, and ask for more within a minute",
+        );
+    };
+    let part = open.part(as_rdb, rate).await;
+    match part {
+        Ok((reply, false)) => reply,
+        Ok((reply, true)) => {
+            cluster_session.backup = None;
+            reply
+        }
+        Err(error) => {
+            cluster_session.backup = None;
+            refused(format!("the range cannot be read on: {error}"))
+        }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use trilith::restore::Solitude;
-    use trilith::ring::Quorum;
-    use trilith::ring::driver::{Driver, DriverOptions, Start};
-
-    use super::super::testing::{Puppet, interleaved};
-    use super::*;
-
-    #[tokio::test]
-    async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
-        let root = tempfile::tempdir().unwrap();
-        let storage = FileStorage::new(root.path().join("data"));
-        let quorum = Quorum::new(3, 2, 2).unwrap();
-        let options = DriverOptions::new("127.0.0.1:6379", Start::Found { quorum });
-        let driver = Driver::open(storage, NativeRuntime::new(), Solitude, options);
-        let driver = driver.await.unwrap();
-        driver.catch_up().await;
-        let backups = Backups {
-            idle: Duration::from_millis(10),
-            ..Backups::default()
-        };
-        let mut stances = Vec::new();
-        for range in 0..OPEN_MOST as u32 {
-            let permit = backups.permit().unwrap();
-            let backup = driver.backup(range).await.unwrap();
-            stances.push(ClusterSession {
-                backup: Some(backups.open(permit, range, backup)),
-                ..ClusterSession::default()
-            });
-        }
-        let refused = backups.permit().unwrap_err();
-        assert!(
-            refused.to_string().contains("16 are being read"),
-            "{refused}"
-        );
-        stances[0].lapse().await;
-        assert!(stances[0].backup.is_none());
-        assert!(backups.permit().is_ok());
-        driver.close().await.unwrap();
-    }
-
-    #[tokio::test]
-    async fn what_is_asked_wrongly_is_refused_with_what_to_do() {
-        let puppet = Puppet::new(interleaved());
-        let next = puppet.refused("RING BACKUP NEXT").await;
-        assert!(next.contains("RING BACKUP OPEN range"), "{next}");
-        let elsewhere = puppet.refused("RING BACKUP OPEN 1").await;
-        assert!(elsewhere.contains("ask another node"), "{elsewhere}");
-        let wrong = puppet.refused("RING BACKUP OPEN 256").await;
-        assert!(wrong.contains("a range is a number"), "{wrong}");
-        for line in ["RING BACKUP OPEN", "RING BACKUP NEXT 1", "RING BACKUP all"] {
-            assert_eq!(puppet.ask(line).await, Reply::SYNTAX, "{line}");
-        }
-        assert_eq!(puppet.ask("RING BACKUP CLOSE").await, Reply::OK);
-    }
-}
+mod tests;

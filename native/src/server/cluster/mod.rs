@@ -31,7 +31,7 @@ use trilith::{Error, ErrorKind, Result};
 use crate::bus::{Backlog, Published};
 
 pub use answer::answer;
-pub use backup::{Backups, OpenBackup};
+pub use backup::{Backups, OpenBackup, PinnedRanges};
 pub use figures::Figures;
 pub use reached::Reached;
 pub use redirect::redirect;
@@ -117,6 +117,12 @@ pub trait Cluster: Clone + Send + Sync + 'static {
     /// # Errors
     /// There is no such replica here, it is not known to be up to date, or too many are being read.
     fn backup(&self, range: RangeId) -> impl Future<Output = Result<OpenBackup>> + Send;
+
+    /// Pins all ranges at one moment, for a backup. `None` unless this node is the whole cluster.
+    ///
+    /// # Errors
+    /// As [`Self::backup`].
+    fn backup_all(&self) -> impl Future<Output = Result<Option<PinnedRanges>>> + Send;
 }
 
 /// What keeps a node from taking writes.
@@ -187,6 +193,8 @@ pub struct ClusterSession {
     stored_by: Option<u8>,
     /// The range that it reads for a backup.
     backup: Option<OpenBackup>,
+    /// The ranges that it has pinned for one.
+    pinned: Option<PinnedRanges>,
 }
 
 impl ClusterSession {
@@ -206,11 +214,12 @@ impl ClusterSession {
 
     /// Ends a backup that was begun and that no client goes on with; never ready while there is none.
     pub async fn lapse(&mut self) {
-        match &self.backup {
-            Some(open) => open.lapsed().await,
-            None => std::future::pending().await,
+        match (&self.pinned, &self.backup) {
+            (Some(pinned), _) => pinned.lapsed().await,
+            (None, Some(open)) => open.lapsed().await,
+            (None, None) => std::future::pending().await,
         }
-        self.backup = None;
+        (self.backup, self.pinned) = (None, None);
     }
 }
 
@@ -265,6 +274,10 @@ impl Cluster for Infallible {
     }
 
     async fn backup(&self, _: RangeId) -> Result<OpenBackup> {
+        match *self {}
+    }
+
+    async fn backup_all(&self) -> Result<Option<PinnedRanges>> {
         match *self {}
     }
 }

@@ -250,6 +250,10 @@ impl Cluster for Strings {
         let what = "a puppet holds nothing";
         Err(Error::new(ErrorKind::Invalid, "backing a range up", what))
     }
+
+    async fn backup_all(&self) -> trilith::Result<Option<super::PinnedRanges>> {
+        Ok(None)
+    }
 }
 
 impl Backend for Puppet {

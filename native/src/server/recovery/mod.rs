@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use trilith::archive::aof::names;
 use trilith::archive::{ArchiveOptions, DUMP};
-use trilith::restore::{self, Progress, Recovery, Report};
+use trilith::restore::{self, Libraries, Progress, Recovery, Report};
 use trilith::ring::driver::{DriverOptions, Opened};
-use trilith::ring::meta::{LibraryChange, Map, Proposal, UserChange};
+use trilith::ring::meta::{Map, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
@@ -233,8 +233,8 @@ impl Lost<'_> {
         tracing::warn!(error = %self.error, "the store is recovered from its archive");
         let exchange = Exchange::begin(&self.config.data).map_err(of_begin)?;
         let recovery = self.look().await?;
-        let kept = last_map::read(&self.config.data).map_or_else(Vec::new, users_and_libraries);
-        let loaded = load(&recovery, &exchange.draft(), founding, kept).await;
+        let map = last_map::read(&self.config.data);
+        let loaded = load(&recovery, &exchange.draft(), founding, map.as_ref()).await;
         let (loaded, keys) = loaded.map_err(|error| self.hopeless(&error))?;
         let aside = aside_in(&self.config.data);
         let report = report::text(&report::Recovered {
@@ -250,44 +250,45 @@ impl Lost<'_> {
     }
 }
 
-/// What gives a new map the users and the libraries of functions of an old one.
-fn users_and_libraries(map: Map) -> Vec<Proposal> {
-    let user = |(name, rules)| UserChange {
-        name,
+/// The proposal that gives a new map the users of an old one.
+fn users_of(map: &Map) -> Proposal {
+    let users = map.users.iter().map(|(name, rules)| UserChange {
+        name: name.clone(),
         before: None,
-        after: Some(rules),
-    };
-    let library = |(name, code)| LibraryChange {
-        name,
-        before: None,
-        after: Some(code),
-    };
-    vec![
-        Proposal::Users(map.users.into_iter().map(user).collect()),
-        Proposal::Libraries(map.libraries.into_iter().map(library).collect()),
-    ]
+        after: Some(rules.clone()),
+    });
+    Proposal::Users(users.collect())
 }
 
-/// Loads an archive, and what is `kept` of the map, into a new store; tells how many keys that holds then.
+/// Loads an archive into a new store, with the users and libraries of the last `map`; without one, with the archive's
+/// libraries. Also returns how many keys the store then has.
 async fn load(
     recovery: &Recovery<Folder>,
     draft: &Path,
     founding: &DriverOptions,
-    kept: Vec<Proposal>,
+    map: Option<&Map>,
 ) -> trilith::Result<(Report, u64)> {
     let founding = DriverOptions {
         store: to_be_loaded(founding.store.clone()),
         ..founding.clone()
     };
     let mut node = node::open(draft, founding).await?;
-    for proposal in kept {
-        node.propose(proposal).await?;
+    if let Some(map) = map {
+        node.propose(users_of(map)).await?;
     }
     let options = restore::Options {
         now_ms: NativeRuntime::new().wall_ms(),
         ..restore::Options::default()
     };
-    let loaded = recovery.load(options, &mut node, teller("loaded")).await;
+    let loading = async {
+        let mut report = recovery.load(options, &mut node, teller("loaded")).await?;
+        if let Some(map) = map {
+            report.libraries = Libraries::of_map(map);
+        }
+        node.propose(report.libraries.proposal()).await?;
+        Ok(report)
+    };
+    let loaded: trilith::Result<Report> = loading.await;
     let keys = node.store().dbsize();
     let closed = node.close().await;
     let loaded = loaded?;

@@ -59,6 +59,12 @@ pub(super) fn text(of: &Recovered<'_>) -> String {
     for (what, count) in of.loaded.skipped() {
         line("left out", &format!("{what}, {count} times"));
     }
+    if !of.loaded.libraries.is_recorded() {
+        line(
+            "left out",
+            "libraries of functions, which neither cluster.json nor this archive records",
+        );
+    }
     line(
         "lost",
         match of.recovery.is_whole() {

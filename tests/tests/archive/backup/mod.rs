@@ -5,6 +5,7 @@ mod damage;
 mod incremental;
 mod killed;
 mod load;
+mod moment;
 mod settings;
 mod whole;
 

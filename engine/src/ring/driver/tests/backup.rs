@@ -72,3 +72,22 @@ fn a_node_without_a_copy_says_so() {
     let without = without.expect("three of four hold it");
     assert_eq!(refusal(&cluster, without, range), Some(ErrorKind::Invalid));
 }
+
+#[test]
+fn only_a_lone_node_pins_all_ranges_at_one_moment() {
+    let cluster = Cluster::founded(BALANCED, 3);
+    assert_eq!(cluster.ask(0, "SET apple 1"), Reply::OK);
+    let pinned = cluster.runtime.block_on(cluster.node(0).backup_all());
+    let pinned = pinned.unwrap().unwrap();
+    assert_eq!(cluster.ask(0, "RENAME apple banana"), Reply::OK);
+    for (key, count) in [("banana", 0), ("apple", 1)] {
+        let mut range = pinned.range(range_of_key(key)).unwrap();
+        let part = cluster.runtime.block_on(range.next(100)).unwrap();
+        assert_eq!(part.len(), count, "{key}");
+    }
+    assert!(pinned.range(META).is_err());
+
+    let cluster = Cluster::of(2, BALANCED);
+    let pinned = cluster.runtime.block_on(cluster.node(0).backup_all());
+    assert!(pinned.unwrap().is_none());
+}

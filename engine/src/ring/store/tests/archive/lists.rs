@@ -20,7 +20,7 @@ fn line(nth: usize, database: u8, line: &str) -> Command {
 struct Expected([Volatile; 3]);
 
 #[derive(Default)]
-struct Recovered(Volatile);
+pub(super) struct Recovered(pub Volatile);
 
 impl Sink for Recovered {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {

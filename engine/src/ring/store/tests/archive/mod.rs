@@ -2,6 +2,7 @@
 //!
 //! What it says is found out without the store, from its files alone, by carrying out on a map what stands in them.
 
+mod atomic;
 mod crash;
 mod files;
 mod lists;
