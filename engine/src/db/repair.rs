@@ -173,16 +173,23 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             .await;
     }
 
-    /// Repeats `attempt` until it succeeds or the store stops.
+    /// Repeats `attempt` until it succeeds or the store stops. Submitters of entries that were taken back do not wait
+    /// that long: the program may be waiting for them before it makes room, or closes the store.
     async fn keep_trying<T, F>(&self, attempt: impl Fn() -> F) -> Result<T>
     where
         F: Future<Output = Result<T>>,
     {
+        let mut attempts = 0;
         loop {
-            match attempt().await {
-                Err(_) if !self.work.stopping.load(SeqCst) => self.nap(PROBE_EVERY).await,
+            let error = match attempt().await {
+                Err(error) if !self.work.stopping.load(SeqCst) => error,
                 done => return done,
+            };
+            attempts += 1;
+            if attempts == ATTEMPTS {
+                self.tell_taken_back(&error.into_kind(ErrorKind::Unknown));
             }
+            self.nap(PROBE_EVERY).await;
         }
     }
 
@@ -200,7 +207,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     /// After a rotation that failed: cuts the previous segment back to what was durable and syncs it, unless it was
     /// synced whole. Returns the position at which it ends.
-    async fn cut_previous_segment(&self) -> Result<u64> {
+    async fn cut_previous_segment(&self, cause: &Error) -> Result<u64> {
         let (segment, start, cut_at) = {
             let commit = self.log.commit.lock();
             let Some(previous) = &commit.previous else {
@@ -215,6 +222,8 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
                 Err(error) if error.kind() == ErrorKind::Missing => Ok(()),
                 resumed => {
                     let writer = resumed?;
+                    // The entries are gone, and the sync may have to wait for room.
+                    self.tell_taken_back(cause);
                     let synced = writer.settle(cut_at, Durability::Synced);
                     synced.await
                 }
@@ -244,7 +253,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     async fn cut_back(&self, error: &Error) -> Result<()> {
         let has_rotation_failed = self.log.commit.lock().log.is_held();
         if has_rotation_failed {
-            let end = self.cut_previous_segment().await?;
+            let end = self.cut_previous_segment(error).await?;
             self.tell_taken_back(error);
             self.restart_segment(end).await?;
         } else {

@@ -305,6 +305,20 @@ fn a_log_that_finds_no_room_takes_deletes_without_a_flush() {
 }
 
 #[test]
+fn a_write_is_answered_while_the_log_cannot_be_cut() {
+    let runtime = TestRuntime::new(6);
+    let storage = storage();
+    runtime.block_on(async {
+        let db = open(&storage, &runtime).await.unwrap();
+        let needs_room = When::kind(OpKind::SettleWritten).or_kind(OpKind::Resume);
+        storage.set_plan(Plan::new().always(needs_room, Fault::Full));
+        let error = db.put(b"key", b"1").await.unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Unknown);
+        db.close().await.unwrap();
+    });
+}
+
+#[test]
 fn a_store_without_a_reserve_takes_no_room_for_one() {
     let runtime = TestRuntime::new(3);
     runtime.block_on(async {
