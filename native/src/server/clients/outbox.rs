@@ -132,6 +132,8 @@ pub struct Outbox {
     is_waiting: AtomicBool,
     is_cut: AtomicBool,
     woken: Notify,
+    /// Separate from `woken`, so that waiting for the end does not consume the wake-up for a message.
+    ended: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -198,6 +200,7 @@ impl Outbox {
         self.is_cut.store(true, SeqCst);
         *self.waiting.lock() = Waiting::default();
         self.woken.notify_one();
+        self.ended.notify_waiters();
     }
 
     /// Ends the connection because it has missed messages.
@@ -218,15 +221,32 @@ impl Outbox {
 
     /// Ready when it is to end.
     pub async fn ended(&self) {
-        while !self.is_cut.load(SeqCst) {
-            self.woken().await;
+        // Created first, so that it sees a cut after the check.
+        let ended = self.ended.notified();
+        if !self.is_cut.load(SeqCst) {
+            ended.await;
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
     use super::*;
+
+    #[test]
+    fn a_message_that_arrives_during_a_blocked_write_wakes_the_connection_afterwards() {
+        let (outbox, context) = (Outbox::default(), &mut Context::from_waker(Waker::noop()));
+        let mut ended = pin!(outbox.ended());
+        assert!(ended.as_mut().poll(context).is_pending());
+        outbox.post(Push::Invalidate(None), usize::MAX);
+        assert!(ended.as_mut().poll(context).is_pending());
+        assert!(pin!(outbox.woken()).poll(context).is_ready());
+        outbox.cut();
+        assert!(ended.poll(context).is_ready());
+    }
 
     #[test]
     fn a_client_that_does_not_read_is_cut_off_and_nothing_is_kept() {
