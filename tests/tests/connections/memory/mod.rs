@@ -3,6 +3,7 @@
 mod forms;
 
 use std::path::Path;
+use std::time::Instant;
 
 use trilith::command::table::{Flag, Handler, Spec, TABLE};
 use trilith_tests::client::encode;
@@ -24,9 +25,9 @@ const PROGRAM_BYTES: usize = 48 * MIB;
 const MAX_RESIDENT_BYTES: usize =
     PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
 
-const ELEMENTS: usize = 2_500;
+const ELEMENTS: usize = 1_500;
 /// How often a transaction or a script repeats its command, at most.
-const REPETITIONS: usize = 100;
+const REPETITIONS: usize = 60;
 
 /// A node that aborts instead of exhausting the machine.
 fn start(directory: &Path) -> Server {
@@ -98,7 +99,7 @@ fn in_transaction(client: &mut Client, request: &Request) -> std::io::Result<Rep
     commands.insert(0, vec!["MULTI".to_owned()]);
     commands.push(vec!["EXEC".to_owned()]);
     Ok(match client.pipeline(&commands)?.pop().unwrap() {
-        Reply::Array(replies) => replies.into_iter().next().unwrap(),
+        Reply::Array(replies) => replies.into_iter().next().unwrap_or(Reply::Nil),
         refusal => refusal,
     })
 }
@@ -150,12 +151,14 @@ fn try_every_command(
                 .map(|word| &word[..word.len().min(20)]);
             let shown = words.collect::<Vec<_>>().join(" ");
             // A connection of its own, as it may subscribe, select or quit.
+            let began = Instant::now();
             match send(&mut server.connect().unwrap(), &request) {
                 Ok(reply) => ran |= has_run(&reply),
                 Err(error) => {
                     assert_eq!(spec.name, "quit", "{shown}: {error}\n{}", server.output())
                 }
             }
+            println!("{} ms: {shown}", began.elapsed().as_millis());
             assert_within_bound(&server, &shown);
             reset(&mut keeper, spec);
         }

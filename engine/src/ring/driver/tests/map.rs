@@ -18,7 +18,7 @@ fn map_of(cluster: &Cluster, place: usize) -> Map {
 }
 
 /// Starts a node again on the disk that it had.
-fn boot_again(cluster: &mut Cluster, place: usize) {
+pub(super) fn boot_again(cluster: &mut Cluster, place: usize) {
     let machine = &mut cluster.machines[place];
     machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
     cluster.boot(place, Start::Join { contacts: vec![] });

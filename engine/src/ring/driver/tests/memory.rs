@@ -1,5 +1,6 @@
 //! Entries that are larger than a node's memory budget, and the quota that keeps them rare.
 
+use super::map::boot_again;
 use super::*;
 use crate::command::Transaction;
 
@@ -36,17 +37,16 @@ fn an_entry_beyond_the_memory_budget_is_applied_and_replayed() {
     cluster.pass(2_000);
     assert_all(&cluster, "b");
 
-    cluster.memory_bytes = 64 << 20;
-    for value in [None, Some("c")] {
-        if let Some(value) = value {
-            set_all(&cluster, value);
-            cluster.pass(2_000);
-            cluster.memory_bytes = 1 << 20;
-        }
+    let restart_with = |cluster: &mut Cluster, memory_bytes| {
+        cluster.memory_bytes = memory_bytes;
         cluster.kill(0);
-        cluster.boot(0, Start::Join { contacts: vec![] });
-        assert_all(&cluster, value.unwrap_or("b"));
-    }
+        boot_again(cluster, 0);
+    };
+    restart_with(&mut cluster, 64 << 20);
+    assert_all(&cluster, "b");
+    set_all(&cluster, "c");
+    restart_with(&mut cluster, 1 << 20);
+    assert_all(&cluster, "c");
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn the_smallest_member_sets_the_quota_of_writes() {
     let mut cluster = Cluster::of(3, BALANCED);
     cluster.memory_bytes = 128 << 20;
     cluster.kill(0);
-    cluster.boot(0, Start::Join { contacts: vec![] });
+    boot_again(&mut cluster, 0);
     cluster.await_that("all ranges are in place", |cluster| cluster.are_in_place(3));
     let Reply::Error(refusal) = cluster.ask(0, "SETRANGE large 40000000 x") else {
         panic!("accepted");
