@@ -38,12 +38,13 @@ fn await_writable(source: &mut Client) -> io::Result<()> {
 }
 
 fn assert_equal(source: &mut Client, server: &Server) -> io::Result<()> {
-    assert_same(
-        &contents(&mut server.connect()?)?,
-        &contents(source)?,
-        "the takeover",
-    );
+    assert_eq!(contents(&mut server.connect()?)?, contents(source)?);
     Ok(())
+}
+
+fn save(source: &mut Client) -> io::Result<()> {
+    await_info(source, "rdb_bgsave_in_progress", "0")?;
+    send(source, "SAVE")
 }
 
 #[test]
@@ -164,7 +165,8 @@ fn resume_after_failover(is_lost: bool) -> io::Result<()> {
         &["--repl-ping-replica-period", "3600"],
         |moving, server, source| {
             let follower = moving.follow("following")?;
-            send(source, "SET a 2; WAIT 1 60000; SAVE")?;
+            send(source, "SET a 2; WAIT 1 60000")?;
+            save(source)?;
             let state = moving.root.path().join("state/state.json");
             let read = || -> io::Result<serde_json::Value> {
                 Ok(serde_json::from_slice(&fs::read(&state)?)?)
@@ -223,7 +225,7 @@ fn a_skipped_key_is_not_a_success() -> io::Result<()> {
         assert_eq!(allowed.status.code(), Some(3));
         assert!(!is_writable(source)?);
 
-        send(source, "SAVE")?;
+        save(source)?;
         let (rdb, at) = (
             moving.root.path().join("dump.rdb"),
             server.address().to_string(),
