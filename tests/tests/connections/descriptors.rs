@@ -69,6 +69,8 @@ fn a_store_with_more_tables_than_descriptors_serves_a_crowd_and_restarts() {
     let (data, options) = (directory.path().join("store"), options("48:48"));
     let server = options.start(&data).unwrap();
     let mut client = server.connect().unwrap();
+    // Accepted before the crowd.
+    assert_eq!(say(&mut client, "PING"), "PONG");
     let connect = |address| (0..40).map(move |_| TcpStream::connect(address).unwrap());
     let mut crowd: Vec<_> = connect(server.address()).collect();
     crowd.extend(connect(server.http_address()));

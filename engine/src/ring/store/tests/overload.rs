@@ -10,12 +10,14 @@ use crate::{MaybeSend, Runtime, Work};
 
 type Store = RangeStore<FaultyStorage, TestRuntime>;
 
+/// Entries of each range in [`Process::write_base`].
+const BASE_ENTRIES: u64 = 40;
+
 /// The result of a task, once it has one.
 type Spawned = Arc<Mutex<Option<Result<()>>>>;
 
 impl Process {
-    /// Starts a task, and gives it more time than requests to destroy ranges gather.
-    fn start_task<F>(&self, task: impl FnOnce(Store) -> F) -> Spawned
+    fn spawn_task<F>(&self, task: impl FnOnce(Store) -> F) -> Spawned
     where
         F: Future<Output = Result<()>> + MaybeSend + 'static,
     {
@@ -25,8 +27,29 @@ impl Process {
             let done = task.await;
             *result.lock() = Some(done);
         });
+        spawned
+    }
+
+    /// Starts a task, and gives it more time than requests to destroy ranges gather.
+    fn start_task<F>(&self, task: impl FnOnce(Store) -> F) -> Spawned
+    where
+        F: Future<Output = Result<()>> + MaybeSend + 'static,
+    {
+        let spawned = self.spawn_task(task);
         self.runtime.advance(Duration::from_secs(3));
         spawned
+    }
+
+    /// Fills two ranges with so much that small tables of level 0 between them are merged with each other first.
+    fn write_base(&self, ranges: [RangeId; 2]) {
+        let mut random = Random::new(1);
+        for index in 1..=BASE_ENTRIES {
+            let noise: Vec<u8> = (0..3_000).map(|_| random.next() as u8).collect();
+            for range in ranges {
+                self.commit(range, &[put(range, 1, index, &noise)]);
+            }
+        }
+        self.do_(self.store.db().compact()).unwrap();
     }
 
     /// Starts to install the state of [`source`] as range 8.
@@ -81,13 +104,7 @@ fn level_0_is_not_merged_across_a_memtable_that_waits_to_be_flushed() {
             process.commit(range, &[put(range, 1, index, value)]);
         }
     };
-    // A base that is so much larger than level 0 that the tables of level 0 are merged with each other.
-    let mut random = Random::new(1);
-    for index in 1..=40 {
-        let noise: Vec<u8> = (0..2_000).map(|_| random.next() as u8).collect();
-        write(index, &noise);
-    }
-    process.do_(process.store.db().compact()).unwrap();
+    process.write_base([7, 9]);
     process.runtime.starve(Work::Compaction);
     for index in 41..=43 {
         write(index, b"flushed");
@@ -110,4 +127,93 @@ fn level_0_is_not_merged_across_a_memtable_that_waits_to_be_flushed() {
     let process = process.restart(CrashMode::PowerLoss);
     assert_eq!(process.get(7, 44).unwrap(), b"first");
     assert_eq!(process.get(8, 1).unwrap(), b"small");
+}
+
+async fn pause(store: &Store, random: &mut Random, max_ms: u64) {
+    let time = Duration::from_millis(random.below(max_ms));
+    store.db().runtime().sleep(time).await;
+}
+
+/// Writes to a range and flushes, again and again.
+async fn write_and_flush(store: Store, range: RangeId, mut random: Random) -> Result<()> {
+    for index in BASE_ENTRIES + 1..=2 * BASE_ENTRIES {
+        pause(&store, &mut random, 2_000).await;
+        let entries = [put(range, 1, index, b"small")];
+        let ticket = store.append(range, LogId::default(), &as_records(&entries))?;
+        store.settle(ticket, Durability::Written).await?;
+        store.apply(range, &entries).await?;
+        store.db().flush().await?;
+    }
+    Ok(())
+}
+
+/// Takes a range through three lives: each is filled, replaced and destroyed.
+async fn come_and_go(
+    store: Store,
+    range: RangeId,
+    snapshot: (LogId, Bytes),
+    mut random: Random,
+) -> Result<()> {
+    let (at, part) = snapshot;
+    for term in 1..=3 {
+        let me = Member {
+            incarnation: LogId { term, index: 1 },
+            ..founder()
+        };
+        store.found(range, me, &Configuration::unknown()).await?;
+        for id in 1..=2 {
+            pause(&store, &mut random, 8_000).await;
+            store.chunk_store(range, id, 0, part.clone()).await?;
+            let head = head(id, at);
+            store.snapshot_install(range, &head, state(6, None)).await?;
+        }
+        pause(&store, &mut random, 4_000).await;
+        store.destroy(range).await?;
+    }
+    Ok(())
+}
+
+/// A simulated cluster holds so little data that it hardly ever merges level 0 with itself, and rarely has several
+/// replacements in one batch. This simulates one store in which both are common.
+#[test]
+fn ranges_come_and_go_in_any_order_while_background_work_is_starved() {
+    let (at, parts) = parts(&source(), 8, 1 << 20);
+    let seeds = if std::env::var_os("TRILITH_LONG").is_some() {
+        200
+    } else {
+        10
+    };
+    for seed in 0..seeds {
+        println!("seed {seed}");
+        let (mut random, process) = (Random::new(seed), Process::with(&[0, 11]));
+        process.write_base([0, 11]);
+        let mut tasks = Vec::new();
+        for range in 0..=11 {
+            let (random, snapshot) = (random.fork(), (at, parts[0].clone()));
+            tasks.push(match range {
+                0 | 11 => process.spawn_task(|store| write_and_flush(store, range, random)),
+                _ => process.spawn_task(|store| come_and_go(store, range, snapshot, random)),
+            });
+        }
+        for _ in 0..40 {
+            for work in [Work::Flush, Work::Compaction] {
+                match random.coin() {
+                    true => process.runtime.starve(work),
+                    false => process.runtime.unstarve(work),
+                }
+            }
+            process
+                .runtime
+                .advance(Duration::from_millis(random.below(4_000)));
+        }
+        process.runtime.unstarve(Work::Flush);
+        process.runtime.unstarve(Work::Compaction);
+        process.runtime.advance(Duration::from_secs(120));
+        process.join_tasks(&tasks);
+        assert_eq!(process.store.dbsize(), 4 * BASE_ENTRIES);
+        let process = process.restart(CrashMode::PowerLoss);
+        let verified = process.do_(process.store.db().verify()).unwrap();
+        assert!(verified.is_sound(), "{:?}", verified.problems);
+        assert_eq!(process.get(11, 2 * BASE_ENTRIES).unwrap(), b"small");
+    }
 }
