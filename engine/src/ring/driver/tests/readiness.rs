@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::ring::RangeId;
+use crate::storage::faulty::CrashMode;
 
 fn lagging(cluster: &Cluster, place: usize) -> Vec<RangeId> {
     let node = cluster.node(place);
@@ -15,6 +16,8 @@ fn a_restarted_replica_lags_until_it_has_applied_what_it_missed() {
     cluster.kill(2);
     assert_eq!(cluster.insist(0, "SET k missed"), Reply::OK);
     let contacts = vec![cluster.node(0).id()];
+    let machine = &mut cluster.machines[2];
+    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
     cluster.boot(2, Start::Join { contacts });
     // Nothing reaches it yet.
     let id = cluster.node(2).id();
