@@ -298,7 +298,10 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
                     .tell_watchers(&std::mem::take(&mut applier.untold));
             }
             applier.position = position;
-            self.core.log.applied.store(position, Release);
+            // Replay may pause within a batch, whose entries all have the position of their record's end.
+            if !is_linked {
+                self.core.log.applied.store(position, Release);
+            }
             may_lack_memory = applier.freeze_if_full(self.core);
         }
     }

@@ -90,7 +90,14 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         jobs.running = Some((kind, self.runtime.monotonic()));
         jobs.of(kind).is_scheduled = false;
         drop(jobs);
-        self.spawn(Work::Dump, move |this| async move {
+        // Nothing can be recovered before the first base exists. That of a new store is tiny, so it does not wait for an
+        // idle processor.
+        let is_first = kind == Kind::Rewrite && self.archive.standing.lock().base_bytes == 0;
+        let work = match is_first && self.ranges.table.lock().counts().keys == 0 {
+            true => Work::Archive,
+            false => Work::Dump,
+        };
+        self.spawn(work, move |this| async move {
             let done = match kind {
                 Kind::Save => this.save().await,
                 Kind::Rewrite => this.rewrite().await,

@@ -181,3 +181,17 @@ fn a_transaction_that_is_archived_by_replay_is_not_torn() {
     history.assert_never_torn();
     history.assert_no_second_is_torn();
 }
+
+#[test]
+fn a_store_opens_only_when_its_last_transaction_is_replayed_completely() {
+    let mut history = History::new();
+    // Each entry fills a memtable, so that replay has to wait for a flush within the batch.
+    let value = vec![b'v'; 150 << 10];
+    history.write(&value, false, 0);
+    let options = archived(Sync::EverySecond);
+    let process = history.store.process;
+    let process = process.restart_with(CrashMode::ProcessKilled, options);
+    let contents = contents(&process.unwrap());
+    let written = contents.values().filter(|(found, _)| *found == value);
+    assert_eq!(written.count(), 6);
+}

@@ -121,6 +121,9 @@ impl Archived {
                 let deadline_ms = text(deadline_ms).parse().unwrap();
                 self.model.insert(key.clone(), (value.clone(), deadline_ms));
             }
+            (b"APPEND", [key, value]) => {
+                self.model.entry(key.clone()).or_default().0.extend(value);
+            }
             (b"DEL", [key]) => {
                 self.model.remove(key);
             }
