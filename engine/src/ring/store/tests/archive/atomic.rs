@@ -188,7 +188,10 @@ fn a_store_opens_only_when_its_last_transaction_is_replayed_completely() {
     // Each entry fills a memtable, so that replay has to wait for a flush within the batch.
     let value = vec![b'v'; 150 << 10];
     history.write(&value, false, 0);
-    let options = archived(Sync::EverySecond);
+    let options = Options {
+        memtable_bytes: Some(256 << 10),
+        ..archived(Sync::EverySecond)
+    };
     let process = history.store.process;
     let process = process.restart_with(CrashMode::ProcessKilled, options);
     let contents = contents(&process.unwrap());
