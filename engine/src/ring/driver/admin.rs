@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             tracing::warn!(%error, "could not complete the upgrade yet");
         }
         for place in 0..self.shards.len() {
-            self.step(place, |shard, _| shard.grant(&self.local));
+            self.step(place, |shard, now| shard.grant(now, &self.local));
         }
     }
 

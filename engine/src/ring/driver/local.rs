@@ -209,9 +209,9 @@ impl LocalPath {
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
     /// Takes exclusive ownership of every range whose replica grants it.
-    pub(super) fn grant(&mut self, local: &LocalPath) {
+    pub(super) fn grant(&mut self, now: Now, local: &LocalPath) {
         for (&range, _) in self.lanes.iter().filter(|(_, lane)| lane.is_clear()) {
-            if let Some(ownership) = self.node.grant(range) {
+            if let Some(ownership) = self.node.grant(now, range) {
                 local.borrow(range, ownership);
             }
         }

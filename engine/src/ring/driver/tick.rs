@@ -78,7 +78,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     fn tick_ranges(self: &Arc<Self>) {
         for shard in 0..self.shards.len() {
             self.step(shard, |shard, now| {
-                shard.grant(&self.local);
+                shard.grant(now, &self.local);
                 shard.step(now, NodeInput::Tick);
             });
         }

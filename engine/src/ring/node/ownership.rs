@@ -9,11 +9,11 @@ use crate::ring::range::{Ownership, Range};
 
 impl Node {
     /// Grants exclusive ownership of a range, if that is possible.
-    pub fn grant(&mut self, range: RangeId) -> Option<Ownership> {
+    pub fn grant(&mut self, now: Now, range: RangeId) -> Option<Ownership> {
         if range == META || self.local.contains_key(&range) {
             return None;
         }
-        let ownership = self.ranges.get_mut(&range)?.grant()?;
+        let ownership = self.ranges.get_mut(&range)?.grant(now)?;
         self.local.insert(range, Vec::new());
         Some(ownership)
     }

@@ -70,7 +70,7 @@ impl Range {
     /// Grants exclusive ownership, if no other node is a member and nothing is under way. Until it is
     /// [taken back](Self::reclaim) the replica must get no input but ticks, reads, flushes and changes in the state of
     /// its storage.
-    pub fn grant(&mut self) -> Option<Ownership> {
+    pub fn grant(&mut self, now: Now) -> Option<Ownership> {
         if !self.may_read_alone() || !self.log.configuration().learners.is_empty() {
             return None;
         }
@@ -85,7 +85,7 @@ impl Range {
             && self.applied == last
             && self.appends.stored() == last.index
             && self.appends.outstanding_since_ms().is_none();
-        (goes_on && is_at_rest && !self.is_clock_ahead(self.now)).then(|| Ownership {
+        (goes_on && is_at_rest && !self.is_clock_ahead(now)).then(|| Ownership {
             incarnation: self.me.incarnation,
             last,
             last_time_ms: self.log.last_time_ms(),

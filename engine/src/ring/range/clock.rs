@@ -6,9 +6,9 @@
 //! expired, so that none of them comes back.
 
 use super::{Mutation, Range, Role};
-use crate::command::step_back_payload;
+use crate::command::{is_step_back, step_back_payload};
 use crate::ring::effect::{Hold, Now};
-use crate::ring::entry::Content;
+use crate::ring::entry::{Content, Entry};
 use crate::ring::ids::{Index, META};
 
 /// Clocks that differ by more than this disagree. A range's clock that is ahead by less waits for the others.
@@ -133,9 +133,10 @@ impl Range {
     }
 
     /// Follows an entry that is about to be appended, if it is a step back.
-    pub(super) fn note_entry_time(&mut self, time_ms: u64) {
-        if time_ms < self.log.last_time_ms() {
-            self.clock = Some(Reading::new(time_ms, self.now));
+    pub(super) fn follow_step_back(&mut self, entry: &Entry) {
+        // Its time does not tell: in an idle range it may still be later than that of the last entry.
+        if is_step_back(entry.payload()) {
+            self.clock = Some(Reading::new(entry.time_ms, self.now));
         }
     }
 

@@ -553,7 +553,7 @@ impl Range {
         if let Some(next) = entry.configuration() {
             self.records_decide |= !next.decides_like(self.log.configuration());
         }
-        self.note_entry_time(entry.time_ms);
+        self.follow_step_back(&entry);
         self.record(Record::Entry(Arc::clone(&entry)));
         let configured = self.log.configured_at();
         self.log.push(entry);

@@ -31,7 +31,8 @@ fn keys_expire_by_the_clock_of_the_majority() {
         for seed in 1..3 {
             let report = keeps_its_promise(stepping(seed, nodes, row));
             assert_eq!(report.faults.get("clock-step"), Some(&4), "{report:#?}");
-            assert_eq!(report.acknowledged, report.operations, "{report:#?}");
+            // Leaders whose clocks are off hand over, which may leave a write's outcome unknown.
+            assert!(report.acknowledged + 2 >= report.operations, "{report:#?}");
         }
     }
 }

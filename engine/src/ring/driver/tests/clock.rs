@@ -132,6 +132,21 @@ fn a_step_back_while_the_node_is_down_is_followed_before_its_first_write() {
     cluster.assert_one_clock(-YEAR_MS);
 }
 
+/// Their logs end before the step forward, so the step back is later than their last entries. A read has shown one of
+/// them the wrong time last.
+#[test]
+fn idle_ranges_step_back_too() {
+    for cluster in [Cluster::founded(BALANCED, 2), Cluster::of(3, BALANCED)] {
+        let all = 0..cluster.machines.len();
+        cluster.pass(100);
+        cluster.step_clocks(all.clone(), HOUR_MS);
+        cluster.pass(200);
+        assert_eq!(cluster.ask(0, "GET idle"), Reply::Null);
+        cluster.step_clocks(all, -HOUR_MS);
+        cluster.assert_one_clock(0);
+    }
+}
+
 #[test]
 fn no_expired_key_comes_back_with_a_step_back() {
     for mut cluster in [Cluster::founded(BALANCED, 2), Cluster::of(3, BALANCED)] {

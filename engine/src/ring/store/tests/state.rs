@@ -97,18 +97,21 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
 #[test]
 fn a_sweep_never_looks_at_a_deadline_twice() {
     let process = Process::with(&[6]);
-    let deadline_ms = |index| NOW_MS + 500 + index / 1_000;
+    let deadline_ms = |index| NOW_MS + 5_000 + index / 1_000;
     let entries = (1..1_200).map(|index| expiring(6, index, deadline_ms(index)));
     process.commit(6, &entries.collect::<Vec<_>>());
     let batches = |from_ms| {
         let mut cursor = SweepCursor::from_deadline(from_ms);
         let next = || {
-            let due = process.do_(process.store.due(6, &mut cursor, NOW_MS + 600));
+            let due = process.do_(process.store.due(6, &mut cursor, NOW_MS + 6_000));
             due.unwrap().0.pop()
         };
         std::iter::from_fn(next).take(10).count()
     };
-    assert_eq!([500, 501, 502].map(|ms| batches(NOW_MS + ms)), [3, 1, 0]);
+    assert_eq!(
+        [5_000, 5_001, 5_002].map(|ms| batches(NOW_MS + ms)),
+        [3, 1, 0]
+    );
 }
 
 #[test]
