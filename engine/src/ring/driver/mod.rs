@@ -33,6 +33,7 @@ mod quota;
 mod read;
 mod readiness;
 mod requests;
+mod rounds;
 mod scan;
 mod scatter;
 mod scripts;

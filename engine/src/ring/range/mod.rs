@@ -19,6 +19,7 @@ mod log;
 mod mutation;
 mod observe;
 mod options;
+mod output;
 mod proof;
 mod read_only;
 mod reads;
@@ -34,7 +35,7 @@ use std::sync::Arc;
 
 use super::effect::{Effect, HardState, Input, Now, Outcome, Record, Refusal};
 use super::entry::Entry;
-use super::ids::{Index, LogId, META, RangeId, RequestId};
+use super::ids::{Index, LogId, RangeId, RequestId};
 use super::membership::{Configuration, Member};
 use super::message::{Body, Message};
 use super::trace::Event;
@@ -463,89 +464,6 @@ impl Range {
 
     fn breaks(&self, mutation: Mutation) -> bool {
         self.options.mutation == Some(mutation)
-    }
-
-    /// Emits an event that operators have to see, whether or not events are traced.
-    fn notice(&mut self, event: Event) {
-        self.out.push(Effect::Trace(event));
-    }
-
-    fn trace(&mut self, event: impl FnOnce() -> Event) {
-        if self.options.trace {
-            self.out.push(Effect::Trace(event()));
-        }
-    }
-
-    fn reply(&mut self, request: RequestId, outcome: Outcome) {
-        self.out.push(Effect::Reply { request, outcome });
-    }
-
-    fn send_message(&mut self, message: Message) {
-        self.trace(|| Event::Sent {
-            to: message.to.node,
-            message: message.body.name(),
-        });
-        self.out.push(Effect::Send(message));
-    }
-
-    /// Sends a message that depends on term and vote alone, as soon as these are synced (rule 1).
-    fn send(&mut self, to: Member, body: Body) {
-        let message = Message {
-            range: self.id,
-            from: self.me,
-            to,
-            term: self.state.term,
-            body,
-        };
-        let state_is_pending = self
-            .records
-            .iter()
-            .any(|record| matches!(record, Record::HardState(_)));
-        let append = if state_is_pending {
-            self.appends.next()
-        } else {
-            self.state_append
-        };
-        if self.appends.has_settled(append) || self.breaks(Mutation::CountUnsynced) {
-            self.send_message(message);
-        } else if self.is_read_only {
-            self.send_without_promise(message);
-        } else {
-            self.appends.hold(append, message);
-        }
-    }
-
-    fn record(&mut self, record: Record) {
-        self.records.push(record);
-    }
-
-    /// Logs term, vote and flags as they are now.
-    fn record_state(&mut self) {
-        self.records_decide = true;
-        self.record(Record::HardState(self.state));
-    }
-
-    fn emit_records(&mut self) {
-        if self.records.is_empty() {
-            return;
-        }
-        let records = std::mem::take(&mut self.records);
-        let has_state = records
-            .iter()
-            .any(|record| matches!(record, Record::HardState(_)));
-        // The meta range is synced, whatever the quorums of the ranges with keys promise.
-        let synced = std::mem::take(&mut self.records_decide) || self.id == META;
-        let append = self
-            .appends
-            .begin(self.log.last().index, self.now.monotonic_ms);
-        if has_state {
-            self.state_append = append;
-        }
-        self.out.push(Effect::Append {
-            append,
-            records,
-            synced,
-        });
     }
 
     /// Appends an entry to the local log. Followers get it with the next flush.
