@@ -47,6 +47,8 @@ pub(crate) struct Scope {
     pub bounds: Bounds,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
+    /// Whether the changes are logged as effects, which copies them several times more than applying them does.
+    pub logs_effects: bool,
     /// Whether a string may be set without a look-up on disk: see [`Records::is_unseen`].
     pub writes_blindly: bool,
     /// Whether a long reply may be left to be read in pages.
@@ -62,6 +64,7 @@ impl Scope {
             ranges: 0..RANGE_COUNT,
             bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
             journals: false,
+            logs_effects: false,
             writes_blindly: false,
             streams: false,
         }

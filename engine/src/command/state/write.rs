@@ -184,7 +184,8 @@ impl State<'_> {
     /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.
     #[inline]
     pub(super) fn journal(&mut self, home: Home, len: usize, commands: impl FnOnce(&mut Vec<u8>)) {
-        self.journal_bytes += len as u64 + COMMAND_BYTES;
+        let copies = if self.scope.logs_effects { 3 } else { 1 };
+        self.journal_bytes += copies * len as u64 + COMMAND_BYTES;
         if !self.scope.journals {
             return;
         }

@@ -56,7 +56,9 @@ pub(super) fn entries_of(record: &Replayed) -> Result<Vec<Replayed>> {
 impl<S: Storage, M: Machine> Commit<S, M> {
     /// Logs entries as one record, and has them applied atomically.
     pub(in crate::db) fn append_atomic(&mut self, entries: &mut Vec<Pending<M>>) {
-        let mut payload = Vec::new();
+        // Growing the buffer would leave copies of a large batch with the allocator.
+        let lengths = entries.iter().map(|pending| pending.entry.payload().len());
+        let mut payload = Vec::with_capacity(lengths.map(|len| len + 64).sum());
         for pending in entries.iter() {
             put(&mut payload, pending.range, &pending.entry);
         }

@@ -201,6 +201,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             bounds: self.overlay_bounds(),
             // The AOF may be on where and when the effects are applied.
             journals: true,
+            logs_effects: true,
             ..Scope::at(now_ms, self.runtime.seed())
         }
     }

@@ -405,7 +405,7 @@ async fn hello_and_info_tell_of_the_cluster() {
     let info = "# Replication\r\nrole:master\r\nconnected_slaves:0\r\nmaster_repl_offset:0\r\nquorum_n:3\r\nquorum_w:2\r\nquorum_r:2\r\n\
                 quorum_elect:2\r\nquorum_commit:2\r\nquorum_confirm:2\r\nreads_are_strong:1\r\nwrites_survive:1\r\n\
                 ranges_held:2\r\nranges_mastered:1\r\nranges_learning:0\r\nranges_without_master:0\r\n\r\n\
-                # Cluster\r\ncluster_enabled:1\r\nmap_version:3\r\nsemantics:3\r\nmembers:3\r\nmembers_silent:0\r\n\
+                # Cluster\r\ncluster_enabled:1\r\nmap_version:3\r\nsemantics:4\r\nmembers:3\r\nmembers_silent:0\r\n\
                 ranges_in_place:0\r\nranges_moving:0\r\nsnapshot_sent_bytes:0\r\nlinks:0\r\n";
     expect(&mut client, &format!("${}\r\n{info}\r\n", info.len())).await;
 }

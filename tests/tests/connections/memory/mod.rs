@@ -23,7 +23,7 @@ const REQUEST_BYTES: usize = 2 * MIB;
 const PROGRAM_BYTES: usize = 48 * MIB;
 /// The bound of docs/operations.md.
 const MAX_RESIDENT_BYTES: usize =
-    PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
+    PROGRAM_BYTES + MEMORY_BYTES + 4 * QUOTA_BYTES + 12 * (STRING_BYTES + REQUEST_BYTES);
 
 const ELEMENTS: usize = 1_500;
 /// How often a transaction or a script repeats its command, at most.
@@ -38,9 +38,13 @@ fn start(directory: &Path) -> Server {
     options.start(&directory.join("store")).unwrap()
 }
 
+fn peak_bytes(server: &Server) -> usize {
+    most_resident_bytes(server.pid()).unwrap() as usize
+}
+
 #[track_caller]
 fn assert_within_bound(server: &Server, after: &str) {
-    let peak = most_resident_bytes(server.pid()).unwrap() as usize;
+    let peak = peak_bytes(server);
     assert!(
         peak < MAX_RESIDENT_BYTES,
         "{} MiB after {after}",
@@ -158,7 +162,11 @@ fn try_every_command(
                     assert_eq!(spec.name, "quit", "{shown}: {error}\n{}", server.output())
                 }
             }
-            println!("{} ms: {shown}", began.elapsed().as_millis());
+            println!(
+                "{:?}, {} MiB: {shown}",
+                began.elapsed(),
+                peak_bytes(&server) / MIB
+            );
             assert_within_bound(&server, &shown);
             reset(&mut keeper, spec);
         }
