@@ -130,8 +130,6 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let below_active = self.tree.complete_upto.load(Acquire);
         let reserved = self.ranges.table.lock().replacing_since();
         let unflushed = self.tree.frozen.lock().front().map(|frozen| frozen.seq);
-        #[cfg(test)]
-        let unflushed = unflushed.filter(|_| std::env::var_os("TRILITH_MERGE_ACROSS").is_none());
         let limits = [reserved.map(|seq| seq - 1), unflushed];
         limits.into_iter().flatten().fold(below_active, u64::min)
     }

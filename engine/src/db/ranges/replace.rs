@@ -64,10 +64,6 @@ impl Reservation {
     /// The part of a shared reservation that is for ranges which are filled. The table that deletes destroyed ranges
     /// spans all keys between them, so a table of a range in between must not share a sequence number with it.
     pub(super) fn above_deletes(self) -> Self {
-        #[cfg(test)]
-        if std::env::var_os("TRILITH_SHARE_RESERVATION").is_some() {
-            return self;
-        }
         Self {
             seq: self.seq + 1,
             ..self

@@ -182,22 +182,3 @@ fn ranges_come_and_go_on_machines_whose_flushes_are_starved() {
     assert!(report.is_clean(), "{report:#?}");
     assert_eq!(report.linearizable, Some(true));
 }
-
-#[test]
-#[ignore = "a search"]
-fn search_starved() {
-    let number = |name: &str| -> u64 { std::env::var(name).unwrap().parse().unwrap() };
-    let kinds = std::env::var("KINDS").unwrap();
-    let kinds: Vec<FaultKind> = kinds.split(',').map(|kind| kind.parse().unwrap()).collect();
-    for seed in number("FROM")..number("TO") {
-        let report = run(Setup {
-            scenario: [Scenario::Storm, Scenario::Grow][number("GROW") as usize],
-            nodes: number("NODES") as usize,
-            arcs: number("RANGES") as u32,
-            millis: number("MILLIS"),
-            think_ms: number("THINK"),
-            ..growing(seed, &kinds)
-        });
-        println!("{seed}: {:?}", report.violations.first());
-    }
-}

@@ -178,12 +178,12 @@ async fn come_and_go(
 #[test]
 fn ranges_come_and_go_in_any_order_while_background_work_is_starved() {
     let (at, parts) = parts(&source(), 8, 1 << 20);
-    let seeds = if std::env::var_os("TRILITH_LONG").is_some() {
-        200
-    } else {
-        10
+    let seeds: Vec<u64> = match std::env::var_os("TRILITH_LONG") {
+        Some(_) => (0..200).collect(),
+        // Seed 0 reaches the race of the first test above, and seed 42 that of the second.
+        None => vec![0, 1, 2, 3, 42],
     };
-    for seed in 0..seeds {
+    for seed in seeds {
         println!("seed {seed}");
         let (mut random, process) = (Random::new(seed), Process::with(&[0, 11]));
         process.write_base([0, 11]);
