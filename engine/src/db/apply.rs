@@ -244,10 +244,11 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
         let mut may_lack_memory = true;
         loop {
             self.core.health.check_alive()?;
-            let durable_upto = {
+            let (durable_upto, next_position) = {
                 let mut commit = self.core.log.commit.lock();
                 self.pending = commit.next_durable();
-                commit.durable_upto
+                let next = commit.pending.front();
+                (commit.durable_upto, next.map(|next| next.position))
             };
             let (Some(pending), Some(applier)) = (&self.pending, &mut self.applier) else {
                 // Between the last entry and here lies a header: a task that waits for this position would otherwise
@@ -298,8 +299,9 @@ impl<S: Storage, R: Runtime, M: Machine> Turn<'_, S, R, M> {
                     .tell_watchers(&std::mem::take(&mut applier.untold));
             }
             applier.position = position;
-            // Replay may pause within a batch, whose entries all have the position of their record's end.
-            if !is_linked {
+            // Applying may pause between entries that share a position: those of a batch that is replayed, and those
+            // that a repair has logged again.
+            if !is_linked && next_position != Some(position) {
                 self.core.log.applied.store(position, Release);
             }
             may_lack_memory = applier.freeze_if_full(self.core);

@@ -359,3 +359,23 @@ fn a_follower_that_cannot_store_or_apply_serves_reads_and_blocked_clients() {
     assert!(cluster.runtime.monotonic() - before < Duration::from_secs(1));
     check("unapplied");
 }
+
+#[test]
+fn all_writes_that_a_repair_logs_again_are_applied_before_the_next_transaction() {
+    let cluster = Cluster::founded(BALANCED, 2);
+    cluster.ask(0, "SET first 1");
+    cluster.fill(0);
+    // They fill several memtables, so applying them has to pause.
+    let lines: Vec<_> = (0..40)
+        .map(|n| format!("SETRANGE key{n} 300000 x"))
+        .collect();
+    cluster.run(0, &lines.iter().map(String::as_str).collect::<Vec<_>>());
+    cluster.make_room(0);
+    cluster.await_that("it has room", |cluster| cluster.node(0).trouble().is_none());
+    cluster.pass(2_000);
+    assert_eq!(
+        cluster.ask(0, "MSETNX key39 late other late"),
+        Reply::Int(0)
+    );
+    assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(41));
+}
