@@ -12,6 +12,7 @@ use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use crate::ring::range::{Mutation, Range};
 use crate::ring::store::SweepCursor;
+use crate::slot::RANGE_COUNT;
 use crate::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
@@ -23,6 +24,13 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return self.local.read_clock(range, now);
         }
         shard.node.read_clock(range, now).unwrap_or(now.wall_ms)
+    }
+
+    /// The time by the clock of some range of keys that is held here; 0 if there is none. The meta range's clock would
+    /// not do, as it never steps back.
+    pub(super) fn time_of_keys(&self) -> u64 {
+        let held = (0..RANGE_COUNT.into()).find(|&range| self.is_here(range));
+        held.map_or(0, |range| self.time_of(range))
     }
 
     /// Each of these ranges with its time.

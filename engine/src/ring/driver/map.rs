@@ -128,7 +128,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             self.transport.learn(map);
             let libraries = map.libraries.values().cloned().collect();
             let core = self.store.db().core();
-            core.archive_libraries(libraries, || self.time_of(META));
+            core.archive_libraries(libraries, || self.time_of_keys());
         }
         for shard in &self.shards {
             shard.lock().node.learn(map.clone());

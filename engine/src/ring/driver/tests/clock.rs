@@ -237,3 +237,14 @@ fn sweeps_that_resume_miss_no_key() {
     cluster.pass(1_500);
     assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(0));
 }
+
+#[test]
+fn libraries_are_archived_by_a_clock_that_steps_back() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    for by_ms in [YEAR_MS, -YEAR_MS] {
+        cluster.step_clocks([0], by_ms);
+        cluster.pass(3_000);
+    }
+    let time_ms = cluster.node(0).inner.time_of_keys();
+    assert!(time_ms.abs_diff(cluster.runtime.wall_ms()) < 1_000);
+}
