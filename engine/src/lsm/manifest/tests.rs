@@ -148,7 +148,7 @@ fn a_newer_version_is_told_from_damage_and_both_are_named() {
     );
     let error = Manifest::decode(&sealed(blob)).unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Newer);
-    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 2"));
+    assert!(error.to_string().contains("version 9") && error.to_string().contains("version 3"));
 }
 
 #[test]
