@@ -380,7 +380,7 @@ impl Command {
         }
     }
 
-    /// The length of the keys and values that the client has sent for it. A script's are not counted.
+    /// The length of the keys and values that the client has sent for it.
     pub(super) fn argument_bytes(&self) -> usize {
         let sum = |words: &[Bytes]| words.iter().map(Bytes::len).sum();
         let values = match self {
@@ -391,7 +391,7 @@ impl Command {
             }
             Self::Call(call) => return sum(call.arguments()),
             Self::MSet(pairs) | Self::MSetNx(pairs) => return sum(pairs),
-            Self::Script(_) => return 0,
+            Self::Script(script) => return sum(&script.0.words()),
             Self::Set(set) => set.value.len(),
             Self::Restore(restore) => restore.value.len(),
             Self::SetNx { value, .. } | Self::GetSet { value, .. } | Self::Append { value, .. } => {

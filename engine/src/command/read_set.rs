@@ -108,7 +108,7 @@ impl Records for ReadSet<'_> {
         self.below.counts(range)
     }
 
-    fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
-        self.below.prefetch_nodes(keys)
+    fn prefetch_nodes(&self, keys: &[NodeKey], max_bytes: u64) -> Result<(), Halt> {
+        self.below.prefetch_nodes(keys, max_bytes)
     }
 }

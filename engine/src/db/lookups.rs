@@ -50,9 +50,10 @@ pub trait Records {
         false
     }
 
-    /// Halts for all of these nodes at once, if the disk has to be asked for them.
-    fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
-        let _ = keys;
+    /// Halts for all of these nodes at once, if the disk has to be asked for them. Does nothing once more than
+    /// `max_bytes` are loaded, so that a command that is too large is refused before all that it names is in memory.
+    fn prefetch_nodes(&self, keys: &[NodeKey], max_bytes: u64) -> Result<(), Halt> {
+        let _ = (keys, max_bytes);
         Ok(())
     }
 }
@@ -88,12 +89,6 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             Halt::Uncounted => self.core.await_counts().await,
             Halt::OverQuota | Halt::Failed(_) => Err(halt.into_error()),
         }
-    }
-
-    /// Whether more is loaded than a command may read. Loading ahead stops there, so that a command that is too large
-    /// is refused before all that it names is in memory.
-    fn is_saturated(&self) -> bool {
-        self.loaded_bytes > self.core.command_bytes_max()
     }
 
     /// Reads keys from the disk: the first one that is missing, and the others as far as memory allows.
@@ -176,9 +171,9 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
         self.core.is_cold(hash_key(key), key, self.seq)
     }
 
-    fn prefetch_nodes(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+    fn prefetch_nodes(&self, keys: &[NodeKey], max_bytes: u64) -> Result<(), Halt> {
         // Before the first halt everything may be in memory, and would be looked up twice.
-        if self.loaded.is_empty() || self.is_saturated() {
+        if self.loaded.is_empty() || self.loaded_bytes as u64 > max_bytes {
             return Ok(());
         }
         let keys = keys.iter().map(|key| key.internal_key());
@@ -203,7 +198,7 @@ impl<S: Storage, R: Runtime, M: Machine> Nodes for Lookups<'_, S, R, M> {
     }
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
-        self.prefetch_nodes(keys)
+        self.prefetch_nodes(keys, u64::MAX)
     }
 }
 

@@ -83,12 +83,19 @@ impl Meter {
         self.check(scratch.saturating_add(self.read.get() + self.written))
     }
 
+    /// The quota, with what is free.
+    #[inline]
+    pub(super) fn limit(&self) -> u64 {
+        let free = FREE_COPIES * (self.arguments + self.largest.get());
+        self.quota
+            .map_or(u64::MAX, |quota| quota.saturating_add(free))
+    }
+
     #[inline]
     fn check(&self, bytes: u64) -> Result<(), Halt> {
-        let free = FREE_COPIES * (self.arguments + self.largest.get());
-        match self.quota {
-            Some(quota) if bytes.saturating_sub(free) > quota => Err(Halt::OverQuota),
-            _ => Ok(()),
+        match bytes > self.limit() {
+            true => Err(Halt::OverQuota),
+            false => Ok(()),
         }
     }
 

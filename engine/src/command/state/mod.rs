@@ -241,7 +241,7 @@ impl Nodes for State<'_> {
     }
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
-        self.below.prefetch_nodes(keys)
+        self.below.prefetch_nodes(keys, self.meter.limit())
     }
 
     fn charge(&self, bytes: u64) -> Result<(), Halt> {

@@ -26,6 +26,9 @@ const TRIES: u32 = 4;
 /// How long to wait until the ranges are under exclusive ownership.
 pub(super) const REST_MS: u64 = 5;
 
+/// No part of an MSET or DEL of up to this many words can exceed its quota.
+const MAX_SCATTERED_WORDS: usize = 10_000;
+
 /// The most bytes that are logged atomically.
 const BYTES_MAX: usize = 512 << 20;
 
@@ -65,9 +68,13 @@ fn spans(command: &Command) -> bool {
 /// Whether a command has to run as an atomic cross-range batch. Commands that can be split are, except reads where this
 /// node is the whole cluster: those see all of their keys at one moment.
 pub(super) fn is_atomic(command: &Command, is_all: bool) -> bool {
+    let (database, unwrapped) = command.unwrapped();
     spans(command)
-        && match command.unwrapped().1 {
-            Command::MSet(_) | Command::Del(_) => false,
+        && match unwrapped {
+            // Outside database 0 each part has a quota of its own, and a large part could be refused alone.
+            Command::MSet(words) | Command::Del(words) => {
+                is_all && database != 0 && words.len() > MAX_SCATTERED_WORDS
+            }
             Command::MGet(_) | Command::Exists(_) => is_all,
             _ => true,
         }

@@ -21,6 +21,8 @@ use crate::{ErrorKind, Runtime, Storage};
 const AGAIN_MOST_MS: u64 = 16;
 /// How long a write waits until enough replicas are reachable.
 const QUORUM_PATIENCE_MS: u64 = 1_000;
+/// A write waits for the reads before it if they are more than this.
+const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
 const OPEN_SHARE: usize = 4;
 /// About how much memory a command takes besides its payload.
@@ -146,7 +148,14 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             *is_over |= is_write(op) != *first;
             !*is_over
         };
-        ops.extract_if(.., goes_now).collect()
+        // A batch cannot end before a write that was submitted, so the replies of the reads before it are all held.
+        let mut reads = 0;
+        let follows_many_reads = |op: &Op<'_>| {
+            reads += usize::from(!is_write(op));
+            is_write(op) && reads > MAX_OVERTAKEN_READS
+        };
+        let end = ops.iter().position(follows_many_reads).unwrap_or(ops.len());
+        ops.extract_if(..end, goes_now).collect()
     }
 
     /// Waits until there is memory for a batch; `None` if there is not in time.

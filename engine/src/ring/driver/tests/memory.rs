@@ -67,9 +67,10 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
     for nodes in [1, 3] {
         let cluster = Cluster::of(nodes, BALANCED);
         cluster.ask(0, "SETRANGE large 999999 x");
-        let lines = (0..30).flat_map(|n| [format!("MGET large other{n}"), "GET large".to_owned()]);
+        let lines = (0..40).flat_map(|n| [format!("MGET large other{n}"), "GET large".to_owned()]);
         let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
         batch.insert(20, command("INCR n"));
+        batch.push(command("SET last 1"));
         let mut parts = Vec::new();
         while !batch.is_empty() {
             let running = cluster
@@ -77,10 +78,24 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
                 .execute_some(&mut batch, Consistency::default());
             parts.push(cluster.runtime.block_on(running));
         }
-        assert!(parts.len() > 5, "{nodes} nodes: {} parts", parts.len());
+        assert!(parts.len() > 4, "{nodes} nodes: {} parts", parts.len());
         let replies = parts.concat();
-        assert_eq!(replies.len(), 61);
+        assert_eq!(replies.len(), 82);
         assert!(!replies.iter().any(Reply::is_error));
         assert_eq!(cluster.ask(0, "GET n"), bulk("1"));
     }
+}
+
+#[test]
+fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    let pairs: String = (0..220_000).map(|key| format!(" {{t}}{key} v")).collect();
+    let batch = [format!("MSET other v{pairs}"), "DBSIZE".to_owned()];
+    let batch = batch.map(|line| command(&line).in_database(1));
+    let running = cluster
+        .node(0)
+        .execute(batch.into(), Consistency::default());
+    let replies = cluster.runtime.block_on(running);
+    assert!(matches!(&replies[0], Reply::Error(text) if text.contains("of memory")));
+    assert_eq!(replies[1], Reply::Int(0));
 }
