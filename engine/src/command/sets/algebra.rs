@@ -111,12 +111,18 @@ fn union(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
     Ok(members)
 }
 
-/// The set of each key. The arity guarantees at least one.
+/// The set of the first key, and those of the distinct others. The arity guarantees at least one.
 fn open(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
     state.reserve(keys.len() * HANDLE_BYTES)?;
-    keys.iter()
-        .map(|key| Ok(state.open::<Set>(key)?.into_inner()))
-        .collect()
+    let (mut sets, mut others) = (Vec::new(), BTreeSet::new());
+    for key in keys {
+        // A repeated key is opened all the same: that draws a random number, on which the stored result depends.
+        let set = state.open::<Set>(key)?.into_inner();
+        if sets.is_empty() || others.insert(key) {
+            sets.push(set);
+        }
+    }
+    Ok(sets)
 }
 
 fn open_smallest_first(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {

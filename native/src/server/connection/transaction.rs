@@ -1,6 +1,6 @@
 //! MULTI: what a connection has watched, and what it gathers until EXEC.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::io;
 
 use bytes::Bytes;
@@ -191,14 +191,12 @@ impl<B: Backend> Connection<B> {
         if let Some(reply) = self.redirect(&command) {
             return Ok(reply);
         }
-        let watched = &self.client.multi.watched;
         let database = self.client.database();
-        let is_new = |key: &&Bytes| {
-            watched
-                .iter()
-                .all(|seen| (seen.watch.database(), seen.watch.key()) != (database, *key))
-        };
-        let keys: Vec<Bytes> = command.keys().filter(is_new).cloned().collect();
+        let watches = self.client.multi.watched.iter().map(|seen| &seen.watch);
+        let here = watches.filter(|watch| watch.database() == database);
+        let mut known: HashSet<&Bytes> = here.map(Watch::key).collect();
+        let new = command.keys().filter(|&key| known.insert(key));
+        let keys: Vec<Bytes> = new.cloned().collect();
         // One by one: they may be in several slots.
         let asked: Vec<_> = keys
             .iter()

@@ -23,7 +23,7 @@ const REQUEST_BYTES: usize = 2 * MIB;
 const PROGRAM_BYTES: usize = 48 * MIB;
 /// The bound of docs/operations.md.
 const MAX_RESIDENT_BYTES: usize =
-    PROGRAM_BYTES + MEMORY_BYTES + 4 * QUOTA_BYTES + 12 * (STRING_BYTES + REQUEST_BYTES);
+    PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
 
 const ELEMENTS: usize = 1_500;
 /// How often a transaction or a script repeats its command, at most.
@@ -34,6 +34,8 @@ fn start(directory: &Path) -> Server {
     let options = ServerOptions::default()
         .appendfsync("no")
         .arguments(["--memory", &MEMORY_BYTES.to_string(), "--threads", "1"])
+        // How much freed memory the allocator keeps otherwise depends on the machine's speed.
+        .variable("MIMALLOC_PURGE_DELAY", "0")
         .within(["sh", "-c", "ulimit -v 4194304; exec \"$@\"", "sh"]);
     options.start(&directory.join("store")).unwrap()
 }
