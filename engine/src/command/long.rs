@@ -29,7 +29,11 @@ pub enum Shape {
 }
 
 /// Reads the next page, which is empty at the end. If it halts, the same page is read again.
-pub(crate) type Pager = Box<dyn FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + Send>;
+pub(crate) trait ReadPage: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend {}
+
+impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for F {}
+
+pub(crate) type Pager = Box<dyn ReadPage>;
 
 /// A reply that a command has left to be read in pages.
 pub(crate) struct Paged {
