@@ -29,7 +29,10 @@ pub enum Shape {
 }
 
 /// Reads the next page, which is empty at the end. If it halts, the same page is read again.
-pub(crate) trait ReadPage: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend {}
+pub(crate) trait ReadPage:
+    FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend
+{
+}
 
 impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for F {}
 
