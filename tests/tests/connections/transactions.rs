@@ -104,8 +104,12 @@ fn a_client_that_does_not_read_withholds_no_committed_message() {
     let trial = Trial::new(&[]);
     let (mut client, mut subscriber) = (trial.connect(), trial.connect());
     say(&mut subscriber, "SUBSCRIBE c");
+    // This reply is read in pages, so it does not end the batch: the script commits before any of it is sent.
+    let element = "x".repeat(16 << 10);
+    let push = [vec!["RPUSH", "list"], vec![&element; 2_048]].concat();
+    assert_eq!(client.call(&push).unwrap(), Reply::Integer(2_048));
     let lines = [
-        r#"EVAL "return ('x'):rep(2^25)" 0"#,
+        "LRANGE list 0 -1",
         r#"EVAL "return redis.call('publish', 'c', 'm')" 0"#,
     ];
     pipe(&mut client, &lines, 0);

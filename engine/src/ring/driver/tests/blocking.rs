@@ -246,11 +246,11 @@ fn a_cancelled_client_gets_the_element_of_a_pop_that_is_under_way() {
 
 /// Denies once it is set, and does not cancel the wait.
 #[derive(Debug, Default)]
-struct Revocable(Mutex<Option<Reply>>);
+struct Revocable(Mutex<Option<&'static str>>);
 
 impl crate::ring::driver::Permit for Revocable {
     fn denial(&self) -> Option<Reply> {
-        self.0.lock().clone()
+        self.0.lock().map(Reply::error)
     }
 }
 
@@ -272,7 +272,7 @@ fn an_element_passes_over_a_client_whose_permit_was_revoked() {
     });
     cluster.pass(150);
     let next = cluster.block(0, "BLPOP q 0");
-    *permit.0.lock() = Some(Reply::error("NOPERM"));
+    *permit.0.lock() = Some("NOPERM");
     cluster.write(&["RPUSH q job"]);
     assert_eq!(*revoked.reply.lock(), Some(Reply::error("NOPERM")));
     let served = Reply::Array(vec![bulk("q"), bulk("job")]);
