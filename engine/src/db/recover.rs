@@ -91,7 +91,7 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         let core = Self::new(storage, runtime, machine, options, manifest, &segments)?;
         // A store that cannot be opened is left as it is.
         core.open_tables().await?;
-        core.find_reserve(&contents);
+        core.find_reserve(&contents).await;
         // A crash from here on is not a clean end.
         let no_room = core.commit_at_all(meta).await?;
         if let Some(error) = no_room.as_ref().filter(|_| contents.meta.is_none()) {

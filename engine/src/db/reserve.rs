@@ -20,8 +20,10 @@ use crate::log::HEADER_BYTES;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
 use crate::storage::{Contents, Durability, Writer as _};
+use crate::turns::Lock;
 use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
+const PIECE_PREFIX: &str = "reserve/";
 /// How large an object of the reserve is: browsers free larger values at once, and smaller ones when they see fit.
 const PIECE_BYTES: u64 = 256 << 10;
 /// The time between two attempts to make room.
@@ -35,8 +37,8 @@ const DELETE_LOOK: Duration = Duration::from_millis(50);
 /// See the module.
 #[derive(Debug)]
 pub(crate) struct Reserve {
-    /// Objects that are in the storage.
-    pieces: AtomicU64,
+    /// Locked while pieces are written or removed, so that no task removes or replaces what another one writes.
+    pieces: Lock<Pieces>,
     /// The position of the log from which on there should be more.
     grows_at: AtomicU64,
     is_growing: AtomicBool,
@@ -44,10 +46,19 @@ pub(crate) struct Reserve {
     is_short: AtomicBool,
 }
 
+/// The objects of the reserve that are in the storage, numbered from 0.
+#[derive(Debug, Default)]
+struct Pieces {
+    /// All pieces below this number are complete.
+    complete: u64,
+    /// No piece has this number or a higher one. A crash can leave pieces after a missing or incomplete one.
+    end: u64,
+}
+
 impl Default for Reserve {
     fn default() -> Self {
         Self {
-            pieces: AtomicU64::new(0),
+            pieces: Lock::new(Pieces::default()),
             grows_at: AtomicU64::new(u64::MAX),
             is_growing: AtomicBool::new(false),
             is_short: AtomicBool::new(false),
@@ -68,7 +79,16 @@ impl Reserve {
 }
 
 fn piece(number: u64) -> Object {
-    Object::Archive(format!("reserve/{number}").into())
+    Object::Archive(format!("{PIECE_PREFIX}{number}").into())
+}
+
+fn piece_number(object: &Object) -> Option<u64> {
+    let Object::Archive(name) = object else {
+        return None;
+    };
+    // The type bounds what a stray name can make `give_up_reserve` enumerate.
+    let number: u16 = name.strip_prefix(PIECE_PREFIX)?.parse().ok()?;
+    Some(number.into())
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
@@ -77,10 +97,14 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
     }
 
     /// Counts the pieces that an earlier run has left.
-    pub(crate) fn find_reserve(&self, contents: &Contents) {
+    pub(crate) async fn find_reserve(&self, contents: &Contents) {
         let is_whole = |number: &u64| contents.objects.contains(&(piece(*number), PIECE_BYTES));
-        let pieces = (0..).take_while(is_whole).count() as u64;
-        self.reserve.pieces.store(pieces, Relaxed);
+        let objects = contents.objects.iter();
+        let last = objects.filter_map(|(object, _)| piece_number(object)).max();
+        *self.reserve.pieces.lock().await = Pieces {
+            complete: (0..).take_while(is_whole).count() as u64,
+            end: last.map_or(0, |last| last + 1),
+        };
     }
 
     /// How many pieces there should be, and whether there will never have to be more.
@@ -117,11 +141,13 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
 
     /// Writes the missing pieces of the reserve.
     async fn fill_reserve(&self) -> Result<()> {
+        let mut pieces = self.reserve.pieces.lock().await;
         let end = self.log.commit.lock().log.end();
         let (wanted, is_all) = self.wanted_pieces();
-        for number in self.reserve.pieces.load(Relaxed)..wanted {
+        for number in pieces.complete..wanted {
+            pieces.end = pieces.end.max(number + 1);
             self.write_piece(number).await?;
-            self.reserve.pieces.store(number + 1, Relaxed);
+            pieces.complete = number + 1;
         }
         let next = if is_all { u64::MAX } else { end + PIECE_BYTES };
         self.reserve.grows_at.store(next, Relaxed);
@@ -145,11 +171,18 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
         written
     }
 
-    async fn give_up_reserve(&self) {
-        let pieces = self.reserve.pieces.swap(0, SeqCst);
-        if let Err(error) = self.storage.remove((0..pieces).map(piece).collect()).await {
-            tracing::warn!(%error, "the reserve could not be removed");
+    /// Removes the reserve. Returns how many complete pieces it had.
+    async fn give_up_reserve(&self) -> u64 {
+        let mut pieces = self.reserve.pieces.lock().await;
+        match self
+            .storage
+            .remove((0..pieces.end).map(piece).collect())
+            .await
+        {
+            Ok(()) => pieces.end = 0,
+            Err(error) => tracing::warn!(%error, "the reserve could not be removed"),
         }
+        std::mem::take(&mut pieces.complete)
     }
 
     /// Commits the meta blob, using the room of the reserve if necessary. Returns the error if there is still no room.
@@ -214,11 +247,10 @@ impl<S: Storage, R: Runtime, M: Machine> Core<S, R, M> {
             if self.is_at_ease() && self.fill_reserve().await.is_ok() {
                 break;
             }
-            pause = match self.reserve.pieces.load(Relaxed) {
+            pause = match self.give_up_reserve().await {
                 0 => AGAIN_AFTER,
                 _ => (pause * 2).min(AGAIN_AFTER_MOST),
             };
-            self.give_up_reserve().await;
             self.nap(pause).await;
         }
         self.reserve.is_short.store(false, SeqCst);

@@ -339,3 +339,50 @@ fn a_store_without_a_reserve_takes_no_room_for_one() {
         assert!(bytes < 1000, "{bytes} bytes");
     });
 }
+
+/// The numbers of the reserve's objects, in order.
+fn reserve_pieces(storage: &FaultyStorage) -> Vec<u64> {
+    let number = |(object, _): (Object, u64)| match object {
+        Object::Archive(name) => name.strip_prefix("reserve/")?.parse().ok(),
+        _ => None,
+    };
+    let mut numbers: Vec<u64> = storage.objects().into_iter().filter_map(number).collect();
+    numbers.sort_unstable();
+    numbers
+}
+
+#[test]
+fn a_reserve_that_grows_while_the_storage_fills_up_has_no_gap() {
+    for seed in 0..60 {
+        let runtime = TestRuntime::new(seed);
+        let storage = storage();
+        storage.set_capacity(Some((2 << 20) + seed * 40_000));
+        storage.set_plan(Plan::slow(seed, 1 + seed % 4 * 10));
+        runtime.block_on(async {
+            let db = open(&storage, &runtime).await.unwrap();
+            fill(&db, [65_536, 300 << 10, 1 << 20][seed as usize % 3]).await;
+            db.close().await.unwrap();
+        });
+        let pieces = reserve_pieces(&storage);
+        let expected: Vec<u64> = (0..pieces.len() as u64).collect();
+        assert_eq!(pieces, expected, "seed {seed}");
+    }
+}
+
+#[test]
+fn pieces_of_the_reserve_after_a_gap_are_freed_too() {
+    let runtime = TestRuntime::new(7);
+    let storage = storage();
+    runtime.block_on(async {
+        let db = open(&storage, &runtime).await.unwrap();
+        let stray = Object::Archive("reserve/40".into());
+        trilith::Storage::create(&storage, stray).await.unwrap();
+        db.close().await.unwrap();
+        drop(db);
+        let db = open(&storage, &runtime).await.unwrap();
+        assert!(reserve_pieces(&storage).contains(&40));
+        fill(&db, 65_536).await;
+        db.close().await.unwrap();
+    });
+    assert!(!reserve_pieces(&storage).contains(&40));
+}

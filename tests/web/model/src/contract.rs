@@ -1,5 +1,9 @@
 //! What the engine is promised of its storage: see the comments on [`trilith::Storage`].
 
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::Poll;
+
 use bytes::Bytes;
 use trilith::Durability::{Synced, Written};
 use trilith::{Contents, ErrorKind, Object, Reader, Result, Storage, Writer};
@@ -13,6 +17,7 @@ pub(crate) async fn run(homes: &Homes) {
     what_has_not_settled_may_be_lost_but_not_torn(homes).await;
     resuming_cuts_what_lies_behind(homes).await;
     readers_go_on_when_their_object_is_removed_or_replaced(homes).await;
+    a_writer_whose_object_is_removed_while_it_is_created_is_answered(homes).await;
     a_store_has_one_owner(homes).await;
     a_checkpoint_is_a_store_of_its_own(homes).await;
     names_that_no_storage_takes_are_refused(homes).await;
@@ -204,6 +209,22 @@ async fn readers_go_on_when_their_object_is_removed_or_replaced(homes: &Homes) {
         contents.objects,
         [(Object::Table(2), 7), (archive("dump"), 6)]
     );
+    storage.abandon();
+}
+
+async fn a_writer_whose_object_is_removed_while_it_is_created_is_answered(homes: &Homes) {
+    let (storage, _) = loaded(homes, "raced").await;
+    let mut creating = pin!(storage.create(archive("raced")));
+    let early = poll_fn(|context| Poll::Ready(creating.as_mut().poll(context))).await;
+    storage.remove(vec![archive("raced")]).await.unwrap();
+    let mut writer = match early {
+        Poll::Ready(writer) => writer.unwrap(),
+        Poll::Pending => creating.await.unwrap(),
+    };
+    // The outcome depends on which came first. The test fails by not ending.
+    if let Ok(end) = writer.append(b"bytes") {
+        let _ = writer.settle(end, Written).await;
+    }
     storage.abandon();
 }
 

@@ -193,6 +193,10 @@ impl IndexedDb {
     fn writer(&self, file: Rc<File>, row_start: u64, tail: Vec<u8>, synced: u64) -> RowWriter {
         let writer = RowWriter::new(file.clone(), self.0.queue.clone(), row_start, tail, synced);
         *file.writer.borrow_mut() = Rc::downgrade(writer.shared());
+        // The object was removed or replaced while the caller waited. No transaction would ever answer this writer.
+        if file.removed.get() {
+            self.retire(&file);
+        }
         writer
     }
 
@@ -240,7 +244,10 @@ impl IndexedDb {
         }
         let done = self.change(vec![request], Mode::Relaxed).await;
         done.map_err(|failure| {
-            self.0.objects.borrow_mut().remove(&object);
+            // Otherwise the name is gone already, or belongs to a newer file.
+            if !file.removed.get() {
+                self.0.objects.borrow_mut().remove(&object);
+            }
             failure.into_error("creating an object").on(object)
         })?;
         Ok(self.writer(file, 0, Vec::new(), 0))
