@@ -2,7 +2,7 @@
 //! time that it is applied. So it does not matter what was logged meanwhile, nor whether the node still leads the range.
 //!
 //! ```text
-//! read set   (internal key bytes · whether its value was read u8 · mark u128)*
+//! read set   (internal key bytes · what was read u8 · mark u128)*
 //! ```
 
 use std::cell::RefCell;
@@ -19,11 +19,34 @@ use crate::collection::NodeKey;
 use crate::db::{Counts, Meta, Records};
 use crate::halt::Halt;
 
+/// How much of a record was read. Each includes those before it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Extent {
+    Meta,
+    /// From semantics 4 on.
+    Length,
+    Value,
+}
+
+impl Extent {
+    const BY_NUMBER: [Self; 3] = [Self::Meta, Self::Value, Self::Length];
+
+    fn number(self) -> u8 {
+        match self {
+            Self::Meta => 0,
+            Self::Value => 1,
+            Self::Length => 2,
+        }
+    }
+}
+
 /// Records whose reads are noted.
 pub(crate) struct ReadSet<'a> {
     below: &'a dyn Records,
     now_ms: u64,
-    marks: RefCell<BTreeMap<Vec<u8>, (bool, u128)>>,
+    /// Whether every member knows [`Extent::Length`].
+    marks_lengths: bool,
+    marks: RefCell<BTreeMap<Vec<u8>, (Extent, u128)>>,
 }
 
 /// A hash of a record, and of whether it has expired.
@@ -38,24 +61,40 @@ fn mark_of_value(found: Option<&(Bytes, Meta)>, now_ms: u64) -> u128 {
     mark(found.map(|(value, meta)| (&value[..], *meta)), now_ms)
 }
 
+fn mark_of_length(found: Option<(u64, Meta)>, now_ms: u64) -> u128 {
+    found.map_or(0, |(len, meta)| {
+        mark(Some((&len.to_le_bytes(), meta)), now_ms)
+    })
+}
+
 fn mark_of_meta(found: Option<Meta>, now_ms: u64) -> u128 {
     mark(found.map(|meta| (&[][..], meta)), now_ms)
 }
 
 impl<'a> ReadSet<'a> {
-    pub(crate) fn new(below: &'a dyn Records, now_ms: u64) -> Self {
+    pub(crate) fn new(below: &'a dyn Records, now_ms: u64, marks_lengths: bool) -> Self {
         Self {
             below,
             now_ms,
+            marks_lengths,
             marks: RefCell::default(),
+        }
+    }
+
+    /// Keeps the mark that covers the most of each record.
+    fn record(&self, key: &[u8], extent: Extent, mark: u128) {
+        let mut marks = self.marks.borrow_mut();
+        let kept = marks.entry(key.into()).or_insert((extent, mark));
+        if extent > kept.0 {
+            *kept = (extent, mark);
         }
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::new();
-        for (key, &(with_value, mark)) in self.marks.borrow().iter() {
+        for (key, &(extent, mark)) in self.marks.borrow().iter() {
             put_bytes(&mut out, key);
-            out.push(with_value.into());
+            out.push(extent.number());
             out.extend_from_slice(&mark.to_le_bytes());
         }
         out
@@ -66,14 +105,18 @@ impl<'a> ReadSet<'a> {
 pub(super) fn holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Halt> {
     let mut from = Decoder::new(read_set);
     while !from.is_empty() {
-        let ((key, with_value), before) = from
+        let ((key, extent), before) = from
             .bytes()
             .zip(from.u8())
             .zip(from.u128())
             .ok_or_else(malformed)?;
-        let now = match with_value {
-            0 => mark_of_meta(records.meta(key)?, now_ms),
-            _ => mark_of_value(records.get(key)?.as_ref(), now_ms),
+        let now = match Extent::BY_NUMBER
+            .get(usize::from(extent))
+            .ok_or_else(malformed)?
+        {
+            Extent::Meta => mark_of_meta(records.meta(key)?, now_ms),
+            Extent::Length => mark_of_length(records.value_len(key)?, now_ms),
+            Extent::Value => mark_of_value(records.get(key)?.as_ref(), now_ms),
         };
         if now != before {
             return Ok(false);
@@ -88,18 +131,25 @@ impl Records for ReadSet<'_> {
         // No node changes without its collection's header, which was read before it.
         if !is_node(key) {
             let mark = mark_of_value(found.as_ref(), self.now_ms);
-            self.marks.borrow_mut().insert(key.into(), (true, mark));
+            self.record(key, Extent::Value, mark);
         }
         Ok(found)
     }
 
     fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
         let found = self.below.meta(key)?;
-        let mark = mark_of_meta(found, self.now_ms);
-        self.marks
-            .borrow_mut()
-            .entry(key.into())
-            .or_insert((false, mark));
+        self.record(key, Extent::Meta, mark_of_meta(found, self.now_ms));
+        Ok(found)
+    }
+
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+        if !self.marks_lengths {
+            return Ok(self
+                .get(key)?
+                .map(|(value, meta)| (value.len() as u64, meta)));
+        }
+        let found = self.below.value_len(key)?;
+        self.record(key, Extent::Length, mark_of_length(found, self.now_ms));
         Ok(found)
     }
 
@@ -110,5 +160,45 @@ impl Records for ReadSet<'_> {
 
     fn prefetch_nodes(&self, keys: &[NodeKey], max_bytes: u64) -> Result<(), Halt> {
         self.below.prefetch_nodes(keys, max_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::command::Volatile;
+    use crate::command::keyspace::{home_of, internal_key};
+    use crate::command::testing::parse;
+
+    fn with_value(value: &str) -> Volatile {
+        let mut keyspace = Volatile::default();
+        keyspace.run(&parse(&format!("SET k {value}")).unwrap(), 0);
+        keyspace
+    }
+
+    /// Whether a read of `old` still holds for `old`, for a value of the same length, and for a longer one.
+    fn holds_after(marks_lengths: bool, read: impl Fn(&ReadSet<'_>, &[u8])) -> [bool; 3] {
+        let before = with_value("old");
+        let read_set = ReadSet::new(&before, 0, marks_lengths);
+        read(&read_set, &internal_key(home_of(0, b"k"), b"k"));
+        ["old", "new", "longer"]
+            .map(|value| holds(&read_set.encode(), &with_value(value), 0).unwrap())
+    }
+
+    #[test]
+    fn a_mark_covers_the_most_that_was_read() {
+        let length = |read_set: &ReadSet<'_>, key: &[u8]| {
+            read_set.meta(key).unwrap();
+            assert_eq!(read_set.value_len(key).unwrap().unwrap().0, 3);
+            read_set.meta(key).unwrap();
+        };
+        assert_eq!(holds_after(true, length), [true, true, false]);
+        // Members of an older version know only marks of values.
+        assert_eq!(holds_after(false, length), [true, false, false]);
+        let value = |read_set: &ReadSet<'_>, key: &[u8]| {
+            read_set.get(key).unwrap();
+            length(read_set, key);
+        };
+        assert_eq!(holds_after(true, value), [true, false, false]);
     }
 }

@@ -274,8 +274,11 @@ pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result
 }
 
 pub(super) fn strlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let value = string(key, state)?;
-    Ok(length(value.map_or(0, |value| value.bytes.len())))
+    match state.value_len(key)? {
+        None => Ok(Reply::Int(0)),
+        Some((Type::String, len)) => Ok(length(len as usize)),
+        Some(_) => Err(Reply::WRONG_TYPE.into()),
+    }
 }
 
 /// A length as a reply.

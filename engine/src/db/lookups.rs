@@ -36,6 +36,13 @@ pub trait Records {
         Ok(self.get(key)?.map(|(_, meta)| meta))
     }
 
+    /// The length of the value of `key`.
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+        Ok(self
+            .get(key)?
+            .map(|(value, meta)| (value.len() as u64, meta)))
+    }
+
     /// The exact counts of a range.
     fn counts(&self, range: u32) -> Result<Counts, Halt>;
 
@@ -76,6 +83,16 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
             loaded: HashMap::default(),
             loaded_bytes: 0,
         }
+    }
+
+    /// The version of `key`. If it has to be loaded, `with_value` says whether a separated value is loaded too.
+    #[inline]
+    fn find(&self, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
+        let found = match self.loaded.get(key) {
+            Some(loaded) => Some(loaded.clone()),
+            None => self.core.find_now(hash_key(key), key, self.seq)?,
+        };
+        found.ok_or_else(|| cold(key, with_value))
     }
 
     /// Removes the reason of a halt, so that what was halted can run again. Not for the holder of the right to apply,
@@ -133,11 +150,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
 
 impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
-        let found = match self.loaded.get(key) {
-            Some(loaded) => Some(loaded.clone()),
-            None => self.core.find_now(hash_key(key), key, self.seq)?,
-        };
-        let Some(found) = found.ok_or_else(|| cold(key, true))? else {
+        let Some(found) = self.find(key, true)? else {
             return Ok(None);
         };
         let meta = found.meta();
@@ -151,6 +164,11 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
         }
         let found = self.core.meta_now(hash_key(key), key, self.seq)?;
         found.ok_or_else(|| cold(key, false))
+    }
+
+    fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
+        let found = self.find(key, false)?;
+        Ok(found.map(|found| (found.value_len(), found.meta())))
     }
 
     fn counts(&self, range: u32) -> Result<Counts, Halt> {

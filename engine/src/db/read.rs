@@ -64,6 +64,14 @@ impl Found {
         }
     }
 
+    /// The length of the value, wherever it is.
+    pub(crate) fn value_len(&self) -> u64 {
+        match &self.at {
+            ValueAt::Inline(value) => value.len() as u64,
+            ValueAt::Separated(reference) => reference.len,
+        }
+    }
+
     /// The value, if it lies with its key.
     pub(crate) fn inline(&self) -> Option<&Bytes> {
         match &self.at {

@@ -184,6 +184,21 @@ impl<'a> State<'a> {
         found.filter(|_| is_alive).map(Meta::stored).transpose()
     }
 
+    /// The type of `key` and the length of its record, if the key is alive. Does not fetch a large value.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Halt> {
+        let key = internal_key(self.home(key), key);
+        let found = match self.changes.written(&key) {
+            Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
+            None => self.below.value_len(&key)?,
+        };
+        let is_alive = self.note_read(found.map(|(_, meta)| meta.deadline_ms));
+        let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
+        found.filter(|_| is_alive).map(typed).transpose()
+    }
+
     /// Counts the look-up of a key, given its deadline if it has a record. Returns whether it is alive.
     fn note_read(&mut self, deadline_ms: Option<u64>) -> bool {
         let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.scope.now_ms));

@@ -147,6 +147,24 @@ fn one_large_value_named_many_times_is_refused() {
 }
 
 #[test]
+fn strlen_does_not_count_the_value() {
+    let mut store = Store::at(1_000);
+    let for_all = |line: &str| {
+        let lines = (0..20).map(|number| line.replace('#', &number.to_string()));
+        lines.collect::<Vec<_>>().join("; ")
+    };
+    store.run(&for_all("SETRANGE {k}# 99999 x"));
+    store.quota = Quota::Memory(64 << 10);
+    assert!(
+        store
+            .run(&for_all("GETRANGE {k}# 0 0"))
+            .contains("KiB of memory")
+    );
+    let lengths = store.run(&for_all("STRLEN {k}#"));
+    assert_eq!(lengths.matches(":100000").count(), 20, "{lengths}");
+}
+
+#[test]
 fn the_aof_gets_edits_of_strings_without_the_value() {
     let mut store = Store::at(1_000);
     for (now_ms, line, expected) in [

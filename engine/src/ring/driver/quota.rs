@@ -13,7 +13,7 @@ use crate::ring::node::Said;
 use crate::{Runtime, Storage};
 
 /// The semantics from which entries have a memory quota.
-const METERED_SINCE: u8 = 4;
+pub(super) const METERED_SINCE: u8 = 4;
 
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     fn cluster_quota(&self) -> Quota {

@@ -15,6 +15,7 @@ use super::super::clients::Op;
 use super::super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::super::inner::Inner;
 use super::super::options::Transport;
+use super::super::quota::METERED_SINCE;
 use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
 use crate::command::{
@@ -223,6 +224,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     /// Runs the scripts on the state as it is now.
     async fn run_batch(self: &Arc<Self>, batch: Batch<'_>, now_ms: u64) -> Result<Ran, Reply> {
         let scope = self.scope_of_overlay(now_ms);
+        let marks_lengths = self.semantics() >= METERED_SINCE;
         let mut halts = 0;
         let run = |records: &dyn Records| {
             let may_halt = batch.is_slow || halts < HALTS_MAX;
@@ -230,7 +232,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             let Reach::Range(range) = batch.reach else {
                 return Ok(self.run_scripts(batch, records, &scope, may_halt)?.0);
             };
-            let records = ReadSet::new(records, now_ms);
+            let records = ReadSet::new(records, now_ms, marks_lengths);
             let ((progress, mut payloads), any_counts) =
                 self.run_scripts(batch, &records, &scope, may_halt)?;
             let read_set = records.encode();
