@@ -27,4 +27,5 @@ macro_rules! corpus {
 }
 
 corpus!(100: aof, bus, command_decode, hot_keys, log_replay, manifest, rdb, resp, sstable, values);
+corpus!(5: backup);
 corpus!(10: cluster, dump, follow, lua, payload, records, settings);

@@ -347,6 +347,17 @@ impl Command {
         }
     }
 
+    /// Whether it is a write whose reply can hold stored values, and so can be much longer than its arguments.
+    pub(crate) fn writes_and_returns_values(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Set(set) => set.get,
+            Self::GetSet { .. } | Self::GetEx { .. } => true,
+            Self::Exec(_) => self.is_write(),
+            Self::Call(call) => call.is_write() && call.spec().returns_values(),
+            _ => false,
+        }
+    }
+
     /// Whether it is about all keys: then no single range can run it.
     pub(crate) fn is_about_all(&self) -> bool {
         self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)

@@ -67,6 +67,11 @@ impl Spec {
         self.uses == [SHARD_CHANNEL]
     }
 
+    /// Whether the reply can hold stored values. Redis does not count claiming entries of a stream as reading them.
+    pub(super) fn returns_values(&self) -> bool {
+        self.key_uses().iter().any(|key| key.reads) || matches!(self.name, "xclaim" | "xautoclaim")
+    }
+
     /// What it does to the key at this position among a command's words.
     pub fn key_use(&self, words: &[Bytes], position: usize) -> &'static KeyUse {
         let options = words.get(2..).unwrap_or_default();

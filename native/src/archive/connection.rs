@@ -17,8 +17,8 @@ pub const ANSWER_LIMIT: Duration = Duration::from_secs(120);
 const LINE_BYTES_MAX: usize = 64 << 10;
 
 /// See the module.
-pub struct Connection {
-    pub link: Link,
+pub struct Connection<L = Link> {
+    pub link: L,
     input: BytesMut,
 }
 
@@ -27,8 +27,8 @@ pub fn unexpected(what: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.into())
 }
 
-impl Connection {
-    pub fn new(link: Link) -> Self {
+impl<L: Read + Write> Connection<L> {
+    pub fn new(link: L) -> Self {
         Self {
             link,
             input: BytesMut::new(),

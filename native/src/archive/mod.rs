@@ -51,6 +51,9 @@ pub use args::{BackupArgs, CheckArchiveArgs, ExportArgs, ImportArgs, RestoreArgs
 #[cfg(feature = "operate")]
 pub use backup::backup;
 #[cfg(feature = "operate")]
+#[doc(hidden)]
+pub use backup::fuzz as backup_fuzz;
+#[cfg(feature = "operate")]
 pub use check::check;
 #[cfg(feature = "operate")]
 pub use export::export;

@@ -1,6 +1,6 @@
 //! The feed of a replica: PSYNC, a snapshot unless the source can continue, and then its stream of commands.
 
-use std::io;
+use std::io::{self, Read, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -29,13 +29,16 @@ pub struct Replica {
 }
 
 /// The source's answer to PSYNC.
-enum Answer {
+pub(super) enum Answer {
     Continues(Position),
     SendsSnapshot(Position),
     Refuses(String),
 }
 
-fn synchronize(connection: &mut Connection, from: Option<Position>) -> io::Result<Answer> {
+pub(super) fn synchronize(
+    connection: &mut Connection<impl Read + Write>,
+    from: Option<Position>,
+) -> io::Result<Answer> {
     // Both may be refused. Without a version Valkey takes the replica for one that cannot read its newer encodings.
     connection.ask(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
     connection.ask(&["REPLCONF", "version", "9.0.0"])?;

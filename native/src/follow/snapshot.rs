@@ -1,7 +1,7 @@
 //! The snapshot of a full synchronization, which is loaded while it still arrives.
 
 use std::collections::VecDeque;
-use std::io;
+use std::io::{self, Read, Write};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -20,8 +20,23 @@ use crate::operate::in_words;
 /// Batches that are sent before the oldest is answered, so that the target never waits for the next.
 const BATCHES_UNDER_WAY: usize = 4;
 
-/// Takes a snapshot from the source: behind its length, or, from a source without a file, between two equal marks.
+/// Copies the source's snapshot to `spool`.
 pub fn receive(connection: &mut Connection, spool: &Spool) -> io::Result<()> {
+    read_framed(connection, |bytes, may_be_mark| {
+        // The load has failed, unless it has only left the mark.
+        if spool.is_abandoned() && !may_be_mark {
+            return Err(io::ErrorKind::BrokenPipe.into());
+        }
+        spool.write(bytes)
+    })
+}
+
+/// Reads a snapshot that follows its length, or, from a diskless source, lies between two equal marks. `accept` gets
+/// each piece, the second mark included, and whether the piece is short enough to be part of that mark.
+pub(super) fn read_framed(
+    connection: &mut Connection<impl Read + Write>,
+    mut accept: impl FnMut(&[u8], bool) -> io::Result<()>,
+) -> io::Result<()> {
     let head = connection.line()?;
     let mark = head.strip_prefix("$EOF:").map(str::as_bytes);
     let length = head
@@ -37,11 +52,7 @@ pub fn receive(connection: &mut Connection, spool: &Spool) -> io::Result<()> {
         left -= bytes.len() as u64;
         tail.extend_from_slice(&bytes);
         tail.drain(..tail.len().saturating_sub(mark.map_or(0, <[u8]>::len)));
-        // The load has failed, unless it has only left the mark.
-        if spool.is_abandoned() && bytes.len() > tail.len() {
-            return Err(io::ErrorKind::BrokenPipe.into());
-        }
-        spool.write(&bytes)?;
+        accept(&bytes, bytes.len() <= tail.len())?;
     }
     Ok(())
 }

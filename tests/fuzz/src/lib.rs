@@ -26,7 +26,7 @@ use trilith_server::resp::{RequestReader, Requests};
 use input::{SliceReader, split_first_byte};
 pub use keyspace::{dump, payload, records};
 pub use lua::lua;
-pub use node::{cluster, follow, settings};
+pub use node::{backup, cluster, follow, settings};
 pub use replay::{mutate, replay};
 
 /// The id of the file that a target reads, which stands in the file too.

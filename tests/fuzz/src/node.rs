@@ -1,4 +1,4 @@
-//! Targets for what a node or a tool reads besides data: the cluster's state, settings, and a source to follow.
+//! Targets for what a node or a tool reads besides data: the cluster's state, settings, backups, and a source to follow.
 
 use std::sync::LazyLock;
 
@@ -11,6 +11,7 @@ use trilith::ring::NodeId;
 use trilith::ring::Quorum;
 use trilith::ring::membership::Configuration;
 use trilith::ring::meta::{Map, Proposal, apply_entry, decode_map, encode_map};
+use trilith_server::archive::backup_fuzz;
 use trilith_server::resp::read_reply;
 use trilith_server::{bus, files, server};
 
@@ -71,11 +72,26 @@ pub fn settings(data: &[u8]) -> bool {
     }
 }
 
-/// By the first byte the state file of `trilith follow`, or a replication stream, whose commands are prepared as there.
+/// By the first byte a backup's manifest, the list of an unfinished backup, or what a node reports about a range.
+pub fn backup(data: &[u8]) -> bool {
+    let (how, data) = split_first_byte(data);
+    match how % 3 {
+        0 => backup_fuzz::manifest(data),
+        1 => backup_fuzz::list(data),
+        _ => backup_fuzz::head(data),
+    }
+}
+
+/// By the first byte the state file of `trilith follow`, the beginning of a replication, or its stream, whose commands
+/// are prepared as there.
 pub fn follow(data: &[u8]) -> bool {
     let (how, mut data) = split_first_byte(data);
     if how % 4 == 0 {
         return trilith_server::follow::fuzz::state(data);
+    }
+    if how % 4 == 2 {
+        let piece_bytes = 1 << (how / 8 % 16);
+        return trilith_server::follow::fuzz::handshake(data, piece_bytes, how & 4 != 0);
     }
     let mut understood = false;
     while let Ok(Some((message, len))) = read_reply(data) {

@@ -2,17 +2,26 @@
 //!
 //! A pipeline of a thousand reads of large values would otherwise have all of them in memory. So a batch may end early,
 //! at a read that no write has overtaken. Its caller sends the replies so far, and submits the rest again.
+//!
+//! Replies of writes, and of reads that another node answers, arrive together once they were submitted. So only a few of
+//! those that return values are submitted at first, and more at a time as their replies turn out to be short.
 
-use crate::command::{Reply, ReplyQuota};
+use crate::command::{Command, Reply, ReplyQuota};
 
 /// A batch ends early once its replies take this much memory.
 const MAX_BYTES: u64 = 4 << 20;
+/// How many commands with replies of unknown length are submitted together at first.
+const FIRST_WINDOW: usize = 32;
+/// The factor by which that number grows at most from one run to the next.
+const WINDOW_GROWTH: usize = 8;
 
 /// The replies of a batch so far, and how its current operations map to commands.
 pub(super) struct Backlog {
     /// Whether the caller can submit the rest of the batch again.
     is_resumable: bool,
     bytes: u64,
+    /// The commands with replies of unknown length that were submitted so far, as far as they were counted.
+    unknown: usize,
     /// The number of commands in the current run. An operation with a higher index is a part of one.
     commands: usize,
     /// For each part, the index of its command.
@@ -30,12 +39,34 @@ impl Backlog {
         Self {
             is_resumable,
             bytes: 0,
+            unknown: 0,
             commands: usize::MAX,
             owners: Vec::new(),
             parts: None,
             last_write: 0,
             end: None,
         }
+    }
+
+    /// The front of `commands` that may be submitted together. `is_unknown` tells those whose replies may be long.
+    pub(super) fn window<'a>(
+        &mut self,
+        commands: &'a [Command],
+        is_unknown: impl Fn(&Command) -> bool,
+    ) -> &'a [Command] {
+        if !self.is_resumable || commands.len() <= FIRST_WINDOW {
+            return commands;
+        }
+        let fitting = MAX_BYTES * self.unknown as u64 / self.bytes.max(1);
+        let grown = (self.unknown * WINDOW_GROWTH) as u64;
+        let end = self.unknown + FIRST_WINDOW.max(fitting.min(grown) as usize);
+        let fits = |command: &&Command| {
+            let is_unknown = is_unknown(command);
+            let fits = !is_unknown || self.unknown < end;
+            self.unknown += usize::from(is_unknown && fits);
+            fits
+        };
+        &commands[..commands.iter().take_while(fits).count()]
     }
 
     /// Begins a run of commands, whose parts belong to these of them.

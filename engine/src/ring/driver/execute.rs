@@ -109,7 +109,9 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             };
             let reply = match first_way {
                 Way::ByRange => {
-                    self.execute_by_range(alike(), how, is_all, &mut backlog, &mut replies)
+                    let run =
+                        backlog.window(alike(), |command| self.has_unknown_reply(command, is_all));
+                    self.execute_by_range(run, how, is_all, &mut backlog, &mut replies)
                         .await;
                     continue;
                 }
@@ -125,6 +127,15 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             replies.push(reply);
         }
         replies
+    }
+
+    /// Whether a command may have a long reply that this node cannot hold back once the command was submitted.
+    fn has_unknown_reply(&self, command: &Command, is_all: bool) -> bool {
+        if command.is_write() {
+            return command.writes_and_returns_values();
+        }
+        let is_forwarded = |key: &Bytes| !self.is_here(range_of_slot(slot_of(key)).into());
+        !is_all && command.keys().any(is_forwarded)
     }
 
     /// Runs commands as operations on ranges, and appends their replies to `out`.

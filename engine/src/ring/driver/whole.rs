@@ -14,7 +14,7 @@ use crate::ring::ids::RangeId;
 use crate::{Result, Runtime, Storage};
 
 /// Keys that are read at a time, so that other tasks get their turn.
-const KEYS_AT_ONCE: usize = 1_000;
+pub(super) const KEYS_AT_ONCE: usize = 1_000;
 
 impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     pub(super) async fn execute_whole(

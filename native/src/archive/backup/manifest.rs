@@ -139,7 +139,7 @@ impl Manifest {
         Self::decode(&bytes).map_err(|why| unreadable(&path, &why))
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self, String> {
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
         #[derive(Deserialize)]
         struct Form {
             format: u32,
@@ -168,6 +168,14 @@ impl Manifest {
             if !is_plain(&file.file) {
                 return Err(format!("{:?} is no name of a range's file", file.file));
             }
+        }
+        let total =
+            |of: fn(&RangeFile) -> u64| self.ranges.iter().map(of).try_fold(0, u64::checked_add);
+        if total(|file| file.keys)
+            .and(total(|file| file.bytes))
+            .is_none()
+        {
+            return Err("its numbers of keys or bytes are impossibly large".into());
         }
         if let Some(users) = self.users.as_ref().filter(|users| !is_plain(&users.file)) {
             return Err(format!("{:?} is no name of a file of users", users.file));
@@ -203,7 +211,7 @@ impl Manifest {
 }
 
 /// Whether a name is one of a file in the folder itself.
-fn is_plain(name: &str) -> bool {
+pub(super) fn is_plain(name: &str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'.';
     !name.is_empty() && !name.starts_with('.') && name.bytes().all(is_plain)
 }
@@ -272,6 +280,13 @@ mod tests {
         assert_eq!(twice, "it has range 16 twice");
         let more = refused(|manifest| manifest.ranges.push(file(256)));
         assert_eq!(more, "there is no range 256");
+    }
+
+    #[test]
+    fn totals_that_overflow_are_rejected() {
+        let keys = refused(|manifest| manifest.ranges[3].keys = u64::MAX);
+        let bytes = refused(|manifest| manifest.ranges[3].bytes = u64::MAX);
+        assert!(keys.contains("impossibly large") && bytes == keys, "{keys}");
     }
 
     #[test]

@@ -11,6 +11,7 @@
 
 mod apply;
 mod check;
+pub mod fuzz;
 mod holders;
 mod job;
 mod libraries;

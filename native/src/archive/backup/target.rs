@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
-use super::manifest::{Manifest, NAME, RANGES, RangeFile};
+use super::manifest::{Manifest, NAME, RANGES, RangeFile, is_plain};
 use crate::operate::Problem;
 use crate::sys;
 
@@ -127,9 +127,10 @@ pub fn is_backup(folder: &Path) -> bool {
 }
 
 /// The files that a list names, the newest of each range.
-fn read_list(bytes: &[u8]) -> BTreeMap<u32, RangeFile> {
+pub(super) fn read_list(bytes: &[u8]) -> BTreeMap<u32, RangeFile> {
     let lines = bytes.split(|&byte| byte == b'\n');
     let files = lines.filter_map(|line| serde_json::from_slice::<RangeFile>(line).ok());
+    let files = files.filter(|file| is_plain(&file.file));
     files.map(|file| (file.range, file)).collect()
 }
 

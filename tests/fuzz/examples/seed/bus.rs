@@ -29,6 +29,46 @@ pub fn bus(random: &mut Random) -> Vec<u8> {
     }
 }
 
+/// What the random seeds lack: quotas, clocks, and the frames of published messages.
+pub fn since_protocol_4() -> Vec<Vec<u8>> {
+    let random = &mut Random::new(0);
+    let clock = Message {
+        range: 3,
+        from: member(random),
+        to: member(random),
+        term: 2,
+        body: Body::Clock {
+            time_ms: 1_700_000_000_000,
+            last: 9,
+        },
+    };
+    let packet = write(Packet {
+        from: NodeId(1),
+        to: NodeId(2),
+        map_version: 5,
+        said: vec![Said::Quota(32 << 20), Said::Replica(clock)],
+    });
+    let others: [&[(u8, &[u8])]; 3] = [
+        &[(4, b"\x04\0\0\0ne"), (3, b"wsrain")],
+        &[(5, &[0; 48]), (3, b"\x04\0\0\0newsrain")],
+        &[(6, &[0; 16])],
+    ];
+    let seed = |frames: &[(u8, &[u8])]| {
+        let mut out = vec![2];
+        for &(kind, payload) in [(0, &packet[0][..])].iter().chain(frames) {
+            put_frame(&mut out, kind, payload);
+        }
+        out
+    };
+    others.map(seed).into()
+}
+
+fn put_frame(out: &mut Vec<u8>, kind: u8, payload: &[u8]) {
+    out.push(kind);
+    out.extend_from_slice(&(payload.len() as u16).to_le_bytes());
+    out.extend_from_slice(payload);
+}
+
 fn hello(random: &mut Random) -> Vec<u8> {
     let mut out = b"\0TRILBUS\n".to_vec();
     out.extend_from_slice(&PROTOCOL.to_le_bytes());
@@ -45,11 +85,7 @@ fn hello(random: &mut Random) -> Vec<u8> {
 /// Some of them in several parts, with signs of life in between.
 fn to_be_sealed(random: &mut Random) -> Vec<u8> {
     let mut out = vec![2];
-    let mut frame = |kind: u8, payload: &[u8]| {
-        out.push(kind);
-        out.extend_from_slice(&(payload.len() as u16).to_le_bytes());
-        out.extend_from_slice(payload);
-    };
+    let mut frame = |kind: u8, payload: &[u8]| put_frame(&mut out, kind, payload);
     for bytes in packets(random) {
         let (front, back) = bytes.split_at(random.below(bytes.len() as u64) as usize);
         if random.below(2) == 0 {

@@ -45,6 +45,9 @@ fn main() -> Outcome {
         write("aof", number, &aof::aof(&mut random, &lines))?;
         write("hot_keys", number, &hot_keys(&mut random))?;
     }
+    for (number, seed) in (FILES..).zip(bus::since_protocol_4()) {
+        write("bus", number, &seed)?;
+    }
     let commands = lines.iter().filter_map(|line| command(line));
     for (number, command) in commands.enumerate() {
         let mut encoded = Vec::new();
@@ -52,6 +55,7 @@ fn main() -> Outcome {
         write("command_decode", number as u64, &encoded)?;
     }
     for (target, seeds) in [
+        ("backup", node::backup()),
         ("cluster", node::cluster()?),
         ("dump", keyspace::dump()),
         ("follow", node::follow()),

@@ -1,4 +1,4 @@
-//! The cluster's state, settings, replication streams, and input for Lua.
+//! The cluster's state, settings, backups, replication streams, and input for Lua.
 
 use trilith::random::Random;
 use trilith::ring::NodeId;
@@ -88,7 +88,40 @@ pub fn follow() -> Vec<Vec<u8>> {
         }
         out
     });
-    states.into_iter().chain(streams).collect()
+    let handshakes = [
+        (0x42, "+OK\r\n+OK\r\n\n+FULLRESYNC ab 7\r\n\n\n$5\r\nREDIS"),
+        (
+            0x02,
+            "+OK\r\n-ERR no\r\n+FULLRESYNC ab 0\r\n$EOF:mark\r\nREDISmark",
+        ),
+        (0x16, "+OK\r\n+OK\r\n+CONTINUE\r\n"),
+        (0x46, "+OK\r\n+OK\r\n+CONTINUE cd\r\n"),
+    ];
+    let handshakes = handshakes.map(|(how, text)| seed(how, text));
+    states
+        .into_iter()
+        .chain(streams)
+        .chain(handshakes)
+        .collect()
+}
+
+pub fn backup() -> Vec<Vec<u8>> {
+    let entry = r#""range":0,"term":1,"index":7,"time_ms":9,"changed":{"term":1,"index":5,"time_ms":8},"keys":3"#;
+    let file = format!(r#"{{{entry},"file":"0-7.rdb","bytes":100,"crc64":"0123456789abcdef"}}"#);
+    let common = format!(
+        r#""trilith":"0.1.0","begun_ms":1,"ended_ms":2,"map_version":4,"n":3,"w":2,"r":2,"ranges":[{file}]"#
+    );
+    let newer = r#""config":{"timeout":"5"},"users":{"file":"users.acl","users":1,"sha256":"ab"},"libraries":2"#;
+    vec![
+        seed(0, format!(r#"{{"format":1,{common}}}"#)),
+        seed(0, format!(r#"{{"format":2,{common},{newer}}}"#)),
+        seed(1, format!("{file}\n{file}\n{{")),
+        seed(2, format!(r#"{{{entry},"keys_with_deadline":1}}"#)),
+        seed(
+            2,
+            format!(r#"{{{entry},"keys_with_deadline":1,"rdb":true}}"#),
+        ),
+    ]
 }
 
 pub fn lua() -> Vec<Vec<u8>> {

@@ -86,6 +86,65 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
     }
 }
 
+/// The numbers of replies in the parts that node 0 answers a batch in.
+fn parts_of(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize> {
+    let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
+    let mut parts = Vec::new();
+    while !batch.is_empty() {
+        let running = cluster
+            .node(0)
+            .execute_some(&mut batch, Consistency::default());
+        let replies = cluster.runtime.block_on(running);
+        assert!(!replies.iter().any(Reply::is_error));
+        parts.push(replies.len());
+    }
+    parts
+}
+
+#[test]
+fn a_batch_of_writes_that_return_large_values_ends_early() {
+    for nodes in [1, 3] {
+        let cluster = Cluster::of(nodes, BALANCED);
+        cluster.ask(0, "SETRANGE large 199999 x");
+        let large = (0..100).map(|_| "GETEX large PERSIST".to_owned());
+        assert_eq!(parts_of(&cluster, large), [32, 32, 32, 4]);
+        let small = (0..200).flat_map(|n| [format!("RPUSH list {n}"), "LPOP list".to_owned()]);
+        assert_eq!(parts_of(&cluster, small), [400]);
+        assert_eq!(cluster.ask(0, "LLEN list"), Reply::Int(0));
+    }
+}
+
+#[test]
+fn a_batch_of_large_reads_that_are_forwarded_ends_early() {
+    let cluster = Cluster::of(5, BALANCED);
+    for n in 0..12 {
+        cluster.ask(0, &format!("SETRANGE large{n} 199999 x"));
+        let parts = parts_of(&cluster, (0..70).map(|_| format!("GET large{n}")));
+        assert!(parts.iter().all(|&replies| replies <= 32), "{n}: {parts:?}");
+    }
+}
+
+#[test]
+fn a_page_of_a_scan_is_bounded_by_the_length_of_its_keys() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    let padding = "k".repeat(30_000);
+    for n in 0..400 {
+        cluster.ask(0, &format!("SET {n}{padding} v"));
+    }
+    let (mut cursor, mut pages) = ("0".to_owned(), Vec::new());
+    while pages.is_empty() || cursor != "0" {
+        let Reply::Array(page) = cluster.ask(0, &format!("SCAN {cursor} COUNT 100000")) else {
+            panic!("no page");
+        };
+        let [Reply::Bulk(next), Reply::Array(keys)] = &page[..] else {
+            panic!("no page");
+        };
+        cursor = String::from_utf8_lossy(next).into();
+        pages.push(keys.len());
+    }
+    assert_eq!(pages, [280, 120]);
+}
+
 #[test]
 fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
     let cluster = Cluster::founded(BALANCED, 1);
