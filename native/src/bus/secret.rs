@@ -80,6 +80,12 @@ fn keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
     let lines = text.trim_ascii().split(|byte| *byte == b'\n');
     let keys = lines.map(|line| {
         let line = line.trim_ascii();
+        if is_boilerplate(line) {
+            return Err(Failure::new(
+                "The file of the cluster's secret has a comment or a PEM header. Each line is a secret, and anyone could guess that one.",
+                "Keep only secrets in the file. Make one with: openssl rand -hex 32",
+            ));
+        }
         if line.len() >= BYTES_LEAST {
             return Ok(Key(Arc::new(Zeroizing::new(line.to_vec()))));
         }
@@ -102,6 +108,14 @@ fn keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
         ),
         "Keep one a line: the one to use, and below it others to accept while they are replaced",
     ))
+}
+
+/// Whether a line is a comment or a PEM header. A generated password may begin with `#`, but has no space.
+fn is_boilerplate(line: &[u8]) -> bool {
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    line.starts_with(b"-----")
+        || line.starts_with(b"#####")
+        || (line.starts_with(b"#") && line.contains(&b' '))
 }
 
 /// HMAC-SHA256 under a key of any length.
@@ -138,6 +152,20 @@ mod tests {
         std::fs::write(&file, "  a long enough secret\r\n").unwrap();
         let read = Secret::read(&file).unwrap();
         assert_eq!(shown(&read), ["a long enough secret"]);
+    }
+
+    #[test]
+    fn a_comment_or_a_pem_header_is_no_secret() {
+        for line in [
+            "# The cluster's secret",
+            "\u{feff}#The cluster's secret",
+            "-----BEGIN PRIVATE KEY-----",
+        ] {
+            let failure =
+                Secret::new(format!("{line}\na long enough secret").as_bytes()).unwrap_err();
+            assert!(failure.what.contains("comment"), "{line}");
+        }
+        assert!(Secret::new(b"#k3!generated-password").is_ok());
     }
 
     #[test]

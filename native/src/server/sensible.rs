@@ -49,7 +49,7 @@ impl Config {
             self.bind.is_loopback() && (self.http_port == 0 || self.http_bind.is_loopback());
         if self.access.has_empty_password() && self.access.is_open_to_all() && !is_local {
             return Err(Failure::new(
-                "--requirepass or TRILITH_REQUIREPASS is empty and protected mode is off, so anyone could connect.",
+                "The password (--requirepass, TRILITH_REQUIREPASS or the file of settings) is empty and protected mode is off, so anyone could connect.",
                 "Give it a value, or remove it to run without a password",
             ));
         }

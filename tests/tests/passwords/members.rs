@@ -151,3 +151,31 @@ fn a_member_that_cannot_tell_the_users_lets_nobody_in_until_others_do() {
     let refused = ask(trial.cluster.address(2), &["ACL", "WHOAMI"]).unwrap();
     assert!(matches!(refused, Reply::Error(text) if text.starts_with("NOAUTH")));
 }
+
+#[test]
+fn a_revocation_counts_right_after_a_change_at_another_node() {
+    let trial = Trial::guarded(3);
+    let [mut one, mut other] = [0, 1].map(|node| enter(trial.cluster.address(node), PASSWORD));
+    for _ in 0..10 {
+        assert_eq!(
+            one.call(&["ACL", "SETUSER", "u", "on"]).unwrap(),
+            Reply::ok()
+        );
+        assert_eq!(
+            other.call(&["ACL", "DELUSER", "u"]).unwrap(),
+            Reply::Integer(1)
+        );
+    }
+}
+
+#[test]
+fn a_user_that_could_not_be_read_again_is_refused() {
+    let trial = Trial::guarded(1);
+    let mut client = enter(trial.cluster.address(0), PASSWORD);
+    for words in [["u", "(+set ~cache:(eu))"], ["u\u{1}", "on"]] {
+        let reply = client.call(&[&["ACL", "SETUSER"], &words[..]].concat());
+        assert!(matches!(reply.unwrap(), Reply::Error(_)), "{words:?}");
+    }
+    let escaped = client.call(&["ACL", "SETUSER", "u", "(+set ~cache:(eu[)])"]);
+    assert_eq!(escaped.unwrap(), Reply::ok());
+}

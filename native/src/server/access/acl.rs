@@ -11,7 +11,7 @@ use trilith::ring::meta::{Proposal, UserChange};
 use trilith::sorted::SortedMap;
 
 use super::check::Denied;
-use super::follow::take_users;
+use super::follow::{refresh_users, take_users};
 use super::pass::{Pass, full_name, text};
 use super::user::User;
 use super::users::Standing;
@@ -170,7 +170,11 @@ async fn set<B: Backend>(
         text.map_err(|_| failed("names and rules of users are text in UTF-8"))
     };
     let name = text(&words[0])?;
-    if name.is_empty() || name.contains(|push: char| push.is_whitespace() || push == '\0') {
+    if name.is_empty()
+        || name.contains(|character| {
+            character == ' ' || character == '\t' || file::is_invisible(character)
+        })
+    {
         return Err(failed("Usernames can't contain spaces or null characters"));
     }
     let words = words[1..].iter().map(text).collect::<Result<Vec<_>, _>>()?;
@@ -183,7 +187,14 @@ async fn set<B: Backend>(
         for rule in &rules {
             rules::apply(&mut user, rule).map_err(failed)?;
         }
-        users.insert(name.clone(), user.describe());
+        // Users are stored as their rules.
+        let rules = user.describe();
+        if !User::read(&name, &rules).is_ok_and(|again| again.describe() == rules) {
+            return Err(failed(
+                "a pattern in a selector must not end with ')': write '[)]' instead",
+            ));
+        }
+        users.insert(name.clone(), rules);
         Ok(Reply::OK)
     })
     .await
@@ -272,7 +283,11 @@ async fn change_all<B: Backend>(
 ) -> Result<Reply, Reply> {
     // What is said if a change that no node answered for turns out to have been made.
     let mut unsure = None;
+    let mut is_confirmed = false;
     for _ in 0..ATTEMPTS {
+        if let Some(cluster) = backend.cluster() {
+            refresh_users(cluster, shared);
+        }
         let before = shared.access.rules();
         let mut after = before.clone();
         let reply = edit(&mut after)?;
@@ -286,8 +301,18 @@ async fn change_all<B: Backend>(
         let view = cluster.view();
         let in_map = view.map.as_ref().map(|map| &map.users);
         let changes = changes(in_map, &before, &after);
-        if changes.is_empty() {
+        if changes.is_empty() && (is_confirmed || unsure.is_some()) {
             return Ok(unsure.unwrap_or(reply));
+        }
+        if changes.is_empty() {
+            // It may only seem to change nothing, because this node has not heard of the last change.
+            is_confirmed = cluster.confirm_map().await;
+            if is_confirmed {
+                continue;
+            }
+            return Err(failed(
+                "the users were not changed, as no majority confirms them: see with RING STATUS which nodes are silent, and try again",
+            ));
         }
         if let Some(rule) =
             (view.map.as_ref()).and_then(|map| unimplemented::too_new(&changes, map))

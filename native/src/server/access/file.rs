@@ -30,7 +30,7 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
             continue;
         }
         let user = parse_line(line).map_err(|what| (number, what))?;
-        if user.name.eq_ignore_ascii_case(DEFAULT) {
+        if resembles_default(&user.name) {
             miscased = Some(number);
         }
         if users.insert(user.name.clone(), user.describe()).is_some() {
@@ -41,10 +41,25 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
     match miscased.filter(|_| !users.contains_key(DEFAULT)) {
         Some(line) => Err((
             line,
-            format!("user names are case-sensitive: write '{DEFAULT}'"),
+            format!(
+                "user names are case-sensitive and not quoted: write '{DEFAULT}', or add a line for that user"
+            ),
         )),
         None => Ok(users),
     }
+}
+
+/// Whether a name is `default`, also in another case, in quotes, or with its letters in another order.
+fn resembles_default(name: &str) -> bool {
+    let letters = |name: &str| {
+        let mut letters = name
+            .trim_matches(['"', '\''])
+            .to_ascii_lowercase()
+            .into_bytes();
+        letters.sort_unstable();
+        letters
+    };
+    letters(name) == letters(DEFAULT)
 }
 
 fn parse_line(line: &str) -> Result<User, String> {
@@ -73,7 +88,7 @@ fn first_word(text: &str) -> (&str, &str) {
 }
 
 /// Whether a character looks like a space, or like nothing, and does not separate words.
-fn is_invisible(character: char) -> bool {
+pub(super) fn is_invisible(character: char) -> bool {
     match character {
         ' ' | '\t' => false,
         '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' => true,
@@ -82,8 +97,9 @@ fn is_invisible(character: char) -> bool {
     }
 }
 
-/// Replaces the file as a whole. Only its owner can read it.
+/// Replaces the file as a whole. Only its owner can read it, and a link to it stays one.
 pub fn write(path: &Path, users: &BTreeMap<String, String>) -> std::io::Result<()> {
+    let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let new = path.with_extension("new");
     let mut file = crate::sys::create_private(&new)?;
     let ordered = users.iter().filter(|(name, _)| *name != DEFAULT);
@@ -127,6 +143,8 @@ mod tests {
             ("user app on >pw\u{a0}off", "U+00A0"),
             ("user app on +@all ~a:*\u{3000}-flushall", "U+3000"),
             ("user Default on >pw", "case-sensitive"),
+            ("user \"default\" on >pw", "not quoted"),
+            ("user defualt on >pw", "write 'default'"),
             ("user first", "defined twice"),
             ("default on >pw", "must begin with 'user'"),
             ("user", "must begin with 'user'"),

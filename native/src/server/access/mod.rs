@@ -34,8 +34,8 @@ pub(crate) use password::Digest as PasswordDigest;
 pub use protection::{DENIED, STARTING};
 #[cfg(feature = "operate")]
 pub(crate) use reset::request_password;
-pub use settings::AccessSettings;
 pub(super) use settings::rules_of_default;
+pub use settings::{AccessSettings, Password};
 pub use startup::StartupUsers;
 pub(crate) use user::User;
 pub use users::{Access, Standing};

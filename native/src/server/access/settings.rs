@@ -37,6 +37,18 @@ pub struct AccessSettings {
 #[derive(Clone)]
 pub struct Password(Zeroizing<String>);
 
+impl Password {
+    /// What a client has sent. Bytes that are not UTF-8 become U+FFFD.
+    pub fn of_bytes(bytes: &[u8]) -> Self {
+        Self(Zeroizing::new(String::from_utf8_lossy(bytes).into()))
+    }
+
+    /// The password in plain text.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+}
+
 impl FromStr for Password {
     type Err = Infallible;
 

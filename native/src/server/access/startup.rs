@@ -99,9 +99,14 @@ impl StartupUsers {
             let is_overridden = name == DEFAULT && self.settings.password().is_some();
             !is_overridden && users.get(name) != Some(rules)
         };
+        let lacks_one = |file: &Users| {
+            users
+                .keys()
+                .any(|name| name != DEFAULT && !file.contains_key(name))
+        };
         match &self.file {
             None => tracing::warn!(%path, "the ACL file does not exist: ACL SAVE creates it"),
-            Some(file) if file.iter().any(differs) => tracing::warn!(
+            Some(file) if file.iter().any(differs) || lacks_one(file) => tracing::warn!(
                 %path,
                 "the ACL file differs from the stored users, which stay in effect: ACL LOAD applies it"
             ),

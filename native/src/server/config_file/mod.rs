@@ -109,6 +109,7 @@ impl Cli {
             }
         }
         if let Some(config) = cli.served() {
+            security::check_variables(std::env::vars_os().map(|(name, _)| name), config)?;
             config.close_plain_port();
             notes.extend(config.check()?);
             config.notes = notes;
@@ -227,7 +228,8 @@ fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a s
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
     let arg = arg.ok_or_else(|| format!("there is no setting `{name}`"))?;
-    if value.is_empty() && arg.get_default_values().is_empty() {
+    // An empty password is checked like an empty flag: it is often a variable that was not set.
+    if value.is_empty() && arg.get_default_values().is_empty() && name != "requirepass" {
         return Ok(None);
     }
     // Such as the tab in "C:\temp".

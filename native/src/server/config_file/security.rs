@@ -1,5 +1,6 @@
 //! Security settings in a file that must not be ignored: a node without them would be less protected than intended.
 
+use std::ffi::OsString;
 use std::path::Path;
 
 use clap::Command;
@@ -10,8 +11,10 @@ use crate::server::config::Config;
 use crate::server::failure::Failure;
 
 /// An unknown directive with one of these words in its name is probably meant to protect the node.
-const KEYWORDS: &str =
-    "acl auth bind cert pass password protected requirepass secret ssl tls user users";
+const KEYWORDS: &str = "acl auth bind cert pass protected secret ssl tls user users";
+
+/// So is one with a word that begins like this.
+const STEMS: [&str; 3] = ["aclfile", "passw", "requirepass"];
 
 /// Directives of Redis and Valkey that have such a word, and without which a node is no less protected.
 const HARMLESS: &str = "
@@ -26,7 +29,9 @@ pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) 
     let name = directive.name.as_str();
     let has = |list: &str, word: &str| list.split_ascii_whitespace().any(|one| one == word);
     let is = |value: &str| matches!(&directive.words[..], [one] if one.eq_ignore_ascii_case(value));
-    let has_bus_tls = all.iter().any(|one| one.name == "bus-tls-cert");
+    let has_bus_tls = all
+        .iter()
+        .any(|one| one.name == "bus-tls-cert" && one.words.iter().any(|word| !word.is_empty()));
     let plain = plain_name(name);
     let remedy = match name {
         "rename-command" => {
@@ -43,7 +48,10 @@ pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) 
         _ if known.contains(&plain.as_str()) => {
             return Some(format!("there is no setting `{name}`; `{plain}` is one"));
         }
-        _ if plain.split('-').any(|word| has(KEYWORDS, word)) => {
+        _ if plain
+            .split('-')
+            .any(|word| has(KEYWORDS, word) || STEMS.iter().any(|stem| word.starts_with(stem))) =>
+        {
             "it looks like a security setting, so correct or remove it"
         }
         _ => return None,
@@ -58,8 +66,12 @@ pub(super) fn check_password_is_kept(
     path: &Path,
 ) -> Result<(), Failure> {
     let mut options = command.get_arguments();
-    let is_in_file =
-        options.any(|arg| arg.get_id() == "requirepass" && !arg.get_default_values().is_empty());
+    let has_default = |arg: &clap::Arg| {
+        arg.get_default_values()
+            .iter()
+            .any(|value| !value.is_empty())
+    };
+    let is_in_file = options.any(|arg| arg.get_id() == "requirepass" && has_default(arg));
     if !(is_in_file && config.access.has_empty_password()) {
         return Ok(());
     }
@@ -70,6 +82,35 @@ pub(super) fn check_password_is_kept(
         ),
         "Give it a value, or remove it",
     ))
+}
+
+/// Checks that no variable of the environment is a misspelling of one that would protect the node.
+pub(super) fn check_variables(
+    names: impl Iterator<Item = OsString>,
+    config: &Config,
+) -> Result<(), Failure> {
+    let settings = [
+        ("TRILITH_REQUIREPASS", config.access.requirepass.is_some()),
+        ("TRILITH_ACLFILE", config.access.aclfile.is_some()),
+        (
+            "TRILITH_SECRET_FILE",
+            config.membership.secret_file.is_some(),
+        ),
+    ];
+    let letters = |name: &str| name.to_ascii_uppercase().replace(['_', '-'], "");
+    for name in names {
+        let name = name.to_string_lossy();
+        let is_meant = |(known, is_set): &&(&str, bool)| {
+            !is_set && name != *known && letters(&name).starts_with(&letters(known))
+        };
+        if let Some((known, _)) = settings.iter().find(is_meant) {
+            return Err(Failure::new(
+                format!("The variable {name} has no effect, and {known} is not set."),
+                "Correct its name, or remove it",
+            ));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -86,12 +127,38 @@ mod tests {
             ("unixsocketgroup app", "group"),
             ("bus_tls_cert node.crt", "`bus-tls-cert` is one"),
             ("password river", "security setting"),
+            ("requirepassword river", "security setting"),
+            ("passwd river", "security setting"),
+            ("tls-cluster yes\nbus-tls-cert \"\"", "`bus-tls-cert`"),
             ("requirepass-file secret", "security setting"),
         ] {
             let failure = served(&format!("port 7000\n{line}\n"), &[]).unwrap_err();
             let is_named = failure.contains("line 2") && failure.contains(cause);
             assert!(is_named && !failure.contains("river"), "{failure}");
         }
+    }
+
+    #[test]
+    fn an_empty_password_in_the_file_does_not_open_the_node_to_other_machines() {
+        let config = served("requirepass \"\"\nbind 0.0.0.0\nprotected-mode no\n", &[]).unwrap();
+        assert!(config.check().is_err());
+    }
+
+    #[test]
+    fn a_misspelt_variable_prevents_the_start_unless_its_setting_is_given() {
+        let check = |name: &str, text| {
+            super::check_variables([name.into()].into_iter(), &served(text, &[]).unwrap())
+        };
+        for name in [
+            "TRILITH_REQUIRE_PASS",
+            "TRILITH_REQUIREPASS_FILE",
+            "trilith_aclfile",
+            "TRILITH_SECRETFILE",
+        ] {
+            assert!(check(name, "port 1\n").is_err(), "{name}");
+        }
+        assert!(check("TRILITH_PASSWORD", "port 1\n").is_ok());
+        assert!(check("TRILITH_REQUIREPASS_FILE", "requirepass a\n").is_ok());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use trilith::command::{Reply, pattern, subcommand};
 
-use super::{ALIASES, Kind, SAVE, Setting, TABLE, canonical, rewrite};
+use super::{ALIASES, Kind, Password, SAVE, Setting, TABLE, canonical, rewrite};
 use crate::server::access::{self, Pass};
 use crate::server::archive::{Asked, SavePoints};
 use crate::server::attention::Cause;
@@ -14,7 +14,7 @@ use crate::server::descriptors::make_room;
 use crate::server::shared::Shared;
 
 /// The default user's password: it belongs to the cluster and not to the node.
-const PASSWORD: &str = "requirepass";
+pub(super) const PASSWORD: &str = "requirepass";
 
 /// What is shown of a password that is set.
 const HIDDEN: &str = "(hidden)";
@@ -148,6 +148,7 @@ async fn set<B: Backend>(
     }
     if let Some(password) = password {
         access::set_password(password, pass, shared, backend).await?;
+        *shared.live.password.lock() = Some(Password::of_bytes(password));
     }
     for (setting, mut value) in changes {
         if setting == Setting::MaxMemory {

@@ -15,6 +15,7 @@ pub use command::answer;
 pub use events::Events;
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
 
+use super::access::Password;
 use super::archive::{SavePoints, Switch};
 use super::config::{Cli, Config};
 use super::units::{parse_size, parse_size_or_share};
@@ -198,6 +199,8 @@ pub struct Live {
     /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
     /// was started with, as the file has others.
     rewritten: Mutex<BTreeSet<&'static str>>,
+    /// The last password from CONFIG SET, for CONFIG REWRITE.
+    password: Mutex<Option<Password>>,
 }
 
 impl Live {
@@ -240,6 +243,7 @@ impl Live {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
             save: Mutex::new(config.archive.save.clone()),
             rewritten: Mutex::default(),
+            password: Mutex::default(),
         }
     }
 

@@ -9,8 +9,8 @@ use std::path::Path;
 
 use trilith::command::Reply;
 
-use super::command::is_quoted;
-use super::{Live, SAVE, option_of};
+use super::command::{PASSWORD, is_quoted};
+use super::{Live, Password, SAVE, option_of};
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
 
@@ -29,12 +29,45 @@ pub fn rewrite(shared: &Shared) -> Result<Reply, Reply> {
         .map(|(now, _)| now)
         .collect();
     changed.sort();
-    write(path, &rewritten_in(&shared.config.data), &changed).map_err(|error| {
+    let password = shared.live.password.lock().clone();
+    let written = password_entry(path, password).and_then(|password| {
+        let all = [&changed[..], password.as_slice()].concat();
+        write(path, &rewritten_in(&shared.config.data), &all)
+    });
+    written.map_err(|error| {
         tracing::warn!(path = %path.display(), %error, "the settings cannot be written");
         Reply::Error(format!("ERR Rewriting config file: {error}").into())
     })?;
     rewritten.extend(changed.iter().map(|(name, _)| *name));
     Ok(Reply::OK)
+}
+
+/// The new password, escaped, if the file has one that would replace it at the next start. Otherwise its stored digest
+/// is enough, and no password is written in plain text.
+fn password_entry(
+    path: &Path,
+    password: Option<Password>,
+) -> io::Result<Option<(&'static str, String)>> {
+    let Some(password) = password else {
+        return Ok(None);
+    };
+    let content =
+        read(&Text::read(path)?.text).map_err(|wrong| io::Error::other(wrong.to_string()))?;
+    if !content.entries.iter().any(|entry| entry.name == PASSWORD) {
+        return Ok(None);
+    }
+    let text = password.reveal();
+    if text.contains(|character: char| {
+        character.is_control() || character == char::REPLACEMENT_CHARACTER
+    }) {
+        return Err(io::Error::other(
+            "the new password is not printable text, so remove requirepass from the file",
+        ));
+    }
+    Ok(Some((
+        PASSWORD,
+        text.replace('\\', "\\\\").replace('"', "\\\""),
+    )))
 }
 
 /// Writes to the file of settings, or to the one `beside` the store. Where there is that one, it counts before the
@@ -66,8 +99,23 @@ fn is_read_only(error: &io::Error) -> bool {
 
 fn replace(path: &Path, changed: &[(&str, String)]) -> io::Result<()> {
     let mut file = Text::read(path)?;
+    if changed.iter().any(|(name, _)| *name == PASSWORD) {
+        file.text = without_user_lines(&file.text);
+    }
     file.text = with(&file.text, changed).map_err(io::Error::other)?;
     file.write(path)
+}
+
+/// Redis repeats `requirepass` as a line for the user `default`, which would contradict a new password.
+fn without_user_lines(text: &str) -> String {
+    let is_user = |line: &str| {
+        line.split_ascii_whitespace()
+            .next()
+            .is_some_and(|word| word.eq_ignore_ascii_case("user"))
+    };
+    text.split_inclusive(['\n', '\r'])
+        .filter(|line| !is_user(line))
+        .collect()
 }
 
 /// The text with these settings: in the places of their values if it has them, else behind the line that has their
@@ -187,6 +235,31 @@ mod tests {
         }
         let none = with("save 60 1\nsave 5 1", &[("save", String::new())]).unwrap();
         assert_eq!(none, "save \"\"\n");
+    }
+
+    #[test]
+    fn a_new_password_replaces_the_one_in_the_file_and_is_not_added_to_others() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("settings");
+        let new = r#"a "b" \x41 #é"#;
+        let of_redis = "requirepass foo\nuser default on \
+            #2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae ~* &* +@all\n";
+        for (text, has_one) in [
+            ("requirepass = 'old'\n", true),
+            (of_redis, true),
+            ("port 1\n", false),
+        ] {
+            std::fs::write(&path, text).unwrap();
+            let entry = password_entry(&path, Some(Password::of_bytes(new.as_bytes()))).unwrap();
+            replace(&path, entry.as_slice()).unwrap();
+            let content = read(&std::fs::read_to_string(&path).unwrap()).unwrap();
+            let found = content.entries.iter().find(|entry| entry.name == PASSWORD);
+            assert_eq!(
+                found.map(|entry| &entry.value[..]),
+                has_one.then_some(new),
+                "{text}"
+            );
+        }
     }
 
     #[test]
