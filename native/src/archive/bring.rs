@@ -5,7 +5,7 @@ use std::path::Path;
 use trilith::restore::Report;
 
 use super::args::CarriedArgs;
-use super::destination::{Destination, Where};
+use super::destination::{Destination, Installed, Where};
 use super::restore::{Wanted, load};
 use super::source::Source;
 use super::{backup, libraries, part, show, time};
@@ -49,10 +49,11 @@ impl Bringing<'_> {
         }
         let is_new = destination.is_empty();
         let loaded = load(self.from, &source, self.wanted, &mut destination).await;
-        let mut said = match &loaded {
+        let mut installed = match &loaded {
             Ok(report) => self.install(&source, report, &mut destination).await,
-            Err(_) => Vec::new(),
+            Err(_) => Installed::default(),
         };
+        let mut said = std::mem::take(&mut installed.remarks);
         let loaded = match (loaded, &carried, &destination) {
             (Ok(report), Some(carried), Destination::Directory { node, .. }) => {
                 let settled = carried.apply_to_node(node, self.carried).await;
@@ -75,7 +76,7 @@ impl Bringing<'_> {
         if self.in_json {
             let mut json = show::report_json(&source, &report, keys);
             json["applied"] = serde_json::json!(said);
-            return self.conclude(json.to_string(), report.lost);
+            return self.conclude(json.to_string(), report.lost, &installed);
         }
         let mut text = show::report(&source, &report, keys, &self.to.name());
         for line in said {
@@ -88,13 +89,18 @@ impl Bringing<'_> {
             _ => report.missing(),
         };
         text.extend(part::warning(self.from, &missing, moment.as_deref()));
-        self.conclude(text, report.lost)
+        self.conclude(text, report.lost, &installed)
     }
 
-    /// Returns the report, or prints it and fails if keys were left out without `--skip-unsupported`.
-    fn conclude(&self, report: String, lost: u64) -> Result<String, Problem> {
+    /// Returns the report, or prints it and fails if keys or libraries were left out without `--skip-unsupported`.
+    fn conclude(
+        &self,
+        report: String,
+        lost: u64,
+        installed: &Installed,
+    ) -> Result<String, Problem> {
         if lost == 0 || self.wanted.skip_unsupported {
-            return Ok(report);
+            return installed.conclude(report, self.wanted.skip_unsupported);
         }
         put_out(report)?;
         Err(Problem::incomplete(
@@ -106,20 +112,23 @@ impl Bringing<'_> {
         ))
     }
 
-    /// Installs the source's libraries of functions. Returns what was done, in words.
+    /// Installs the source's libraries of functions.
     async fn install(
         &self,
         source: &Source,
         report: &Report,
         destination: &mut Destination,
-    ) -> Vec<String> {
+    ) -> Installed {
         // Only the files of a node have positions.
         if matches!(source, Source::Backup(_)) || report.reached.is_none() {
             return destination.install(&report.libraries).await;
         }
         match libraries::to_restore(self.from, &report.libraries, self.wanted.to.is_none()) {
             Some(libraries) => destination.install(&libraries).await,
-            None => vec![libraries::NOT_RECORDED.to_owned()],
+            None => Installed {
+                remarks: vec![libraries::NOT_RECORDED.to_owned()],
+                has_refusals: false,
+            },
         }
     }
 }

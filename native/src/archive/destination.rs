@@ -7,7 +7,8 @@ use trilith::restore::{Libraries, Sink};
 
 use super::live::Live;
 use super::node::{self, Draft, Node};
-use crate::operate::{Problem, in_words};
+use crate::operate::{Problem, in_words, put_out};
+use crate::server::write_last_map;
 
 /// How it is said where something goes.
 pub struct Where {
@@ -38,6 +39,29 @@ impl Where {
         let draft = Draft::of(into)?;
         let node = node::open(draft.path(), self.memory).await?;
         Ok(Destination::Directory { draft, node })
+    }
+}
+
+/// The outcome of installing libraries of functions.
+#[derive(Default)]
+pub struct Installed {
+    /// What was done, in words.
+    pub remarks: Vec<String>,
+    /// Whether any library is missing.
+    pub has_refusals: bool,
+}
+
+impl Installed {
+    /// Returns the report, or prints it and fails if libraries are missing and may not be skipped.
+    pub fn conclude(&self, report: String, may_skip: bool) -> Result<String, Problem> {
+        if !self.has_refusals || may_skip {
+            return Ok(report);
+        }
+        put_out(report)?;
+        Err(Problem::incomplete(
+            "The keys were loaded, but not all libraries of functions.",
+            "Load those with FUNCTION LOAD, or accept their loss with --skip-unsupported",
+        ))
     }
 }
 
@@ -100,11 +124,11 @@ impl Destination {
         }
     }
 
-    /// Installs libraries of functions. Returns what was done, in words.
-    pub async fn install(&mut self, libraries: &Libraries) -> Vec<String> {
+    /// Installs libraries of functions.
+    pub async fn install(&mut self, libraries: &Libraries) -> Installed {
         let names: Vec<&str> = libraries.iter().map(|(name, _)| name).collect();
         if names.is_empty() {
-            return Vec::new();
+            return Installed::default();
         }
         let refusals = match self {
             Self::Server(live) => super::libraries::load(&mut live.connection, libraries)
@@ -123,7 +147,10 @@ impl Destination {
                 .iter()
                 .map(|refusal| format!("NOT loaded: {refusal}.")),
         );
-        said
+        Installed {
+            remarks: said,
+            has_refusals: !refusals.is_empty(),
+        }
     }
 
     /// Ends it: a directory gets its name if all went well. Gives back what came of it, and the number of keys there.
@@ -138,8 +165,13 @@ impl Destination {
             }
             Self::Directory { draft, node } => {
                 let keys = node.store().dbsize();
-                let closed = node.close().await;
+                let view = node.view();
+                let closed = node.close().await.map_err(|error| error.to_string());
                 let loaded = loaded?;
+                // With this file the node knows its users and functions from its first moment on.
+                let write_map =
+                    |map| write_last_map(draft.path(), map).map_err(|error| in_words(&error));
+                let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
                     let what = format!("{} cannot be completed: {error}.", draft.path().display());
                     Problem::failed(what, "See that there is room, and try again")

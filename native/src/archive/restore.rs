@@ -9,7 +9,7 @@ use trilith::{Error, ErrorKind, Storage};
 
 use super::args::RestoreArgs;
 use super::bring::Bringing;
-use super::destination::Where;
+use super::destination::{Installed, Where};
 use super::libraries::NOT_RECORDED;
 use super::part::{Origin, other_ways};
 use super::progress::Bar;
@@ -62,16 +62,19 @@ async fn restore_cluster(
     let mut destination = to.open(false).await?;
     destination.check_empty()?;
     let loaded = plan.load(&mut destination).await;
+    let mut installed = Installed::default();
     match (&loaded, libraries) {
-        (Ok(_), Some(libraries)) => plan.remarks.extend(destination.install(&libraries).await),
+        (Ok(_), Some(libraries)) => installed = destination.install(&libraries).await,
         (Ok(_), None) => plan.remarks.push(NOT_RECORDED.to_owned()),
         (Err(_), _) => {}
     }
+    plan.remarks.append(&mut installed.remarks);
     let (report, keys) = destination.end(loaded).await?;
-    Ok(match args.loading.json {
+    let text = match args.loading.json {
         true => cluster::json(&plan, &report, keys).to_string(),
         false => cluster::text(&plan, &report, keys, &to.name()),
-    })
+    };
+    installed.conclude(text, wanted.skip_unsupported)
 }
 
 /// What is to be loaded.

@@ -43,6 +43,11 @@ impl Changes {
         }
     }
 
+    /// Whether the target may have the command that ends at `offset` already.
+    pub fn is_uncertain(&self, offset: u64) -> bool {
+        offset <= self.uncertain_upto
+    }
+
     /// Takes a write that ends at `offset`.
     pub fn push(&mut self, database: u8, mut command: Command, offset: u64) {
         if let Command::Set(set) = &mut command {
@@ -52,7 +57,7 @@ impl Changes {
         let reads_others = matches!(&command, Command::Call(call) if call.reads_unnamed_keys());
         let command = command.in_database(database);
         let is_out_of_step = |key: Key| self.stale.contains(&key) || self.may_have(&key, offset);
-        if reads_others || offset <= self.uncertain_upto || keys(&command).any(is_out_of_step) {
+        if reads_others || self.is_uncertain(offset) || keys(&command).any(is_out_of_step) {
             self.touch(written(&command), offset);
         } else {
             self.batch.push(command);

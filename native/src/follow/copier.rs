@@ -132,6 +132,17 @@ impl<'a> Copier<'a> {
     pub fn start_over(&mut self) -> Outcome<()> {
         self.check_replaceable()?;
         self.run.folder.reset()?;
+        if self.run.owns_target || self.run.args.allow_flush {
+            let flushed = self
+                .target
+                .connection
+                .ask(&["FUNCTION", "FLUSH"])
+                .map_err(Trouble::of_target)?;
+            // A user who may not remove libraries has not loaded any.
+            if !matches!(&flushed, Reply::Error(why) if why.starts_with("NOPERM")) {
+                check_accepted(&[flushed])?;
+            }
+        }
         // Writes of the last session may not be counted yet.
         if std::mem::replace(&mut self.run.owns_target, true) || self.target_keys()? > 0 {
             check_accepted(&self.ask(&[Command::Clear])?)?;

@@ -3,6 +3,7 @@
 //! It must not outlast a takeover that did not complete. So the setting's previous value is on disk while the fence is
 //! up, and whoever finds that record restores it: this process after an error or a signal, or the next after a kill.
 
+use std::io::{self, Write};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -67,7 +68,7 @@ impl Fence {
         let Some(before) = self.directory.read::<String>(RECORD) else {
             return Ok(());
         };
-        let mut source = Source::connect(&self.address)?;
+        let mut source = Source::connect_in_any_role(&self.address)?;
         if source.setting(SETTING)?.is_none_or(|now| now == REPLICAS) {
             source.require(&["CONFIG", "SET", SETTING, &before])?;
         }
@@ -93,7 +94,7 @@ impl Fence {
         self.directory.remove(RECORD)
     }
 
-    /// From now on, SIGINT and SIGTERM lift the fence before they end the process.
+    /// From now on, SIGINT, SIGTERM and SIGHUP lift the fence before they end the process.
     fn lift_on_signal(&self) -> Outcome<()> {
         if self.handles_signals.swap(true, Relaxed) {
             return Ok(());
@@ -105,14 +106,17 @@ impl Fence {
             let what = format!("Signals cannot be handled during the takeover: {error}.");
             Trouble::lasting(what, "Check the limit on open files, and try again")
         })?;
-        let first = {
+        let (first, hangup) = {
             let _context = runtime.enter();
-            signalled()
+            (signalled(), hung_up())
         };
         let fence = self.clone();
         thread::spawn(move || {
             runtime.block_on(async {
-                first.await;
+                tokio::select! {
+                    () = first => {}
+                    () = hangup => {}
+                }
                 // The source may hang, so a second signal ends the process at once.
                 let second = pin!(signalled());
                 thread::spawn(move || fence.lift_and_exit());
@@ -127,14 +131,37 @@ impl Fence {
         // The lock is never released, so the takeover cannot complete without its fence.
         let mut is_up = self.is_up.lock();
         let _ = self.lift_locked(&mut is_up);
-        match self.directory.read::<String>(RECORD) {
-            None => eprintln!("trilith: Interrupted."),
-            Some(before) => eprintln!(
-                "trilith: Interrupted. The source refuses writes until: {}",
-                undo(&before)
-            ),
-        }
+        let before = self.directory.read::<String>(RECORD);
+        let rest =
+            before.map(|before| format!(" The source refuses writes until: {}", undo(&before)));
+        // The terminal may be gone.
+        let _ = writeln!(
+            io::stderr(),
+            "trilith: Interrupted.{}",
+            rest.unwrap_or_default()
+        );
         process::exit(1);
+    }
+}
+
+/// Ready when the terminal is closed, unless the process was started to outlive it, as by `nohup`. Only Linux tells that.
+fn hung_up() -> impl Future<Output = ()> {
+    #[cfg(target_os = "linux")]
+    let hangup = {
+        use tokio::signal::unix::{SignalKind, signal};
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        let mask = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+        let is_fatal = mask.is_some_and(|mask| mask & (1 << (libc::SIGHUP - 1)) == 0);
+        is_fatal.then(|| signal(SignalKind::hangup()))
+    };
+    async move {
+        #[cfg(target_os = "linux")]
+        if let Some(Ok(mut hangup)) = hangup {
+            hangup.recv().await;
+            return;
+        }
+        std::future::pending::<()>().await;
     }
 }
 

@@ -114,6 +114,8 @@ fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
                 "To discard what it holds and begin again, give --allow-flush",
             ));
         }
+        // A process that waits for this one must not mistake the summary for that of its own takeover.
+        run.folder.reset()?;
     }
     loop {
         let trouble = match run.fence.lift().and_then(|()| session(run)) {

@@ -226,7 +226,8 @@ impl Replica {
             ));
         }
         if command.is("function") {
-            return forward_function(&command.args, copier);
+            let may_repeat = self.changes.is_uncertain(self.position.offset);
+            return forward_function(command.args, may_repeat, copier);
         }
         as_clients_send_it(&mut command);
         let database = u8::try_from(self.position.database)
@@ -281,16 +282,35 @@ fn other_database(command: &aof::Command) -> Option<u64> {
     parse_integer(word)?.try_into().ok()
 }
 
-fn forward_function(words: &[Bytes], copier: &mut Copier<'_>) -> Outcome<()> {
+/// Runs a FUNCTION command at the target, which has it already if it `may_repeat`.
+fn forward_function(
+    mut words: Vec<Bytes>,
+    may_repeat: bool,
+    copier: &mut Copier<'_>,
+) -> Outcome<()> {
+    // It has succeeded at the source, so a library of the same name at the target is out of date.
+    match &words[..] {
+        [_, verb, _] if verb.eq_ignore_ascii_case(b"load") => words.insert(2, "REPLACE".into()),
+        [_, verb, _, policy @ ..]
+            if verb.eq_ignore_ascii_case(b"restore")
+                && policy
+                    .iter()
+                    .all(|word| word.eq_ignore_ascii_case(b"append")) =>
+        {
+            words.truncate(3);
+            words.push("REPLACE".into());
+        }
+        _ => {}
+    }
     match copier
         .target
         .connection
-        .ask(words)
+        .ask(&words)
         .map_err(Trouble::of_target)?
     {
-        // After a resumption it may be a repetition.
         Reply::Error(why)
-            if why.contains("already exists") || why.contains("Library not found") =>
+            if (may_repeat && why.contains("already exists"))
+                || why.contains("Library not found") =>
         {
             Ok(())
         }

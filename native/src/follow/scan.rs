@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith::command::Reply;
+use trilith::restore::Libraries;
 
 use super::changes::in_database;
 use super::copier::{Key, now_ms};
@@ -14,8 +15,8 @@ use crate::archive::connection::unexpected;
 use crate::archive::libraries;
 
 const EVENTS: &str = "__keyevent@";
-const LIMITS: &str = "Copying by SCAN, DUMP and keyspace events. FLUSHALL, FLUSHDB and SWAPDB have no events and are \
-                      missed, each write copies its whole key, and an interruption takes a full copy.";
+const LIMITS: &str = "Copying by SCAN, DUMP and keyspace events. Each write copies its whole key. An interruption takes a \
+                      full copy, as do FLUSHALL, FLUSHDB and SWAPDB, which are missed unless INFO commandstats counts them.";
 const UNCHECKED: &str = "The source does not tell whether notify-keyspace-events has E and A. \
                          Without them, writes from now on are MISSED.";
 
@@ -28,12 +29,18 @@ pub struct Events {
     marks_seen: u64,
     /// What consumer groups do has no events, so these are copied once more at the end.
     streams: BTreeSet<Key>,
+    /// The source's count of flushes and swaps before the copy began.
+    silent_changes: u64,
 }
 
 impl Events {
     /// Subscribes, and makes a full copy.
     pub fn begin(copier: &mut Copier<'_>) -> Outcome<Self> {
         check_events(copier)?;
+        if !copier.run.args.skip_unsupported {
+            // This fails now instead of during the takeover.
+            source_libraries(copier)?;
+        }
         copier.run.output.note("scanning", LIMITS);
         let channel = format!("trilith-follow:{}:{}", std::process::id(), now_ms());
         let mut connection = source::connect(&copier.run.args.source)?;
@@ -57,6 +64,7 @@ impl Events {
             marks_sent: 0,
             marks_seen: 0,
             streams: BTreeSet::new(),
+            silent_changes: copier.source.silent_changes()?,
         };
         copier.start_over()?;
         this.copy_all(copier)?;
@@ -112,6 +120,18 @@ fn check_events(copier: &mut Copier<'_>) -> Outcome<()> {
     Ok(())
 }
 
+/// The source's libraries of functions; none if it refuses to list them and they may be skipped.
+fn source_libraries(copier: &mut Copier<'_>) -> Outcome<Libraries> {
+    let listed = libraries::list(&mut copier.source.connection).map_err(Trouble::of_source)?;
+    listed.or_else(|why| {
+        copier.unsupported(
+            format!("libraries of functions that cannot be listed ({why})"),
+            None,
+        )?;
+        Ok(Libraries::default())
+    })
+}
+
 /// The next cursor, and some names in the selected database.
 fn scan(source: &mut Source, cursor: &[u8]) -> Outcome<(Bytes, Vec<Bytes>)> {
     if let Reply::Array(pair) = source.require(&[&b"SCAN"[..], cursor, b"COUNT", b"1000"])?
@@ -133,6 +153,10 @@ fn database_of(channel: &[u8]) -> Option<u64> {
 impl Feed for Events {
     fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
         source.require(&["PUBLISH", &self.channel, "mark"])?;
+        if source.silent_changes()? != self.silent_changes {
+            let what = "The source has flushed or swapped databases, which takes a full copy.";
+            return Err(Trouble::Passing(what.into()));
+        }
         self.marks_sent += 1;
         Ok(self.marks_sent)
     }
@@ -158,10 +182,7 @@ impl Feed for Events {
 
     fn finish(&mut self, copier: &mut Copier<'_>) -> Outcome<()> {
         copier.copy(self.streams.clone())?;
-        match libraries::list(&mut copier.source.connection).map_err(Trouble::of_source)? {
-            Ok(all) => copier.load_libraries(&all)?,
-            Err(why) => copier.pass_over(format!("libraries of functions ({why})"), 1),
-        }
-        Ok(())
+        let all = source_libraries(copier)?;
+        copier.load_libraries(&all)
     }
 }

@@ -74,6 +74,13 @@ pub struct Source {
 impl Source {
     /// Connects to a primary that is in no cluster.
     pub fn connect(address: &str) -> Outcome<Self> {
+        let mut this = Self::connect_in_any_role(address)?;
+        this.check_is_primary()?;
+        Ok(this)
+    }
+
+    /// Connects to a server that is in no cluster.
+    pub fn connect_in_any_role(address: &str) -> Outcome<Self> {
         let connection = connect(address)?;
         let mut this = Self {
             connection,
@@ -93,16 +100,38 @@ impl Source {
                 remedy,
             ));
         }
-        if let Some(host) = info.get("master_host") {
-            return Err(Trouble::lasting(
-                "The source is a replica.",
-                format!("Follow its primary, on {host}"),
-            ));
-        }
         this.run_id = info.remove("run_id");
         this.version = info.remove("redis_version").unwrap_or_default();
         this.tells_deadlines = !this.ask(&["PEXPIRETIME", ""])?.is_error();
         Ok(this)
+    }
+
+    pub fn check_is_primary(&mut self) -> Outcome<()> {
+        match fields_of(&self.require(&["INFO"])?).get("master_host") {
+            Some(host) => Err(Trouble::lasting(
+                "The source is a replica.",
+                format!("Follow its primary, on {host}"),
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// How often the commands have run that change keys without keyspace events; 0 if the source does not tell.
+    pub fn silent_changes(&mut self) -> Outcome<u64> {
+        let stats = fields_of(&self.ask(&["INFO", "commandstats"])?);
+        let calls = |name: &str| {
+            stats
+                .get(name)?
+                .strip_prefix("calls=")?
+                .split(',')
+                .next()?
+                .parse()
+                .ok()
+        };
+        let all = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"]
+            .into_iter()
+            .filter_map(calls);
+        Ok(all.fold(0, u64::wrapping_add))
     }
 
     pub fn ask(&mut self, words: &[impl AsRef<[u8]>]) -> Outcome<Reply> {

@@ -89,6 +89,8 @@ fn apply_rest(
 ) -> Outcome<Summary> {
     catch_up(feed, copier)?;
     feed.finish(copier)?;
+    // A source that was demoted meanwhile refuses writes too, while its successor accepts them.
+    copier.source.check_is_primary()?;
     Ok(Summary {
         keys: copier.target_keys()?,
         source_keys: copier.source.databases()?.values().sum(),

@@ -147,7 +147,7 @@ pub(crate) fn copy(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// Replaces the file as a whole, so that after a crash either map is there.
-fn write(data: &Path, map: &Map) -> io::Result<()> {
+pub fn write(data: &Path, map: &Map) -> io::Result<()> {
     let path = path_of(data);
     let new = path.with_extension("new");
     // It tells what is kept of users' passwords.

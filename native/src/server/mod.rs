@@ -80,6 +80,8 @@ pub use info::human;
 #[cfg(feature = "operate")]
 pub(crate) use last_map::copy as copy_last_map;
 pub(crate) use last_map::read as read_last_map;
+#[cfg(feature = "operate")]
+pub(crate) use last_map::write as write_last_map;
 pub use launch::serve;
 pub(crate) use live::defaults;
 pub use manual::{completions, man};

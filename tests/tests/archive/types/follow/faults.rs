@@ -98,7 +98,10 @@ fn a_request_ends_with_the_process_that_made_it() -> io::Result<()> {
 #[test]
 fn a_takeover_that_is_abandoned_lifts_its_fence() -> io::Result<()> {
     with_node(PLAIN, |moving, server, source| {
-        for victim in ["asker", "follower", "follower, by a signal"] {
+        for victim in ["asker", "follower", "-TERM", "-HUP"] {
+            if victim == "-HUP" && !handles_hangup() {
+                continue;
+            }
             let mut follower = moving.follow("following")?;
             // The takeover counts the target's keys, so it hangs behind the fence.
             server.signal("STOP")?;
@@ -108,10 +111,10 @@ fn a_takeover_that_is_abandoned_lifts_its_fence() -> io::Result<()> {
             match victim {
                 "asker" => asker.0.kill()?,
                 "follower" => follower.0.kill()?,
-                _ => {
+                name => {
                     // The asking process must not be the one that lifts it.
                     signal(&asker, "-STOP")?;
-                    signal(&follower, "-TERM")?;
+                    signal(&follower, name)?;
                 }
             }
             await_writable(source)?;
@@ -119,6 +122,13 @@ fn a_takeover_that_is_abandoned_lifts_its_fence() -> io::Result<()> {
         }
         Ok(())
     })
+}
+
+/// False under `nohup`, whose children ignore SIGHUP too, and on other systems than Linux.
+fn handles_hangup() -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    mask.is_some_and(|mask| u64::from_str_radix(mask.trim(), 16).is_ok_and(|mask| mask & 1 == 0))
 }
 
 fn signal(process: &Follower, name: &str) -> io::Result<()> {
@@ -232,6 +242,115 @@ fn a_skipped_key_is_not_a_success() -> io::Result<()> {
         );
         let imported = crate::files::trilith(&["import", text(&rdb), "--at", &at]);
         assert_eq!(imported.status.code(), Some(3));
+        Ok(())
+    })
+}
+
+fn load_library(client: &mut Client, name: &str, function: &str, result: u8) -> io::Result<()> {
+    let code = format!(
+        "#!lua name={name}\nredis.register_function('{function}', function() return {result} end)"
+    );
+    assert_eq!(
+        client.call(&["FUNCTION", "LOAD", &code])?,
+        Reply::bulk(name)
+    );
+    Ok(())
+}
+
+#[test]
+fn libraries_at_the_target_give_way_to_those_of_the_source() -> io::Result<()> {
+    for (more, keeps_others) in [(&[][..], true), (&["--allow-flush"], false)] {
+        with_node(PLAIN, |moving, server, source| {
+            let mut target = server.connect()?;
+            load_library(&mut target, "a", "f", 1)?;
+            load_library(&mut target, "other", "g", 1)?;
+            let _follower = moving.follow_with(more, "following")?;
+            load_library(source, "a", "f", 2)?;
+            moving.take_over(&[])?;
+            assert_eq!(target.call(&["FCALL", "f", "0"])?, Reply::Integer(2));
+            assert_eq!(
+                target.call(&["FCALL", "g", "0"])? == Reply::Integer(1),
+                keeps_others
+            );
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+fn libraries_that_are_left_out_are_not_a_success() -> io::Result<()> {
+    with_node(
+        &["--notify-keyspace-events", "EA"],
+        |moving, server, source| {
+            load_library(source, "a", "f", 1)?;
+            save(source)?;
+            send(source, "ACL SETUSER default -function")?;
+            moving.assert_refused(&["--scan"], "libraries of functions");
+            let allowed = moving
+                .command(&["--scan", "--take-over", "--skip-unsupported"])?
+                .output()?;
+            assert_eq!(allowed.status.code(), Some(3));
+
+            load_library(&mut server.connect()?, "other", "f", 2)?;
+            let (rdb, at) = (
+                moving.root.path().join("dump.rdb"),
+                server.address().to_string(),
+            );
+            let imported = crate::files::trilith(&["import", text(&rdb), "--at", &at]);
+            assert_eq!(imported.status.code(), Some(3));
+            Ok(())
+        },
+    )
+}
+
+#[test]
+fn a_flush_is_noticed_without_a_replication_stream() -> io::Result<()> {
+    with_node(
+        &["--notify-keyspace-events", "EA"],
+        |moving, server, source| {
+            send(source, "MSET a 1 b 2")?;
+            let _follower = moving.follow_with(&["--scan"], "following")?;
+            send(source, "FLUSHALL; SET c 3")?;
+            moving.take_over(&[])?;
+            assert_equal(source, server)
+        },
+    )
+}
+
+#[test]
+fn an_earlier_takeover_is_not_reported_again() -> io::Result<()> {
+    with_node(PLAIN, |moving, _, source| {
+        moving.take_over(&[])?;
+        send(
+            source,
+            "CONFIG SET min-replicas-to-write 0 repl-diskless-sync-delay 600; SET new 1",
+        )?;
+        let follower = moving.follow_with(&["--allow-flush"], "connected")?;
+        let mut asker = moving.follow_with(&["--take-over"], "requested")?;
+        drop(follower);
+        assert_eq!(asker.0.wait()?.code(), Some(1));
+        Ok(())
+    })
+}
+
+#[test]
+fn a_source_that_is_demoted_during_the_takeover_is_not_taken_over() -> io::Result<()> {
+    with_node(PLAIN, |moving, server, source| {
+        // It never answers, so the source keeps its data and its own replicas.
+        let primary = std::net::TcpListener::bind("127.0.0.1:0")?;
+        let mut follower = moving.follow("following")?;
+        server.signal("STOP")?;
+        let mut asker = moving.follow_with(&["--take-over"], "requested")?;
+        follower.await_phase("fenced");
+        send(
+            source,
+            &format!("REPLICAOF 127.0.0.1 {}", primary.local_addr()?.port()),
+        )?;
+        server.signal("CONT")?;
+        assert_eq!(asker.0.wait()?.code(), Some(1));
+        send(source, "REPLICAOF NO ONE")?;
+        assert!(is_writable(source)?);
         Ok(())
     })
 }
