@@ -128,3 +128,22 @@ test('the demo keeps bytes that are no text through a reload', () =>
     await view(page, 'Command line');
     assert.equal(await enter(page, String.raw`GET "k\xFF"`), String.raw`"A\r\n\xfe"`);
   }));
+
+test('an invalidation is not taken for the reply to a command', () =>
+  withLine(async ({ page, cli }) => {
+    await enter(page, 'CLIENT TRACKING ON');
+    await enter(page, 'GET tracked');
+    const popped = enter(page, 'BLPOP queue 0');
+    await until('the page is blocked', () => cli('INFO clients').includes('blocked_clients:1'));
+    cli('SET tracked 1', 'PING', 'RPUSH queue job');
+    assert.match(await popped, /job/);
+    assert.match(await enter(page, 'SELECT 99'), /out of range/);
+  }));
+
+test('an EXEC that is aborted for its arguments ends the transaction', () =>
+  withLine(async ({ page }) => {
+    await enter(page, 'MULTI');
+    await page.getByText('MULTI is open').waitFor();
+    assert.match(await enter(page, 'EXEC now'), /EXECABORT/);
+    await page.getByText('MULTI is open').waitFor({ state: 'hidden' });
+  }));

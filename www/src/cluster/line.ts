@@ -9,7 +9,7 @@ import type { Credentials, Link } from '../source/cluster/link.js';
 import type { Reply, Word } from '../source/source.js';
 
 /** These are answered for ever, or not at all. */
-const ENDLESS = /^(monitor|[ps]?subscribe|client reply)\b/i;
+const ENDLESS = /^(monitor|[ps]?(un)?subscribe|client reply)\b/i;
 const COMMON = ['SET', 'GET', 'DEL', 'SCANRANGE', 'EXPLAIN', 'INFO', 'RING STATUS'];
 
 export class Line {

@@ -80,7 +80,8 @@ export class Client {
       return reply;
     } catch (error) {
       // An EXEC that fails, or is never answered, ends the transaction too.
-      if (verb === 'EXEC' && words.length === 1 && transaction?.queued) this.transaction.value = undefined;
+      const isAborted = error instanceof Refusal && error.message.startsWith('EXECABORT');
+      if (verb === 'EXEC' && (words.length === 1 || isAborted) && transaction?.queued) this.transaction.value = undefined;
       throw error;
     }
   }

@@ -1,7 +1,7 @@
 // A connection to a node, for as long as the page is open. When it is lost it comes back by itself.
 import { signal } from '@preact/signals';
 import type { Reply, Word } from '../source.js';
-import { encode, Refusal, Replies } from './resp.js';
+import { encode, Push, Refusal, Replies } from './resp.js';
 
 export interface Credentials {
   user: string;
@@ -107,6 +107,10 @@ export class Link {
     socket.onmessage = ({ data }) => {
       replies.add(new Uint8Array(data as ArrayBuffer));
       for (let reply = replies.next(); reply !== undefined; reply = replies.next()) {
+        if (reply instanceof Push) {
+          this.#hear(reply.items);
+          continue;
+        }
         const asked = this.#waiting.shift();
         if (reply instanceof Refusal) asked?.reject(reply);
         else if (asked) asked.resolve(reply);

@@ -4,9 +4,19 @@ import type { Reply, Word } from '../source.js';
 /** A node's refusal, in its words. */
 export class Refusal extends Error {}
 
+/** A message that answers no command, such as the invalidation of a tracked key. */
+export class Push {
+  readonly items: Reply;
+
+  constructor(items: Reply) {
+    this.items = items;
+  }
+}
+
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 const LINE_END = 13;
+const PUSH = '>'.charCodeAt(0);
 const ROOM_BYTES = 4096;
 
 export const encode = (words: readonly Word[]): Uint8Array => {
@@ -50,13 +60,14 @@ export class Replies {
   }
 
   /** The next reply; `undefined` as long as it is not there. */
-  next(): Reply | Refusal | undefined {
+  next(): Reply | Refusal | Push | undefined {
     if (this.#end < this.#wanted || this.#start === this.#end) return undefined;
     this.#at = this.#start;
     try {
       const reply = this.#read();
+      const isPush = this.#bytes[this.#start] === PUSH;
       this.#start = this.#at;
-      return reply;
+      return isPush && !(reply instanceof Refusal) ? new Push(reply) : reply;
     } catch (stop) {
       if (stop !== MORE) throw stop;
       return undefined;
