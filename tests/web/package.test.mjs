@@ -58,6 +58,25 @@ test('destroy removes a store that is not open, even a damaged one, and no other
   assert.deepEqual(readdirSync(directory, { recursive: true }).sort(), ['archive', path.join('archive', 'letter.txt'), 'notes.txt']);
 });
 
+test('destroy leaves alone a directory that only looks like a store, and a newer store of the same name', async () => {
+  const directory = path.join(folder, fresh());
+  mkdirSync(directory);
+  for (const name of ['20240101.table', 'META']) writeFileSync(path.join(directory, name), 'mine');
+  await destroy(directory);
+  assert.deepEqual(readdirSync(directory).sort(), ['20240101.table', 'META']);
+
+  const name = fresh();
+  const old = await inFiles({ name });
+  await old.destroy();
+  const newer = await inFiles({ name });
+  await newer.put('key', 1);
+  await newer.close();
+  await old.destroy();
+  const again = await inFiles({ name });
+  assert.equal(await again.get('key'), 1);
+  await again.close();
+});
+
 test('an unknown storage names those that there are', async () => {
   await assert.rejects(openFiles('x', { storage: 'opfs' }), /"files", "memory"/);
   await assert.rejects(openFiles('x', { durability: 'sometimes' }), { code: 'invalid' });

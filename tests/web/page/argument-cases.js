@@ -32,6 +32,7 @@ export const a_key_in_the_place_of_a_range_is_a_prefix = async ({ open }) => {
 export const what_is_not_understood_is_rejected_and_changes_nothing = async ({ open }) => {
   const store = await filled(open);
   const ranges = [{ prefx: 'a/' }, { prefix: null }, { start: 'a' }, null, 7, true, ['a/1'], [], /^a/, new Set(['a/1']), Promise.resolve('a/'), () => 'a/'];
+  ranges.push(await store.snapshot(), new (class { toString() { return 'a/'; } })());
   for (const range of ranges) {
     for (const call of ['clear', 'size', 'scan', 'keys', 'values']) await fails(() => store[call](range), 'invalid');
   }

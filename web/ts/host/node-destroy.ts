@@ -6,6 +6,7 @@ import { TrilithError } from '../store/errors.js';
 import { Lock, orMissing } from './lock.js';
 import { syncDirectory } from './node-fs.js';
 
+const MANIFEST_MAGIC = 'TRILMETA';
 const NUMBERED = /^\d{6,}\.(table|segment)(\.new)?$/;
 /** What a store keeps in `archive`. The rest of that directory belongs to a server, or to the user. */
 const ARCHIVED = ['reserve', 'warm', 'import.rdb'];
@@ -19,6 +20,11 @@ const lockOf = (directory: string): Lock => {
   }
 };
 
+const hasManifest = (directory: string): boolean => {
+  const file = path.join(directory, 'META');
+  return orMissing(() => fs.statSync(file).isFile() && fs.readFileSync(file, 'latin1').startsWith(MANIFEST_MAGIC)) ?? false;
+};
+
 const removeIfEmpty = (directory: string): void => {
   try {
     fs.rmdirSync(directory);
@@ -29,8 +35,9 @@ const removeIfEmpty = (directory: string): void => {
 
 export const destroyDirectory = async (directory: string): Promise<void> => {
   const found = orMissing(() => fs.readdirSync(directory)) ?? [];
-  const isStore = found.some((name) => NUMBERED.test(name)) || (found.includes('META') && found.includes('LOCK'));
-  if (!isStore) return;
+  // A checkpoint has no lock file, and a store that is damaged or half deleted no manifest.
+  const wasOpened = found.includes('LOCK') && found.some((name) => name === 'META' || NUMBERED.test(name));
+  if (!wasOpened && !hasManifest(directory)) return;
   const remove = (name: string): Promise<void> => rm(path.join(directory, name), { force: true });
   const lock = lockOf(directory);
   try {

@@ -27,6 +27,12 @@ export const RANGE_PROPERTIES = ['prefix', 'gt', 'gte', 'lt', 'lte'];
 export const rangeIn = <T extends KeyRange>(given: Key | T, options: readonly string[]): Partial<T> => {
   if (typeof given === 'string' || given instanceof Uint8Array) return { prefix: given } as Partial<T>;
   checkProperties(given, [...RANGE_PROPERTIES, ...options], 'the range');
+  // An instance of a class may hide its fields, and would stand for all keys.
+  const prototype: unknown = Object.getPrototypeOf(given);
+  const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
+  if (!isPlain && ![...RANGE_PROPERTIES, ...options].some((name) => name in given)) {
+    throw new TrilithError('invalid', `the range: expected a prefix, or an object with ${RANGE_PROPERTIES.join(', ')}`);
+  }
   return given;
 };
 

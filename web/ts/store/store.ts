@@ -66,6 +66,7 @@ export class Store<V, K = string> implements AsyncDisposable {
   #lastHandle: Handle = 0;
   #isClosed = false;
   #closing: Promise<void> | undefined;
+  #destroying: Promise<void> | undefined;
 
   /** @internal */
   constructor({ backend, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy }: StoreParts<V, K>) {
@@ -290,7 +291,12 @@ export class Store<V, K = string> implements AsyncDisposable {
     options?.signal?.throwIfAborted();
     // What could not be saved is about to be deleted anyway.
     const closed = this.close().catch(() => {});
-    return unlessAborted(options?.signal, closed.then(this.#destroy));
+    // Only once, unless it fails: a newer store may have the name by now.
+    this.#destroying ??= closed.then(this.#destroy).catch((error: unknown) => {
+      this.#destroying = undefined;
+      throw error;
+    });
+    return unlessAborted(options?.signal, this.#destroying);
   }
 
   async #end(): Promise<void> {
