@@ -1,7 +1,7 @@
 //! The fence: a setting that makes the source refuse writes during and after a takeover.
 //!
 //! It must not outlast a takeover that did not complete. So the setting's previous value is on disk while the fence is
-//! up, and whoever finds that record restores it: this process after an error or a signal, or the next after a kill.
+//! up, and is restored from there: by this process after an error or a signal, or by the next after a kill.
 
 use std::io::{self, Write};
 use std::pin::pin;

@@ -375,9 +375,10 @@ fn count(bytes: &[u8], at: usize, mark: u8) -> Result<(u64, usize), Front> {
     let is_digit = |byte: &&u8| byte.is_ascii_digit();
     let end = 1 + looked_at[1..].iter().take_while(is_digit).count();
     match &looked_at[end..] {
-        [] if looked_at.len() < COUNT_BYTES_MAX => Err(Front::Needs((at + end) as u64 + 2)),
-        [] => Err(Front::Wrong(at, "a length that is no number")),
-        [b'\r'] => Err(Front::Needs((at + end) as u64 + 2)),
+        [] | [b'\r'] if looked_at.len() < COUNT_BYTES_MAX => {
+            Err(Front::Needs((at + end) as u64 + 2))
+        }
+        [] | [b'\r'] => Err(Front::Wrong(at, "a length that is no number")),
         [b'\r', b'\n', ..] => match number::parse(&line[1..end]) {
             Some(number) => Ok((number, at + end + 2)),
             None => Err(Front::Wrong(at, "a length that is no number")),

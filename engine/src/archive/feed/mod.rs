@@ -145,7 +145,7 @@ impl Feed {
         self.is_on.store(false, Relaxed);
     }
 
-    /// Entries so far, including those of held ranges. Those of an unfinished atomic batch are not counted: whoever
+    /// Entries so far, including those of held ranges. Those of an unfinished atomic batch are not counted: a task that
     /// waits for them to be written could block the rest of the batch.
     pub fn entries(&self) -> u64 {
         let state = self.state.lock();

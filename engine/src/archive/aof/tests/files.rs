@@ -153,6 +153,15 @@ fn a_line_longer_than_redis_reads_is_damage_even_if_it_does_not_end() {
 }
 
 #[test]
+fn reading_ends_however_many_digits_a_length_has() {
+    for digits in 21..40 {
+        let length = "7".repeat(digits);
+        is_corrupt_at(format!("*{length}\r\n$4\r\nPING\r\n").as_bytes(), 0);
+        is_corrupt_at(format!("*1\r\n${length}\r\nPING\r\n").as_bytes(), 4);
+    }
+}
+
+#[test]
 fn a_length_that_the_file_does_not_have_is_a_torn_tail_and_takes_no_memory() {
     for text in [
         "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$500000000\r\nabc",
