@@ -34,7 +34,7 @@ pub struct FollowArgs {
     #[arg(long)]
     pub scan: bool,
 
-    /// Remove all keys of the server at --at, if it has any and there is nothing to resume.
+    /// Remove all keys and libraries of functions of the server at --at, if there is nothing to resume.
     #[arg(long)]
     pub allow_flush: bool,
 
