@@ -329,7 +329,7 @@ impl Range {
     }
 
     /// The voter with the most entries, of those that are heard and could lead.
-    fn best_successor(&self) -> Option<NodeId> {
+    pub(super) fn best_successor(&self) -> Option<NodeId> {
         let Role::Leader(leadership) = &self.role else {
             return None;
         };

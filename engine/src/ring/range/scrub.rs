@@ -156,6 +156,11 @@ impl Range {
     /// The leader's own state is the one that differs: another replica has to lead, and to replace it.
     fn give_way(&mut self) {
         if self.log.configuration().writes_survive() {
+            // It must not answer from its state any longer, so it does not wait for the successor to catch up.
+            let successor = self.best_successor().and_then(|node| self.follower(node));
+            if let Some(successor) = successor.map(|follower| follower.member) {
+                self.send(successor, Body::Handover);
+            }
             self.resign("its state differs from the others'");
             self.distrust();
         } else {

@@ -58,6 +58,18 @@ fn a_leader_that_has_rotted_gives_way() {
 }
 
 #[test]
+fn a_leader_that_has_rotted_is_succeeded_without_an_election_timeout() {
+    for row in [(3, 2, 2), (3, 3, 1)] {
+        let mut cluster = watched(row);
+        cluster.rot(1);
+        cluster.scrub(1);
+        assert!(cluster.run_until(3_000, |cluster| cluster.leader() != Some(1)));
+        cluster.run(50);
+        assert!(matches!(cluster.leader(), Some(2 | 3)), "{row:?}");
+    }
+}
+
+#[test]
 fn where_all_copies_differ_none_is_replaced_and_that_is_said() {
     let mut cluster = watched((3, 2, 2));
     cluster.rot(2);
