@@ -149,6 +149,7 @@ impl Clients {
         let Some(asking) = &mut this.asking else {
             return;
         };
+        assert!(asking.request.is_none(), "a client has one open request");
         let Intent { range, how, .. } = asking.intent;
         let anywhere = this.random.index(machines.len());
         // Some requests leave it to the node to find the leader.
@@ -208,8 +209,9 @@ impl Clients {
             if let Some(asking) = &mut this.asking
                 && asking.place == place
                 && let Some(request) = asking.request
+                // A reply that is on its way still arrives. With both answers the client would retry twice.
+                && self.requests.remove(&request).is_some()
             {
-                self.requests.remove(&request);
                 world.tell(client, this.serial, 1_000, Answer::Gone);
             }
         }

@@ -194,8 +194,10 @@ impl Simulation {
     pub(super) fn is_whole(&self) -> bool {
         let steward = &self.steward;
         let is_sound = |(place, machine): (usize, &Machine)| {
-            let is_there = machine.node.is_some() && !steward.failing.contains(&place);
-            machine.is_gone || is_there
+            // The repair of a log can outlast the disk's fault, and a crash before its end loses entries.
+            let is_healthy = |node: &Node| node.failure().or_else(|| node.trouble()).is_none();
+            let is_there = machine.node.as_ref().is_some_and(is_healthy);
+            machine.is_gone || (is_there && !steward.failing.contains(&place))
         };
         steward.dead.is_empty()
             && steward.rotten.is_none()

@@ -2,6 +2,8 @@
 
 use super::super::steward::leader_of;
 use super::*;
+use crate::Work;
+use crate::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
 
 /// Without queues and locks, whose clients would change the course of these runs.
 fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
@@ -99,4 +101,37 @@ fn a_copy_that_forgot_everything_asks_whether_it_is_wanted() {
                   members@26183+126:19bc349a,crash@27431+90:5ed33756";
     let report = run(with(faults, setup));
     assert!(report.is_clean(), "{report:#?}");
+}
+
+/// A client heard both a reply and the loss of its connection, retried twice, and took the second reply for that of its
+/// next request.
+#[test]
+fn a_client_retries_once_when_its_connection_breaks() {
+    let mut simulation = Simulation::new(setup(1, (3, 2, 2), &[]));
+    for now_ms in (500..2_000).step_by(3) {
+        simulation.run_to(now_ms);
+        for place in [0, 1, 0, 1] {
+            simulation.clients.disconnect(place, &mut simulation.world);
+        }
+    }
+    let report = simulation.conclude();
+    assert!(report.is_clean(), "{report:#?}");
+}
+
+/// A disk was replaced while another machine was still repairing its log. That machine then crashed, so two of three
+/// replicas had lost entries, which is more than the quorums cover.
+#[test]
+fn a_log_under_repair_counts_as_a_fault() {
+    let mut simulation = Simulation::new(setup(1, (3, 2, 2), &[]));
+    simulation.run_to(1_000);
+    assert!(simulation.is_whole());
+    let machine = &simulation.machines[0];
+    machine.process.starve(Work::Flush);
+    let failed_sync = Plan::new().once(When::kind(OpKind::SettleSynced), DiskFault::Fail);
+    machine.disk.set_plan(failed_sync);
+    simulation.run_to(2_000);
+    assert!(!simulation.is_whole());
+    simulation.machines[0].unstarve();
+    simulation.run_to(5_000);
+    assert!(simulation.is_whole());
 }
