@@ -167,6 +167,22 @@ fn a_redis_conf_is_read_and_written_as_one() {
 }
 
 #[test]
+fn a_revoked_password_is_not_written_to_the_file() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("redis.conf");
+    fs::write(&path, "requirepass old\n").unwrap();
+    let server = start(directory.path(), &["--config", &path.display().to_string()]);
+    let mut client = server.connect().unwrap();
+    assert_eq!(say(&mut client, "AUTH old"), "OK");
+    assert_eq!(say(&mut client, "CONFIG SET requirepass mid"), "OK");
+    assert_eq!(say(&mut client, "ACL SETUSER default resetpass >new"), "OK");
+    assert!(say(&mut client, "CONFIG REWRITE").contains("was revoked"));
+    assert_eq!(say(&mut client, "CONFIG SET requirepass new"), "OK");
+    assert_eq!(say(&mut client, "CONFIG REWRITE"), "OK");
+    assert_eq!(fs::read_to_string(&path).unwrap(), "requirepass \"new\"\n");
+}
+
+#[test]
 fn the_memory_budget_changes_while_the_node_runs() {
     const VALUES: usize = 10_000;
     let directory = tempfile::tempdir().unwrap();

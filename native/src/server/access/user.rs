@@ -71,8 +71,13 @@ impl User {
 
     /// Whether a client that shows the password of this digest is let in as this user.
     pub fn is_shown_by(&self, digest: &Digest) -> bool {
+        self.is_on && self.has_password(digest)
+    }
+
+    /// Whether the password of this digest is valid, if the user is enabled.
+    pub fn has_password(&self, digest: &Digest) -> bool {
         let is_right = digest.is_among(&self.passwords);
-        self.is_on && (is_right || self.needs_no_password)
+        is_right || self.needs_no_password
     }
 
     /// Gives it this password and no other; none at all if it is empty.

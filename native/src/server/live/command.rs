@@ -10,6 +10,7 @@ use crate::server::access::{self, Pass};
 use crate::server::archive::{Asked, SavePoints};
 use crate::server::attention::Cause;
 use crate::server::backend::Backend;
+use crate::server::cluster::Cluster;
 use crate::server::descriptors::make_room;
 use crate::server::shared::Shared;
 
@@ -39,7 +40,12 @@ pub async fn answer<B: Backend>(
             shared.reset_counts();
             Reply::OK
         }
-        "rewrite" => rewrite::rewrite(shared).unwrap_or_else(|refusal| refusal),
+        "rewrite" => {
+            let view = backend.cluster().map(Cluster::view);
+            let map = view.as_ref().and_then(|view| view.map.as_ref());
+            let is_alone = map.is_none_or(|map| map.members.len() == 1);
+            rewrite::rewrite(shared, is_alone).unwrap_or_else(|refusal| refusal)
+        }
         _ => row.help(),
     }
 }

@@ -11,11 +11,12 @@ use trilith::command::Reply;
 
 use super::command::{PASSWORD, is_quoted};
 use super::{Live, Password, SAVE, option_of};
+use crate::server::access::PasswordDigest;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
 
-/// Writes settings that differ from how the node was started.
-pub fn rewrite(shared: &Shared) -> Result<Reply, Reply> {
+/// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
+pub fn rewrite(shared: &Shared, is_alone: bool) -> Result<Reply, Reply> {
     let Some(path) = &shared.config.config else {
         return Err(Reply::error(
             "ERR The server is running without a config file",
@@ -29,8 +30,8 @@ pub fn rewrite(shared: &Shared) -> Result<Reply, Reply> {
         .map(|(now, _)| now)
         .collect();
     changed.sort();
-    let password = shared.live.password.lock().clone();
-    let written = password_entry(path, password).and_then(|password| {
+    let written = current_password(shared, path, is_alone).and_then(|password| {
+        let password = password_entry(path, password)?;
         let all = [&changed[..], password.as_slice()].concat();
         write(path, &rewritten_in(&shared.config.data), &all)
     });
@@ -42,6 +43,35 @@ pub fn rewrite(shared: &Shared) -> Result<Reply, Reply> {
     Ok(Reply::OK)
 }
 
+/// The password from CONFIG SET, unless ACL SETUSER or another node has revoked it since. Fails if the file would bring
+/// a revoked password back at the next start, which it does only on a node that is the whole cluster.
+fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<Option<Password>> {
+    let set = shared.live.password.lock().clone();
+    let is_revoked = |password: &Password| {
+        let digest = PasswordDigest::of(password.reveal().as_bytes());
+        let user = shared.access.user("default");
+        user.is_some_and(|user| !user.has_password(&digest))
+    };
+    let next = set.as_ref().or(shared.config.access.requirepass.as_ref());
+    if !next.is_some_and(is_revoked) {
+        return Ok(set);
+    }
+    if is_alone && has_password(path)? {
+        return Err(io::Error::other(
+            "its requirepass was revoked and would be valid again after a restart, \
+             so set the new password with CONFIG SET requirepass, or remove it from the file",
+        ));
+    }
+    Ok(None)
+}
+
+fn has_password(path: &Path) -> io::Result<bool> {
+    let content =
+        read(&Text::read(path)?.text).map_err(|wrong| io::Error::other(wrong.to_string()))?;
+    let mut entries = content.entries.iter();
+    Ok(entries.any(|entry| entry.name == PASSWORD && !entry.value.is_empty()))
+}
+
 /// The new password, escaped, if the file has one that would replace it at the next start. Otherwise its stored digest
 /// is enough, and no password is written in plain text.
 fn password_entry(
@@ -51,9 +81,7 @@ fn password_entry(
     let Some(password) = password else {
         return Ok(None);
     };
-    let content =
-        read(&Text::read(path)?.text).map_err(|wrong| io::Error::other(wrong.to_string()))?;
-    if !content.entries.iter().any(|entry| entry.name == PASSWORD) {
+    if !has_password(path)? {
         return Ok(None);
     }
     let text = password.reveal();
@@ -74,7 +102,7 @@ fn password_entry(
 /// other, so it has to be the one that is changed.
 fn write(path: &Path, beside: &Path, changed: &[(&str, String)]) -> io::Result<()> {
     if !beside.exists() {
-        match replace(path, changed) {
+        match replace(path, changed, false) {
             Err(error) if is_read_only(&error) => {}
             outcome => return outcome,
         }
@@ -87,7 +115,7 @@ fn write(path: &Path, beside: &Path, changed: &[(&str, String)]) -> io::Result<(
             ),
         )?;
     }
-    replace(beside, changed)
+    replace(beside, changed, true)
 }
 
 fn is_read_only(error: &io::Error) -> bool {
@@ -97,13 +125,27 @@ fn is_read_only(error: &io::Error) -> bool {
     )
 }
 
-fn replace(path: &Path, changed: &[(&str, String)]) -> io::Result<()> {
+/// An empty password is removed from the file, as it can refuse the next start, unless it `overrides` another file's.
+fn replace(path: &Path, changed: &[(&str, String)], overrides: bool) -> io::Result<()> {
     let mut file = Text::read(path)?;
     if changed.iter().any(|(name, _)| *name == PASSWORD) {
         file.text = without_user_lines(&file.text);
     }
     file.text = with(&file.text, changed).map_err(io::Error::other)?;
+    if !overrides && changed.contains(&(PASSWORD, String::new())) {
+        file.text = without_password(file.text).map_err(io::Error::other)?;
+    }
     file.write(path)
+}
+
+fn without_password(mut text: String) -> Result<String, String> {
+    loop {
+        let content = read(&text).map_err(|wrong| wrong.to_string())?;
+        let Some(entry) = content.entries.iter().find(|entry| entry.name == PASSWORD) else {
+            return Ok(text);
+        };
+        text.replace_range(line_around(&text, &entry.at), "");
+    }
 }
 
 /// Redis repeats `requirepass` as a line for the user `default`, which would contradict a new password.
@@ -248,18 +290,28 @@ mod tests {
             ("requirepass = 'old'\n", true),
             (of_redis, true),
             ("port 1\n", false),
+            ("requirepass \"\"\n", false),
         ] {
             std::fs::write(&path, text).unwrap();
             let entry = password_entry(&path, Some(Password::of_bytes(new.as_bytes()))).unwrap();
-            replace(&path, entry.as_slice()).unwrap();
+            replace(&path, entry.as_slice(), false).unwrap();
             let content = read(&std::fs::read_to_string(&path).unwrap()).unwrap();
             let found = content.entries.iter().find(|entry| entry.name == PASSWORD);
             assert_eq!(
-                found.map(|entry| &entry.value[..]),
-                has_one.then_some(new),
+                found.map_or("", |entry| &entry.value),
+                if has_one { new } else { "" },
                 "{text}"
             );
         }
+    }
+
+    #[test]
+    fn a_password_that_was_removed_leaves_the_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("redis.conf");
+        std::fs::write(&path, "requirepass a\nport 1\nrequirepass b\n").unwrap();
+        replace(&path, &[(PASSWORD, String::new())], false).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), "port 1\n");
     }
 
     #[test]
