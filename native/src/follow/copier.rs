@@ -132,7 +132,7 @@ impl<'a> Copier<'a> {
     pub fn start_over(&mut self) -> Outcome<()> {
         self.check_replaceable()?;
         self.run.folder.reset()?;
-        if self.run.owns_target || self.run.args.allow_flush {
+        if self.run.owns_libraries || self.run.args.allow_flush {
             let flushed = self
                 .target
                 .connection
@@ -142,6 +142,10 @@ impl<'a> Copier<'a> {
             if !matches!(&flushed, Reply::Error(why) if why.starts_with("NOPERM")) {
                 check_accepted(&[flushed])?;
             }
+        } else {
+            let listed =
+                libraries::list(&mut self.target.connection).map_err(Trouble::of_target)?;
+            self.run.owns_libraries = listed.is_ok_and(|listed| listed.iter().next().is_none());
         }
         // Writes of the last session may not be counted yet.
         if std::mem::replace(&mut self.run.owns_target, true) || self.target_keys()? > 0 {

@@ -65,6 +65,8 @@ pub(crate) struct Run {
     fence: Fence,
     /// Whether the target's keys are known to be copies, which a full copy may remove.
     owns_target: bool,
+    /// The same for its libraries of functions: it had none of its own.
+    owns_libraries: bool,
 }
 
 impl Run {
@@ -91,6 +93,7 @@ pub fn follow(args: &FollowArgs) -> Result<(), Problem> {
         folder,
         output: Output::new(args.json),
         owns_target: false,
+        owns_libraries: false,
     };
     let summary = match is_locked {
         true => run_sessions(&mut run)?,

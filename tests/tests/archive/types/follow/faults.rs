@@ -310,9 +310,13 @@ fn a_flush_is_noticed_without_a_replication_stream() -> io::Result<()> {
         &["--notify-keyspace-events", "EA"],
         |moving, server, source| {
             send(source, "MSET a 1 b 2")?;
+            let mut target = server.connect()?;
+            load_library(&mut target, "own", "f", 1)?;
             let _follower = moving.follow_with(&["--scan"], "following")?;
             send(source, "FLUSHALL; SET c 3")?;
             moving.take_over(&[])?;
+            // The second full copy spares what was not copied.
+            assert_eq!(target.call(&["FCALL", "f", "0"])?, Reply::Integer(1));
             assert_equal(source, server)
         },
     )
