@@ -12,8 +12,8 @@ use crate::command::{Command, Reply, ReplyQuota};
 const MAX_BYTES: u64 = 4 << 20;
 /// How many commands with replies of unknown length are submitted together at first.
 const FIRST_WINDOW: usize = 32;
-/// The factor by which that number grows at most from one run to the next.
-const WINDOW_GROWTH: usize = 8;
+/// How many are submitted together at most: short replies do not prove that the next ones are short.
+const MAX_WINDOW: usize = 128;
 
 /// The replies of a batch so far, and how its current operations map to commands.
 pub(super) struct Backlog {
@@ -58,8 +58,7 @@ impl Backlog {
             return commands;
         }
         let fitting = MAX_BYTES * self.unknown as u64 / self.bytes.max(1);
-        let grown = (self.unknown * WINDOW_GROWTH) as u64;
-        let end = self.unknown + FIRST_WINDOW.max(fitting.min(grown) as usize);
+        let end = self.unknown + fitting.clamp(FIRST_WINDOW as u64, MAX_WINDOW as u64) as usize;
         let fits = |command: &&Command| {
             let is_unknown = is_unknown(command);
             let fits = !is_unknown || self.unknown < end;
@@ -126,5 +125,20 @@ impl Backlog {
         self.parts.take_if(|(owner, _)| *owner != command);
         let (_, quota) = (self.parts).get_or_insert_with(|| (command, ReplyQuota::new(max_bytes)));
         quota.charge(&reply).err().unwrap_or(reply)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_replies_widen_the_window_only_up_to_a_limit() {
+        let commands = vec![Command::Get("key".into()); 1000];
+        let mut backlog = Backlog::new(true);
+        for expected in [FIRST_WINDOW, MAX_WINDOW, MAX_WINDOW] {
+            assert_eq!(backlog.window(&commands, |_| true).len(), expected);
+            backlog.add(&Reply::Null);
+        }
     }
 }
