@@ -4,6 +4,7 @@
 use std::env;
 use std::io;
 use std::process::{Command, Stdio};
+use std::thread;
 
 use crate::server::binary;
 
@@ -23,8 +24,10 @@ pub enum Place {
     Outside(String),
 }
 
-/// Runs the test of this name again in namespaces, unless that is where it is. It is an error if it fails there.
-pub fn enter(test: &str) -> io::Result<Place> {
+/// Runs the current test again in namespaces, unless that is where it is. It is an error if it fails there.
+///
+/// Call it on the test's own thread, which has the test's name.
+pub fn enter() -> io::Result<Place> {
     if env::var_os(INSIDE).is_some() {
         set_up()?;
         return Ok(Place::Inside);
@@ -37,6 +40,8 @@ pub fn enter(test: &str) -> io::Result<Place> {
             "unshare cannot create namespaces here".into(),
         ));
     };
+    let thread = thread::current();
+    let test = thread.name().unwrap_or("unnamed");
     let output = unshare
         .arg(env::current_exe()?)
         .args(["--exact", test, "--include-ignored", "--nocapture"])

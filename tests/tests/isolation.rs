@@ -1,5 +1,4 @@
 //! What takes effect together is seen together, by other clients and after `kill -9`, whatever slots its keys are in.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};

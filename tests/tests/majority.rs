@@ -1,5 +1,4 @@
 //! Clusters that have lost too many nodes for good, and the commands that docs/operations.md gives for that.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

@@ -12,9 +12,9 @@ use trilith::slot::{RANGE_COUNT, range_of_slot, slot_of};
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Cluster, ClusterOptions, Reply, ServerOptions};
 
-use crate::files::{fails, served, succeeds, text};
-use crate::keys::{Pairs, all_of, assert_same, now_ms, random_pairs};
-use crate::live::{await_info, info};
+use crate::archive::files::{fails, served, succeeds, text};
+use crate::archive::keys::{Pairs, all_of, assert_same, now_ms, random_pairs};
+use crate::archive::live::{await_info, info};
 
 /// How long what is awaited may take on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);

@@ -5,11 +5,11 @@ use std::io;
 
 use trilith::random::Random;
 
-use crate::files::{encoded, fails, folder_of, succeeds, text};
-use crate::keys::random_pairs;
+use crate::archive::files::{encoded, fails, folder_of, succeeds, text};
+use crate::archive::keys::random_pairs;
 
 fn checked(path: &str) -> serde_json::Value {
-    let output = crate::files::trilith(&["check-archive", path, "--json"]);
+    let output = crate::archive::files::trilith(&["check-archive", path, "--json"]);
     serde_json::from_slice(&output.stdout).expect("it prints JSON")
 }
 
@@ -143,7 +143,7 @@ fn a_file_of_valkey_is_imported() -> io::Result<()> {
         b"VALKEY080\xfe\0\0\x04city\x04Bern\xff\0\0\0\0\0\0\0\0",
     )?;
     succeeds(&["import", text(&file), "--into", text(&into)]);
-    let found = crate::files::served(&into)?;
+    let found = crate::archive::files::served(&into)?;
     let expected = [(b"city".to_vec(), (b"Bern".to_vec(), 0))];
     assert_eq!(found, expected.into_iter().collect());
     Ok(())

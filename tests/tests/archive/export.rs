@@ -10,9 +10,9 @@ use trilith_tests::cluster::ClusterOptions;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::server::ServerOptions;
 
-use crate::files::{encoded, fails, folder_of, served, succeeds, text};
-use crate::keys::{Pairs, all_of, assert_same, random_pairs};
-use crate::tools::{check_aof, stop};
+use crate::archive::files::{encoded, fails, folder_of, served, succeeds, text};
+use crate::archive::keys::{Pairs, all_of, assert_same, random_pairs};
+use crate::archive::tools::{check_aof, stop};
 
 /// A node's directory with these keys.
 fn node(root: &Path, random: &mut Random, pairs: &Pairs) -> io::Result<std::path::PathBuf> {

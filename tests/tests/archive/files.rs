@@ -9,7 +9,7 @@ use trilith::archive::aof::{File, Kind, Manifest, Positions, encode, names};
 use trilith::random::Random;
 use trilith_tests::server::{Server, ServerOptions, binary};
 
-use crate::keys::{Pairs, all_of};
+use crate::archive::keys::{Pairs, all_of};
 
 /// Runs the program.
 pub fn trilith(arguments: &[&str]) -> Output {

@@ -8,9 +8,9 @@ use trilith::random::Random;
 use trilith_tests::Client;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::files::{fails, served, succeeds, text};
-use crate::keys::{all_of, assert_same, bytes, now_ms};
-use crate::tools::stop;
+use crate::archive::files::{fails, served, succeeds, text};
+use crate::archive::keys::{all_of, assert_same, bytes, now_ms};
+use crate::archive::tools::stop;
 
 /// Does what clients do with strings, transactions included.
 fn work(client: &mut Client, random: &mut Random, rounds: usize) -> io::Result<()> {

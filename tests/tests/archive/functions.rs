@@ -8,8 +8,8 @@ use std::time::Duration;
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::files::{succeeds, text};
-use crate::keys::now_ms;
+use crate::archive::files::{succeeds, text};
+use crate::archive::keys::now_ms;
 
 const LIMIT: Duration = Duration::from_secs(60);
 

@@ -13,8 +13,8 @@ use trilith_tests::cluster::await_some;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::keys::{Pairs, all_of, assert_same, bytes, now_ms};
-use crate::tools::{check_aof, stop};
+use crate::archive::keys::{Pairs, all_of, assert_same, bytes, now_ms};
+use crate::archive::tools::{check_aof, stop};
 
 /// Keys that the load chooses from: many are set anew, deleted, counted up.
 const KEYS: u64 = 20_000;

@@ -9,7 +9,7 @@ use trilith::restore::{Depth, Log, Options, Report, Sink};
 use trilith::sim::TestRuntime;
 use trilith::{MemoryStorage, Object, Result, Storage, Writer};
 
-use crate::keys::Pairs;
+use crate::archive::keys::Pairs;
 
 /// Keys at a moment at which nothing has expired.
 #[derive(Default)]

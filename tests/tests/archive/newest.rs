@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 use trilith::archive::aof::{encode, names};
 use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
 
-use crate::files::{fails, folder_of, served, succeeds, text};
-use crate::keys::now_ms;
+use crate::archive::files::{fails, folder_of, served, succeeds, text};
+use crate::archive::keys::now_ms;
 
 const HOUR: Duration = Duration::from_secs(3600);
 

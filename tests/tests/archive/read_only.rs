@@ -8,8 +8,8 @@ use trilith::random::Random;
 use trilith_tests::server::binary;
 use trilith_tests::skip;
 
-use crate::files::{encoded, folder_of, served, succeeds, text};
-use crate::keys::{assert_same, random_pairs};
+use crate::archive::files::{encoded, folder_of, served, succeeds, text};
+use crate::archive::keys::{assert_same, random_pairs};
 
 /// Runs the program where `directory` is read-only; `None`, which is said, where the system does not let a test have that.
 fn trilith_over(directory: &Path, arguments: &[&str]) -> io::Result<Option<Output>> {

@@ -9,8 +9,8 @@ use trilith::random::Random;
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Client, Reply, ServerOptions};
 
-use crate::keys::{Pairs, all_of, assert_same, random_pairs};
-use crate::live::{await_info, copy, info};
+use crate::archive::keys::{Pairs, all_of, assert_same, random_pairs};
+use crate::archive::live::{await_info, copy, info};
 
 const LIMIT: Duration = Duration::from_secs(60);
 const ASKED: &str = "--recover-from-archive";

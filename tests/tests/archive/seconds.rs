@@ -8,10 +8,10 @@ use trilith::archive::aof::encode;
 use trilith::random::Random;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::files::{fails, folder_of, served, succeeds, text};
-use crate::keys::{all_of, assert_same, bytes, now_ms};
-use crate::map;
-use crate::tools::{check_aof, stop};
+use crate::archive::files::{fails, folder_of, served, succeeds, text};
+use crate::archive::keys::{all_of, assert_same, bytes, now_ms};
+use crate::archive::map;
+use crate::archive::tools::{check_aof, stop};
 
 const FIRST: u64 = 1_700_000_000;
 

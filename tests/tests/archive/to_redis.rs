@@ -5,9 +5,9 @@ use std::io;
 use trilith::random::Random;
 use trilith_tests::redis::{RedisServer, version};
 
-use crate::files::{encoded, folder_of};
-use crate::keys::{all_of, assert_same, random_pairs};
-use crate::tools::{check_aof, stop};
+use crate::archive::files::{encoded, folder_of};
+use crate::archive::keys::{all_of, assert_same, random_pairs};
+use crate::archive::tools::{check_aof, stop};
 
 const KEYS: usize = 100_000;
 
@@ -62,12 +62,12 @@ fn where_redis_finds_a_torn_tail_so_do_we() -> io::Result<()> {
         let root = tempfile::tempdir()?;
         let manifest = folder_of(root.path(), &bytes[..cut])?;
         let folder = manifest.parent().unwrap_or(root.path());
-        let (_, report) = crate::map::load(folder, None)?;
+        let (_, report) = crate::archive::map::load(folder, None)?;
         let ours = report.torn().map_or(cut as u64, |(_, torn)| torn.offset);
         // Cut where Redis would have cut it, it is whole to both.
         folder_of(root.path(), &bytes[..ours as usize])?;
         assert!(check_aof(&[], &manifest)?.status.success(), "cut at {cut}");
-        assert_eq!(crate::map::load(folder, None)?.1.torn(), None);
+        assert_eq!(crate::archive::map::load(folder, None)?.1.torn(), None);
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ use trilith_tests::cluster::{await_some, trilith};
 use trilith_tests::network::Network;
 use trilith_tests::{Client, Reply, Server, ServerOptions};
 
-use crate::packaging::{SECRET, Setting};
+use crate::cluster_addresses::packaging::{SECRET, Setting};
 
 /// How long anything may take that is not measured.
 pub const PATIENCE: Duration = Duration::from_secs(120);

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use trilith_tests::{Client, Reply};
 
-use crate::dice::Dice;
-use crate::recorder::Ended;
+use crate::cluster_faults::dice::Dice;
+use crate::cluster_faults::recorder::Ended;
 
 /// How long it may take to connect.
 const CONNECT_WITHIN: Duration = Duration::from_millis(500);

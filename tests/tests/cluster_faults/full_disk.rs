@@ -10,8 +10,8 @@ use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
 use trilith_tests::{ClusterOptions, Reply, ServerOptions, skip};
 
-use crate::trial::{Trial, all_keys};
-use crate::turn::Turn;
+use crate::cluster_faults::trial::{Trial, all_keys};
+use crate::cluster_faults::turn::Turn;
 
 /// How long it may take until a full disk is noticed, by the node and by the others.
 const NOTICED_WITHIN: Duration = Duration::from_secs(30);
@@ -21,60 +21,49 @@ const BULK_BYTES: usize = 32 << 10;
 
 #[test]
 fn a_node_whose_disk_is_full_loses_nothing_and_comes_back_by_itself() {
-    with_a_small_disk(
-        "full_disk::a_node_whose_disk_is_full_loses_nothing_and_comes_back_by_itself",
-        1,
-        ClusterOptions::default(),
-        |trial, ballast| {
-            let led = trial.led_by(1);
-            fill_the_disk(&trial, 1, ballast);
-            trial.await_progress_meanwhile();
-            await_leaders(&trial, "the others lead", |leaders| leaders == 0);
-            // It serves all the same, what is here and what is elsewhere, and takes writes for others.
-            trial.read_every_key();
-            say_what_is_wrong(&trial, 1);
-            std::fs::remove_file(ballast).unwrap();
-            trial.note("made room");
-            await_leaders(&trial, "it leads again", |leaders| leaders > 0);
-            let writes = trial.load.await_writes("writes to what it led", &led, 1);
-            writes.unwrap();
-            trial.finish();
-        },
-    );
+    with_a_small_disk(1, ClusterOptions::default(), |trial, ballast| {
+        let led = trial.led_by(1);
+        fill_the_disk(&trial, 1, ballast);
+        trial.await_progress_meanwhile();
+        await_leaders(&trial, "the others lead", |leaders| leaders == 0);
+        // It serves all the same, what is here and what is elsewhere, and takes writes for others.
+        trial.read_every_key();
+        say_what_is_wrong(&trial, 1);
+        std::fs::remove_file(ballast).unwrap();
+        trial.note("made room");
+        await_leaders(&trial, "it leads again", |leaders| leaders > 0);
+        let writes = trial.load.await_writes("writes to what it led", &led, 1);
+        writes.unwrap();
+        trial.finish();
+    });
 }
 
 #[test]
 fn a_cluster_of_one_on_a_full_disk_reads_on_and_takes_writes_again_by_itself() {
-    with_a_small_disk(
-        "full_disk::a_cluster_of_one_on_a_full_disk_reads_on_and_takes_writes_again_by_itself",
-        0,
-        ClusterOptions::default().nodes(1),
-        |trial, ballast| {
-            fill_the_disk(&trial, 0, ballast);
-            trial.await_refusals("READONLY");
-            let refused = trial.cluster.connect(0).unwrap().call(&["SET", "k", "v"]);
-            let Reply::Error(text) = refused.unwrap() else {
-                panic!("it was taken");
-            };
-            assert!(text.contains("nothing was written"), "{text}");
-            assert!(text.contains("free some space"), "{text}");
-            let reads = trial.load.await_reads("reads meanwhile", &all_keys(), 3);
-            reads.unwrap();
-            trial.note("read meanwhile");
-            say_what_is_wrong(&trial, 0);
-            std::fs::remove_file(ballast).unwrap();
-            trial.note("made room");
-            let writes = trial.load.await_writes("writes again", &all_keys(), 3);
-            writes.unwrap();
-            trial.finish();
-        },
-    );
+    with_a_small_disk(0, ClusterOptions::default().nodes(1), |trial, ballast| {
+        fill_the_disk(&trial, 0, ballast);
+        trial.await_refusals("READONLY");
+        let refused = trial.cluster.connect(0).unwrap().call(&["SET", "k", "v"]);
+        let Reply::Error(text) = refused.unwrap() else {
+            panic!("it was taken");
+        };
+        assert!(text.contains("nothing was written"), "{text}");
+        assert!(text.contains("free some space"), "{text}");
+        let reads = trial.load.await_reads("reads meanwhile", &all_keys(), 3);
+        reads.unwrap();
+        trial.note("read meanwhile");
+        say_what_is_wrong(&trial, 0);
+        std::fs::remove_file(ballast).unwrap();
+        trial.note("made room");
+        let writes = trial.load.await_writes("writes again", &all_keys(), 3);
+        writes.unwrap();
+        trial.finish();
+    });
 }
 
 #[test]
 fn a_full_disk_is_told_while_writes_are_still_taken() {
-    const TEST: &str = "full_disk::a_full_disk_is_told_while_writes_are_still_taken";
-    match enter(TEST).unwrap() {
+    match enter().unwrap() {
         Place::Done => return,
         Place::Outside(why) => return skip(why),
         Place::Inside => {}
@@ -112,14 +101,9 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
 }
 
 /// Runs a test on a cluster of which one node has a disk of its own, with the path of a file that may fill it.
-fn with_a_small_disk(
-    test: &str,
-    node: usize,
-    options: ClusterOptions,
-    of: impl FnOnce(Trial, &Path),
-) {
+fn with_a_small_disk(node: usize, options: ClusterOptions, of: impl FnOnce(Trial, &Path)) {
     let turn = Turn::wait();
-    match enter(test).unwrap() {
+    match enter().unwrap() {
         Place::Done => {}
         Place::Outside(why) => skip(why),
         Place::Inside => {

@@ -9,10 +9,10 @@ use trilith::sim::checkers::{
 use trilith::sorted::SortedMap;
 use trilith_tests::cluster::await_some;
 
-use crate::caller::Caller;
-use crate::keys::{self, KEYS};
-use crate::load::ask;
-use crate::recorder::Recorder;
+use crate::cluster_faults::caller::Caller;
+use crate::cluster_faults::keys::{self, KEYS};
+use crate::cluster_faults::load::ask;
+use crate::cluster_faults::recorder::Recorder;
 
 /// Choices that the search for an order may make for each key.
 const BUDGET: u64 = 5_000_000;
@@ -100,7 +100,7 @@ mod tests {
     use trilith_tests::Reply;
 
     use super::*;
-    use crate::recorder::Ended;
+    use crate::cluster_faults::recorder::Ended;
 
     /// What the recorder makes of operations that came one after the other.
     fn recorded(lines: &[(Op, Ended)]) -> History {

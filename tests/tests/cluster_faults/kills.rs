@@ -2,7 +2,7 @@
 
 use trilith_tests::{ClusterOptions, ServerOptions};
 
-use crate::trial::Trial;
+use crate::cluster_faults::trial::Trial;
 
 /// Kills the node that leads most of a load, and starts it again.
 fn kill_one(mut trial: Trial) {

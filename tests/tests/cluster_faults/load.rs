@@ -10,10 +10,10 @@ use std::time::Duration;
 use trilith::sim::checkers::{Key, Op, OpId};
 use trilith_tests::cluster::await_some;
 
-use crate::caller::Caller;
-use crate::dice::Dice;
-use crate::keys::{self, KEYS};
-use crate::recorder::{Ended, Recorder};
+use crate::cluster_faults::caller::Caller;
+use crate::cluster_faults::dice::Dice;
+use crate::cluster_faults::keys::{self, KEYS};
+use crate::cluster_faults::recorder::{Ended, Recorder};
 
 /// How long a client rests between two requests: a history of many requests a key is slow to judge.
 const REST: Duration = Duration::from_millis(2);

@@ -7,15 +7,14 @@ use trilith_tests::namespaces::{Place, enter};
 use trilith_tests::network::Network;
 use trilith_tests::{ClusterOptions, ServerOptions, skip};
 
-use crate::proxies::Proxies;
-use crate::trial::Trial;
-use crate::turn::Turn;
+use crate::cluster_faults::proxies::Proxies;
+use crate::cluster_faults::trial::Trial;
+use crate::cluster_faults::turn::Turn;
 
 #[test]
 fn a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back() {
     let turn = Turn::wait();
-    let test = "partition::a_leader_that_is_cut_off_serves_nothing_stale_and_is_taken_back";
-    match enter(test).unwrap() {
+    match enter().unwrap() {
         Place::Done => {}
         Place::Inside => in_namespaces(turn),
         Place::Outside(why) => skip(why),

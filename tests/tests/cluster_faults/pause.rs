@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use trilith_tests::ClusterOptions;
 
-use crate::trial::Trial;
+use crate::cluster_faults::trial::Trial;
 
 /// Longer than elections take.
 const PAUSE: Duration = Duration::from_secs(3);

@@ -8,7 +8,7 @@ use std::time::Instant;
 use trilith::sim::checkers::{History, Op, OpId, Outcome, Reply as Seen};
 use trilith_tests::Reply;
 
-use crate::keys::{self, KEYS};
+use crate::cluster_faults::keys::{self, KEYS};
 
 /// Errors that say that nothing was done and nothing will be.
 const REFUSALS: [&str; 5] = ["MOVED", "TRYAGAIN", "NOREPLICAS", "CLUSTERDOWN", "READONLY"];

@@ -8,11 +8,11 @@ use trilith::sim::checkers::Key;
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Cluster, ClusterOptions};
 
-use crate::caller::slots;
-use crate::judge::{judge, read_all};
-use crate::keys::{self, KEYS};
-use crate::load::Load;
-use crate::turn::Turn;
+use crate::cluster_faults::caller::slots;
+use crate::cluster_faults::judge::{judge, read_all};
+use crate::cluster_faults::keys::{self, KEYS};
+use crate::cluster_faults::load::Load;
+use crate::cluster_faults::turn::Turn;
 
 /// How long a cluster may take to be well again.
 const HEALED_WITHIN: Duration = Duration::from_secs(60);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use trilith_tests::Client;
 
-use crate::trial::{Trial, await_that, converse, hear, pipe, say};
+use crate::connections::trial::{Trial, await_that, converse, hear, pipe, say};
 
 pub fn await_blocked(other: &mut Client, count: usize) {
     let line = format!("blocked_clients:{count}\r\n");

@@ -2,7 +2,7 @@
 
 use trilith_tests::Reply;
 
-use crate::trial::{Trial, converse, hear, pipe, say};
+use crate::connections::trial::{Trial, converse, hear, pipe, say};
 
 #[test]
 fn a_long_reply_is_whole_and_of_one_moment() {

@@ -1,6 +1,6 @@
 //! Sixteen databases, of which each connection has selected one.
 
-use crate::trial::{Trial, converse, hear, pipe, say};
+use crate::connections::trial::{Trial, converse, hear, pipe, say};
 
 #[test]
 fn each_database_has_keys_of_its_own() {

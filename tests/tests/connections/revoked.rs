@@ -2,8 +2,8 @@
 
 use trilith_tests::Client;
 
-use crate::blocking::await_blocked;
-use crate::trial::{Trial, hear, pipe, say};
+use crate::connections::blocking::await_blocked;
+use crate::connections::trial::{Trial, hear, pipe, say};
 
 /// A client of the user `worker`, with all permissions, that is blocked in this command.
 pub fn blocked_worker(mut client: Client, admin: &mut Client, line: &str) -> Client {

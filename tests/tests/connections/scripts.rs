@@ -5,7 +5,7 @@ use std::thread;
 use trilith_tests::client::encode;
 use trilith_tests::{Client, Reply};
 
-use crate::trial::{Trial, ask, await_that, converse, hear, pipe, say, shown, start};
+use crate::connections::trial::{Trial, ask, await_that, converse, hear, pipe, say, shown, start};
 
 /// Takes too long for a serving thread, so that the script is run a second time.
 const DAWDLE: &str = "for i = 1, 5e6 do end";

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use trilith_tests::ServerOptions;
 
-use crate::trial::{converse, say, start};
+use crate::connections::trial::{converse, say, start};
 
 const NOAUTH: &str = "NOAUTH Authentication required.";
 

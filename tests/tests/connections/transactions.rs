@@ -2,7 +2,7 @@
 
 use trilith_tests::{Client, Reply};
 
-use crate::trial::{Trial, await_that, converse, hear, pipe, say, shown};
+use crate::connections::trial::{Trial, await_that, converse, hear, pipe, say, shown};
 
 /// The reply to EXEC after these inline commands.
 fn exec(client: &mut Client, commands: &[&str]) -> String {

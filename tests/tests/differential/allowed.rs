@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::replies::Frame;
-use crate::streams;
+use crate::differential::replies::Frame;
+use crate::differential::streams;
 
 /// Whether two replies may differ as they do. `theirs` is Redis's, and `before` its reply to the command before.
 pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Frame) -> bool {

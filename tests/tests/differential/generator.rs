@@ -1,6 +1,6 @@
 //! Random commands about a few keys: mostly right, some wrong.
 //!
-//! They are made from [templates](crate::template). The same commands must leave the same state on both servers, so a
+//! They are made from [templates](crate::differential::template). The same commands must leave the same state on both servers, so a
 //! template that relies on its exact words has a `;`, which protects it from being corrupted.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -8,8 +8,8 @@ use std::sync::LazyLock;
 
 use trilith::random::Random;
 
-use crate::template::Template;
-use crate::{collections, keys, scripts, sorted_sets, streams, strings};
+use crate::differential::template::Template;
+use crate::differential::{collections, keys, scripts, sorted_sets, streams, strings};
 
 pub type Words = Vec<Vec<u8>>;
 

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use trilith_tests::client::encode;
 use trilith_tests::{RedisServer, ServerOptions, redis};
 
-use crate::allowed::{events_may_differ, ignores_transaction, may_differ};
-use crate::generator::{Generator, Words};
-use crate::replies::{Connection, Frame};
+use crate::differential::allowed::{events_may_differ, ignores_transaction, may_differ};
+use crate::differential::generator::{Generator, Words};
+use crate::differential::replies::{Connection, Frame};
 
 /// Commands in a round. They are sent at once.
 const ROUND: usize = 2_000;

@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 use trilith_tests::{Client, Reply};
 
-use crate::held::unpack;
+use crate::released::held::unpack;
 
 /// A command in a database, and its reply. Bytes are written as code points.
 pub type Answer = (u8, Vec<String>, Value);

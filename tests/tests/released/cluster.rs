@@ -9,9 +9,9 @@ use trilith_tests::cluster::await_some;
 use trilith_tests::server::cluster_port;
 use trilith_tests::{Server, ServerOptions};
 
-use crate::answers::has_types;
-use crate::held::{assert_has, assert_has_user, await_answers, unpack, versions};
-use crate::upgrade::{await_newest_semantics, refuses_types, takes_types};
+use crate::released::answers::has_types;
+use crate::released::held::{assert_has, assert_has_user, await_answers, unpack, versions};
+use crate::released::upgrade::{await_newest_semantics, refuses_types, takes_types};
 
 /// Starts all nodes at once, at other addresses than they had: each is told where one of the others is.
 fn start(directory: &Path) -> io::Result<Vec<Server>> {

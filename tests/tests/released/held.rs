@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use trilith_tests::cluster::await_some;
 use trilith_tests::{Client, Reply, source};
 
-use crate::answers::{answers, assert_answers};
+use crate::released::answers::{answers, assert_answers};
 
 /// A key, its value, and what PEXPIRETIME says of it.
 struct Pair {

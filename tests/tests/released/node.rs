@@ -8,8 +8,8 @@ use std::time::Duration;
 use trilith_tests::server::binary;
 use trilith_tests::{Reply, Server, ServerOptions};
 
-use crate::answers::has_types;
-use crate::held::{assert_has_only, assert_has_user, unpack, versions};
+use crate::released::answers::has_types;
+use crate::released::held::{assert_has_only, assert_has_user, unpack, versions};
 
 /// Runs the program, which must succeed.
 fn trilith(arguments: &[&str]) -> io::Result<()> {

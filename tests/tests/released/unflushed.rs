@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use trilith_tests::{Reply, Server, ServerOptions, source};
 
-use crate::held::{assert_has_only, unpack};
+use crate::released::held::{assert_has_only, unpack};
 
 fn version() -> PathBuf {
     source::root().join("tests/fixtures/6d02c39")

@@ -15,7 +15,7 @@ use trilith_tests::cluster::await_some;
 use trilith_tests::source::root;
 use trilith_tests::{Client, Cluster, ClusterOptions, Reply, Server, ServerOptions};
 
-use crate::held::{unpack, versions};
+use crate::released::held::{unpack, versions};
 
 /// The released commits: with strings only, and with all types.
 const RELEASED_COMMITS: [&str; 2] = [

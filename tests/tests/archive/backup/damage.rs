@@ -8,8 +8,8 @@ use trilith::random::Random;
 use trilith_tests::Reply;
 
 use super::{back_up, cluster_of, manifest, set_all};
-use crate::files::{fails, succeeds, text};
-use crate::keys::random_pairs;
+use crate::archive::files::{fails, succeeds, text};
+use crate::archive::keys::random_pairs;
 
 fn file_of(backup: &Path, range: usize) -> io::Result<PathBuf> {
     let name = manifest(backup)?["ranges"][range]["file"].clone();

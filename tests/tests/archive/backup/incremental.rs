@@ -12,8 +12,8 @@ use trilith_tests::Reply;
 use trilith_tests::cluster::await_some;
 
 use super::{LIMIT, RANGES, back_up, cluster_of, manifest, set_all};
-use crate::files::{served, succeeds, text};
-use crate::keys::{assert_same, random_pairs};
+use crate::archive::files::{served, succeeds, text};
+use crate::archive::keys::{assert_same, random_pairs};
 
 /// How many files of a backup are those of another one.
 fn linked(one: &Path, other: &Path) -> io::Result<usize> {

@@ -10,8 +10,8 @@ use trilith_tests::Cluster;
 use trilith_tests::cluster::await_some;
 
 use super::{LIMIT, RANGES, back_up, cluster_of, command, set_all};
-use crate::files::{served, succeeds, text};
-use crate::keys::{Pairs, assert_same};
+use crate::archive::files::{served, succeeds, text};
+use crate::archive::keys::{Pairs, assert_same};
 
 /// How many ranges are there when a node dies.
 const SOME: usize = 30;
@@ -84,7 +84,8 @@ fn without_a_majority_there_is_no_backup_and_later_it_goes_on() -> io::Result<()
     );
     assert!(!to.join("manifest.json").exists());
     let into = root.path().join("into");
-    let refused = crate::files::fails(&["restore", "--from", text(&to), "--into", text(&into)]);
+    let refused =
+        crate::archive::files::fails(&["restore", "--from", text(&to), "--into", text(&into)]);
     assert!(refused.contains("no complete backup"), "{refused}");
 
     cluster.restart(1)?;

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 use trilith_tests::{Client, Reply};
 
-use crate::keys::Pairs;
+use crate::archive::keys::Pairs;
 
 /// Pairs of keys that are written to. Both of a pair are in one range.
 pub const COUNTERS: usize = 400;

@@ -19,8 +19,8 @@ use serde_json::Value;
 use trilith_tests::server::binary;
 use trilith_tests::{Client, Cluster, ClusterOptions, ServerOptions};
 
-use crate::files::{succeeds, text};
-use crate::keys::{Pairs, all_of};
+use crate::archive::files::{succeeds, text};
+use crate::archive::keys::{Pairs, all_of};
 
 /// How many ranges a cluster has.
 const RANGES: usize = 256;

@@ -5,7 +5,7 @@ use std::thread;
 
 use trilith_tests::{Client, Reply, ServerOptions};
 
-use crate::files::{succeeds, text};
+use crate::archive::files::{succeeds, text};
 
 const KEYS: usize = 40;
 

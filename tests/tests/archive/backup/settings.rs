@@ -9,7 +9,7 @@ use trilith_tests::server::binary;
 use trilith_tests::{Client, Cluster, Reply};
 
 use super::{back_up, cluster_of, manifest};
-use crate::files::{succeeds, text};
+use crate::archive::files::{succeeds, text};
 
 const PASSWORD: &str = "the password of before";
 

@@ -12,8 +12,8 @@ use trilith_tests::redis::version;
 
 use super::load::{COUNTERS, Counters, take_counters};
 use super::{LIMIT, RANGES, all_in, back_up, cluster_of, import, manifest, set_all};
-use crate::files::{served, succeeds, text};
-use crate::keys::{assert_same, random_pairs};
+use crate::archive::files::{served, succeeds, text};
+use crate::archive::keys::{assert_same, random_pairs};
 
 const WRITERS: usize = 3;
 

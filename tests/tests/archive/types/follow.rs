@@ -195,7 +195,7 @@ fn a_node_takes_over_under_load_after_kills_and_a_broken_connection() -> io::Res
         moving.take_over(&[]).map(drop)
     })?;
     moving.assert_moved(contents(&mut server.connect()?)?)?;
-    assert_eq!(crate::live::info(&mut source, "sync_full")?, "1");
+    assert_eq!(crate::archive::live::info(&mut source, "sync_full")?, "1");
     assert!(matches!(
         source.call(&["SET", "late", "1"])?,
         Reply::Error(_)

@@ -14,9 +14,9 @@ use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
 use workload::{write, write_large};
 
-use crate::files::{fails, succeeds, text};
-use crate::live::{await_info, copy};
-use crate::tools::{check_aof, stop};
+use crate::archive::files::{fails, succeeds, text};
+use crate::archive::live::{await_info, copy};
+use crate::archive::tools::{check_aof, stop};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const WITH_AOF: &[&str] = &["--appendonly", "yes", "--appendfsync", "no"];
@@ -254,7 +254,7 @@ fn a_cluster_comes_back_from_its_backup_and_from_its_nodes_archives() -> io::Res
     let (mut client, mut random) = (cluster.connect(0)?, Random::new(6));
     write_large(&mut client)?;
     write(&mut client, &mut random, 500)?;
-    crate::cluster::await_archives(&cluster)?;
+    crate::archive::cluster::await_archives(&cluster)?;
     write(&mut client, &mut random, 800)?;
     let mut expected = Contents::new();
     for node in cluster.running() {

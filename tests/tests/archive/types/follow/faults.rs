@@ -181,7 +181,7 @@ fn resume_after_failover(is_lost: bool) -> io::Result<()> {
             let read = || -> io::Result<serde_json::Value> {
                 Ok(serde_json::from_slice(&fs::read(&state)?)?)
             };
-            let offset: u64 = crate::live::info(source, "master_repl_offset")?
+            let offset: u64 = crate::archive::live::info(source, "master_repl_offset")?
                 .parse()
                 .expect("it is a number");
             let position = await_some("the snapshot's position", LIMIT, || {
@@ -240,7 +240,7 @@ fn a_skipped_key_is_not_a_success() -> io::Result<()> {
             moving.root.path().join("dump.rdb"),
             server.address().to_string(),
         );
-        let imported = crate::files::trilith(&["import", text(&rdb), "--at", &at]);
+        let imported = crate::archive::files::trilith(&["import", text(&rdb), "--at", &at]);
         assert_eq!(imported.status.code(), Some(3));
         Ok(())
     })
@@ -297,7 +297,7 @@ fn libraries_that_are_left_out_are_not_a_success() -> io::Result<()> {
                 moving.root.path().join("dump.rdb"),
                 server.address().to_string(),
             );
-            let imported = crate::files::trilith(&["import", text(&rdb), "--at", &at]);
+            let imported = crate::archive::files::trilith(&["import", text(&rdb), "--at", &at]);
             assert_eq!(imported.status.code(), Some(3));
             Ok(())
         },

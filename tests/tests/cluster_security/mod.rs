@@ -1,7 +1,6 @@
 //! A cluster of real processes, at work, and peers with no business with it: without credentials, with wrong ones, of
 //! another version, and peers that hold connections open. They are refused, the log says so, and nothing is harmed.
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod certificates;
 mod floods;

@@ -4,7 +4,6 @@
 //! Clients of two kinds, those that know the cluster's map and those that do not, share a few dozen keys and record every
 //! call and return. When all is well again, the simulator's checkers judge the record.
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod caller;
 mod dice;

@@ -1,6 +1,5 @@
 //! Clusters of real processes: what clients see while nodes come, go and die, and the commands that look after
 //! them.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 #[cfg(unix)]
 mod collections;

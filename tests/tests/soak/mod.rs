@@ -4,7 +4,6 @@
 //! Half a minute, or ten with `TRILITH_LONG=1`; then the node also lives longer from kill to kill, so that what grows slowly is
 //! seen.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod footprint;
 mod load;
@@ -171,10 +170,9 @@ fn soak(data: &Path, ballast: Option<PathBuf>) {
 
 #[test]
 fn a_node_at_full_load_loses_nothing_and_does_not_grow_whatever_happens_to_it() {
-    let test = "a_node_at_full_load_loses_nothing_and_does_not_grow_whatever_happens_to_it";
     let directory = tempfile::tempdir().unwrap();
     let data = directory.path().join("store");
-    match enter(test).unwrap() {
+    match enter().unwrap() {
         Place::Done => {}
         Place::Inside => {
             let disk = data.display();

@@ -2,7 +2,6 @@
 //!
 //! What may differ is listed in [`allowed::may_differ`]. `TRILITH_SEED` chooses other commands, and `TRILITH_COMMANDS`
 //! their number in each test.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod allowed;
 mod collections;

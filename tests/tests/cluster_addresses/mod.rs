@@ -1,7 +1,6 @@
 //! Nodes that were not told their address, and nodes that come back at another one: on machines of their own, with the
 //! settings of the images in packaging/.
 #![cfg(target_os = "linux")]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod client;
 mod nodes;
@@ -15,8 +14,8 @@ use nodes::{Nodes, PATIENCE};
 use packaging::{Setting, compose, stateful_set};
 
 /// Runs a test in namespaces, or says that there are none.
-fn in_namespaces(name: &str, test: impl FnOnce()) {
-    match enter(name).unwrap() {
+fn in_namespaces(test: impl FnOnce()) {
+    match enter().unwrap() {
         Place::Inside => test(),
         Place::Done => {}
         Place::Outside(why) => skip(why),
@@ -25,8 +24,7 @@ fn in_namespaces(name: &str, test: impl FnOnce()) {
 
 #[test]
 fn nodes_that_listen_everywhere_become_a_cluster_and_find_each_other_at_new_addresses() {
-    let name = "nodes_that_listen_everywhere_become_a_cluster_and_find_each_other_at_new_addresses";
-    in_namespaces(name, || {
+    in_namespaces(|| {
         let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(Setting::joining));
         nodes.start([0; 3]);
         nodes.await_complete();
@@ -46,8 +44,7 @@ fn nodes_that_listen_everywhere_become_a_cluster_and_find_each_other_at_new_addr
 
 #[test]
 fn members_that_are_not_found_are_named_and_none_is_to_be_removed() {
-    let name = "members_that_are_not_found_are_named_and_none_is_to_be_removed";
-    in_namespaces(name, || {
+    in_namespaces(|| {
         let mut nodes = Nodes::new(["", "node-1:6379", "node-1:6379"].map(Setting::joining));
         nodes.start([0; 3]);
         nodes.await_complete();
@@ -82,8 +79,7 @@ fn members_that_are_not_found_are_named_and_none_is_to_be_removed() {
 
 #[test]
 fn a_stateful_set_that_was_scaled_to_nothing_comes_back_in_any_order() {
-    let name = "a_stateful_set_that_was_scaled_to_nothing_comes_back_in_any_order";
-    in_namespaces(name, || {
+    in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
         nodes.start([0; 3]);
         nodes.await_complete();
@@ -100,8 +96,7 @@ fn a_stateful_set_that_was_scaled_to_nothing_comes_back_in_any_order() {
 
 #[test]
 fn a_founder_that_has_lost_its_store_joins_the_others() {
-    let name = "a_founder_that_has_lost_its_store_joins_the_others";
-    in_namespaces(name, || {
+    in_namespaces(|| {
         let mut nodes = Nodes::new(stateful_set());
         // The others are new as well, and there before it.
         nodes.start([1000, 0, 500]);
@@ -122,8 +117,7 @@ fn a_founder_that_has_lost_its_store_joins_the_others() {
 
 #[test]
 fn cluster_clients_on_the_host_reach_every_node_of_the_compose_file() {
-    let name = "cluster_clients_on_the_host_reach_every_node_of_the_compose_file";
-    in_namespaces(name, || {
+    in_namespaces(|| {
         let mut nodes = Nodes::new(compose());
         nodes.start([0; 3]);
         nodes.await_complete();

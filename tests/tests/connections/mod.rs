@@ -1,7 +1,6 @@
 //! What a node does for connections, over real sockets: who is let in, what they may do, what they are told without having
 //! asked, and what it takes to be cut off. Replies are those of redis-server 7.0.
 #![cfg(unix)]
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;
 mod blocking;
