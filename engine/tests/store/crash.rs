@@ -1,12 +1,14 @@
 //! A crash at every operation of the storage, and what is there afterwards.
 //!
 //! The default run strikes every operation at one moment, and draws for each which modes of crash
-//! follow; `TRILITH_LONG=1` runs them all.
+//! follow. `TRILITH_FULL=1` strikes at every moment, and adds schedules of background work;
+//! `TRILITH_LONG=1` also tries every mode, in thirty schedules.
 
 use std::time::Duration;
 
 use crate::support::workload::{
-    Act, Case, Change, Progress, State, Store, acts, contents, is_long, key, open, states, work,
+    Act, Case, Change, Progress, State, Store, acts, contents, is_full, is_long, key, open, states,
+    work,
 };
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
@@ -154,7 +156,8 @@ fn modes(draw: u64) -> Vec<CrashMode> {
 
 /// Strikes at each operation, at all moments or at one after the other.
 fn crash_everywhere(workload: &Workload) {
-    if !is_long() {
+    let is_exhaustive = is_long() || (is_full() && workload.slow.is_none());
+    if !is_exhaustive {
         let in_turn = |index| Moment::ALL[index as usize % Moment::ALL.len()];
         return crash_within(workload, in_turn, 0..u64::MAX);
     }
@@ -262,11 +265,19 @@ fn the_workload_meets_everything() {
     }
 }
 
-/// Strikes in one schedule of the background's work, or in thirty.
-fn crash_in_schedules(sync: Sync) {
+/// Strikes in one schedule of background work, or in thirty. A full run also tears every operation
+/// in `torn_schedules` of them.
+fn crash_in_schedules(sync: Sync, torn_schedules: u64) {
     for seed in 1..=if is_long() { 30 } else { 1 } {
         let _case = Case(format!("schedule {seed}"));
         crash_everywhere(&Workload::new(sync, Some(seed)));
+    }
+    if is_full() && !is_long() {
+        for seed in 1..=torn_schedules {
+            let _case = Case(format!("schedule {seed}"));
+            let workload = Workload::new(sync, Some(seed));
+            crash_within(&workload, |_| Moment::During, 0..u64::MAX);
+        }
     }
 }
 
@@ -277,7 +288,7 @@ fn under_always_a_crash_at_any_operation_loses_nothing() {
 
 #[test]
 fn under_always_a_crash_amid_background_work_loses_nothing() {
-    crash_in_schedules(Sync::Always);
+    crash_in_schedules(Sync::Always, 3);
 }
 
 /// Found by the whole matrix: a rotation of the log that failed once the store was being closed left the one
@@ -298,7 +309,7 @@ fn under_everysec_a_killed_process_loses_nothing_and_the_power_a_second() {
 
 #[test]
 fn under_everysec_background_work_changes_nothing_of_that() {
-    crash_in_schedules(Sync::EverySecond);
+    crash_in_schedules(Sync::EverySecond, 2);
 }
 
 /// The stores that crashes leave are opened, with a crash at each operation of that; then opened again.

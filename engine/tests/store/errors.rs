@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::support::workload::{
-    Act, Case, Change, State, Store, acts, contents, is_long, open, write,
+    Act, Case, Change, State, Store, acts, contents, is_full, is_long, open, write,
 };
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
@@ -324,14 +324,14 @@ fn both(step: usize, here: bool, plan: impl Fn(Plan, u64) -> Plan) {
 
 #[test]
 fn an_operation_that_fails_once_is_overcome() {
-    both(3, true, |plan, index| {
+    both(if is_full() { 1 } else { 3 }, true, |plan, index| {
         plan.once(When::index(index), Fault::Fail)
     });
 }
 
 #[test]
 fn an_operation_that_finds_no_room_once_is_overcome() {
-    both(3, true, |plan, index| {
+    both(if is_full() { 1 } else { 3 }, true, |plan, index| {
         plan.once(When::index(index), Fault::Full)
     });
 }

@@ -257,3 +257,8 @@ impl Drop for Case {
 pub fn is_long() -> bool {
     std::env::var_os("TRILITH_LONG").is_some_and(|long| long == "1")
 }
+
+/// Whether every crash and error point is tried instead of a sample, as in `tests/all --full`.
+pub fn is_full() -> bool {
+    is_long() || std::env::var_os("TRILITH_FULL").is_some_and(|full| full == "1")
+}
