@@ -9,6 +9,13 @@
   if ($9 ~ /^skipped/) passed += $8
 }
 
+# The summary of `node --test`.
+/^# pass [0-9]+$/ {
+  has_results = 1
+  passed += $3
+}
+/^# fail [0-9]+$/ { failed += $3 }
+
 # A test may report several reasons. Those of Rust are told apart by their paths, others by the whole line.
 /^SKIPPED / {
   name = $2 ~ /::.*:$/ ? $2 : $0

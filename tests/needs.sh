@@ -52,10 +52,10 @@ install_packages() {
     >>"$LOGS/install.log" 2>&1 || echo "could not install them: see $LOGS/install.log" >&2
 }
 
-# Installs what these steps need. What cannot be had is said at once, with what to do.
+# Installs these needs, given as lists with commas. Reports at once what cannot be installed, and what to do.
 prepare() {
   local need
-  for need in $(printf '%s\n' "$@" | awk '$3 != "-" { print $3 }' | tr ',' '\n' | sort -u); do
+  for need in $(printf '%s\n' "$@" | tr ',' '\n' | sed '/^-$/d' | sort -u); do
     has "$need" || obtain "$need" || true
     has "$need" || { lacking+=("$need") && echo "$need is missing: $(remedy "$need")"; }
   done

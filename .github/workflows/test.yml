@@ -22,7 +22,7 @@ jobs:
         with:
           node-version: 22
       # It installs the rest itself, which takes root.
-      - run: sudo --preserve-env=PATH,HOME tests/all
+      - run: sudo --preserve-env=PATH,HOME .ci/run
       - if: failure()
         uses: actions/upload-artifact@v4
         with:
