@@ -34,6 +34,7 @@ FULL=(
   "build/package      cpu    4800 wasm32-unknown-unknown  install/npm                build_package"
   "build/model        cpu    3600 -                       build/package              build_model"
   "build/demo         cpu    1800 -                       build/package              build_demo"
+  "www/size           cpu     900 -                       build/demo                 node www/build/budget.mjs"
   "console            cpu     900 -                       install/npm                console"
   "web-lints          cpu    1800 -                       build/package              web_lints"
   "unit/engine        cpu    3600 -                       build/unit                 built unit | of_engine | run_programs"
@@ -48,7 +49,7 @@ FULL=(
   "web/node           timed   900 -                       build/package              web_node"
   "web/level          timed   900 -                       build/package              web_level"
   "web/browser        timed  1800 chromium                build/model,build/server   cd tests/web && node run.mjs"
-  "www                timed  1800 chromium,redis          build/demo,build/server    cd tests/www && node run.mjs"
+  "www/browser        timed  1800 chromium,redis          build/demo,build/server    cd tests/www && node run.mjs"
 
   "unit/native        alone  1800 -                       build/unit                 built unit | of_others | run_programs"
   "models/native      alone  1800 -                       build/server               built server | of_others | grep -v /processes- | run_programs"
@@ -155,11 +156,11 @@ build_model() {
   cargo clippy "${builder[@]}" -- -D warnings
 }
 
-# Not `npm run build`, which would rewrite native/console under the compiler. `console` and `web-lints` check the rest of it.
+# Not `npm run build`, which would rewrite native/console under the compiler. `console`, `web-lints` and `www/size`
+# check the rest of it.
 build_demo() {
   cd www
   npx vite build
-  node build/budget.mjs
 }
 
 # Running
