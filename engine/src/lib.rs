@@ -40,6 +40,8 @@ pub mod random;
 #[doc(hidden)]
 pub mod record;
 #[doc(hidden)]
+pub mod resp;
+#[doc(hidden)]
 pub mod restore;
 #[doc(hidden)]
 pub mod ring;

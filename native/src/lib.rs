@@ -21,11 +21,7 @@ mod log_limit;
 pub mod maintain;
 #[cfg(feature = "operate")]
 pub mod operate;
-#[cfg(feature = "server")]
-pub mod resp;
 pub mod runtime;
-#[cfg(feature = "server")]
-pub mod script;
 #[cfg(feature = "server")]
 pub mod server;
 #[cfg(feature = "sim")]
@@ -41,3 +37,5 @@ pub use blocking::block_on;
 pub use files::FileStorage;
 pub use runtime::NativeRuntime;
 pub use store::{FileDb, Scan, Snapshot, Store, open, open_with};
+#[cfg(feature = "server")]
+pub use {trilith::resp, trilith_lua as script};

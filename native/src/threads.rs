@@ -9,8 +9,10 @@ use std::sync::OnceLock;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread::{Builder, JoinHandle};
 
-/// The stack of a thread. Scripts need the most: 200 levels of calls through C, and 1000 of JSON within them.
+/// The stack of a thread. Scripts need the most.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
+#[cfg(feature = "server")]
+const _: () = assert!(STACK_BYTES >= trilith_lua::STACK_BYTES);
 
 type Work = Box<dyn FnOnce() + Send>;
 

@@ -13,7 +13,7 @@ use super::cluster::Figures;
 use super::live::Setting;
 use super::messages::Topic;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
-use crate::script::REDIS_VERSION;
+use crate::resp::REDIS_VERSION;
 
 type Lines = Vec<(&'static str, String)>;
 

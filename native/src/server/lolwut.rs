@@ -1,6 +1,6 @@
 //! LOLWUT: a drawing, and the version.
 
-use crate::script::REDIS_VERSION;
+use crate::resp::REDIS_VERSION;
 
 /// Three stones, and which Redis they pass for.
 pub fn drawing() -> String {

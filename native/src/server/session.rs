@@ -18,7 +18,7 @@ use super::messages::{self, Subscriptions};
 use super::shared::{Shared, unix_time_us};
 use super::tracking::Tracking;
 use super::{clients, lolwut};
-use crate::script::REDIS_VERSION;
+use crate::resp::REDIS_VERSION;
 
 /// What the server knows of one client.
 pub struct Client {

@@ -143,10 +143,3 @@ pub(crate) fn give_to_owner_of(directory: &Path, file: &File) -> io::Result<()> 
     }
     fchown(file, Some(owner.uid()), Some(owner.gid()))
 }
-
-/// The processor time that this thread has used.
-#[cfg(feature = "server")]
-pub(crate) fn thread_time() -> Option<std::time::Duration> {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    time.try_into().ok()
-}

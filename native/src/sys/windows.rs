@@ -128,9 +128,3 @@ pub(crate) fn terminate(child: &mut std::process::Child) -> io::Result<()> {
 pub(crate) fn give_to_owner_of(_directory: &Path, _file: &File) -> io::Result<()> {
     Ok(())
 }
-
-/// The processor time of a thread is not read here.
-#[cfg(feature = "server")]
-pub(crate) fn thread_time() -> Option<std::time::Duration> {
-    None
-}

@@ -1,0 +1,203 @@
+//! The `redis` table.
+
+use trilith::command::{Protocol, Reply};
+use trilith::double;
+use trilith::resp::REDIS_VERSION;
+
+use super::convert::{line, push_reply, push_wrapped, wrap};
+use super::stack::{Exit, Kind, Stack};
+use super::vm::Session;
+use super::{Stopped, sha1_hex};
+
+/// The words of commands are cut from buffers of this size, so that most calls allocate nothing.
+const WORD_BUFFER_BYTES: usize = 1024;
+
+const WRONG_ARGUMENTS: &str = "ERR wrong number or type of arguments";
+
+/// Pushes the table. `sandbox.lua` adds the constants.
+pub(super) fn push_table(stack: &Stack<'_>) {
+    stack.push_table(0, 0);
+    stack.define(&[
+        ("call", |stack| call(stack, true)),
+        ("pcall", |stack| call(stack, false)),
+        ("acl_check_cmd", acl_check_cmd),
+        ("error_reply", error_reply),
+        ("status_reply", status_reply),
+        ("log", log),
+        ("setresp", setresp),
+        ("set_repl", set_repl),
+        ("sha1hex", sha1hex),
+    ]);
+    stack.push_bytes(REDIS_VERSION);
+    stack.set_field(-2, "REDIS_VERSION");
+}
+
+/// Raises an error reply, which has no position in its text.
+pub(super) fn raise(stack: &Stack<'_>, text: &str) -> Exit {
+    push_wrapped(stack, "err", format!("ERR {text}"));
+    Exit::Raise
+}
+
+/// Copies the arguments into `session.words`.
+fn read_words(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
+    let Session {
+        words, word_bytes, ..
+    } = session;
+    words.clear();
+    let (mut digits, mut total) = (Vec::new(), 0);
+    for at in 1..=stack.top() {
+        let word = match stack.kind(at) {
+            Kind::String => stack.bytes(at).unwrap_or_default(),
+            Kind::Number => {
+                // Lua's own conversion keeps only 14 digits.
+                digits.clear();
+                double::format(&mut digits, stack.number(at).unwrap_or_default());
+                &digits
+            }
+            _ => {
+                return Err(raise(
+                    stack,
+                    "Lua redis lib command arguments must be strings or integers",
+                ));
+            }
+        };
+        total += word.len();
+        stack.shared.budget.afford(total)?;
+        if word_bytes.capacity() < word.len() {
+            *word_bytes = bytes::BytesMut::with_capacity(word.len().max(WORD_BUFFER_BYTES));
+        }
+        word_bytes.extend_from_slice(word);
+        words.push(word_bytes.split().freeze());
+    }
+    if words.is_empty() {
+        return Err(raise(
+            stack,
+            "Please specify at least one argument for this redis lib call",
+        ));
+    }
+    Ok(())
+}
+
+fn call(stack: &Stack<'_>, raises: bool) -> Result<i32, Exit> {
+    let (reply, protocol) = {
+        let session = &mut *stack.shared.session.borrow_mut();
+        let reply = read_words(stack, session).and_then(|()| {
+            // One command can take any time, so the hook's count of instructions says nothing here.
+            stack.shared.check()?;
+            Ok(stack
+                .shared
+                .with_host(|host| host.call(&mut session.words))
+                .ok_or(Stopped::Host)??)
+        });
+        session.words.clear();
+        (reply, session.protocol)
+    };
+    let reply = match reply {
+        Err(Exit::Raise) if !raises => return Ok(1),
+        reply => reply?,
+    };
+    stack.set_top(0);
+    push_reply(stack, &reply, protocol)?;
+    match reply {
+        Reply::Error(_) if raises => Err(Exit::Raise),
+        _ => Ok(1),
+    }
+}
+
+fn acl_check_cmd(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let session = &mut *stack.shared.session.borrow_mut();
+    stack.shared.check()?;
+    let read = read_words(stack, session);
+    let words = std::mem::take(&mut session.words);
+    read?;
+    let may = stack
+        .shared
+        .with_host(|host| host.may_call(&words))
+        .flatten();
+    stack.push_bool(
+        may.ok_or_else(|| raise(stack, "Invalid command passed to redis.acl_check_cmd()"))?,
+    );
+    Ok(1)
+}
+
+fn has_one_string(stack: &Stack<'_>) -> bool {
+    stack.top() == 1 && stack.kind(1) == Kind::String
+}
+
+/// The first word of the text is the error's code. A single word gets the code `ERR`.
+fn error_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let text = match has_one_string(stack) {
+        true => line(stack, stack.bytes(1).unwrap_or_default(), 0)?,
+        false => WRONG_ARGUMENTS.to_owned(),
+    };
+    let text = text.strip_prefix('-').unwrap_or(&text);
+    let (code, message) = text.split_once(' ').unwrap_or(("ERR", text));
+    push_wrapped(
+        stack,
+        "err",
+        format!("{code} {}", message.trim_matches(['\r', '\n'])),
+    );
+    Ok(1)
+}
+
+fn status_reply(stack: &Stack<'_>) -> Result<i32, Exit> {
+    match has_one_string(stack) {
+        true => wrap(stack, "ok"),
+        false => push_wrapped(stack, "err", WRONG_ARGUMENTS),
+    }
+    Ok(1)
+}
+
+fn log(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let level = match stack.number(1).map(|level| level as i64) {
+        _ if stack.top() < 2 => {
+            return Err(raise(stack, "redis.log() requires two arguments or more."));
+        }
+        None => return Err(raise(stack, "First argument must be a number (log level).")),
+        Some(level @ 0..=3) => level as u8,
+        Some(_) => return Err(raise(stack, "Invalid debug level.")),
+    };
+    let parts: Vec<_> = (2..=stack.top()).filter_map(|at| stack.bytes(at)).collect();
+    stack
+        .shared
+        .budget
+        .afford(parts.iter().map(|part| part.len() + 1).sum())?;
+    stack.shared.check()?;
+    stack
+        .shared
+        .with_host(|host| host.log(level, &parts.join(&b' ')));
+    Ok(0)
+}
+
+fn setresp(stack: &Stack<'_>) -> Result<i32, Exit> {
+    let protocol = match stack.number(1).unwrap_or_default() as i64 {
+        _ if stack.top() != 1 => {
+            return Err(raise(stack, "redis.setresp() requires one argument."));
+        }
+        2 => Protocol::Resp2,
+        3 => Protocol::Resp3,
+        _ => return Err(raise(stack, "RESP version must be 2 or 3.")),
+    };
+    stack.shared.session.borrow_mut().protocol = protocol;
+    Ok(0)
+}
+
+/// Checks its argument and does nothing else: all replicas have to hold the same data.
+fn set_repl(stack: &Stack<'_>) -> Result<i32, Exit> {
+    match stack.number(1).unwrap_or_default() as i64 {
+        _ if stack.top() != 1 => Err(raise(stack, "redis.set_repl() requires two arguments.")),
+        0..=3 => Ok(0),
+        _ => Err(raise(
+            stack,
+            "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+        )),
+    }
+}
+
+fn sha1hex(stack: &Stack<'_>) -> Result<i32, Exit> {
+    if stack.top() != 1 {
+        return Err(raise(stack, "wrong number of arguments"));
+    }
+    stack.push_bytes(sha1_hex(stack.bytes(1).unwrap_or_default()));
+    Ok(1)
+}

@@ -1,0 +1,187 @@
+//! Scripts that would not end, fill the memory, or reach a fault of the interpreter.
+
+use super::*;
+
+fn thread_time() -> Duration {
+    crate::limits::thread_time().unwrap_or_default()
+}
+
+fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: Stopped) {
+    for body in scripts.trim().lines() {
+        let start = thread_time();
+        assert_eq!(run(body, limits).err(), Some(reason), "{body}");
+        assert!(thread_time() - start < Duration::from_secs(5), "{body}");
+        assert_eq!(eval("return 1"), ":1");
+    }
+}
+
+#[test]
+fn nothing_outlasts_the_time_limit_or_a_kill() {
+    let scripts = "
+        while true do end
+        local function f() return f() end f()
+        while true do pcall(function() while true do end end) end
+        local function spin() while true do end end xpcall(spin, spin)
+        while true do coroutine.resume(coroutine.create(function() while true do end end)) end
+        local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(30)
+        string.find(('a'):rep(100), ('a*'):rep(20) .. 'b')
+        string.gsub(('('):rep(1e6), '%b()', '')
+        string.find(('a'):rep(4e6), ('a'):rep(2e6) .. 'b', 1, true)
+        for _ in ('a'):rep(100):gmatch(('.-'):rep(20) .. 'b') do end
+        while true do string.rep('', 2^31 - 1) end
+        table.insert({}, -2^31, 1)
+        local s, t = ('a'):rep(4e6), {} for i = 1, 1e4 do t[i] = s end table.sort(t)
+        local s = ('\\0'):rep(4e6) while s <= s do end
+        load(math.random)
+        loadstring('local a return ' .. ('a or '):rep(6e4) .. 'a')
+        while true do collectgarbage() end
+        local t = {} for i = 1, 15 do t = {t, t, t, t} end cmsgpack.pack(t)
+        while true do redis.pcall('ok') end";
+    let time = Duration::from_millis(20);
+    assert_stopped(scripts, &Limits { time, ..AMPLE }, Stopped::Time);
+    let processor_time = Some(time);
+    assert_stopped(
+        scripts,
+        &Limits {
+            processor_time,
+            ..AMPLE
+        },
+        Stopped::Time,
+    );
+    let kill = Some(&AtomicBool::new(true));
+    assert_stopped(scripts, &Limits { kill, ..AMPLE }, Stopped::Killed);
+}
+
+#[cfg(unix)]
+#[test]
+fn waiting_does_not_count_as_processor_time() {
+    let limits = Limits::new(10 * SLEEP, AMPLE.memory_bytes);
+    let body = "for _ = 1, 12 do redis.call('sleep') end return 1";
+    assert_eq!(run(body, &limits), Ok(Reply::Int(1)));
+}
+
+#[test]
+fn a_script_that_only_waits_is_stopped_by_the_clock() {
+    let limits = Limits {
+        time: 2 * SLEEP,
+        processor_time: Some(AMPLE.time),
+        ..AMPLE
+    };
+    let body = "for _ = 1, 4 do redis.call('sleep') end";
+    assert_eq!(run(body, &limits), Err(Stopped::Time));
+}
+
+/// Keys with the same hash come out of `pairs` in an order that depends on their insertion alone.
+#[test]
+fn every_byte_of_a_string_is_hashed() {
+    let body = "
+        local function order(position)
+            local set, numbers = {}, {}
+            for number = 1, 32 do
+                set[('x'):rep(position - 1) .. string.char(number) .. ('x'):rep(100 - position)] = number
+            end
+            for _, number in pairs(set) do numbers[#numbers + 1] = number end
+            return table.concat(numbers, ' ')
+        end
+        local orders, count = {}, 0
+        for position = 1, 100 do orders[order(position)] = true end
+        for _ in pairs(orders) do count = count + 1 end
+        return count";
+    assert_eq!(eval(body), ":100");
+}
+
+#[test]
+fn nothing_gets_around_the_memory_limit() {
+    let scripts = "
+        return pcall(string.rep, 'x', 2^30)
+        local s = 'x' while true do pcall(function() s = s .. s end) end
+        local t while true do t = {t} end
+        local t = {} for i = 1, 1e9 do t[i] = i end
+        local s, t = ('x'):rep(1e5), {} for i = 1, 1e4 do t[i] = s end table.concat(t)
+        local s, t = ('x'):rep(1e5), {} for i = 1, 7e3 do t[i] = s end redis.pcall(unpack(t))
+        local s, t = ('x'):rep(1e5), {} for i = 1, 1e4 do t[i] = s end pcall(cjson.encode, t)
+        cjson.decode('[' .. ('[],'):rep(2e5) .. '1]')
+        local s = ('x'):rep(1e5) s:gsub('.', s)
+        local s = ('x'):rep(1e5) local function f(c) return c == 'a' and s or ('ab'):gsub('.', f) end f()
+        local t = {} t[1], t[2] = t, t return t";
+    assert_stopped(
+        scripts,
+        &Limits {
+            memory_bytes: 2 << 20,
+            ..AMPLE
+        },
+        Stopped::Memory,
+    );
+}
+
+#[test]
+fn no_call_follows_one_that_the_host_has_stopped() {
+    for stop in [
+        "redis.pcall('stop')",
+        "pcall(redis.call, 'stop')",
+        "coroutine.resume(coroutine.create(function() redis.call('stop') end))",
+    ] {
+        let program = Program::compile(format!("{stop} redis.call('ok')").as_bytes()).unwrap();
+        let mut host = Fixed::default();
+        assert_eq!(program.run(&[], &[], &mut host, &AMPLE), Err(Stopped::Host));
+        assert_eq!(host.calls, 1);
+    }
+}
+
+#[test]
+fn deep_recursion_is_an_error_on_a_small_stack() {
+    let cases = "
+        local function f() return 1 + f() end f() => stack overflow
+        local function f() assert(pcall(f)) end f() => stack overflow
+        local function f() string.gsub('a', '.', f) end f() => stack overflow
+        local function f() table.sort({1, 2}, f) end f() => stack overflow
+        local function f() coroutine.wrap(f)() end f() => stack overflow
+        return select(2, loadstring(('('):rep(1e5))) => too many syntax levels
+        return #('a'):rep(2e5):match(('a?'):rep(2e5)) => :200000
+        local t = {} t[1] = t return t => *1 -ERR reached lua stack limit";
+    let thread = std::thread::Builder::new().stack_size(1 << 20);
+    thread
+        .spawn(|| assert_replies(cases))
+        .unwrap()
+        .join()
+        .unwrap();
+}
+
+#[test]
+fn errors_at_the_end_of_the_call_stack_leave_the_vm_intact() {
+    let body = "
+        local function descend(depth)
+            if depth > 0 then return pcall(descend, depth - 1) end
+            for _ = 1, 5000 do redis.pcall() end
+        end
+        for depth = 190, 200 do
+            for _ = 1, 20 do pcall(bit.bnot) end
+            descend(depth)
+        end
+        return redis.call('ok')";
+    assert_eq!(eval(body), "+OK");
+}
+
+#[test]
+fn known_faults_of_the_interpreter_are_out_of_reach() {
+    assert_replies(
+        "
+        \x1bLua => binary chunk
+        return select(2, loadstring(string.dump(function() end))) => binary chunk
+        local t = {string.dump(function() end)} assert(load(function() return table.remove(t) end)) => binary chunk
+        return {unpack({1}, 0, 2^31 - 1)} => too many results to unpack
+        return {unpack({1}, -2^31, 2^31 - 1)} => too many results to unpack
+        return select('#', unpack({}, 2^31 - 1, 2^31 - 1)) => :1",
+    );
+    // A collection while a chunk is read must not free the chunk's name.
+    let body = r"
+        local pieces = {'x(', 'return '}
+        return select(2, load(function() collectgarbage() return table.remove(pieces) end, '=na' .. 'me\0rest'))";
+    assert!(eval(body).contains(" name:1: unexpected symbol"));
+    let limits = Limits {
+        memory_bytes: 256 << 20,
+        ..AMPLE
+    };
+    let reply = run("return select(2, loadstring(('='):rep(2^26 + 1)))", &limits);
+    assert_eq!(reply, Ok(Reply::fixed("the source is too long")));
+}
