@@ -28,6 +28,7 @@ use super::peer::Peer;
 pub use gap::Gap;
 pub(super) use incoming::{Expected, Incoming};
 pub(super) use outgoing::Outgoing;
+pub use trilith_session::pubsub::Published;
 
 /// The first version of the protocol in which messages are numbered and acknowledged.
 pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
@@ -35,21 +36,7 @@ pub(super) const ACKNOWLEDGED_SINCE: u16 = 4;
 /// In the length of a channel's name: it is a shard channel.
 const SHARD: u32 = 1 << 31;
 
-/// What a client has published.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
-    /// The channel's name.
-    pub channel: Bytes,
-    /// The message.
-    pub message: Bytes,
-    /// Whether it was sent by SPUBLISH, whose channels are others than those of PUBLISH.
-    pub is_shard: bool,
-}
-
-impl Published {
-    /// The most bytes that channel and message may have together.
-    pub const MAX_BYTES: usize = PAYLOAD_BYTES_MAX - size_of::<u32>();
-}
+const _: () = assert!(Published::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYTES_MAX);
 
 /// The nodes for which a publisher has to wait before it publishes more. A later backlog covers an earlier one.
 #[derive(Debug, Default)]

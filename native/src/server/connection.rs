@@ -19,24 +19,20 @@ use tokio::sync::watch;
 use trilith::command::table::find;
 use trilith::command::{Command, Parsed, Reply, parse, restored_key};
 use trilith::ring::driver::View;
+use trilith_session::clients::{Entry, Origin, REST_AFTER_S};
+use trilith_session::{Cause, Client, CommandId, Replies, pubsub};
 
-use super::attention::Cause;
 use super::backend::Backend;
-use super::clients::{Doing, Entry, REST_AFTER_S};
-use super::cluster::{self, Cluster};
+use super::cluster::{self, Cluster, ClusterSession, Reached};
 use super::live::Setting;
-use super::messages;
 use super::scripting::{Caller, Invocation};
-use super::session::{Client, Replies};
 use super::shared::Shared;
-use super::watch::{Round, Which};
+use super::watch::Round;
 use crate::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
 use crate::stream::Stream;
 
 use exec::Pending;
 use wire::{SEND_BYTES, Wire};
-
-pub use transaction::Multi;
 
 /// The most commands in a batch: others get their turn, and replies begin to flow.
 const BATCH_MAX: usize = 1024;
@@ -44,12 +40,12 @@ const BATCH_MAX: usize = 1024;
 /// How many keys of a pipeline of reads are prefetched together.
 const PREFETCH_KEYS: usize = 32;
 
-const NO_REPLY: Reply = Reply::error("ERR the store gave no reply");
-
 /// One client's connection.
 pub struct Connection<B> {
     backend: B,
     client: Client,
+    /// What the client has said about the cluster.
+    cluster_session: ClusterSession,
     wire: Wire,
     reader: RequestReader,
     /// Commands that wait to be run.
@@ -68,7 +64,7 @@ pub struct Connection<B> {
     /// What was sent in one piece, to be counted.
     round: Round,
     /// The last command.
-    last: Option<Which>,
+    last: Option<CommandId>,
     /// The bytes of the requests that are being answered.
     query_bytes: usize,
     shared: Arc<Shared>,
@@ -89,13 +85,13 @@ struct Slow {
 /// The place of one reply.
 enum Slot {
     /// The next reply of the batch, to this command.
-    Batch(Option<Which>),
+    Batch(Option<CommandId>),
     /// Likewise, to a script.
-    Script(Option<Which>, Arc<Invocation>),
+    Script(Option<CommandId>, Arc<Invocation>),
     /// A reply that is known already.
     Known(Reply),
     /// This reply to a RESTORE, unless the next one of the batch says that its key is there.
-    Unless(Option<Which>, Reply),
+    Unless(Option<CommandId>, Reply),
     /// The next reply of the batch, which is EXEC's.
     Transaction(Pending),
 }
@@ -107,9 +103,15 @@ impl<B: Backend> Connection<B> {
             Some(_) => "cluster",
             None => "standalone",
         };
+        let to = match &entry.origin {
+            Origin::Network { to, .. } => Some(*to),
+            Origin::Local(_) => None,
+        };
+        let reached = Reached::new(to, shared.config.membership.client_host.as_deref());
         Self {
             backend,
-            client: Client::new(Arc::clone(&entry), mode, &shared),
+            client: Client::new(&shared.hub, Arc::clone(&entry), mode),
+            cluster_session: ClusterSession::new(reached),
             wire: Wire::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),
             batch: Vec::new(),
@@ -147,7 +149,7 @@ impl<B: Backend> Connection<B> {
             }
             while !self.closing && requests.next_into(&mut words) {
                 self.request = requests.handed_out() - 1;
-                if self.shared.attention.is_for(Cause::SlowLog) {
+                if self.shared.hub.attention.is_for(Cause::SlowLog) {
                     self.take_timed(&mut words).await?;
                 } else {
                     self.take(&mut words).await?;
@@ -156,7 +158,7 @@ impl<B: Backend> Connection<B> {
                 self.prefetch(&requests);
             }
             if commands > 0 {
-                self.show_last(0, 0);
+                self.client.record_activity(self.last, 0, 0);
             }
             words.clear();
             self.finish_batch().await?;
@@ -173,10 +175,10 @@ impl<B: Backend> Connection<B> {
                 self.wire.encoder(self.client.protocol).reply(&reply);
                 self.closing = true;
             }
-            if !self.may_stay() {
+            if !self.client.may_stay() {
                 return Ok(());
             }
-            self.deliver();
+            self.client.deliver(&mut self.wire.out);
             self.wire.send().await?;
             self.count(commands);
             if self.client.entry.outbox.is_cut() || has_stopped(&stopping) {
@@ -209,7 +211,7 @@ impl<B: Backend> Connection<B> {
     /// Reads what has come, up to so many requests as it says.
     fn read(&mut self) -> usize {
         let live = &self.shared.live;
-        let is_stranger = self.is_stranger();
+        let is_stranger = self.client.needs_authentication();
         self.reader.limits = RequestLimits {
             word_bytes: live.size(Setting::ProtoMaxBulkLen),
             request_bytes: live.size(Setting::QueryBufferLimit),
@@ -224,7 +226,7 @@ impl<B: Backend> Connection<B> {
     /// Waits for input, or for messages to this client.
     async fn wait(&mut self) -> io::Result<()> {
         let wanted = self.reader.bytes_wanted(self.wire.input.len());
-        let idle_s = self.client.entry.idle_s(self.shared.clients.now_s());
+        let idle_s = self.client.entry.idle_s(self.shared.hub.clients.now_s());
         let rests = idle_s >= REST_AFTER_S && self.wire.input.is_empty();
         if rests {
             self.wire.rest();
@@ -240,16 +242,7 @@ impl<B: Backend> Connection<B> {
             biased;
             received = received => received,
             () = self.client.entry.outbox.woken() => Ok(()),
-            () = self.client.cluster_session.lapse() => Ok(()),
-        }
-    }
-
-    /// Writes the messages that wait for this client.
-    fn deliver(&mut self) {
-        let protocol = self.client.protocol;
-        for push in self.client.entry.outbox.take() {
-            let is_subscribed = self.client.subscriptions.count() > 0;
-            push.write(protocol, is_subscribed, &mut self.wire.encoder(protocol));
+            () = self.cluster_session.lapse() => Ok(()),
         }
     }
 
@@ -264,17 +257,6 @@ impl<B: Backend> Connection<B> {
             .fetch_add(std::mem::take(&mut self.wire.bytes_out), Relaxed);
     }
 
-    /// Shows other tasks the last command, and the transaction that is being gathered.
-    fn show_last(&self, query_bytes: usize, words_bytes: usize) {
-        let doing = Doing {
-            last: self.last,
-            gathered: self.client.multi.gathered(),
-            query_bytes,
-            words_bytes,
-        };
-        self.client.entry.saw(doing, self.shared.clients.now_s());
-    }
-
     async fn take(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         match self.client.replies {
             Replies::On => self.take_command(words).await,
@@ -286,7 +268,7 @@ impl<B: Backend> Connection<B> {
     async fn take_unanswered(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         self.finish_batch().await?;
         self.wire.send().await?;
-        if messages::confirms(words) {
+        if pubsub::confirms(words) {
             self.take_command(words).await?;
             if self.client.replies == Replies::SkipNext {
                 self.client.replies = Replies::On;
@@ -311,15 +293,15 @@ impl<B: Backend> Connection<B> {
     /// Answers a command if that can be done at once, else adds it to the batch.
     async fn take_command(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         let spec = words.first().and_then(|name| find(name));
-        let which = spec.map(|spec| self.shared.calls.which(spec, words));
+        let which = spec.map(|spec| CommandId::new(spec, words));
         self.last = which;
         self.round.take(which);
-        if self.shared.attention.is_needed() && !self.admit(words).await? {
-            self.client.multi.spoil();
+        if self.shared.hub.attention.is_needed() && !self.admit(words).await? {
+            self.client.abort_multi();
             return Ok(());
         }
-        if self.client.multi.is_open() {
-            return self.gather(words).await;
+        if self.client.is_in_multi() {
+            return self.enqueue(words).await;
         }
         // Its words are gone once it has been read.
         let restore = spec.filter(|spec| spec.name == "restore");
@@ -329,15 +311,18 @@ impl<B: Backend> Connection<B> {
             None => parse(words),
         };
         match parsed {
-            Ok(Parsed::Store(_)) if self.refuse_to_subscriber(None) => {
-                self.refuse(admit::not_for_subscribers(&words[0]));
+            Ok(Parsed::Store(_))
+                if self.client.is_in_subscribed_mode()
+                    && let Some(error) = self.client.check_subscribed_mode(None, &words[0]) =>
+            {
+                self.refuse(error);
             }
             Ok(Parsed::Store(command)) => {
                 if let Some(reply) = self.redirect(&command) {
                     self.refuse(reply);
                     return Ok(());
                 }
-                if self.client.tracking.is_some() {
+                if self.client.is_tracking() {
                     self.track(std::slice::from_ref(&command));
                 }
                 let command = command.in_database(self.client.database());
@@ -350,7 +335,7 @@ impl<B: Backend> Connection<B> {
                     && !command.is_write()
                     && self.backend.execute_now(
                         &command,
-                        self.client.cluster_session.consistency,
+                        self.cluster_session.consistency,
                         &mut self.wire.encoder(self.client.protocol),
                     )
                 {
@@ -387,35 +372,25 @@ impl<B: Backend> Connection<B> {
 
     /// In a cluster, the reply to a command that is for another node to run.
     fn redirect(&mut self, command: &Command) -> Option<Reply> {
-        let cluster = self.backend.cluster()?;
-        let cluster_session = &mut self.client.cluster_session;
-        let reply = cluster::redirect(command, cluster_session, cluster, &mut self.view);
-        if reply.is_none() && command.is_write() {
-            cluster_session.writes();
-        }
-        reply
+        redirect(
+            command,
+            &self.backend,
+            &mut self.cluster_session,
+            &mut self.view,
+        )
     }
 
     /// Remembers what the client reads, if it wants to hear when that changes.
     #[cold]
     fn track(&mut self, commands: &[Command]) {
-        if let Some(tracking) = &mut self.client.tracking {
-            let cluster = self.backend.cluster();
-            let holds = |range| cluster.is_some_and(|cluster| cluster.holds(range));
-            let most = self.shared.live.size(Setting::PubSubBufferLimit);
-            tracking.reads(commands, holds, most);
-        }
+        let cluster = self.backend.cluster();
+        let holds = |range| cluster.is_some_and(|cluster| cluster.holds(range));
+        self.client.track(commands, holds);
     }
 
-    /// Answers a command that is not run. An EXEC ends its transaction even then.
-    fn refuse(&mut self, mut reply: Reply) {
-        let name = self.last.and_then(|last| Which::name(last.number()));
-        if let (Some("exec"), Reply::Error(text)) = (name.as_deref(), &reply) {
-            self.client.multi = Multi::default();
-            let why = text.strip_prefix("ERR ").unwrap_or(text);
-            reply =
-                Reply::Error(format!("EXECABORT Transaction discarded because of: {why}").into());
-        }
+    /// Answers a command that is not run.
+    fn refuse(&mut self, reply: Reply) {
+        let reply = self.client.reject(self.last, reply);
         self.round.reject();
         self.reply(reply);
     }
@@ -432,6 +407,20 @@ impl<B: Backend> Connection<B> {
             self.slots.push(Slot::Known(reply));
         }
     }
+}
+
+/// [`Connection::redirect`], for callers that have borrowed other fields of the connection.
+fn redirect(
+    command: &Command,
+    backend: &impl Backend,
+    cluster_session: &mut ClusterSession,
+    view: &mut Option<Arc<View>>,
+) -> Option<Reply> {
+    let reply = cluster::redirect(command, cluster_session, backend.cluster()?, view);
+    if reply.is_none() && command.is_write() {
+        cluster_session.writes();
+    }
+    reply
 }
 
 fn has_stopped(stopping: &watch::Receiver<bool>) -> bool {

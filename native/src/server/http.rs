@@ -19,9 +19,9 @@ use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
+use trilith_session::clients::Origin;
 
 use super::backend::Backend;
-use super::clients::Origin;
 use super::cluster::Figures;
 use super::info;
 use super::shared::{Shared, stopped};

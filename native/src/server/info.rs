@@ -6,12 +6,12 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith::command::Databases;
+use trilith_session::pubsub::Topic;
 
 use super::archive;
 use super::backend::{Backend, Stats};
 use super::cluster::Figures;
 use super::live::Setting;
-use super::messages::Topic;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
 use crate::resp::REDIS_VERSION;
 
@@ -117,15 +117,15 @@ fn path(path: Option<PathBuf>) -> String {
 
 fn clients(shared: &Shared) -> Lines {
     vec![
-        ("connected_clients", shared.clients.count().to_string()),
+        ("connected_clients", shared.hub.clients.count().to_string()),
         (
             "maxclients",
             shared.live.get(Setting::MaxClients).to_string(),
         ),
-        ("blocked_clients", shared.clients.blocked().to_string()),
+        ("blocked_clients", shared.hub.clients.blocked().to_string()),
         (
             "tracking_clients",
-            shared.tracked_keys.clients().to_string(),
+            shared.hub.tracked_keys.clients().to_string(),
         ),
     ]
 }
@@ -139,7 +139,10 @@ fn memory(shared: &Shared, stats: &Stats) -> Lines {
         ("used_memory_rss", resident.to_string()),
         ("used_memory_rss_human", human(resident)),
         ("used_memory_dataset", stats.memory_bytes.to_string()),
-        ("mem_clients_normal", shared.clients.buffered().to_string()),
+        (
+            "mem_clients_normal",
+            shared.hub.clients.buffered().to_string(),
+        ),
         ("mem_fragmentation_ratio", format!("{ratio:.2}")),
         ("mem_allocator", "mimalloc".into()),
         ("maxmemory", shared.live.memory().to_string()),
@@ -213,29 +216,29 @@ fn totals(shared: &Shared, stats: &Stats) -> Lines {
         ("evicted_keys", "0".into()),
         (
             "pubsub_channels",
-            shared.channels.count(Topic::Channel).to_string(),
+            shared.hub.channels.count(Topic::Channel).to_string(),
         ),
         (
             "pubsub_patterns",
-            shared.channels.count(Topic::Pattern).to_string(),
+            shared.hub.channels.count(Topic::Pattern).to_string(),
         ),
         (
             "pubsubshard_channels",
-            shared.channels.count(Topic::ShardChannel).to_string(),
+            shared.hub.channels.count(Topic::ShardChannel).to_string(),
         ),
         (
             "tracking_total_keys",
-            shared.tracked_keys.keys().to_string(),
+            shared.hub.tracked_keys.keys().to_string(),
         ),
         (
             "tracking_total_prefixes",
-            shared.tracked_keys.prefixes().to_string(),
+            shared.hub.tracked_keys.prefixes().to_string(),
         ),
         ("latest_fork_usec", "0".into()),
         ("keyspace_hits", stats.hits.to_string()),
         ("keyspace_misses", stats.misses.to_string()),
     ];
-    let disconnections = shared.clients.disconnections();
+    let disconnections = shared.disconnections();
     lines.extend(disconnections.map(|counter| (counter.name, counter.value.to_string())));
     lines
 }
@@ -329,7 +332,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         "clients",
         "Clients connected.",
         false,
-        shared.clients.count() as u64,
+        shared.hub.clients.count() as u64,
     );
     figure(
         "connections",
@@ -371,7 +374,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         "blocked_clients",
         "Clients that wait in a blocking command.",
         false,
-        shared.clients.blocked() as u64,
+        shared.hub.clients.blocked() as u64,
     );
     figure("keys", "Keys in the store.", false, stats.keys);
     figure(
@@ -417,7 +420,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         stats.read_only.is_some().into(),
     );
     let membership = cluster.map(Figures::metrics).unwrap_or_default();
-    let disconnections = shared.clients.disconnections();
+    let disconnections = shared.disconnections();
     for more in stats.more.iter().chain(&membership).chain(&disconnections) {
         figure(more.name, more.help, more.is_counter, more.value);
     }

@@ -1,7 +1,6 @@
 //! Where clients are taken: ports, plain and private, and a socket of this machine. Pages come from the HTTP port.
 
 use std::io;
-use std::net::IpAddr;
 #[cfg(unix)]
 use std::os::fd::AsRawFd;
 #[cfg(unix)]
@@ -16,9 +15,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 #[cfg(unix)]
 use tokio::net::{UnixListener, UnixStream};
+use trilith_session::clients::{Entry, Origin};
 
 use super::backend::Backend;
-use super::clients::{Entry, Origin};
 use super::connection::Connection;
 use super::descriptors;
 use super::live::Setting;
@@ -72,15 +71,6 @@ impl Entrance {
                 let (stream, _) = listener.accept().await?;
                 Ok((Arrival::Local(stream), Origin::Local(path.clone())))
             }
-        }
-    }
-}
-
-impl Origin {
-    fn ip(&self) -> Option<IpAddr> {
-        match self {
-            Self::Network { from, .. } => Some(from.ip()),
-            Self::Local(_) => None,
         }
     }
 }
@@ -190,7 +180,7 @@ pub async fn receive<F>(
     if let Some(why) = origin.ip().and_then(|ip| shared.keeps_out(ip)) {
         return arrival.reject(why).await;
     }
-    if shared.clients.count() >= shared.live.size(Setting::MaxClients) {
+    if shared.hub.clients.count() >= shared.live.size(Setting::MaxClients) {
         shared.counters.connections_rejected.fetch_add(1, Relaxed);
         let why = "-ERR max number of clients reached\r\n";
         return arrival.reject(why).await;
@@ -203,9 +193,8 @@ pub async fn receive<F>(
     }
     arrival.set_options(shared.live.get(Setting::TcpKeepalive));
     shared.counters.connections.fetch_add(1, Relaxed);
-    let user = shared.access.stranger();
     let present = Present {
-        entry: (shared.clients).add(origin, arrival.descriptor(), user.name()),
+        entry: shared.hub.connect(origin, arrival.descriptor()),
         shared,
     };
     tokio::spawn(async move {
@@ -231,8 +220,7 @@ struct Present {
 
 impl Drop for Present {
     fn drop(&mut self) {
-        self.shared.stop_monitoring(&self.entry);
-        self.shared.clients.remove(&self.entry);
+        self.shared.hub.disconnect(&self.entry);
     }
 }
 

@@ -14,6 +14,7 @@ use trilith::ring::driver::{
 use trilith::ring::meta::Proposal;
 use trilith::ring::{META, NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
+use trilith_session::pubsub::KeyEvents;
 
 use super::archive::{self, Asked};
 use super::backend::{Backend, Figure, Stats};
@@ -23,7 +24,6 @@ use super::failure::Failure;
 use super::info::human;
 use super::joining;
 use super::last_map::{LastMap, Wire};
-use super::messages::KeyEvents;
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
@@ -309,12 +309,12 @@ impl Backend for Member {
 
     fn serve(&self, shared: &Arc<Shared>) {
         let driver = self.driver.clone();
-        let (events, notifier) = KeyEvents::new(shared, move |range| driver.leads(range));
+        let (events, notifier) = KeyEvents::new(&shared.hub, move |range| driver.leads(range));
         self.driver.watch(notifier);
         if shared.key_events.set(events).is_err() {
             tracing::error!("a server was given two nodes: changes of keys are told of the first");
         }
-        super::messages::receive_from(&self.bus, shared);
+        super::messages::receive_from(&self.bus, &shared.hub);
     }
 
     async fn stats(&self) -> Stats {

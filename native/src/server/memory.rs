@@ -61,7 +61,7 @@ pub fn with_overhead(key: &[u8], size: Reply) -> Reply {
 fn stats(stats: &Stats, shared: &Shared) -> Reply {
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let resident = resident_bytes().unwrap_or(0);
-    let clients = shared.clients.buffered() as u64;
+    let clients = shared.hub.clients.buffered() as u64;
     let pairs = [
         ("total.allocated", number(stats.memory_bytes + clients)),
         ("clients.normal", number(clients)),

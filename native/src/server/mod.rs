@@ -4,15 +4,12 @@
 
 mod access;
 mod archive;
-mod attention;
 mod backend;
-mod clients;
 mod clocks;
 mod cluster;
 mod config;
 mod config_file;
 mod connection;
-mod databases;
 mod debug;
 mod descriptors;
 mod failure;
@@ -37,7 +34,6 @@ mod recovery;
 mod room;
 mod scripting;
 mod sensible;
-mod session;
 mod shared;
 mod signal;
 mod standing;
@@ -46,12 +42,10 @@ mod surroundings;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod tracking;
 mod units;
 #[cfg(test)]
 mod volatile;
 mod watch;
-mod watched_keys;
 
 use std::collections::BTreeMap;
 use std::net::{self, SocketAddr};
@@ -60,11 +54,12 @@ use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
+use trilith_session::access::UsersStatus;
 
 pub use access::AccessSettings;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password;
-pub(crate) use access::{PasswordDigest, User, read_users, write_users};
+pub(crate) use access::{read_users, write_users};
 pub use archive::{ArchiveSettings, Asked};
 pub use backend::{Backend, Figure, Stats};
 #[cfg(feature = "operate")]
@@ -88,10 +83,11 @@ pub use manual::{completions, man};
 pub use member::Member;
 pub use membership::Membership;
 pub use signal::signalled;
+pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 #[cfg(feature = "operate")]
 pub(crate) use units::parse_size;
 
-use access::{Standing, StartupUsers};
+use access::StartupUsers;
 use listen::Entrance;
 use notify::{Notice, notify};
 use shared::Shared;
@@ -150,7 +146,7 @@ impl Server {
             entrances.push(local.map_err(|error| Failure::of_socket(&error, path))?);
         }
         let shared = Arc::new(Shared::new(config, port));
-        shared.access.set_startup(Some(users.clone()));
+        shared.hub.access.set_startup(Some(Box::new(users.clone())));
         Ok(Self {
             entrances,
             bus,
@@ -203,7 +199,9 @@ impl Server {
             ..
         } = self;
         if backend.cluster().is_none() {
-            shared.know_users(Standing::Current, 0, BTreeMap::new());
+            shared
+                .hub
+                .set_users(UsersStatus::Current, 0, BTreeMap::new());
         }
         backend.serve(&shared);
         shared.heed_settings();
@@ -220,7 +218,7 @@ impl Server {
         let mut accepting = JoinSet::new();
         let serving = async {
             // Clients that come before wait at the port.
-            shared.access.await_users().await;
+            access::await_users(&shared).await;
             for entrance in entrances {
                 accepting.spawn(listen::accept(
                     entrance,
@@ -243,7 +241,7 @@ impl Server {
         accepting.shutdown().await;
         tracing::info!("stopping: no more connections are taken");
         let drained = async {
-            while shared.clients.count() > 0 {
+            while shared.hub.clients.count() > 0 {
                 tokio::time::sleep(DRAIN_STEP).await;
             }
         };

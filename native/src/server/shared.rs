@@ -7,17 +7,16 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use trilith::command::Reply;
+use trilith_session::clients::Loss;
+use trilith_session::pubsub::KeyEvents;
+use trilith_session::{Host, Hub};
 
-use super::access::{Access, DENIED, STARTING};
-use super::attention::{Attention, Cause};
-use super::clients::{Clients, Entry};
+use super::Figure;
+use super::access::{DENIED, STARTING};
 use super::config::Config;
 use super::live::{Live, Setting};
-use super::messages::{Channels, KeyEvents};
 use super::scripting::Scripts;
-use super::tracking::TrackedKeys;
 use super::watch::{Calls, Errors, ForeignConnections, Latency, SlowLog};
-use super::watched_keys::WatchedKeys;
 
 /// Shared by all connections.
 #[derive(Debug)]
@@ -26,22 +25,12 @@ pub struct Shared {
     pub config: Config,
     /// The port for clients, as it was given by the system.
     pub port: u16,
-    /// Access control.
-    pub access: Access,
-    /// Whether anything has to be checked or waited for before a command is run.
-    pub attention: Attention,
+    /// Users, clients, subscriptions, and watched and tracked keys.
+    pub hub: Arc<Hub>,
     /// Settings that may change.
     pub live: Live,
-    /// All clients that are connected.
-    pub clients: Clients,
-    /// Which clients are subscribed to what.
-    pub channels: Channels,
     /// What the store tells of changes of keys.
     pub key_events: OnceLock<KeyEvents>,
-    /// What connections have watched.
-    pub watched_keys: Arc<WatchedKeys>,
-    /// What connections have read that hear of changes.
-    pub tracked_keys: Arc<TrackedKeys>,
     /// Scripts and functions.
     pub scripts: Scripts,
     /// SLOWLOG.
@@ -93,18 +82,12 @@ impl Counters {
 impl Shared {
     /// For a server that starts now.
     pub fn new(config: Config, port: u16) -> Self {
-        let attention = Attention::default();
-        // Until the users are known.
-        attention.set(Cause::Access, true);
+        let live = Live::new(&config);
+        let host = Box::new(SystemHost::new());
         Self {
-            access: Access::new(&config.access),
-            attention,
-            live: Live::new(&config),
-            clients: Clients::default(),
-            channels: Channels::default(),
+            hub: Hub::new(host, config.access.of_default(), live.for_sessions()),
+            live,
             key_events: OnceLock::new(),
-            watched_keys: Arc::default(),
-            tracked_keys: Arc::default(),
             scripts: Scripts::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),
@@ -142,18 +125,33 @@ impl Shared {
         if !is_protected || address.to_canonical().is_loopback() {
             return None;
         }
-        match self.access.are_known() {
+        match self.hub.access.are_known() {
             // A client that is let in now would stay when it turns out that there is no password.
             false => Some(STARTING),
-            true => self.access.is_open().then_some(DENIED),
+            true => self.hub.access.is_open().then_some(DENIED),
         }
     }
 
-    /// Takes MONITOR of a connection back.
-    pub fn stop_monitoring(&self, entry: &Entry) {
-        if self.attention.is_for(Cause::Monitor) && !self.clients.stop_monitoring(entry) {
-            self.attention.set(Cause::Monitor, false);
-        }
+    /// How many connections were ended because they had missed messages, for INFO and the metrics.
+    pub fn disconnections(&self) -> [Figure; 2] {
+        let counter = |loss, name, help| Figure {
+            name,
+            help,
+            is_counter: true,
+            value: self.hub.clients.disconnections(loss),
+        };
+        [
+            counter(
+                Loss::Overflow,
+                "client_output_buffer_limit_disconnections",
+                "Clients disconnected because their unread messages exceeded pubsub-buffer-limit.",
+            ),
+            counter(
+                Loss::Gap,
+                "pubsub_gap_disconnections",
+                "Subscribers disconnected because another node dropped messages for them.",
+            ),
+        ]
     }
 
     /// Since the start.
@@ -180,8 +178,8 @@ impl Shared {
     pub fn stop(&self) {
         self.stop.send_replace(true);
         self.scripts.running.kill_all();
-        self.clients.pauses.end();
-        self.clients.wake_all();
+        self.hub.unpause();
+        self.hub.clients.wake_all();
     }
 
     /// Whether connections are to end.
@@ -207,8 +205,37 @@ impl Shared {
             before = now;
             let limit_s = |setting| u64::try_from(self.live.get(setting)).unwrap_or(0);
             let (idle_s, stuck_s) = (limit_s(Setting::Timeout), limit_s(Setting::WriteTimeout));
-            self.clients.tick(self.uptime().as_secs(), idle_s, stuck_s);
+            self.hub
+                .clients
+                .tick(self.uptime().as_secs(), idle_s, stuck_s);
         }
+    }
+}
+
+/// The clocks and randomness of the operating system, for sessions.
+#[derive(Debug)]
+pub struct SystemHost(Instant);
+
+impl SystemHost {
+    /// Its monotonic clock starts now.
+    pub fn new() -> Self {
+        Self(Instant::now())
+    }
+}
+
+impl Host for SystemHost {
+    fn monotonic(&self) -> Duration {
+        self.0.elapsed()
+    }
+
+    fn unix_time(&self) -> Duration {
+        SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> bool {
+        getrandom::fill(bytes).is_ok()
     }
 }
 

@@ -319,7 +319,9 @@ async fn a_node_that_has_not_joined_yet_is_not_ready() {
     let starting = readiness.answer(&puppet, &shared).await;
     assert_eq!(starting.0, hyper::StatusCode::SERVICE_UNAVAILABLE);
     assert!(starting.1.contains("users"), "{}", starting.1);
-    shared.know_users(Standing::Remembered, 0, Default::default());
+    shared
+        .hub
+        .set_users(UsersStatus::Remembered, 0, Default::default());
     let (_, why) = readiness.answer(&puppet, &shared).await;
     assert!(why.starts_with("catching up"), "{why}");
     readiness.catch_up(puppet.cluster().unwrap()).await;
@@ -361,7 +363,9 @@ fn a_full_disk_is_told_before_writes_are_refused() {
 async fn a_client_that_comes_from_elsewhere_needs_a_password() {
     let keeps_out = |options: &[&str], address: &str| {
         let shared = shared::Shared::new(config(options), 0);
-        shared.know_users(Standing::Current, 0, Default::default());
+        shared
+            .hub
+            .set_users(UsersStatus::Current, 0, Default::default());
         shared.keeps_out(address.parse().unwrap()).is_some()
     };
     for elsewhere in ["192.0.2.1", "2001:db8::1"] {
@@ -380,7 +384,9 @@ async fn clients_from_elsewhere_wait_until_it_is_known_whether_there_is_a_passwo
     let told = |address: &str| shared.keeps_out(address.parse().unwrap());
     assert_eq!(told("192.0.2.1"), Some(access::STARTING));
     assert_eq!(told("127.0.0.1"), None);
-    shared.know_users(Standing::Current, 0, Default::default());
+    shared
+        .hub
+        .set_users(UsersStatus::Current, 0, Default::default());
     assert_eq!(told("192.0.2.1"), None);
 }
 

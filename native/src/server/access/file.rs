@@ -5,8 +5,8 @@ use std::fs;
 use std::io::Write;
 use std::path::Path;
 
-use super::DEFAULT;
-use super::user::User;
+use trilith_session::access::{DEFAULT, User, is_invisible};
+
 use crate::server::config_file::{Text, with_known_line_ends};
 
 /// The users in a file, by name.
@@ -85,16 +85,6 @@ fn parse_line(line: &str) -> Result<User, String> {
 fn first_word(text: &str) -> (&str, &str) {
     let (word, rest) = text.split_once([' ', '\t']).unwrap_or((text, ""));
     (word, rest.trim_ascii_start())
-}
-
-/// Whether a character looks like a space, or like nothing, and does not separate words.
-pub(super) fn is_invisible(character: char) -> bool {
-    match character {
-        ' ' | '\t' => false,
-        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' => true,
-        '\u{2060}'..='\u{2069}' | '\u{feff}' => true,
-        _ => character.is_whitespace() || character.is_control(),
-    }
 }
 
 /// Replaces the file as a whole. Only its owner can read it, and a link to it stays one.

@@ -9,13 +9,16 @@ use std::time::Duration;
 
 use trilith::ring::META;
 use trilith::ring::meta::{Map, Proposal, UserChange};
+use trilith_session::access::UsersStatus;
 
 use super::startup::StartupUsers;
-use super::users::{HEAR_WITHIN, Standing};
-use super::{reset, unimplemented};
+use super::{reset, upgrade};
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
 use crate::server::shared::Shared;
+
+/// How long other nodes are given to say which users there are, before what this one remembers counts.
+const HEAR_WITHIN: Duration = Duration::from_secs(3);
 
 /// How often the map is looked at for what other nodes have changed.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
@@ -28,25 +31,30 @@ const OFFER_EVERY: Duration = Duration::from_secs(1);
 
 /// Takes the users of the newest map that is known here. It is durable: a node that is killed never comes back with
 /// users that are older than those that it has answered for.
-pub fn take_users(cluster: &impl Cluster, shared: &Shared, standing: Standing) {
+pub fn take_users(cluster: &impl Cluster, shared: &Shared, status: UsersStatus) {
     if let Some(map) = &cluster.view().map {
         let users = map.users.clone().into_iter().collect();
-        shared.know_users(standing, map.version, users);
+        shared.hub.set_users(status, map.version, users);
     }
+}
+
+/// Ready once the users are known, or if that takes long: clients that come then are told to wait.
+pub async fn await_users(shared: &Shared) {
+    let _in_time = tokio::time::timeout(HEAR_WITHIN * 2, shared.hub.access.known()).await;
 }
 
 /// Adopts a newer map's users now, instead of at the next poll.
 pub fn refresh_users(cluster: &impl Cluster, shared: &Shared) {
-    let is_newer = |map: &Map| map.version > shared.access.version();
+    let is_newer = |map: &Map| map.version > shared.hub.access.version();
     if cluster.view().map.as_ref().is_some_and(is_newer) {
-        take_users(cluster, shared, Standing::Remembered);
+        take_users(cluster, shared, UsersStatus::Remembered);
     }
 }
 
 /// See the module. For ever; also proposes the users that the node was started with.
 pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: StartupUsers) {
     let Some(cluster) = backend.cluster() else {
-        return shared.access.set_startup(None);
+        return shared.hub.access.set_startup(None);
     };
     // Which goes before what the node is started with.
     let is_reset = reset::is_asked(&shared.config.data);
@@ -58,14 +66,14 @@ pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: Startu
             if !is_reset {
                 offer(cluster, &startup).await;
             }
-            shared.access.set_startup(None);
+            shared.hub.access.set_startup(None);
         });
         // Before any client is let in by a password that the node's own replaces.
         let offered = tokio::time::timeout(HEAR_WITHIN, &mut offering).await;
-        take_users(cluster, &shared, Standing::Current);
+        take_users(cluster, &shared, UsersStatus::Current);
         if offered.is_err() {
             offering.await;
-            take_users(cluster, &shared, Standing::Current);
+            take_users(cluster, &shared, UsersStatus::Current);
         }
     };
     let following = async {
@@ -74,7 +82,7 @@ pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: Startu
         loop {
             let newest = cluster.view().map.as_ref().map(|map| map.version);
             if newest != version {
-                take_users(cluster, &shared, Standing::Remembered);
+                take_users(cluster, &shared, UsersStatus::Remembered);
                 version = newest;
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -85,7 +93,7 @@ pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: Startu
 
 /// Ready once the users are known: by what this node remembers, if no other node tells in time.
 async fn remember(cluster: &impl Cluster, shared: &Shared) {
-    let heard = tokio::time::timeout(HEAR_WITHIN, shared.access.known()).await;
+    let heard = tokio::time::timeout(HEAR_WITHIN, shared.hub.access.known()).await;
     if heard.is_ok() {
         return;
     }
@@ -94,9 +102,9 @@ async fn remember(cluster: &impl Cluster, shared: &Shared) {
             "no client is served yet: cluster.json, which tells who the users are, is missing or damaged, and no other \
              node has told. Start the other nodes; if they are gone for good, see trilith cluster password --help"
         );
-        return shared.access.known().await;
+        return shared.hub.access.known().await;
     }
-    while cluster.view().map.is_none() && !shared.access.are_known() {
+    while cluster.view().map.is_none() && !shared.hub.access.are_known() {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     tracing::info!("the users are those that this node remembers: no other node has told yet");
@@ -118,7 +126,7 @@ async fn offer(cluster: &impl Cluster, startup: &StartupUsers) {
             if changes.is_empty() {
                 return startup.warn(&stored);
             }
-            if unimplemented::too_new(&changes, map).is_none() {
+            if upgrade::too_new(&changes, map).is_none() {
                 match cluster.propose(Proposal::Users(changes)).await {
                     Ok(()) => continue,
                     Err(error) => tracing::debug!(%error, "the cluster was not told of users yet"),

@@ -10,13 +10,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith::ring::meta::{Proposal, UserChange};
+use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_default};
 
+use super::file;
 use super::follow::take_users;
-use super::settings::rules_of_default;
-use super::users::Standing;
-use super::{DEFAULT, file, password};
 use crate::server::cluster::Cluster;
-use crate::server::shared::Shared;
+use crate::server::shared::{Shared, SystemHost};
 use crate::sys;
 
 /// The file's name, which no object of a store has.
@@ -53,7 +52,7 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
     }
     let password = match password {
         Some(password) => password,
-        None => password::random(BITS)
+        None => random_password(&SystemHost::new(), BITS)
             .ok_or_else(|| io::Error::other("the system gives no randomness"))?,
     };
     let path = data.join(NAME);
@@ -131,17 +130,19 @@ async fn carry_out(
         "the password of the user default is replaced, as a file in the node's directory asks for: here now, on all nodes \
          as soon as the cluster takes changes"
     );
-    shared.access.set_reset(Some(rules.to_owned()));
-    match shared.access.are_known() {
-        true => take_users(cluster, shared, Standing::Remembered),
+    shared.hub.access.set_reset(Some(rules.to_owned()));
+    match shared.hub.access.are_known() {
+        true => take_users(cluster, shared, UsersStatus::Remembered),
         // Of the others nothing is known yet.
-        false => shared.know_users(Standing::Remembered, 0, Default::default()),
+        false => shared
+            .hub
+            .set_users(UsersStatus::Remembered, 0, Default::default()),
     }
     while !is_taken(cluster, rules).await {
         tokio::time::sleep(EVERY).await;
     }
-    shared.access.set_reset(None);
-    take_users(cluster, shared, Standing::Remembered);
+    shared.hub.access.set_reset(None);
+    take_users(cluster, shared, UsersStatus::Remembered);
     tracing::warn!("the password of the user default was replaced on all nodes");
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
+use trilith_session::access::rules_of_default;
 use zeroize::Zeroizing;
 
-use super::password::Digest;
 use crate::server::archive::Switch;
 
 /// Access control.
@@ -81,15 +81,7 @@ impl AccessSettings {
     }
 
     /// The rules of the user `default` as long as no command has changed them.
-    pub(super) fn of_default(&self) -> String {
+    pub(in crate::server) fn of_default(&self) -> String {
         rules_of_default(self.password().unwrap_or_default())
-    }
-}
-
-/// The rules of a user that may do everything after a password, if there is one.
-pub(in crate::server) fn rules_of_default(password: &[u8]) -> String {
-    match password {
-        b"" => "on nopass ~* &* +@all".to_owned(),
-        password => format!("on #{} ~* &* +@all", Digest::of(password)),
     }
 }

@@ -3,17 +3,14 @@
 //! Stored users take precedence, as they may have been changed through any node. But a node that is told to require a
 //! password never serves without one: its settings apply here at once, and are proposed to the cluster.
 
-use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::Path;
 
-use super::settings::AccessSettings;
-use super::user::User;
-use super::{DEFAULT, RULES_BYTES_MAX, file, rules_bytes};
-use crate::server::failure::Failure;
+use trilith_session::access::{DEFAULT, InitialUsers, RULES_BYTES_MAX, User, Users, rules_bytes};
 
-/// Rules by user name.
-type Users = BTreeMap<String, String>;
+use super::file;
+use super::settings::AccessSettings;
+use crate::server::failure::Failure;
 
 /// See the module.
 #[derive(Clone, Debug)]
@@ -118,6 +115,12 @@ impl StartupUsers {
     }
 }
 
+impl InitialUsers for StartupUsers {
+    fn overrides(&self, stored: &Users) -> Users {
+        self.changes(stored, false)
+    }
+}
+
 fn read_file(path: &Path) -> Result<Users, Failure> {
     let remedy = "Correct the file, or check --aclfile";
     let users = file::read(path).map_err(|what| Failure::new(format!("{what}."), remedy))?;
@@ -142,8 +145,9 @@ fn is_open(users: &Users) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use trilith_session::access::UsersStatus;
+
     use super::*;
-    use crate::server::access::Standing;
     use crate::server::shared::Shared;
     use crate::server::tests::config;
 
@@ -209,8 +213,13 @@ mod tests {
     #[test]
     fn the_file_is_enforced_before_the_cluster_has_stored_it() {
         let shared = Shared::new(config(&[]), 0);
-        shared.access.set_startup(Some(startup(&[], &[CLOSED])));
-        shared.know_users(Standing::Remembered, 1, Users::new());
-        assert!(!shared.access.is_open());
+        shared
+            .hub
+            .access
+            .set_startup(Some(Box::new(startup(&[], &[CLOSED]))));
+        shared
+            .hub
+            .set_users(UsersStatus::Remembered, 1, Users::new());
+        assert!(!shared.hub.access.is_open());
     }
 }

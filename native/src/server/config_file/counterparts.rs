@@ -1,8 +1,9 @@
 //! What the settings of a `redis.conf` are here, and which have no counterpart.
 
+use trilith_session::access::rules_of_default;
+
 use super::redis_form::Directive;
 use super::{Entry, Wrong, security};
-use crate::server::access::rules_of_default;
 use crate::server::archive::SavePoints;
 use crate::server::live::canonical;
 

@@ -4,9 +4,10 @@ use std::io;
 
 use trilith::command::{Command, KEY_EXISTS, Long, Protocol, Reply};
 use trilith::ring::driver::Consistency;
+use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
-use super::{Connection, NO_REPLY, Slot, Slow};
+use super::{Connection, Slot, Slow};
 use crate::server::backend::Backend;
 use crate::server::watch::Stopwatch;
 
@@ -36,7 +37,7 @@ impl<B: Backend> Connection<B> {
         let watch = Stopwatch::start(limit);
         let how = Consistency {
             streams: true,
-            ..self.client.cluster_session.consistency
+            ..self.cluster_session.consistency
         };
         let mut replies = self.backend.execute_some(batch, how).await;
         if let Some(limit) = limit {

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use trilith::command::{Command, Reply};
 use trilith::ring::driver::Permit;
+use trilith_session::access::{Identity, Refusal};
 
 use super::Connection;
-use crate::server::access::{Pass, Refusal, refresh_users};
+use crate::server::access::refresh_users;
 use crate::server::backend::Backend;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
@@ -27,7 +28,7 @@ const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
 struct Recheck<B> {
     backend: B,
     shared: Arc<Shared>,
-    pass: Pass,
+    identity: Identity,
     words: Vec<Bytes>,
 }
 
@@ -38,8 +39,9 @@ impl<B: Backend> Recheck<B> {
             refresh_users(cluster, &self.shared);
         }
         self.shared
+            .hub
             .access
-            .refuse(&mut self.pass.clone(), &self.words)
+            .refuse(&mut self.identity.clone(), &self.words)
     }
 }
 
@@ -47,14 +49,14 @@ impl<B: Backend> Permit for Recheck<B> {
     fn denial(&self) -> Option<Reply> {
         self.refusal().map(|refusal| match refusal {
             Refusal::Denied { reply, .. } => reply,
-            Refusal::NotShown(_) | Refusal::Gone => CLOSED,
+            Refusal::Unauthenticated(_) | Refusal::Gone => CLOSED,
         })
     }
 }
 
 impl<B> fmt::Debug for Recheck<B> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Recheck({})", self.pass.name())
+        write!(f, "Recheck({})", self.identity.name())
     }
 }
 
@@ -63,19 +65,19 @@ impl<B: Backend> Connection<B> {
     pub(super) async fn take_blocking(&mut self, command: Command) -> io::Result<()> {
         self.finish_batch().await?;
         self.round.tell_before(&self.shared.calls);
-        self.show_last(0, 0);
+        self.client.record_activity(self.last, 0, 0);
         let began = Instant::now();
         let permit = Arc::new(Recheck {
             backend: self.backend.clone(),
             shared: Arc::clone(&self.shared),
-            pass: self.client.pass.clone(),
+            identity: self.client.identity.clone(),
             words: command.words(),
         });
         let (reply, attended) = self.block(command, &permit).await;
         if reply.is_error()
-            && let Some(Refusal::Denied { reason, object, .. }) = permit.refusal()
+            && let Some(refusal) = permit.refusal()
         {
-            self.note_refusal(reason, object);
+            self.client.report(refusal);
         }
         self.waited = began.elapsed();
         // Waiting is no part of a command's time.
@@ -97,7 +99,7 @@ impl<B: Backend> Connection<B> {
     ) -> (Reply, io::Result<()>) {
         let (backend, shared) = (self.backend.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
-        let how = self.client.cluster_session.consistency;
+        let how = self.cluster_session.consistency;
         // Each side learns of the other's end by a sender that is dropped, unless it has sent a denial.
         let (deny, denied) = oneshot::channel();
         let (is_running, answered) = oneshot::channel::<()>();
@@ -112,7 +114,7 @@ impl<B: Backend> Connection<B> {
             let reply = backend
                 .execute_blocking_with(command, how, permit, cancel)
                 .await;
-            entry.unblock(shared.clients.now_s());
+            entry.unblock(shared.hub.clients.now_s());
             drop(is_running);
             reply
         };
@@ -132,7 +134,7 @@ impl<B: Backend> Connection<B> {
     ) -> io::Result<()> {
         loop {
             if !self.wire.is_mute {
-                self.deliver();
+                self.client.deliver(&mut self.wire.out);
             }
             self.wire.send().await?;
             if !self.may_wait() {
@@ -159,6 +161,6 @@ impl<B: Backend> Connection<B> {
         let ends =
             self.wire.ended || self.client.entry.outbox.is_cut() || self.shared.is_stopping();
         let has_room = self.wire.input.len() <= self.shared.live.size(Setting::QueryBufferLimit);
-        !ends && has_room && self.may_stay() && !self.is_stranger()
+        !ends && has_room && self.client.may_stay() && !self.client.needs_authentication()
     }
 }

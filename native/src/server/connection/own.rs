@@ -3,15 +3,16 @@
 use std::io;
 
 use bytes::Bytes;
-use trilith::command::{Reply, Session};
+use trilith::command::{Reply, Session, subcommand};
+use trilith_session::{Answer, waits_for_replies};
 
-use super::{Connection, Slow, admit};
-use crate::server::attention::Cause;
+use super::{Connection, Slow};
+use crate::server::archive::Asked;
 use crate::server::backend::Backend;
-use crate::server::cluster;
-use crate::server::session::{Answer, waits_for_replies};
+use crate::server::cluster::{self, ClusterSession};
+use crate::server::live::{self, Setting};
 use crate::server::watch::Stopwatch;
-use crate::server::{access, debug, info, live, memory, messages, scripting};
+use crate::server::{access, debug, info, lolwut, memory, messages, scripting};
 
 impl<B: Backend> Connection<B> {
     /// Answers a command about the connection or the server.
@@ -27,38 +28,42 @@ impl<B: Backend> Connection<B> {
         if session == Session::Client {
             // It may ask about itself.
             let words_bytes = words.iter().map(Bytes::len).sum();
-            self.show_last(self.query_bytes, words_bytes);
+            self.client
+                .record_activity(self.last, self.query_bytes, words_bytes);
         }
-        if self.refuse_to_subscriber(Some(session)) {
-            self.refuse(admit::not_for_subscribers(&words[0]));
+        if let Some(error) = self.client.check_subscribed_mode(Some(session), &words[0]) {
+            self.refuse(error);
             return Ok(());
         }
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start(limit);
-        let reply = match self.client.answer(session, words, &self.shared) {
+        let reply = match self.client.answer(session, words) {
             Answer::Nothing => return Ok(()),
-            Answer::Eval => {
+            Answer::Host if session == Session::Eval => {
                 self.take_script(words).await;
                 return Ok(());
             }
             Answer::Transaction => return self.transact(session, words).await,
             Answer::Subscriptions => {
-                let out = &mut self.wire.encoder(self.client.protocol);
-                let subscriptions = &mut self.client.subscriptions;
-                messages::answer(session, words, subscriptions, out);
+                self.client
+                    .change_subscriptions(session, words, &mut self.wire.out);
                 return Ok(());
             }
             Answer::Monitor => {
-                self.client.entry.change(|facts| facts.is_monitor = true);
-                self.shared.clients.monitor(&self.client.entry);
-                self.shared.attention.set(Cause::Monitor, true);
+                self.client.start_monitoring();
                 Reply::OK
             }
             Answer::Last(reply) => {
                 self.closing = true;
                 reply
             }
-            Answer::Shutdown => {
+            Answer::Reset(reply) => {
+                self.cluster_session = ClusterSession::new(self.cluster_session.reached.clone());
+                reply
+            }
+            Answer::Host
+                if session == Session::Shutdown && has_only(words, &["nosave", "save"]) =>
+            {
                 tracing::info!("SHUTDOWN was sent by a client");
                 self.shared.leave();
                 self.closing = true;
@@ -89,25 +94,76 @@ impl<B: Backend> Connection<B> {
         words: &[Bytes],
     ) -> Option<Reply> {
         let (shared, backend) = (&self.shared, &self.backend);
-        Some(match asked {
-            Answer::Reply(reply) => reply,
-            Answer::Access => access::answer(words, &mut self.client.pass, shared, backend).await,
-            Answer::Settings => live::answer(words, &mut self.client.pass, shared, backend).await,
-            Answer::Memory => memory::answer(words, self.client.database(), shared, backend).await,
-            Answer::Function => scripting::answer_function(words, &shared.scripts, backend)
-                .await
-                .unwrap_or_else(|refusal| refusal),
-            Answer::Script => scripting::answer_script(words, &shared.scripts)
-                .await
-                .unwrap_or_else(|refusal| refusal),
-            Answer::Debug => debug::answer(words, backend).await,
-            Answer::Info(sections) => Reply::Verbatim(info::text(&sections, shared, backend).await),
-            Answer::Archive(asked) => backend.archive(asked).await,
-            Answer::Cluster => {
-                cluster::answer(session, words, &mut self.client.cluster_session, backend).await
+        let edit = match asked {
+            Answer::Reply(reply) => return Some(reply),
+            Answer::Host => return self.answer_as_host(session, words).await,
+            Answer::SaveUsers => return Some(access::save(shared).unwrap_or_else(|error| error)),
+            Answer::LoadUsers => access::load(shared),
+            Answer::EditUsers(edit) => Ok(edit),
+            _ => return None,
+        };
+        let changed = match edit {
+            Ok(edit) => access::change(&mut self.client.identity, shared, backend, &edit).await,
+            Err(error) => Err(error),
+        };
+        Some(changed.unwrap_or_else(|error| error))
+    }
+
+    /// Answers a command that the session leaves to its host.
+    async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
+        let (shared, backend) = (&self.shared, &self.backend);
+        Some(match session {
+            Session::Config => {
+                live::answer(words, &mut self.client.identity, shared, backend).await
             }
-            Answer::Publish => messages::answer_publish(session, words, shared, backend).await,
+            Session::Memory => memory::answer(words, self.client.database(), shared, backend).await,
+            Session::Function => scripting::answer_function(words, &shared.scripts, backend)
+                .await
+                .unwrap_or_else(|refusal| refusal),
+            Session::Script => scripting::answer_script(words, &shared.scripts)
+                .await
+                .unwrap_or_else(|refusal| refusal),
+            Session::Debug => debug::answer(words, backend).await,
+            Session::Info => Reply::Verbatim(info::text(&words[1..], shared, backend).await),
+            Session::Save => backend.archive(Asked::Save).await,
+            Session::BgSave if has_only(words, &["schedule"]) => {
+                let scheduled = words.len() > 1;
+                backend.archive(Asked::SaveInBackground { scheduled }).await
+            }
+            Session::BgSave | Session::Shutdown => Reply::SYNTAX,
+            Session::BgRewriteAof => backend.archive(Asked::Rewrite).await,
+            Session::LastSave => backend.archive(Asked::LastSave).await,
+            Session::Asking
+            | Session::Cluster
+            | Session::Consistency
+            | Session::ReadOnly
+            | Session::ReadWrite
+            | Session::Ring
+            | Session::Wait => {
+                cluster::answer(session, words, &mut self.cluster_session, backend).await
+            }
+            Session::Publish | Session::SPublish => {
+                messages::answer_publish(session, words, &shared.hub, backend).await
+            }
+            Session::Latency if subcommand(words).is_ok_and(|row| row.name == "histogram") => {
+                shared.calls.histograms(&words[2..])
+            }
+            Session::Latency => {
+                let threshold_ms = shared.live.get(Setting::LatencyMonitorThreshold);
+                shared.latency.answer(words, threshold_ms)
+            }
+            Session::SlowLog => shared.slow_log.answer(words),
+            Session::Lolwut => Reply::Verbatim(lolwut::drawing()),
             _ => return None,
         })
+    }
+}
+
+/// Whether a command has no argument, or one of `options` as its only one.
+fn has_only(words: &[Bytes], options: &[&str]) -> bool {
+    match words {
+        [_] => true,
+        [_, word] => (options.iter()).any(|option| word.eq_ignore_ascii_case(option.as_bytes())),
+        _ => false,
     }
 }

@@ -10,8 +10,8 @@ use std::task::Poll;
 use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use trilith::command::{Encoder, Protocol};
+use trilith_session::clients::Entry;
 
-use crate::server::clients::Entry;
 use crate::server::shared::Shared;
 use crate::stream::Stream;
 
@@ -153,7 +153,7 @@ impl Wire {
         if held != self.counted {
             self.counted = held;
             let most = self.shared.live.clients_memory();
-            self.shared.clients.buffer(&self.entry, held, most);
+            self.shared.hub.clients.buffer(&self.entry, held, most);
         }
     }
 
@@ -204,7 +204,7 @@ impl Wire {
     /// much it has taken.
     async fn press_on(&mut self, bytes: Option<&[u8]>) -> io::Result<usize> {
         let entry = Arc::clone(&self.entry);
-        entry.set_stuck(Some(self.shared.clients.now_s()));
+        entry.set_stuck(Some(self.shared.hub.clients.now_s()));
         let waiting = bytes.map_or(0, <[u8]>::len);
         self.count_buffers(waiting);
         let wrote = loop {

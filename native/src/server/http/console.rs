@@ -25,10 +25,10 @@ use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use trilith::ring::NodeId;
+use trilith_session::clients::{Entry, Origin};
 
 use super::text;
 use crate::server::backend::Backend;
-use crate::server::clients::{Entry, Origin};
 use crate::server::cluster::Cluster;
 use crate::server::connection::Connection;
 use crate::server::listen::{self, Arrival};
@@ -104,14 +104,14 @@ fn admit<B: Backend>(
             "this node takes clients within TLS only, and the console has none: use `trilith cluster` and redis-cli --tls",
         ));
     }
-    if !shared.access.are_known() {
+    if !shared.hub.access.are_known() {
         return Err((
             StatusCode::SERVICE_UNAVAILABLE,
             "this node is starting, and it is not known yet who the cluster's users are: try again soon",
         ));
     }
     let headers = request.headers();
-    check_page(headers, shared.access.is_open()).map_err(|why| (StatusCode::FORBIDDEN, why))?;
+    check_page(headers, shared.hub.access.is_open()).map_err(|why| (StatusCode::FORBIDDEN, why))?;
     let rest = request.uri().path().strip_prefix(PATH);
     let other = match rest.and_then(|rest| rest.strip_prefix('/')) {
         Some(id) => Some(address_of(id, backend).ok_or((

@@ -70,7 +70,7 @@ impl Readiness {
         if why.is_some() {
             return why;
         }
-        if !shared.access.are_known() {
+        if !shared.hub.access.are_known() {
             return Some("starting: it is not known yet who the cluster's users are".to_owned());
         }
         let why =

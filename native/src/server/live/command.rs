@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith::command::{Reply, pattern, subcommand};
+use trilith_session::Cause;
+use trilith_session::access::{Identity, UserEdit};
 
 use super::{ALIASES, Kind, Password, SAVE, Setting, TABLE, canonical, rewrite};
-use crate::server::access::{self, Pass};
+use crate::server::access;
 use crate::server::archive::{Asked, SavePoints};
-use crate::server::attention::Cause;
 use crate::server::backend::Backend;
 use crate::server::cluster::Cluster;
 use crate::server::descriptors::make_room;
@@ -20,10 +21,10 @@ pub(super) const PASSWORD: &str = "requirepass";
 /// What is shown of a password that is set.
 const HIDDEN: &str = "(hidden)";
 
-/// Answers CONFIG; `words` are all of it, and `pass` is of the connection that asks.
+/// Answers CONFIG; `words` are all of it, and `identity` is of the connection that asks.
 pub async fn answer<B: Backend>(
     words: &[Bytes],
-    pass: &mut Pass,
+    identity: &mut Identity,
     shared: &Shared,
     backend: &B,
 ) -> Reply {
@@ -33,7 +34,7 @@ pub async fn answer<B: Backend>(
     };
     match row.name {
         "get" => get(&words[2..], shared),
-        "set" => set(&words[2..], pass, shared, backend)
+        "set" => set(&words[2..], identity, shared, backend)
             .await
             .unwrap_or_else(|refusal| refusal),
         "resetstat" => {
@@ -51,7 +52,11 @@ pub async fn answer<B: Backend>(
 }
 
 fn get(patterns: &[Bytes], shared: &Shared) -> Reply {
-    let password = if shared.access.is_open() { "" } else { HIDDEN };
+    let password = if shared.hub.access.is_open() {
+        ""
+    } else {
+        HIDDEN
+    };
     let mut settings = shared.config.settings();
     for (name, value) in shared.live.shown() {
         let alias = ALIASES.iter().find(|(_, present)| *present == name);
@@ -103,7 +108,7 @@ fn keep(name: &str, value: &Bytes, shared: &Shared) -> Result<(), Reply> {
 /// Changes all that is named, or nothing.
 async fn set<B: Backend>(
     words: &[Bytes],
-    pass: &mut Pass,
+    identity: &mut Identity,
     shared: &Shared,
     backend: &B,
 ) -> Result<Reply, Reply> {
@@ -123,7 +128,7 @@ async fn set<B: Backend>(
         if name == PASSWORD {
             // What CONFIG GET shows of a password is none.
             password = (pair[1] != HIDDEN).then_some(&pair[1]);
-            if password.is_none() && shared.access.is_open() {
+            if password.is_none() && shared.hub.access.is_open() {
                 let what = "that is the placeholder shown by CONFIG GET: give the password itself";
                 return Err(failed(&name, what));
             }
@@ -153,7 +158,8 @@ async fn set<B: Backend>(
         *shared.live.save.lock() = save;
     }
     if let Some(password) = password {
-        access::set_password(password, pass, shared, backend).await?;
+        let edit = UserEdit::DefaultPassword(password.clone());
+        access::change(identity, shared, backend, &edit).await?;
         *shared.live.password.lock() = Some(Password::of_bytes(password));
     }
     for (setting, mut value) in changes {
@@ -175,12 +181,11 @@ async fn set<B: Backend>(
 impl Shared {
     /// Applies settings that are not read where they matter.
     pub fn heed_settings(&self) {
-        let wanted = super::Events::of_bits(self.live.get(Setting::NotifyKeyspaceEvents));
-        if let Some(events) = self.key_events.get() {
-            events.turn(wanted.are_told());
-        }
+        let copying = self.live.copying.lock();
+        self.hub.configure(self.live.for_sessions());
+        drop(copying);
         let notes_all = self.live.get(Setting::SlowLogLogSlowerThan) == 0;
-        self.attention.set(Cause::SlowLog, notes_all);
+        self.hub.attention.set(Cause::SlowLog, notes_all);
         let clients = self.live.get(Setting::MaxClients);
         let most = i64::try_from(make_room(clients.unsigned_abs())).unwrap_or(clients);
         if most < clients {

@@ -1,7 +1,6 @@
 //! Settings that may change while the node runs: one table drives their checks, CONFIG GET and CONFIG SET.
 
 mod command;
-mod events;
 mod options;
 mod rewrite;
 
@@ -10,9 +9,9 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use clap::CommandFactory;
 use parking_lot::Mutex;
+use trilith_session::pubsub::Events;
 
 pub use command::answer;
-pub use events::Events;
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
 
 use super::access::Password;
@@ -201,6 +200,8 @@ pub struct Live {
     rewritten: Mutex<BTreeSet<&'static str>>,
     /// The last password from CONFIG SET, for CONFIG REWRITE.
     password: Mutex<Option<Password>>,
+    /// Held while settings are copied to the sessions, so that the last copy is the newest.
+    copying: Mutex<()>,
 }
 
 impl Live {
@@ -244,6 +245,7 @@ impl Live {
             save: Mutex::new(config.archive.save.clone()),
             rewritten: Mutex::default(),
             password: Mutex::default(),
+            copying: Mutex::default(),
         }
     }
 
@@ -269,6 +271,15 @@ impl Live {
             bytes => bytes.unsigned_abs(),
         };
         usize::try_from(bytes).unwrap_or(usize::MAX)
+    }
+
+    /// The settings that sessions read.
+    pub fn for_sessions(&self) -> trilith_session::Settings {
+        trilith_session::Settings {
+            max_push_bytes: self.size(Setting::PubSubBufferLimit),
+            max_acl_log_len: self.size(Setting::AclLogMaxLen),
+            keyspace_events: Events::of_bits(self.get(Setting::NotifyKeyspaceEvents)),
+        }
     }
 
     fn set(&self, setting: Setting, value: i64) {

@@ -11,7 +11,7 @@ use trilith::command::Reply;
 
 use super::command::{PASSWORD, is_quoted};
 use super::{Live, Password, SAVE, option_of};
-use crate::server::access::PasswordDigest;
+use crate::server::PasswordDigest;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
 
@@ -49,7 +49,7 @@ fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<
     let set = shared.live.password.lock().clone();
     let is_revoked = |password: &Password| {
         let digest = PasswordDigest::of(password.reveal().as_bytes());
-        let user = shared.access.user("default");
+        let user = shared.hub.access.user("default");
         user.is_some_and(|user| !user.has_password(&digest))
     };
     let next = set.as_ref().or(shared.config.access.requirepass.as_ref());

@@ -6,7 +6,6 @@ use super::Caller;
 use crate::bus::{Backlog, Published};
 use crate::script::Stopped;
 use crate::server::backend::Backend;
-use crate::server::live::Setting;
 use crate::server::messages;
 
 #[derive(Debug)]
@@ -59,18 +58,16 @@ impl Deferred {
         for effect in self.effects {
             match effect {
                 Effect::Publish(published) => {
-                    (_, backlog) = messages::publish(&published, shared, backend);
+                    (_, backlog) = messages::publish(&published, &shared.hub, backend);
                 }
                 Effect::Log(0 | 1, text) => tracing::debug!(text, "a script logs"),
                 Effect::Log(2, text) => tracing::info!(text, "a script logs"),
                 Effect::Log(_, text) => tracing::warn!(text, "a script logs"),
-                Effect::Monitor(line) => {
-                    let most = shared.live.size(Setting::PubSubBufferLimit);
-                    shared.clients.tell_monitors(&line, most);
-                }
+                Effect::Monitor(line) => shared.hub.feed_monitors(&line),
                 Effect::Denial { reason, object } => {
-                    let client = entry.describe(shared.clients.now_s());
-                    shared.note_refusal("lua", reason, object, &entry.facts().user, client);
+                    shared
+                        .hub
+                        .log_denial("lua", reason, object, &entry.attributes().user, entry);
                 }
             }
         }

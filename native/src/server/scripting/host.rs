@@ -7,13 +7,14 @@ use trilith::command::{
     subcommand,
 };
 use trilith::slot::slot_of;
+use trilith_session::access::Refusal;
+use trilith_session::pubsub::{self, Published};
+use trilith_session::{Cause, databases};
 
 use super::deferred::{Deferred, Effect};
 use super::{Invocation, failed};
 use crate::script::{Host, Stopped};
-use crate::server::access::Refusal;
-use crate::server::attention::Cause;
-use crate::server::{databases, memory, messages, session, watch};
+use crate::server::memory;
 
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
 const WRONG_ARITY: Reply =
@@ -45,9 +46,13 @@ impl Host for ScriptHost<'_, '_, '_> {
             Ok(spec) => spec,
             Err(refusal) => return Ok(refusal),
         };
-        let attention = &self.invocation.caller.shared.attention;
-        if attention.is_for(Cause::Monitor) && bytes_of(words) <= NOTES_BYTES_MAX {
-            self.note(Effect::Monitor(watch::line(words, self.database, None)));
+        let hub = &self.invocation.caller.shared.hub;
+        if hub.attention.is_for(Cause::Monitor) && bytes_of(words) <= NOTES_BYTES_MAX {
+            self.note(Effect::Monitor(hub.monitor_line(
+                words,
+                self.database,
+                None,
+            )));
         }
         match spec.parse(words) {
             Ok(Parsed::Store(command)) if command.is_write() && self.invocation.is_read_only => {
@@ -123,8 +128,14 @@ impl ScriptHost<'_, '_, '_> {
     }
 
     fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Refusal> {
-        let Invocation { caller, pass, .. } = self.invocation;
-        caller.shared.access.deny(pass.as_ref()?, spec, words)
+        let Invocation {
+            caller, identity, ..
+        } = self.invocation;
+        caller
+            .shared
+            .hub
+            .access
+            .deny(identity.as_ref()?, spec, words)
     }
 
     fn note(&mut self, effect: Effect) {
@@ -145,14 +156,14 @@ impl ScriptHost<'_, '_, '_> {
     /// Answers a command about the connection or the server.
     fn answer(&mut self, session: Session, words: &[Bytes]) -> Result<Reply, Stopped> {
         let caller = &self.invocation.caller;
-        let channels = &caller.shared.channels;
+        let channels = &caller.shared.hub.channels;
         Ok(match (session, &words[1..]) {
             (Session::Ping, []) => Reply::Simple("PONG".into()),
             (Session::Ping | Session::Echo, [message]) => Reply::Bulk(message.clone()),
             (Session::Ping, _) => Reply::wrong_arity("ping"),
-            (Session::Time, _) => session::time(),
+            (Session::Time, _) => caller.shared.hub.time(),
             (Session::Command, _) => answer_command(words),
-            (Session::PubSub, _) => messages::tell(words, channels),
+            (Session::PubSub, _) => pubsub::introspect(words, channels),
             (Session::SwapDb, [first, second]) => databases::swap(first, second),
             (Session::Select, [database]) => match check_database(database) {
                 Ok(database) => {
@@ -162,7 +173,7 @@ impl ScriptHost<'_, '_, '_> {
                 Err(reply) => reply,
             },
             (Session::Publish | Session::SPublish, _) => {
-                let published = match messages::published(session, words) {
+                let published = match Published::parse(session, words) {
                     Ok(published) => published,
                     Err(reply) => return Ok(reply),
                 };

@@ -11,6 +11,9 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use trilith::command::{Calls, Interrupt, Reply, Script, Task, parse_integer};
+use trilith_session::access::Identity;
+use trilith_session::clients::Entry;
+use trilith_session::{Cause, Client};
 
 use super::cache::SentBy;
 use super::deferred::Deferred;
@@ -21,14 +24,10 @@ use super::running::{Kind, Listed, Run, duration};
 use crate::block_on;
 use crate::bus::Backlog;
 use crate::script::{Flags, Library, Limits, Program, Stopped};
-use crate::server::access::Pass;
-use crate::server::attention::Cause;
 use crate::server::backend::Backend;
-use crate::server::clients::Entry;
 use crate::server::cluster::Cluster;
 use crate::server::info;
 use crate::server::live::Setting;
-use crate::server::session::Client;
 use crate::server::shared::Shared;
 use crate::workers::Workers;
 
@@ -153,7 +152,7 @@ fn has_other_nodes(backend: &impl Backend) -> bool {
 pub struct Invocation {
     pub(super) caller: Arc<Caller>,
     /// `None` where every client may do everything.
-    pub(super) pass: Option<Pass>,
+    pub(super) identity: Option<Identity>,
     pub(super) is_read_only: bool,
     code: Code,
     words: Vec<Bytes>,
@@ -190,11 +189,12 @@ impl Invocation {
             ));
         }
         Ok(Self {
-            pass: caller
+            identity: caller
                 .shared
+                .hub
                 .attention
                 .is_for(Cause::Access)
-                .then(|| client.pass.clone()),
+                .then(|| client.identity.clone()),
             caller,
             is_read_only,
             code,

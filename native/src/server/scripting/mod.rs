@@ -1,6 +1,6 @@
 //! Lua scripts and functions as clients see them: the cache, the libraries, and what a script may call.
 //!
-//! [`crate::script`] is the interpreter, and the engine makes a run atomic. A script may run several times before one
+//! [`trilith_lua`] is the interpreter, and the engine makes a run atomic. A script may run several times before one
 //! run counts, so nothing that it does outside the store happens before it is answered.
 
 mod cache;

@@ -7,8 +7,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith::command::Reply;
+use trilith_session::Cause;
 
-use crate::server::attention::Cause;
 use crate::server::live::{Live, Setting};
 use crate::server::shared::Shared;
 
@@ -62,6 +62,7 @@ impl<'a> Listed<'a> {
         runs.push(Arc::clone(run));
         run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
         shared
+            .hub
             .attention
             .set(Cause::Script, busy_after(&shared.live).is_some());
         Self { run, shared }
@@ -73,7 +74,7 @@ impl Drop for Listed<'_> {
         let mut runs = self.shared.scripts.running.0.lock();
         runs.retain(|run| !Arc::ptr_eq(run, self.run));
         if runs.is_empty() {
-            self.shared.attention.set(Cause::Script, false);
+            self.shared.hub.attention.set(Cause::Script, false);
         }
     }
 }

@@ -4,15 +4,14 @@
 //! of its own.
 
 use std::fmt::Write;
-use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::Bytes;
-use trilith::command::table::TABLE;
-use trilith::command::{Reply, SUBCOMMANDS, Spec, Subcommand};
+use trilith::command::Reply;
 use trilith::striped::Striped;
+use trilith_session::CommandId;
 
 use super::exported::BOUNDS;
 use super::times::Times;
@@ -20,26 +19,6 @@ use super::times::Times;
 /// The percentiles that INFO has, and the shares that they are.
 const PERCENTILES: [&str; 3] = ["p50", "p99", "p99.9"];
 const SHARES: [f64; 3] = [0.5, 0.99, 0.999];
-
-/// Which command: a row of [`Calls`]. Subcommands have rows of their own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Which(u16);
-
-impl Which {
-    /// Its number: a command's place in the table, or that of a subcommand behind it.
-    pub fn number(self) -> u16 {
-        self.0
-    }
-
-    /// The name of the command with this number.
-    pub fn name(number: u16) -> Option<String> {
-        let place = usize::from(number);
-        match place.checked_sub(TABLE.len()) {
-            None => Some(TABLE[place].name.to_owned()),
-            Some(place) => SUBCOMMANDS.get(place).map(Subcommand::full_name),
-        }
-    }
-}
 
 /// See the module.
 #[derive(Debug)]
@@ -49,8 +28,6 @@ pub struct Calls(Box<[Row]>);
 struct Row {
     /// `get`, or `config|get`.
     name: String,
-    /// The rows of its subcommands.
-    subcommands: Range<usize>,
     /// Made when it is first called: most commands never are.
     figures: OnceLock<Box<Striped<Figures>>>,
 }
@@ -90,42 +67,18 @@ pub struct Totals {
 
 impl Default for Calls {
     fn default() -> Self {
-        let row = |name, subcommands| Row {
-            name,
-            subcommands,
+        let row = |id: CommandId| Row {
+            name: id.name(),
             figures: OnceLock::new(),
         };
-        let commands = TABLE.iter().map(|spec| {
-            // They lie side by side.
-            let first = SUBCOMMANDS.iter().position(|row| row.of == spec.name);
-            let first = TABLE.len() + first.unwrap_or(0);
-            let subcommands = first..first + spec.subcommands().count();
-            row(spec.name.to_owned(), subcommands)
-        });
-        let subcommands = SUBCOMMANDS.iter().map(|sub| row(sub.full_name(), 0..0));
-        Self(commands.chain(subcommands).collect())
+        Self(CommandId::all().map(row).collect())
     }
 }
 
 impl Calls {
-    /// The row of a command, of which `words` are the words.
-    pub fn which(&self, spec: &'static Spec, words: &[Bytes]) -> Which {
-        let place = spec.place();
-        let mut subcommands = self.0[place].subcommands.clone();
-        let named = subcommands.find(|&row| {
-            let name = SUBCOMMANDS[row - TABLE.len()].name.as_bytes();
-            words
-                .get(1)
-                .is_some_and(|word| word.eq_ignore_ascii_case(name))
-        });
-        Which(named.unwrap_or(place) as u16)
-    }
-
     /// Adds calls of a command that took so long each.
-    pub fn add(&self, which: Which, counts: Counts, each: Duration) {
-        let figures = self.0[usize::from(which.0)]
-            .figures
-            .get_or_init(Box::default);
+    pub fn add(&self, which: CommandId, counts: Counts, each: Duration) {
+        let figures = self.0[which.index()].figures.get_or_init(Box::default);
         let figures = figures.own();
         if counts.calls > 0 {
             let calls = u64::from(counts.calls);
@@ -272,18 +225,18 @@ mod tests {
 
     use super::*;
 
-    fn which(calls: &Calls, line: &str) -> Which {
+    fn which(line: &str) -> CommandId {
         let words: Vec<Bytes> = line
             .split(' ')
             .map(|word| Bytes::copy_from_slice(word.as_bytes()))
             .collect();
-        calls.which(find(&words[0]).unwrap(), &words)
+        CommandId::new(find(&words[0]).unwrap(), &words)
     }
 
     #[test]
     fn commands_and_subcommands_have_rows_of_their_own() {
         let calls = Calls::default();
-        let name = |line| calls.0[usize::from(which(&calls, line).0)].name.as_str();
+        let name = |line| calls.0[which(line).index()].name.as_str();
         assert_eq!(name("GET k"), "get");
         assert_eq!(name("wait 1 1"), "wait");
         assert_eq!(name("ACL Cat"), "acl|cat");
@@ -300,7 +253,7 @@ mod tests {
             rejected: 1,
             failed: 2,
         };
-        calls.add(which(&calls, "SET k v"), counts, Duration::from_micros(5));
+        calls.add(which("SET k v"), counts, Duration::from_micros(5));
         assert_eq!(
             calls.commandstats(),
             "cmdstat_set:calls=3,usec=15,usec_per_call=5.00,rejected_calls=1,failed_calls=2\r\n"

@@ -80,7 +80,7 @@ mod tests {
     fn each_command_has_its_counters_and_its_histogram() {
         let calls = Calls::default();
         let words = [Bytes::from("CONFIG"), Bytes::from("GET")];
-        let which = calls.which(find(b"config").unwrap(), &words);
+        let which = trilith_session::CommandId::new(find(b"config").unwrap(), &words);
         let mut counts = Counts {
             calls: 3,
             rejected: 1,

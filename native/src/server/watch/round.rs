@@ -5,13 +5,15 @@
 
 use std::time::{Duration, Instant};
 
-use super::calls::{Calls, Counts, Which};
+use trilith_session::CommandId;
+
+use super::calls::{Calls, Counts};
 
 /// See the module.
 #[derive(Debug, Default)]
 pub struct Round {
     began: Option<Instant>,
-    parts: Vec<(Which, Counts)>,
+    parts: Vec<(CommandId, Counts)>,
     /// The part of the command that is being taken, if there is such a command.
     now: Option<usize>,
 }
@@ -23,12 +25,12 @@ impl Round {
     }
 
     /// A command is taken; `None` if there is none of its name.
-    pub fn take(&mut self, which: Option<Which>) {
+    pub fn take(&mut self, which: Option<CommandId>) {
         self.now = which.map(|which| self.part(which));
         self.ran(which);
     }
 
-    fn part(&mut self, which: Which) -> usize {
+    fn part(&mut self, which: CommandId) -> usize {
         // Most are what the one before was.
         if let Some(now) = self.now
             && self.parts[now].0 == which
@@ -43,12 +45,12 @@ impl Round {
     }
 
     /// The command that is being taken.
-    pub fn which(&self) -> Option<Which> {
+    pub fn which(&self) -> Option<CommandId> {
         self.now.map(|part| self.parts[part].0)
     }
 
     /// It is not run, at least not now. Which it is, for when it is run.
-    pub fn put_back(&mut self) -> Option<Which> {
+    pub fn put_back(&mut self) -> Option<CommandId> {
         let part = self.now.take()?;
         let (which, counts) = &mut self.parts[part];
         counts.calls -= 1;
@@ -64,7 +66,7 @@ impl Round {
     }
 
     /// A command that was put back has been run after all.
-    pub fn ran(&mut self, which: Option<Which>) {
+    pub fn ran(&mut self, which: Option<CommandId>) {
         if let Some(which) = which {
             let part = self.part(which);
             self.parts[part].1.calls += 1;
@@ -72,7 +74,7 @@ impl Round {
     }
 
     /// A command that was taken in this round has failed.
-    pub fn fail(&mut self, which: Option<Which>) {
+    pub fn fail(&mut self, which: Option<CommandId>) {
         if let Some(which) = which {
             let part = self.part(which);
             self.parts[part].1.failed += 1;
@@ -116,7 +118,7 @@ mod tests {
         let calls = Calls::default();
         let which = |name: &'static str| {
             let spec = find(name.as_bytes()).unwrap();
-            Some(calls.which(spec, &[Bytes::from_static(name.as_bytes())]))
+            Some(CommandId::new(spec, &[Bytes::from_static(name.as_bytes())]))
         };
         let mut round = Round::default();
         round.begin();

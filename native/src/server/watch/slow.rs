@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith::command::{Reply, parse_integer, subcommand};
+use trilith_session::monitor::without_secrets;
 
-use super::secrets::without_secrets;
 use crate::server::shared::unix_time_us;
 
 /// What is kept of a command: so many words, and so many bytes of each.

@@ -1,0 +1,165 @@
+//! One client's state.
+
+mod auth;
+mod commands;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith::command::{Command, Encoder, Protocol, Reply, Session};
+
+use crate::access::Identity;
+use crate::clients::{Activity, Attributes, Entry};
+use crate::pubsub::{self, Subscriptions};
+use crate::tracking::Tracking;
+use crate::transaction::Multi;
+use crate::{Cause, CommandId, Hub};
+
+pub use commands::{Answer, waits_for_replies};
+
+/// The state of one connection. Dropping it ends its subscriptions, watches and tracking.
+pub struct Client {
+    /// The part that other tasks can see.
+    pub entry: Arc<Entry>,
+    /// Its user.
+    pub identity: Identity,
+    /// The protocol that it has negotiated.
+    pub protocol: Protocol,
+    /// Which replies it wants.
+    pub replies: Replies,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) multi: Multi,
+    pub(crate) tracking: Option<Tracking>,
+    subscriptions: Subscriptions,
+    database: u8,
+    mode: &'static str,
+}
+
+/// Which replies a client wants: CLIENT REPLY.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replies {
+    /// All.
+    On,
+    /// None until it says otherwise.
+    Off,
+    /// Not the next one.
+    SkipNext,
+}
+
+impl Client {
+    /// The state of a new connection from [`Hub::connect`]. `mode` is for HELLO: `standalone` or `cluster`.
+    pub fn new(hub: &Arc<Hub>, entry: Arc<Entry>, mode: &'static str) -> Self {
+        Self {
+            identity: hub.access.anonymous(),
+            protocol: Protocol::Resp2,
+            replies: Replies::On,
+            hub: Arc::clone(hub),
+            multi: Multi::default(),
+            tracking: None,
+            subscriptions: Subscriptions::new(Arc::clone(hub), Arc::clone(&entry)),
+            database: 0,
+            entry,
+            mode,
+        }
+    }
+
+    /// The selected database.
+    #[inline]
+    pub fn database(&self) -> u8 {
+        self.database
+    }
+
+    pub(crate) fn select(&mut self, database: u8) {
+        self.database = database;
+        self.entry
+            .change(|attributes| attributes.database = database);
+    }
+
+    pub(crate) fn id(&self) -> Reply {
+        Reply::Int(i64::try_from(self.entry.id).unwrap_or(i64::MAX))
+    }
+
+    fn reset(&mut self) {
+        self.identity = self.hub.access.anonymous();
+        self.protocol = Protocol::Resp2;
+        self.database = 0;
+        self.multi = Multi::default();
+        self.subscriptions.clear();
+        self.tracking = None;
+        self.replies = Replies::On;
+        let user = self.identity.name().to_owned();
+        self.entry.change(|attributes| {
+            *attributes = Attributes {
+                user,
+                ..Attributes::default()
+            };
+        });
+        self.hub.stop_monitoring(&self.entry);
+    }
+
+    /// Records activity for CLIENT LIST and the idle timeout: the last command, the size of the requests in progress,
+    /// and the size of the current one's arguments.
+    pub fn record_activity(&self, last: Option<CommandId>, query_bytes: usize, words_bytes: usize) {
+        let activity = Activity {
+            last,
+            queued: self.multi.queued(),
+            query_bytes,
+            words_bytes,
+        };
+        self.entry.saw(activity, self.hub.clients.now_s());
+    }
+
+    /// Whether it uses RESP2 and has subscriptions, so that ordinary replies could be mistaken for messages.
+    #[inline]
+    pub fn is_in_subscribed_mode(&self) -> bool {
+        self.protocol == Protocol::Resp2 && self.subscriptions.count() > 0
+    }
+
+    /// The error for a command that is not allowed in subscribed mode. `session` is `None` for a store command.
+    pub fn check_subscribed_mode(&self, session: Option<Session>, name: &[u8]) -> Option<Reply> {
+        if !self.is_in_subscribed_mode() || session.is_some_and(pubsub::is_allowed_while_subscribed)
+        {
+            return None;
+        }
+        let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+        let text = format!(
+            "ERR Can't execute '{name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
+        );
+        Some(Reply::Error(text.into()))
+    }
+
+    /// Runs a command that was answered with [`Answer::Subscriptions`], and appends its confirmations to `out`.
+    pub fn change_subscriptions(&mut self, session: Session, words: &[Bytes], out: &mut Vec<u8>) {
+        let out = &mut Encoder::new(out, self.protocol);
+        pubsub::change_subscriptions(session, words, &mut self.subscriptions, out);
+    }
+
+    /// Runs MONITOR.
+    pub fn start_monitoring(&mut self) {
+        self.entry.change(|attributes| attributes.is_monitor = true);
+        self.hub.clients.monitor(&self.entry);
+        self.hub.attention.set(Cause::Monitor, true);
+    }
+
+    /// Appends the pending messages, invalidations and MONITOR lines to `out`.
+    #[inline]
+    pub fn deliver(&mut self, out: &mut Vec<u8>) {
+        for push in self.entry.outbox.take() {
+            let out = &mut Encoder::new(out, self.protocol);
+            push.write(self.protocol, self.subscriptions.count() > 0, out);
+        }
+    }
+
+    /// Whether CLIENT TRACKING is on.
+    #[inline]
+    pub fn is_tracking(&self) -> bool {
+        self.tracking.is_some()
+    }
+
+    /// Tracks the keys that `commands` are about to read. `holds` reports whether this node sees a range's changes.
+    pub fn track(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool) {
+        if let Some(tracking) = &mut self.tracking {
+            tracking.reads(commands, holds, self.hub.max_push_bytes());
+        }
+    }
+}

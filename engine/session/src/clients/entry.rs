@@ -1,0 +1,377 @@
+//! What other tasks see of a connection.
+
+use core::net::{IpAddr, SocketAddr};
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::atomic::{
+    AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst,
+};
+
+use bytes::Bytes;
+use futures_channel::oneshot;
+use parking_lot::Mutex;
+use trilith::command::{Protocol, Reply};
+
+use super::outbox::Outbox;
+use crate::CommandId;
+
+/// Where a connection comes from, and where it leads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Origin {
+    /// Over TCP.
+    Network {
+        /// The client's address.
+        from: SocketAddr,
+        /// This node's.
+        to: SocketAddr,
+    },
+    /// By a socket of this machine.
+    Local(PathBuf),
+}
+
+impl Origin {
+    /// The client's IP address, if it has one.
+    pub fn ip(&self) -> Option<IpAddr> {
+        match self {
+            Self::Network { from, .. } => Some(from.ip()),
+            Self::Local(_) => None,
+        }
+    }
+
+    /// This node's address.
+    pub fn to(&self) -> String {
+        match self {
+            Self::Network { to, .. } => to.to_string(),
+            Self::Local(path) => format!("{}:0", path.display()),
+        }
+    }
+}
+
+/// The client's address.
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Network { from, .. } => from.fmt(f),
+            Self::Local(path) => write!(f, "{}:0", path.display()),
+        }
+    }
+}
+
+/// What a client has said of itself, and how it is served.
+#[derive(Clone, Debug, Default)]
+pub struct Attributes {
+    /// CLIENT SETNAME.
+    pub name: Bytes,
+    /// CLIENT SETINFO.
+    pub library: Bytes,
+    /// CLIENT SETINFO.
+    pub library_version: Bytes,
+    /// Its user.
+    pub user: String,
+    /// How it is spoken to.
+    pub protocol: Protocol,
+    /// The database it has selected.
+    pub database: u8,
+    /// Channels that it is subscribed to.
+    pub channels: usize,
+    /// Patterns of channels likewise.
+    pub patterns: usize,
+    /// Shard channels likewise.
+    pub shard_channels: usize,
+    /// It has sent MONITOR.
+    pub is_monitor: bool,
+    /// It hears of changes of keys.
+    pub tracks: Option<Tracks>,
+}
+
+impl Attributes {
+    fn is_subscribed(&self) -> bool {
+        self.channels + self.patterns + self.shard_channels > 0
+    }
+}
+
+/// How a client hears of changes of keys, for CLIENT LIST.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Tracks {
+    /// The connection that hears of them in its place; 0 for none.
+    pub redirect: u64,
+    /// Whether it hears of all of a prefix.
+    pub broadcasts: bool,
+}
+
+/// What a client is doing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Activity {
+    /// Its last command.
+    pub last: Option<CommandId>,
+    /// How many commands it has gathered since MULTI, if it is in a transaction, and their bytes.
+    pub queued: Option<(usize, usize)>,
+    /// The bytes of the requests that are being answered.
+    pub query_bytes: usize,
+    /// The bytes of the words of the one that is.
+    pub words_bytes: usize,
+}
+
+/// What a connection's buffers take and hold, in bytes.
+#[derive(Debug, Default)]
+pub struct Buffers {
+    /// What has come of requests that are not complete.
+    pub query: AtomicUsize,
+    /// Room for more of them.
+    pub query_free: AtomicUsize,
+    /// Room for replies.
+    pub replies: AtomicUsize,
+    /// Replies that the client has not taken.
+    pub replies_waiting: AtomicUsize,
+    /// The most that have gathered since the client was last silent for long.
+    pub replies_peak: AtomicUsize,
+}
+
+/// The part of a connection that other tasks can see.
+#[derive(Debug)]
+pub struct Entry {
+    /// Its number.
+    pub id: u64,
+    /// Where it comes from.
+    pub origin: Origin,
+    /// Messages for it, and the word to end.
+    pub outbox: Outbox,
+    attributes: Mutex<Attributes>,
+    /// Ends the wait of its blocking command with a reply, while there is one.
+    blocked: Mutex<Option<oneshot::Sender<Reply>>>,
+    began_s: u64,
+    seen_s: AtomicU64,
+    /// Since when nothing of what it is sent has been taken, plus one; 0 for not at all.
+    stuck_s: AtomicU64,
+    /// What its buffers take, where that is much; 0 else.
+    buffered: AtomicUsize,
+    /// For CLIENT LIST.
+    pub buffers: Buffers,
+    /// The number of its last command, plus one; 0 for none.
+    command: AtomicU32,
+    query_bytes: AtomicUsize,
+    words_bytes: AtomicUsize,
+    /// How many commands it has gathered since MULTI, -1 outside of a transaction, and their bytes.
+    queued: AtomicI64,
+    queued_bytes: AtomicUsize,
+    /// The number that the system has for it, -1 for none.
+    descriptor: i32,
+}
+
+impl Entry {
+    pub(super) fn new(id: u64, origin: Origin, descriptor: i32, user: &str, now_s: u64) -> Self {
+        let attributes = Attributes {
+            user: user.to_owned(),
+            ..Attributes::default()
+        };
+        Self {
+            id,
+            origin,
+            outbox: Outbox::default(),
+            attributes: Mutex::new(attributes),
+            blocked: Mutex::default(),
+            began_s: now_s,
+            seen_s: AtomicU64::new(now_s),
+            stuck_s: AtomicU64::new(0),
+            buffered: AtomicUsize::new(0),
+            buffers: Buffers::default(),
+            command: AtomicU32::new(0),
+            query_bytes: AtomicUsize::new(0),
+            words_bytes: AtomicUsize::new(0),
+            queued: AtomicI64::new(-1),
+            queued_bytes: AtomicUsize::new(0),
+            descriptor,
+        }
+    }
+
+    /// What it has said of itself.
+    pub fn attributes(&self) -> Attributes {
+        self.attributes.lock().clone()
+    }
+
+    /// Changes that.
+    pub(crate) fn change(&self, change: impl FnOnce(&mut Attributes)) {
+        change(&mut self.attributes.lock());
+    }
+
+    /// It has sent something.
+    pub(crate) fn saw(&self, activity: Activity, now_s: u64) {
+        let number = (activity.last).map_or(0, |which| u32::from(which.0) + 1);
+        self.command.store(number, Relaxed);
+        self.query_bytes.store(activity.query_bytes, Relaxed);
+        self.words_bytes.store(activity.words_bytes, Relaxed);
+        let (count, bytes) = activity.queued.map_or((-1, 0), |(count, bytes)| {
+            (i64::try_from(count).unwrap_or(i64::MAX), bytes)
+        });
+        self.queued.store(count, Relaxed);
+        self.queued_bytes.store(bytes, Relaxed);
+        self.seen_s.store(now_s, Relaxed);
+    }
+
+    fn command(&self) -> String {
+        let number = self.command.load(Relaxed).checked_sub(1);
+        let number = number.and_then(|number| u16::try_from(number).ok());
+        let name = number.map(|number| CommandId(number).name());
+        name.unwrap_or_else(|| "NULL".to_owned())
+    }
+
+    /// For how long it has asked for nothing.
+    pub fn idle_s(&self, now_s: u64) -> u64 {
+        now_s.saturating_sub(self.seen_s.load(Relaxed))
+    }
+
+    /// Whether it waits for messages, and so may be silent.
+    pub fn is_listener(&self) -> bool {
+        let attributes = self.attributes.lock();
+        attributes.is_monitor || attributes.is_subscribed()
+    }
+
+    /// Marks it as blocked. The receiver gets the reply of a CLIENT UNBLOCK.
+    pub fn block(&self) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        *self.blocked.lock() = Some(sender);
+        receiver
+    }
+
+    /// Takes the mark off, if there is one, and returns the way to end the wait. Its idle time begins anew.
+    pub fn unblock(&self, now_s: u64) -> Option<oneshot::Sender<Reply>> {
+        let mut blocked = self.blocked.lock();
+        blocked
+            .take()
+            .inspect(|_| self.seen_s.store(now_s, Relaxed))
+    }
+
+    /// Whether it waits in a blocking command.
+    pub fn is_blocked(&self) -> bool {
+        self.blocked.lock().is_some()
+    }
+
+    /// It takes nothing of what it is sent, or takes it again.
+    pub fn set_stuck(&self, since_s: Option<u64>) {
+        self.stuck_s
+            .store(since_s.map_or(0, |since_s| since_s + 1), Relaxed);
+    }
+
+    pub(super) fn stuck_for_s(&self, now_s: u64) -> u64 {
+        match self.stuck_s.load(Relaxed) {
+            0 => 0,
+            since_s => (now_s + 1).saturating_sub(since_s),
+        }
+    }
+
+    /// What its buffers take, where that is much.
+    pub fn buffered(&self) -> usize {
+        self.buffered.load(SeqCst)
+    }
+
+    pub(super) fn set_buffered(&self, bytes: usize) -> usize {
+        self.buffered.swap(bytes, SeqCst)
+    }
+
+    /// `normal` or `pubsub`, as CLIENT LIST TYPE has it.
+    pub fn kind(&self) -> &'static str {
+        match self.attributes.lock().is_subscribed() {
+            false => "normal",
+            true => "pubsub",
+        }
+    }
+
+    /// The line that CLIENT LIST has for it.
+    pub fn describe(&self, now_s: u64) -> String {
+        let attributes = self.attributes();
+        let text = String::from_utf8_lossy;
+        let is_subscribed = attributes.is_subscribed();
+        let marks = [
+            ('O', attributes.is_monitor),
+            ('P', is_subscribed && !attributes.is_monitor),
+            ('b', self.is_blocked()),
+            ('t', attributes.tracks.is_some()),
+            (
+                'B',
+                attributes.tracks.is_some_and(|tracks| tracks.broadcasts),
+            ),
+        ];
+        let mut flags: String = (marks.into_iter())
+            .filter_map(|(mark, has)| has.then_some(mark))
+            .collect();
+        if flags.is_empty() {
+            flags.push('N');
+        }
+        let redirect = attributes.tracks.map_or(-1, |tracks| {
+            i64::try_from(tracks.redirect).unwrap_or(i64::MAX)
+        });
+        let (pushes, pushes_bytes) = self.outbox.waiting();
+        let queued_bytes = self.queued_bytes.load(Relaxed);
+        let query_bytes = self.query_bytes.load(Relaxed);
+        let held = |bytes: &AtomicUsize| bytes.load(Relaxed);
+        let Buffers {
+            query,
+            query_free,
+            replies,
+            replies_waiting,
+            replies_peak,
+        } = &self.buffers;
+        format!(
+            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} \
+             qbuf={} qbuf-free={} argv-mem={} multi-mem={queued_bytes} rbs={} rbp={} obl={} oll={pushes} \
+             omem={pushes_bytes} tot-mem={} events=r cmd={} user={} redir={redirect} resp={} lib-name={} lib-ver={}",
+            self.id,
+            self.origin,
+            self.origin.to(),
+            self.descriptor,
+            text(&attributes.name),
+            now_s.saturating_sub(self.began_s),
+            self.idle_s(now_s),
+            attributes.database,
+            attributes.channels,
+            attributes.patterns,
+            attributes.shard_channels,
+            self.queued.load(Relaxed),
+            held(query).max(query_bytes),
+            held(query_free).saturating_sub(query_bytes),
+            held(&self.words_bytes),
+            held(replies),
+            held(replies_peak),
+            held(replies_waiting),
+            held(query) + held(query_free) + held(replies) + queued_bytes + pushes_bytes,
+            self.command(),
+            attributes.user,
+            match attributes.protocol {
+                Protocol::Resp2 => 2,
+                Protocol::Resp3 => 3,
+            },
+            text(&attributes.library),
+            text(&attributes.library_version),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith::command::table::find;
+
+    use super::*;
+
+    #[test]
+    fn the_last_command_is_told_with_its_subcommand() {
+        let entry = Entry::new(1, Origin::Local("s".into()), 9, "default", 0);
+        assert!(entry.describe(0).contains(" cmd=NULL "));
+        for (line, shown) in [("GET k", "get"), ("Client LIST", "client|list")] {
+            let words: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
+            let which = CommandId::new(find(&words[0]).unwrap(), &words);
+            let activity = Activity {
+                last: Some(which),
+                queued: Some((2, 10)),
+                query_bytes: 26,
+                words_bytes: 10,
+            };
+            entry.saw(activity, 0);
+            let line = entry.describe(0);
+            assert!(line.contains(&format!(" cmd={shown} ")), "{line}");
+            assert!(
+                line.contains(" fd=9 ") && line.contains(" qbuf=26 ") && line.contains(" multi=2 "),
+                "{line}"
+            );
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The connections to this node, as they are to each other: which there are, what each is told, and which have to go.
+
+mod command;
+mod entry;
+mod kill;
+mod list;
+mod outbox;
+mod pause;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst};
+
+use parking_lot::Mutex;
+
+pub(crate) use command::{BAD_NAME, answer, is_name};
+pub(crate) use entry::Activity;
+pub use entry::{Attributes, Buffers, Entry, Origin, Tracks};
+use kill::kill;
+use list::list;
+pub(crate) use outbox::Push;
+pub use outbox::{Loss, Outbox};
+pub use pause::PauseClass;
+pub(crate) use pause::Pauses;
+
+/// A connection that has asked for nothing for so long gives its buffers back.
+pub const REST_AFTER_S: u64 = 5;
+
+/// All clients that are connected.
+#[derive(Debug, Default)]
+pub struct Clients {
+    entries: Mutex<BTreeMap<u64, Arc<Entry>>>,
+    last_id: AtomicU64,
+    /// Seconds since the start, as of the last tick: commands read no clock for it.
+    now_s: AtomicU64,
+    /// What all large buffers take in total.
+    buffered: AtomicUsize,
+    /// The clients that have sent MONITOR.
+    monitors: Mutex<Vec<Arc<Entry>>>,
+    /// Connections that were ended for each kind of [`Loss`].
+    losses: [AtomicU64; 2],
+}
+
+impl Clients {
+    /// Takes a new connection in; `descriptor` is the number that the system has for it, -1 for none.
+    pub(crate) fn add(&self, origin: Origin, descriptor: i32, user: &str) -> Arc<Entry> {
+        let id = self.last_id.fetch_add(1, Relaxed) + 1;
+        let entry = Arc::new(Entry::new(id, origin, descriptor, user, self.now_s()));
+        self.entries.lock().insert(id, Arc::clone(&entry));
+        entry
+    }
+
+    /// A connection has ended.
+    pub(crate) fn remove(&self, entry: &Entry) {
+        self.entries.lock().remove(&entry.id);
+        self.buffered.fetch_sub(entry.buffered(), SeqCst);
+        self.stop_monitoring(entry);
+        if let Some(loss) = entry.outbox.loss() {
+            self.losses[loss as usize].fetch_add(1, Relaxed);
+        }
+    }
+
+    /// How many clients were disconnected because they had missed messages for this reason.
+    pub fn disconnections(&self, loss: Loss) -> u64 {
+        self.losses[loss as usize].load(Relaxed)
+    }
+
+    /// All clients, the oldest first.
+    pub fn all(&self) -> Vec<Arc<Entry>> {
+        self.entries.lock().values().cloned().collect()
+    }
+
+    /// The connection of this number, if it is there.
+    pub fn get(&self, id: u64) -> Option<Arc<Entry>> {
+        self.entries.lock().get(&id).cloned()
+    }
+
+    /// How many there are.
+    pub fn count(&self) -> usize {
+        self.entries.lock().len()
+    }
+
+    /// How many wait in a blocking command.
+    pub fn blocked(&self) -> usize {
+        let entries = self.entries.lock();
+        entries.values().filter(|entry| entry.is_blocked()).count()
+    }
+
+    /// Seconds since the start, to about a second.
+    pub fn now_s(&self) -> u64 {
+        self.now_s.load(Relaxed)
+    }
+
+    /// Wakes all connections, such as at the word to stop.
+    pub fn wake_all(&self) {
+        for entry in self.entries.lock().values() {
+            entry.outbox.wake();
+        }
+    }
+
+    /// Once a second: ends connections that have sent no request for `idle_s`, or have taken none of their replies for
+    /// `stuck_s`; 0 for never.
+    pub fn tick(&self, now_s: u64, idle_s: u64, stuck_s: u64) {
+        self.now_s.store(now_s, Relaxed);
+        for entry in self.entries.lock().values() {
+            if (REST_AFTER_S..REST_AFTER_S + 2).contains(&entry.idle_s(now_s)) {
+                entry.outbox.wake();
+            }
+            let is_idle = idle_s > 0
+                && !entry.is_listener()
+                && !entry.is_blocked()
+                && entry.idle_s(now_s) > idle_s;
+            if is_idle || (stuck_s > 0 && entry.stuck_for_s(now_s) > stuck_s) {
+                entry.outbox.cut();
+            }
+        }
+    }
+
+    /// A connection's buffers take `bytes` now. If all buffers take more than `max_bytes`, the largest has to go; 0 is no
+    /// limit, as in Redis.
+    pub fn buffer(&self, entry: &Entry, bytes: usize, max_bytes: usize) {
+        let before = entry.set_buffered(bytes);
+        self.buffered.fetch_sub(before, SeqCst);
+        let all = self.buffered.fetch_add(bytes, SeqCst) + bytes;
+        if bytes > before && max_bytes > 0 && all > max_bytes {
+            let entries = self.entries.lock();
+            let others = entries.values().filter(|entry| !entry.outbox.is_cut());
+            if let Some(largest) = others.max_by_key(|entry| entry.buffered()) {
+                tracing::warn!(
+                    id = largest.id,
+                    address = %largest.origin,
+                    bytes = largest.buffered(),
+                    "a connection is ended: what clients have sent and not read takes more than maxmemory-clients"
+                );
+                largest.outbox.cut();
+            }
+        }
+    }
+
+    /// What all large buffers take in total.
+    pub fn buffered(&self) -> usize {
+        self.buffered.load(Relaxed)
+    }
+
+    /// Sends a connection all commands from now on.
+    pub(crate) fn monitor(&self, entry: &Arc<Entry>) {
+        let mut monitors = self.monitors.lock();
+        if !monitors.iter().any(|known| known.id == entry.id) {
+            monitors.push(Arc::clone(entry));
+        }
+    }
+
+    /// Takes MONITOR back. Returns whether any client is left that has sent it.
+    pub(crate) fn stop_monitoring(&self, entry: &Entry) -> bool {
+        let mut monitors = self.monitors.lock();
+        monitors.retain(|known| known.id != entry.id);
+        !monitors.is_empty()
+    }
+
+    /// Tells the clients that have sent MONITOR of a command.
+    pub(crate) fn tell_monitors(&self, line: &str, max_bytes: usize) {
+        let push = Push::Line(line.to_owned().into());
+        for monitor in self.monitors.lock().iter() {
+            monitor.outbox.post(push.clone(), max_bytes);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The state that all clients of a server share, and the interface to its host.
+
+use std::fmt;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+
+use trilith::command::Reply;
+
+use crate::access::Access;
+use crate::clients::{Clients, Entry, Origin, Pauses};
+use crate::hash::Secret;
+use crate::pubsub::{Channels, Events};
+use crate::transaction::WatchedKeys;
+use crate::{Attention, Cause, TrackedKeys};
+
+/// Clocks and randomness. Ordinary commands do not use them.
+pub trait Host: fmt::Debug + Send + Sync {
+    /// Time since some fixed moment; never goes back.
+    fn monotonic(&self) -> Duration;
+
+    /// Time since the Unix epoch.
+    fn unix_time(&self) -> Duration;
+
+    /// Fills `bytes` with cryptographically secure random data. Returns false if none is available.
+    fn fill_random(&self, bytes: &mut [u8]) -> bool;
+}
+
+/// Settings that can change at run time.
+#[derive(Clone, Copy, Debug)]
+pub struct Settings {
+    /// A client is disconnected when its unread messages exceed this size.
+    pub max_push_bytes: usize,
+    /// Maximum number of entries in ACL LOG.
+    pub max_acl_log_len: usize,
+    /// The keyspace events to publish.
+    pub keyspace_events: Events,
+}
+
+/// The state that all clients of a server share.
+#[derive(Debug)]
+pub struct Hub {
+    /// Users and their permissions.
+    pub access: Access,
+    /// The checks that are needed before a command runs.
+    pub attention: Attention,
+    /// The connected clients.
+    pub clients: Clients,
+    /// Their subscriptions.
+    pub channels: Channels,
+    /// The keys that tracking clients have read.
+    pub tracked_keys: Arc<TrackedKeys>,
+    pub(crate) watched_keys: Arc<WatchedKeys>,
+    pub(crate) pauses: Pauses,
+    pub(crate) host: Box<dyn Host>,
+    max_push_bytes: AtomicUsize,
+    pub(crate) max_acl_log_len: AtomicUsize,
+    pub(crate) keyspace_events: AtomicI64,
+    pub(crate) publishes_events: AtomicBool,
+}
+
+impl Hub {
+    /// Creates a hub that admits no client until [`set_users`](Self::set_users) is called. `default_rules` apply to
+    /// the user `default` when no rules are stored for it.
+    pub fn new(host: Box<dyn Host>, default_rules: String, settings: Settings) -> Arc<Self> {
+        let mut bytes = [0; 8];
+        let secret = Secret(match host.fill_random(&mut bytes) {
+            true => u64::from_le_bytes(bytes),
+            false => host.unix_time().as_nanos() as u64,
+        });
+        let hub = Self {
+            access: Access::new(default_rules),
+            attention: Attention::default(),
+            clients: Clients::default(),
+            channels: Channels::default(),
+            tracked_keys: Arc::new(TrackedKeys::new(secret)),
+            watched_keys: Arc::new(WatchedKeys::new(secret)),
+            pauses: Pauses::default(),
+            host,
+            max_push_bytes: AtomicUsize::default(),
+            max_acl_log_len: AtomicUsize::default(),
+            keyspace_events: AtomicI64::default(),
+            publishes_events: AtomicBool::default(),
+        };
+        hub.attention.set(Cause::Access, true);
+        hub.configure(settings);
+        Arc::new(hub)
+    }
+
+    /// Replaces the settings.
+    pub fn configure(&self, settings: Settings) {
+        let events = settings.keyspace_events;
+        self.max_push_bytes.store(settings.max_push_bytes, Relaxed);
+        (self.max_acl_log_len).store(settings.max_acl_log_len, Relaxed);
+        self.keyspace_events.store(events.bits(), Relaxed);
+        self.publishes_events.store(events.are_told(), Relaxed);
+    }
+
+    pub(crate) fn max_push_bytes(&self) -> usize {
+        self.max_push_bytes.load(Relaxed)
+    }
+
+    /// Registers a connection. `descriptor` is its file descriptor for CLIENT LIST, or -1.
+    pub fn connect(&self, origin: Origin, descriptor: i32) -> Arc<Entry> {
+        self.clients.add(origin, descriptor, crate::access::DEFAULT)
+    }
+
+    /// Unregisters a connection.
+    pub fn disconnect(&self, entry: &Entry) {
+        self.stop_monitoring(entry);
+        self.clients.remove(entry);
+    }
+
+    pub(crate) fn stop_monitoring(&self, entry: &Entry) {
+        if self.attention.is_for(Cause::Monitor) && !self.clients.stop_monitoring(entry) {
+            self.attention.set(Cause::Monitor, false);
+        }
+    }
+
+    /// The reply to TIME.
+    pub fn time(&self) -> Reply {
+        let now = self.host.unix_time();
+        let parts = [now.as_secs(), now.subsec_micros().into()];
+        Reply::Array(parts.map(|part| Reply::text(part.to_string())).into())
+    }
+}

@@ -1,0 +1,88 @@
+//! Passes the store's key changes on to WATCH, to client tracking, and to keyspace notifications.
+
+use std::fmt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use trilith::command::{Event, Watcher};
+
+use super::Events;
+use crate::Hub;
+
+/// Reports whether this node leads a range. Followers see the same changes, but publish nothing.
+type Leads = dyn Fn(u32) -> bool + Send + Sync;
+
+/// Keyspace notifications are published while this exists. It is separate from the [`Notifier`] so that the store,
+/// which owns the notifier, is not kept alive by it.
+pub struct KeyEvents {
+    _leads: Arc<Leads>,
+}
+
+/// The [`Watcher`] to register with the store.
+#[derive(Debug)]
+pub struct Notifier {
+    hub: Arc<Hub>,
+    leads: Weak<Leads>,
+}
+
+impl KeyEvents {
+    /// Creates the watcher for a hub. `leads` reports whether this node leads a range.
+    pub fn new(
+        hub: &Arc<Hub>,
+        leads: impl Fn(u32) -> bool + Send + Sync + 'static,
+    ) -> (Self, Arc<Notifier>) {
+        let leads: Arc<Leads> = Arc::new(leads);
+        let notifier = Notifier {
+            hub: Arc::clone(hub),
+            leads: Arc::downgrade(&leads),
+        };
+        (Self { _leads: leads }, Arc::new(notifier))
+    }
+}
+
+impl fmt::Debug for KeyEvents {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("KeyEvents")
+    }
+}
+
+impl Watcher for Notifier {
+    fn is_on(&self) -> bool {
+        let hub = &self.hub;
+        hub.publishes_events.load(Relaxed) || hub.watched_keys.is_any() || hub.tracked_keys.is_any()
+    }
+
+    fn saw_all(&self, range: u32) {
+        let hub = &self.hub;
+        hub.tracked_keys.invalidate_all(range, hub.max_push_bytes());
+    }
+
+    fn saw(&self, range: u32, event: Event<'_>) {
+        let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
+        hub.watched_keys.touch(event.database, event.key);
+        if hub.tracked_keys.is_any() {
+            hub.tracked_keys.invalidate(range, event.key, max_bytes);
+        }
+        if !hub.publishes_events.load(Relaxed) || event.name.is_empty() {
+            return;
+        }
+        let wanted = Events::of_bits(hub.keyspace_events.load(Relaxed));
+        if !wanted.has(event.class) || !self.leads.upgrade().is_some_and(|leads| leads(range)) {
+            return;
+        }
+        let (name, key) = (
+            Bytes::copy_from_slice(event.name.as_bytes()),
+            Bytes::copy_from_slice(event.key),
+        );
+        if wanted.has('K') {
+            let prefix = format!("__keyspace@{}__:", event.database);
+            let channel = [prefix.as_bytes(), event.key].concat().into();
+            hub.channels.publish(&channel, &name, max_bytes);
+        }
+        if wanted.has('E') {
+            let channel = format!("__keyevent@{}__:{}", event.database, event.name).into();
+            hub.channels.publish(&channel, &key, max_bytes);
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Authentication, and ACL changes while clients are connected.
+
+use super::*;
+
+#[test]
+fn a_password_is_required_of_all_but_the_client_that_set_it() {
+    let server = Server::new();
+    let (mut admin, mut a, mut subscriber) = (server.connect(), server.connect(), server.connect());
+    subscriber.send("SUBSCRIBE c");
+    assert_eq!(admin.send("ACL SETUSER default >pw; PING"), "+PONG");
+    assert!(subscriber.is_closed() && !a.is_closed());
+    assert_starts(a.send("GET k"), "-NOAUTH");
+    assert_starts(a.send("HELLO 3"), "-NOAUTH");
+    assert_starts(a.send("AUTH wrong"), "-WRONGPASS");
+    assert_eq!(a.send("HELLO 3 AUTH default pw; GET k"), "_");
+    assert_starts(a.send("RESET; GET k"), "-NOAUTH");
+}
+
+#[test]
+fn denials_are_grouped_in_the_log_for_a_minute() {
+    let server = Server::new();
+    let (mut admin, mut a) = (server.connect(), server.connect());
+    admin.send("ACL SETUSER app on >pw ~a:* +get");
+    assert_eq!(a.send("AUTH app pw; GET a:1"), "$-1");
+    assert_starts(a.send("GET b; GET b"), "-NOPERM");
+    server.now_ms.store(61_000, Relaxed);
+    let entry = "*14 count :2 reason key context toplevel object b username app age-seconds 61.000";
+    assert_starts(admin.send("ACL LOG"), &format!("*1 {entry}"));
+    a.send("GET b");
+    assert_starts(admin.send("ACL LOG"), "*2 *14 count :1");
+}
+
+#[test]
+fn exec_rechecks_permissions_that_changed_after_multi() {
+    let server = Server::new();
+    let (mut admin, mut a) = (server.connect(), server.connect());
+    admin.send("ACL SETUSER app on >pw ~* +@all");
+    a.send("AUTH app pw; MULTI; INCR n; SET k 1");
+    admin.send("ACL SETUSER app -set");
+    assert_starts(a.send("EXEC"), "*2 :1 -NOPERM ACLs rules changed");
+    assert_eq!(a.send("GET k"), "$-1");
+    assert!(admin.send("ACL LOG").contains("context multi object set"));
+    assert_starts(a.send("MULTI; SET k 1; EXEC"), "-EXECABORT");
+}
+
+#[test]
+fn revoking_a_channel_or_a_user_disconnects_its_clients() {
+    let server = Server::new();
+    let (mut admin, mut a, mut b) = (server.connect(), server.connect(), server.connect());
+    admin.send("ACL SETUSER app on >pw &a &b +@all");
+    a.send("AUTH app pw; SUBSCRIBE a");
+    b.send("AUTH app pw; SUBSCRIBE b");
+    admin.send("ACL SETUSER app resetchannels &b");
+    assert!(a.is_closed() && !b.is_closed());
+    assert_eq!(admin.send("ACL DELUSER app nobody"), ":1");
+    assert!(b.is_closed());
+}
+
+#[test]
+fn an_invalid_edit_changes_nothing() {
+    let server = Server::new();
+    let mut admin = server.connect();
+    assert_starts(
+        admin.send("ACL SETUSER app on +nope"),
+        "-ERR Error in ACL SETUSER",
+    );
+    assert_starts(admin.send("ACL DELUSER default"), "-ERR The 'default' user");
+    assert_eq!(admin.send("ACL USERS"), "*1 default");
+}
+
+#[test]
+fn waiting_for_users_ends_when_they_are_set() {
+    let hub = Hub::new(Box::<TestHost>::default(), rules_of_default(b""), SETTINGS);
+    let mut known = Task::new(hub.access.known());
+    assert!(!known.poll());
+    hub.set_users(UsersStatus::Remembered, 1, Users::new());
+    assert!(known.is_woken() && known.poll());
+}

@@ -1,0 +1,65 @@
+//! Wake-ups, CLIENT PAUSE, CLIENT UNBLOCK and MONITOR.
+
+use std::future::pending;
+
+use super::*;
+use crate::clients::PauseClass;
+
+#[test]
+fn a_message_and_a_kill_wake_the_waiting_task() {
+    let server = Server::new();
+    let (mut a, mut b) = (server.connect(), server.connect());
+    a.send("SUBSCRIBE c");
+    a.client.entry.outbox.wake();
+    let outbox = &a.client.entry.outbox;
+    assert!(Task::new(outbox.woken()).poll());
+    let (mut woken, mut ended) = (Task::new(outbox.woken()), Task::new(outbox.ended()));
+    assert!(!woken.poll() && !ended.poll());
+    b.send("PUBLISH c m");
+    assert!(woken.is_woken() && woken.poll() && !ended.is_woken());
+    assert_eq!(b.send("CLIENT KILL TYPE pubsub"), ":1");
+    assert!(ended.is_woken() && ended.poll());
+}
+
+#[test]
+fn a_pause_lasts_until_unpause_or_its_deadline() {
+    let server = Server::new();
+    let mut a = server.connect();
+    let wait = |request| {
+        let class = PauseClass::of(&words(request)).unwrap();
+        Task::new(server.hub.wait_unpaused(class, |_| pending()))
+    };
+    a.send("CLIENT PAUSE 100 WRITE");
+    let mut write = wait("PUBLISH c m");
+    assert!(wait("GET k").poll() && !write.poll());
+    a.send("CLIENT UNPAUSE");
+    assert!(write.is_woken() && write.poll());
+
+    // The longer time and the wider scope stay.
+    a.send("CLIENT PAUSE 100 ALL; CLIENT PAUSE 10 WRITE");
+    server.now_ms.store(99, Relaxed);
+    assert!(!wait("GET k").poll());
+    server.now_ms.store(100, Relaxed);
+    assert!(wait("SET k 1").poll() && !server.hub.attention.is_needed());
+}
+
+#[test]
+fn unblock_passes_its_reply_to_a_blocked_client() {
+    let server = Server::new();
+    let (a, mut b) = (server.connect(), server.connect());
+    let mut blocked = a.client.entry.block();
+    assert_eq!(b.send("CLIENT UNBLOCK 1"), ":1");
+    assert_eq!(blocked.try_recv(), Ok(Some(Reply::NullArray)));
+    assert_eq!(b.send("CLIENT UNBLOCK 1"), ":0");
+}
+
+#[test]
+fn monitor_hides_passwords_and_ends_with_reset() {
+    let server = Server::new();
+    let (hub, mut a) = (&server.hub, server.connect());
+    a.send("MONITOR");
+    hub.feed_monitors(&hub.monitor_line(&words("AUTH pw"), 2, None));
+    assert_eq!(a.receive(), r#"+1000.000000 [2 lua] "AUTH" "(redacted)""#);
+    a.send("RESET");
+    assert!(!hub.attention.is_needed());
+}

@@ -1,0 +1,85 @@
+//! Subscriptions, delivery and keyspace notifications.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::clients::Loss;
+
+#[test]
+fn messages_reach_channels_patterns_and_shard_channels() {
+    let server = Server::new();
+    let (mut a, mut b) = (server.connect(), server.connect());
+    assert_eq!(
+        a.send("SUBSCRIBE c d"),
+        "*3 subscribe c :1 *3 subscribe d :2"
+    );
+    assert_eq!(a.send("PSUBSCRIBE c*"), "*3 psubscribe c* :3");
+    assert_eq!(a.send("SSUBSCRIBE c"), "*3 ssubscribe c :1");
+    assert_eq!(b.send("PUBLISH c m"), ":2");
+    assert_eq!(b.send("SPUBLISH c s"), ":1");
+    assert_eq!(
+        a.receive(),
+        "*3 message c m *4 pmessage c* c m *3 smessage c s"
+    );
+    assert_eq!(b.send("PUBSUB CHANNELS"), "*2 c d");
+    assert_eq!(
+        a.send("UNSUBSCRIBE"),
+        "*3 unsubscribe c :2 *3 unsubscribe d :1"
+    );
+    drop(a);
+    assert_eq!(b.send("PUBLISH c m"), ":0");
+}
+
+#[test]
+fn only_resp2_restricts_a_subscriber() {
+    let server = Server::new();
+    let mut a = server.connect();
+    assert_starts(a.send("SUBSCRIBE c; GET k"), "-ERR Can't execute 'get'");
+    assert_eq!(a.send("PING x"), "*2 pong x");
+    assert_eq!(a.send("RESET; PUBLISH c m"), ":0");
+    assert_eq!(
+        a.send("HELLO 3; SUBSCRIBE c; PUBLISH c m"),
+        ":1 >3 message c m"
+    );
+}
+
+#[test]
+fn a_subscriber_that_misses_messages_is_disconnected() {
+    let server = Server::new();
+    let (mut slow, mut lost, mut b) = (server.connect(), server.connect(), server.connect());
+    slow.send("SUBSCRIBE c");
+    lost.send("PSUBSCRIBE d*");
+    server
+        .hub
+        .channels
+        .report_gap(Some(&BTreeSet::from([("d1".into(), false)])));
+    assert!(lost.is_closed() && !slow.is_closed());
+    b.send(&format!(
+        "PUBLISH c {}",
+        "x".repeat(SETTINGS.max_push_bytes)
+    ));
+    assert!(slow.is_closed());
+    drop((slow, lost));
+    let counts = [Loss::Overflow, Loss::Gap].map(|loss| server.hub.clients.disconnections(loss));
+    assert_eq!(counts, [1, 1]);
+}
+
+#[test]
+fn only_the_leader_publishes_the_configured_keyspace_events() {
+    for (is_leader, classes, messages) in [
+        (true, "K$", "*4 pmessage * __keyspace@0__:k set"),
+        (true, "EA", "*4 pmessage * __keyevent@0__:set k"),
+        (true, "KEl", ""),
+        (false, "KEA", ""),
+    ] {
+        let server = Server::with_role(is_leader);
+        server.hub.configure(Settings {
+            keyspace_events: classes.parse().unwrap(),
+            ..SETTINGS
+        });
+        let mut a = server.connect();
+        a.send("PSUBSCRIBE *");
+        server.connect().send("SET k 1");
+        assert_eq!(a.receive(), messages, "{classes}");
+    }
+}

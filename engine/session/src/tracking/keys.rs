@@ -1,0 +1,163 @@
+//! Which clients have read which keys and hear when they change.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use trilith::slot::RANGE_COUNT;
+
+use super::listener::Listener;
+use crate::hash::{KeyMap, Secret};
+
+/// Keys of one range that are remembered; for one more, another is said to have changed. A million in all.
+const KEYS_OF_RANGE_MAX: usize = 4096;
+
+type Readers = Vec<Weak<Listener>>;
+
+/// The keys that tracking clients have read.
+#[derive(Debug)]
+pub struct TrackedKeys {
+    /// Of each range, by its number.
+    ranges: Vec<Mutex<KeyMap<Readers>>>,
+    /// Clients that hear of keys without having read them.
+    broadcasts: RwLock<Readers>,
+    clients: AtomicUsize,
+}
+
+impl TrackedKeys {
+    pub(crate) fn new(secret: Secret) -> Self {
+        let range = |_| Mutex::new(KeyMap::with_hasher(secret));
+        Self {
+            ranges: (0..RANGE_COUNT).map(range).collect(),
+            broadcasts: RwLock::default(),
+            clients: AtomicUsize::new(0),
+        }
+    }
+
+    /// Whether any client hears of changes.
+    pub fn is_any(&self) -> bool {
+        self.clients() > 0
+    }
+
+    /// How many clients do.
+    pub fn clients(&self) -> usize {
+        self.clients.load(SeqCst)
+    }
+
+    /// How many keys are remembered.
+    pub fn keys(&self) -> usize {
+        self.ranges.iter().map(|keys| keys.lock().len()).sum()
+    }
+
+    /// How many prefixes are heard of.
+    pub fn prefixes(&self) -> usize {
+        let all = self.broadcasting();
+        all.iter()
+            .map(|listener| listener.how().prefixes.len())
+            .sum()
+    }
+
+    pub(super) fn join(&self) {
+        self.clients.fetch_add(1, SeqCst);
+    }
+
+    pub(super) fn leave(&self) {
+        self.broadcasts.write().retain(is_there);
+        if self.clients.fetch_sub(1, SeqCst) == 1 {
+            // What the last client has read; others that come just now keep theirs.
+            for keys in &self.ranges {
+                keys.lock()
+                    .retain(|_, readers| readers.iter().any(is_there));
+            }
+        }
+    }
+
+    pub(super) fn broadcast_to(&self, listener: &Arc<Listener>) {
+        let listener = Arc::downgrade(listener);
+        let mut broadcasts = self.broadcasts.write();
+        if !broadcasts.iter().any(|other| other.ptr_eq(&listener)) {
+            broadcasts.push(listener);
+        }
+    }
+
+    pub(super) fn remember(
+        &self,
+        range: u32,
+        key: &[u8],
+        listener: &Arc<Listener>,
+        max_bytes: usize,
+    ) {
+        let Some(keys) = self.ranges.get(range as usize) else {
+            return;
+        };
+        let listener = Arc::downgrade(listener);
+        let mut keys = keys.lock();
+        if let Some(readers) = keys.get_mut(key) {
+            if !readers.iter().any(|other| other.ptr_eq(&listener)) {
+                readers.retain(is_there);
+                readers.push(listener);
+            }
+            return;
+        }
+        let is_full = keys.len() >= KEYS_OF_RANGE_MAX;
+        let other = keys.keys().next().filter(|_| is_full).cloned();
+        // What was read may be a part of something large.
+        keys.insert(Bytes::copy_from_slice(key), vec![listener]);
+        drop(keys);
+        if let Some(other) = other {
+            self.invalidate(range, &other, max_bytes);
+        }
+    }
+
+    /// A key of a range has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
+    pub(crate) fn invalidate(&self, range: u32, key: &[u8], max_bytes: usize) {
+        let Some(keys) = self.ranges.get(range as usize) else {
+            return;
+        };
+        // No listener may be dropped while the lock is held: that would take it again.
+        let readers = keys.lock().remove(key).unwrap_or_default();
+        let told = |listener: Arc<Listener>| {
+            listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
+        };
+        readers.iter().filter_map(Weak::upgrade).for_each(told);
+        let all = self.broadcasting().into_iter();
+        all.filter(|listener| listener.hears_of(key)).for_each(told);
+    }
+
+    /// Any key of a range may have changed.
+    pub(crate) fn invalidate_all(&self, range: u32, max_bytes: usize) {
+        let Some(keys) = self.ranges.get(range as usize) else {
+            return;
+        };
+        let mut locked = keys.lock();
+        let empty = KeyMap::with_hasher(*locked.hasher());
+        let keys = std::mem::replace(&mut *locked, empty);
+        drop(locked);
+        let mut told: BTreeMap<u64, (Arc<Listener>, Vec<Bytes>)> = BTreeMap::new();
+        for (key, readers) in keys {
+            for listener in readers.iter().filter_map(Weak::upgrade) {
+                let (_, keys) = told
+                    .entry(listener.id())
+                    .or_insert_with(|| (listener, Vec::new()));
+                keys.push(key.clone());
+            }
+        }
+        for (listener, keys) in told.into_values() {
+            listener.tell(Some(keys), max_bytes);
+        }
+        for listener in self.broadcasting() {
+            listener.tell(None, max_bytes);
+        }
+    }
+
+    fn broadcasting(&self) -> Vec<Arc<Listener>> {
+        let broadcasts = self.broadcasts.read();
+        broadcasts.iter().filter_map(Weak::upgrade).collect()
+    }
+}
+
+fn is_there(listener: &Weak<Listener>) -> bool {
+    listener.strong_count() > 0
+}

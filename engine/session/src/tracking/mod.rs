@@ -1,0 +1,102 @@
+//! CLIENT TRACKING: clients that keep what they have read are told when it changes.
+//!
+//! The store tells a node of all that is done to ranges of which it holds a replica, whichever node leads them. A key
+//! of any other range is said to have changed right behind the reply with its value: what this node does not watch is
+//! not to be kept. The log does not say which client has made a change, so a client hears of its own as well, NOLOOP or
+//! not.
+
+mod command;
+mod keys;
+mod listener;
+
+use std::sync::Arc;
+
+use trilith::command::Command;
+use trilith::slot::{range_of_slot, slot_of};
+
+use crate::Client;
+use crate::clients::Tracks;
+
+pub use command::{caching, info, redirect, switch};
+pub use keys::TrackedKeys;
+use listener::{How, Listener};
+
+/// Which of the keys that a client reads it hears of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// All.
+    Read,
+    /// Those of a command behind CLIENT CACHING YES.
+    OptIn,
+    /// All but those of a command behind CLIENT CACHING NO.
+    OptOut,
+    /// Whatever it reads, it hears of all keys that have one of its prefixes.
+    Broadcast,
+}
+
+/// One client's tracking, until it is dropped.
+#[derive(Clone, Debug)]
+pub struct Tracking {
+    listener: Arc<Listener>,
+    mode: Mode,
+    no_loop: bool,
+    /// CLIENT CACHING was sent, which is about the next command.
+    is_excepted: bool,
+}
+
+impl Tracking {
+    /// The client is about to read with these commands, which are run together. `holds` says of which ranges this node
+    /// has a replica; `max_bytes` is what may wait for a client that does not read, in bytes.
+    pub fn reads(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool, max_bytes: usize) {
+        let is_excepted = std::mem::take(&mut self.is_excepted);
+        let hears = match self.mode {
+            Mode::Read => true,
+            Mode::OptIn => is_excepted,
+            Mode::OptOut => !is_excepted,
+            Mode::Broadcast => false,
+        };
+        if !hears {
+            return;
+        }
+        // A script may read any key that it declares.
+        let reads = commands
+            .iter()
+            .filter(|command| !command.is_write() || matches!(command, Command::Script(_)));
+        for key in reads.flat_map(Command::keys) {
+            let range = range_of_slot(slot_of(key)).into();
+            self.listener.remember(range, key, max_bytes);
+            // Asked afterwards: a replica that leaves from now on takes its keys along.
+            if !holds(range) {
+                self.listener.forget(range, key, max_bytes);
+            }
+        }
+    }
+}
+
+/// A client's tracking as it was before a transaction, to be restored if that does not commit.
+pub struct Saved {
+    tracking: Option<(Tracking, How)>,
+    tracks: Option<Tracks>,
+}
+
+impl Saved {
+    /// Saves it. The keys that the client has read stay tracked until this is dropped.
+    pub fn of(client: &Client) -> Self {
+        let save = |tracking: &Tracking| (tracking.clone(), tracking.listener.how());
+        Self {
+            tracking: client.tracking.as_ref().map(save),
+            tracks: client.entry.attributes().tracks,
+        }
+    }
+
+    /// Undoes all changes since.
+    pub fn restore(self, client: &mut Client) {
+        client.tracking = self.tracking.map(|(tracking, how)| {
+            tracking.listener.set(how);
+            tracking
+        });
+        client
+            .entry
+            .change(|attributes| attributes.tracks = self.tracks);
+    }
+}

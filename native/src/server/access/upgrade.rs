@@ -1,0 +1,44 @@
+//! ACL rules that must wait until all members of the cluster are upgraded.
+
+use trilith::ring::meta::{Map, UserChange};
+use trilith_session::access::is_unimplemented;
+
+/// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
+const SINCE_SEMANTICS: u8 = 4;
+
+/// A rule among `changes` that some member of the cluster is too old to read.
+pub(super) fn too_new<'a>(changes: &'a [UserChange], map: &Map) -> Option<&'a str> {
+    if map.semantics >= SINCE_SEMANTICS {
+        return None;
+    }
+    let users = changes.iter().filter_map(|change| change.after.as_deref());
+    users
+        .flat_map(str::split_ascii_whitespace)
+        .map(|rule| rule.trim_end_matches(')'))
+        .find(|rule| rule.strip_prefix(['+', '-']).is_some_and(is_unimplemented))
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith::ring::{NodeId, Quorum};
+
+    use super::*;
+
+    #[test]
+    fn rules_that_older_members_cannot_read_wait_for_the_upgrade() {
+        let mut map = Map::alone(NodeId(1), "127.0.0.1:1".into(), "a".into(), Quorum::ALONE);
+        let change = |rules: &str| {
+            [UserChange {
+                name: "app".to_owned(),
+                before: None,
+                after: Some(rules.to_owned()),
+            }]
+        };
+        let newer = change("on -@all +get (~a -@all +hexpire)");
+        map.semantics = SINCE_SEMANTICS - 1;
+        assert_eq!(too_new(&newer, &map), Some("+hexpire"));
+        assert_eq!(too_new(&change("on ~json.a -@all +get"), &map), None);
+        map.semantics = SINCE_SEMANTICS;
+        assert_eq!(too_new(&newer, &map), None);
+    }
+}
