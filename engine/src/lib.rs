@@ -6,62 +6,29 @@
 //!
 //! The root items, [`storage`] and [`runtime`] are the stable interface. The other modules serve the server and the
 //! npm package, and may change.
-#![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
-#![cfg_attr(
-    target_arch = "wasm32",
-    allow(
-        clippy::arc_with_non_send_sync,
-        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
-    )
-)]
 
-#[doc(hidden)]
-pub mod archive;
-mod codec;
-#[doc(hidden)]
-pub mod collection;
-#[doc(hidden)]
-pub mod command;
-#[doc(hidden)]
-pub mod db;
-#[doc(hidden)]
-pub mod double;
-mod error;
-#[doc(hidden)]
-pub mod halt;
-#[doc(hidden)]
-pub mod log;
-#[doc(hidden)]
-pub mod lsm;
-#[doc(hidden)]
-pub mod memory;
-#[doc(hidden)]
-pub mod random;
-#[doc(hidden)]
-pub mod record;
-#[doc(hidden)]
-pub mod resp;
-#[doc(hidden)]
-pub mod restore;
-#[doc(hidden)]
-pub mod ring;
-pub mod runtime;
-mod signal;
-#[doc(hidden)]
-pub mod sim;
-#[doc(hidden)]
-pub mod slot;
-#[doc(hidden)]
-pub mod sorted;
-pub mod storage;
-#[doc(hidden)]
-pub mod striped;
-mod turns;
-
-pub use db::{Batch, Db, Explanation, Options, Range, Scan, Snapshot, Stats, Sync};
-pub use error::{Error, ErrorKind, Result};
-pub use runtime::{Runtime, Work};
-pub use storage::{
-    Contents, Durability, FaultyStorage, MaybeSend, MaybeSync, MemoryStorage, Object, Reader,
-    Storage, Writer,
+pub use trilith_store::{
+    Batch, Contents, Db, Durability, Error, ErrorKind, Explanation, FaultyStorage, MaybeSend,
+    MaybeSync, MemoryStorage, Object, Options, Range, Reader, Result, Runtime, Scan, Snapshot,
+    Stats, Storage, Sync, Work, Writer, runtime, storage,
 };
+
+#[doc(hidden)]
+pub use trilith_cluster::{restore, ring};
+#[doc(hidden)]
+pub use trilith_redis::{archive, archiver, collection, command, double, resp, slot};
+#[doc(hidden)]
+pub use trilith_sim as sim;
+#[doc(hidden)]
+pub use trilith_store::{halt, log, lsm, memory, random, ranges, record, sorted, striped};
+
+/// The store's own module, with the items that released versions had there.
+#[doc(hidden)]
+pub mod db {
+    pub use trilith_redis::archiver::RdbPart;
+    pub use trilith_store::archive::{Began, Busy};
+    pub use trilith_store::db::*;
+    pub use trilith_store::ranges::{
+        Applicable, Changes, Counts, Machine, Records, Span as RangeSpan,
+    };
+}

@@ -6,7 +6,7 @@ use std::time::Instant;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
 use trilith::ring::Quorum;
-use trilith::ring::range::Mutation;
+use trilith::ring::replica::Mutation;
 use trilith::sim::live::{Ring, Script, Verdict};
 use trilith::sim::{
     Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, mutation_named, shrink,

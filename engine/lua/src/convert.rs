@@ -1,8 +1,8 @@
 //! Replies as Lua values, and Lua values as replies, by the rules of Redis.
 
 use bytes::Bytes;
-use trilith::command::{Protocol, Reply};
-use trilith::double;
+use trilith_redis::command::{Protocol, Reply};
+use trilith_redis::double;
 
 use super::Stopped;
 use super::stack::{Exit, Kind, Stack, before_nul};

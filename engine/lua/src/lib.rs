@@ -31,7 +31,7 @@ mod tests;
 mod vm;
 
 use bytes::Bytes;
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 pub use library::{Function, Library};
 pub use limits::{Limits, Stopped};

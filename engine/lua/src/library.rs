@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::convert::{afford_text, push_strings};
 use super::redis::raise;

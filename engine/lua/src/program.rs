@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use sha1::{Digest, Sha1};
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::convert::push_strings;
 use super::stack::Stack;

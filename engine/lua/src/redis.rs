@@ -1,8 +1,8 @@
 //! The `redis` table.
 
-use trilith::command::{Protocol, Reply};
-use trilith::double;
-use trilith::resp::REDIS_VERSION;
+use trilith_redis::command::{Protocol, Reply};
+use trilith_redis::double;
+use trilith_redis::resp::REDIS_VERSION;
 
 use super::convert::{line, push_reply, push_wrapped, wrap};
 use super::stack::{Exit, Kind, Stack};

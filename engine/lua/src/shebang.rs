@@ -1,6 +1,6 @@
 //! The first line of a script or library: `#!lua`, and options.
 
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::refusal;
 

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use trilith::command::{Protocol, Reply};
+use trilith_redis::command::{Protocol, Reply};
 
 use super::interpreter::Interpreter;
 use super::library::Registrations;

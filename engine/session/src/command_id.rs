@@ -4,8 +4,8 @@ use std::ops::Range;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use trilith::command::table::{TABLE, find};
-use trilith::command::{SUBCOMMANDS, Spec};
+use trilith_redis::command::table::{TABLE, find};
+use trilith_redis::command::{SUBCOMMANDS, Spec};
 
 /// For each command, its rows in [`SUBCOMMANDS`], which are adjacent.
 static SUBCOMMAND_ROWS: LazyLock<Box<[Range<usize>]>> = LazyLock::new(|| {

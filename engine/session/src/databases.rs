@@ -1,7 +1,7 @@
 //! SWAPDB, which is refused.
 
 use bytes::Bytes;
-use trilith::command::{Reply, check_database, parse_integer};
+use trilith_redis::command::{Reply, check_database, parse_integer};
 
 const NOT_SUPPORTED: Reply = Reply::error(
     "ERR SWAPDB is not supported: a database is spread over all ranges, whose logs cannot swap two in one step",

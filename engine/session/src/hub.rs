@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use crate::access::Access;
 use crate::clients::{Clients, Entry, Origin, Pauses};

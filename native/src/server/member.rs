@@ -102,7 +102,10 @@ impl Member {
         }
         let db = this.driver.store().db();
         // A store without an archive has none to write.
-        db.set_save_points(config.archive.save.points());
+        this.driver
+            .store()
+            .archiver()
+            .set_save_points(config.archive.save.points());
         let unwritten = db.clone();
         let unwritten = move || unwritten.unflushed_bytes() as u64;
         tokio::spawn(Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten));
@@ -281,7 +284,7 @@ impl Backend for Member {
     }
 
     async fn archive(&self, asked: Asked) -> Reply {
-        archive::answer(self.driver.store().db(), asked).await
+        archive::answer(self.driver.store().archiver(), asked).await
     }
 
     fn set_memory(&self, bytes: u64) {
@@ -320,7 +323,7 @@ impl Backend for Member {
     async fn stats(&self) -> Stats {
         let driven = self.driver.stats();
         let mut stats = stats_of(&driven.store);
-        stats.archive = self.driver.store().db().archive();
+        stats.archive = self.driver.store().archiver().stats();
         stats.more.extend(archive::figures(&stats.archive));
         if let Some(trouble) = self.trouble() {
             stats.disk_full = trouble.full;
@@ -487,7 +490,7 @@ impl Cluster for Member {
     }
 
     fn warning(&self) -> Option<String> {
-        let of_archive = || standing::of_archive(&self.driver.store().db().archive());
+        let of_archive = || standing::of_archive(&self.driver.store().archiver().stats());
         self.room.warning().or_else(of_archive)
     }
 

@@ -11,26 +11,32 @@ const GROUND: [&str; 12] = [
     "striped", "turns",
 ];
 
-/// Each room of the engine and the rooms that it may use, besides itself, the ground and storage.
-const MAY_USE: [(&str, &[&str]); 11] = [
+/// The crates whose top-level modules are layered. Cargo keeps the order between crates.
+const LAYERED: [&str; 3] = [
+    "engine/store/src/",
+    "engine/redis/src/",
+    "engine/cluster/src/",
+];
+
+/// Each module and those of its crate that it may use, besides itself, the ground and storage.
+const MAY_USE: [(&str, &[&str]); 14] = [
     ("storage", &[]),
     ("memory", &[]),
     ("log", &[]),
     // Memtables lie in the arena.
     ("lsm", &["memory"]),
     ("archive", &[]),
+    ("db", &["memory", "log", "lsm", "archive"]),
+    ("ranges", &["db", "log", "lsm"]),
+    ("sim", &[]),
     // Collections write their changes as commands of an AOF.
     ("collection", &["archive"]),
-    ("db", &["memory", "log", "lsm", "archive", "collection"]),
     // DUMP gives a value as an RDB file has it.
-    ("command", &["archive", "collection", "db"]),
-    ("ring", &["collection", "command", "db"]),
-    // What an archive's content does to a keyspace.
-    (
-        "restore",
-        &["archive", "collection", "command", "db", "ring"],
-    ),
-    ("sim", &["archive", "collection", "ring", "command", "db"]),
+    ("command", &["archive", "collection"]),
+    ("archiver", &["archive", "collection", "command"]),
+    ("resp", &["command"]),
+    ("ring", &[]),
+    ("restore", &["ring"]),
 ];
 
 /// The modules at the crate's top that `line` names, seen from a file whose own module path is `depth`
@@ -101,9 +107,8 @@ fn forbidden_arrows(files: &[SourceFile]) -> Vec<Breach> {
     let mut breaches = Vec::new();
     let tests = test_modules(files);
     for file in files {
-        let Some(inside) = file
-            .path
-            .strip_prefix("engine/src/")
+        let Some(inside) = (LAYERED.iter())
+            .find_map(|root| file.path.strip_prefix(root))
             .and_then(|p| p.strip_suffix(".rs"))
         else {
             continue;
@@ -151,26 +156,32 @@ fn allowed(room: &str) -> Option<Vec<&'static str>> {
 fn the_arrows_run_one_way() {
     hold(forbidden_arrows);
     for (path, text) in [
-        ("engine/src/memory/table.rs", "use crate::lsm::levels;"),
         (
-            "engine/src/memory/table.rs",
+            "engine/store/src/memory/table.rs",
+            "use crate::lsm::levels;",
+        ),
+        (
+            "engine/store/src/memory/table.rs",
             "    let x = crate::lsm::levels();",
         ),
         (
-            "engine/src/lsm/sstable/block.rs",
+            "engine/store/src/lsm/sstable/block.rs",
             "use crate::{Result, db::{Db, Stats}, record};",
         ),
         (
-            "engine/src/lsm/sstable/block.rs",
+            "engine/store/src/lsm/sstable/block.rs",
             "use super::super::super::db::Db;",
         ),
-        ("engine/src/lsm/mod.rs", "use super::db::Db;"),
+        ("engine/store/src/lsm/mod.rs", "use super::db::Db;"),
         (
-            "engine/src/db.rs",
-            "pub(crate) use crate::{\n    command::Table,\n};",
+            "engine/store/src/db.rs",
+            "pub(crate) use crate::{\n    ranges::Table,\n};",
         ),
-        ("engine/src/storage/mod.rs", "use crate::log::Segment;"),
-        ("engine/src/attic.rs", "use crate::Result;"),
+        (
+            "engine/store/src/storage/mod.rs",
+            "use crate::log::Segment;",
+        ),
+        ("engine/store/src/attic.rs", "use crate::Result;"),
     ] {
         assert_eq!(
             forbidden_arrows(&[made_up(path, text)]).len(),
@@ -180,19 +191,19 @@ fn the_arrows_run_one_way() {
     }
     for (path, text) in [
         (
-            "engine/src/db.rs",
+            "engine/store/src/db.rs",
             "use crate::{Result, lsm::{Lsm, db}, memory::Table};",
         ),
         (
-            "engine/src/lsm/sstable/block.rs",
+            "engine/store/src/lsm/sstable/block.rs",
             "use super::super::levels;",
         ),
         (
-            "engine/src/lsm/sstable/block.rs",
+            "engine/store/src/lsm/sstable/block.rs",
             "/// As crate::db says.\nuse crate::storage::Object;",
         ),
         (
-            "engine/src/lsm/a.rs",
+            "engine/store/src/lsm/a.rs",
             "#[cfg(test)]\nmod tests {\nuse crate::db::Db;\n}",
         ),
     ] {

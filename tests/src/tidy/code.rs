@@ -102,12 +102,13 @@ pub(super) fn is_test(path: &str, modules: &[String]) -> bool {
 
 /// The sources that ship: those of the crates, without files that are for tests only.
 fn shipped(files: &[SourceFile]) -> impl Iterator<Item = &SourceFile> {
-    let roots = ["engine/src/", "native/src/", "web/src/"];
+    let roots = ["engine/", "native/", "web/src/"];
     let tests = test_modules(files);
     files.iter().filter(move |file| {
         let path = &file.path;
         path.ends_with(".rs")
             && roots.iter().any(|root| path.starts_with(root))
+            && path.contains("/src/")
             && !is_test(path, &tests)
     })
 }
@@ -174,7 +175,9 @@ fn panics(files: &[SourceFile]) -> Vec<Breach> {
 }
 
 fn host_in_the_engine(files: &[SourceFile]) -> Vec<Breach> {
-    let engine = shipped(files).filter(|file| file.path.starts_with("engine/"));
+    // Lua is C, and its scripts are limited in real processor time: only the server runs it.
+    let is_portable = |path: &str| path.starts_with("engine/") && !path.starts_with("engine/lua/");
+    let engine = shipped(files).filter(|file| is_portable(&file.path));
     let words = [
         "std::fs",
         "std::net",

@@ -1,4 +1,4 @@
-// A run, written down (engine/src/sim/live/script.rs): taken apart here so that it can be watched while it is done again.
+// A run, written down (engine/sim/src/live/script.rs): taken apart here so that it can be watched while it is done again.
 
 export interface Step {
   atUs: number;

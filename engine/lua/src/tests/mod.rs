@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use trilith::command::{Encoder, Protocol};
+use trilith_redis::command::{Encoder, Protocol};
 
 use super::*;
 

@@ -1,8 +1,8 @@
 //! The command ACL.
 
 use bytes::Bytes;
-use trilith::command::table::{TABLE, find};
-use trilith::command::{CATEGORIES, Reply, SUBCOMMANDS, parse_integer, subcommand};
+use trilith_redis::command::table::{TABLE, find};
+use trilith_redis::command::{CATEGORIES, Reply, SUBCOMMANDS, parse_integer, subcommand};
 
 use super::check::Denied;
 use super::identity::{Identity, full_name, text};

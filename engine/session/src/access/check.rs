@@ -1,8 +1,8 @@
 //! Whether a user may run a command, checked before anything is appended.
 
 use bytes::Bytes;
-use trilith::command::table::find;
-use trilith::command::{Spec, explained};
+use trilith_redis::command::table::find;
+use trilith_redis::command::{Spec, explained};
 
 use super::selector::{Selector, Use};
 use super::user::User;

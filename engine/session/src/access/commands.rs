@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use trilith::command::table::{TABLE, find};
-use trilith::command::{CATEGORIES, SUBCOMMANDS, Spec};
+use trilith_redis::command::table::{TABLE, find};
+use trilith_redis::command::{CATEGORIES, SUBCOMMANDS, Spec};
 
 use super::unimplemented;
 

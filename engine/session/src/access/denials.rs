@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 /// A refusal that repeats within this time is counted instead of being noted again.
 const SAME_WITHIN: Duration = Duration::from_secs(60);

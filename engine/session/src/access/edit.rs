@@ -1,7 +1,7 @@
 //! Changes to users. The host applies them to the stored rules, and again after a conflict with another change.
 
 use bytes::Bytes;
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::acl::failed;
 use super::{DEFAULT, RULES_BYTES_MAX, User, Users, rules, rules_bytes};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith::command::table::find;
-use trilith::command::{Reply, Spec};
+use trilith_redis::command::table::find;
+use trilith_redis::command::{Reply, Spec};
 
 use super::check::Denied;
 use super::password::Digest;

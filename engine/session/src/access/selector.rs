@@ -1,6 +1,6 @@
 //! Which commands on which keys and channels: one of the sets of permissions that a user has.
 
-use trilith::command::pattern;
+use trilith_redis::command::pattern;
 
 use super::commands::Commands;
 

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use trilith::command::Reply;
-use trilith::command::table::find;
+use trilith_redis::command::Reply;
+use trilith_redis::command::table::find;
 
 use super::check::Denied;
 use super::identity::Refusal;

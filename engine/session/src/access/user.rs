@@ -1,6 +1,6 @@
 //! A user.
 
-use trilith::command::Reply;
+use trilith_redis::command::Reply;
 
 use super::password::Digest;
 use super::rules::{self, Mistake};

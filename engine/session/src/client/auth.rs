@@ -1,8 +1,8 @@
 //! A client's authentication and authorization: AUTH, HELLO, and the check before each command.
 
 use bytes::Bytes;
-use trilith::command::{Protocol, Reply, parse_integer};
-use trilith::resp::REDIS_VERSION;
+use trilith_redis::command::{Protocol, Reply, parse_integer};
+use trilith_redis::resp::REDIS_VERSION;
 
 use super::Client;
 use crate::access::{Refusal, WRONG_PASSWORD, text};

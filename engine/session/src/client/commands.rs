@@ -1,7 +1,7 @@
 //! Dispatches the commands that do not go to the store.
 
 use bytes::Bytes;
-use trilith::command::{Reply, Session, answer_command, check_database};
+use trilith_redis::command::{Reply, Session, answer_command, check_database};
 
 use super::Client;
 use crate::access::{self, UserEdit};

@@ -6,7 +6,7 @@ mod commands;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith::command::{Command, Encoder, Protocol, Reply, Session};
+use trilith_redis::command::{Command, Encoder, Protocol, Reply, Session};
 
 use crate::access::Identity;
 use crate::clients::{Activity, Attributes, Entry};

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use trilith::command::{Reply, parse_integer, subcommand};
+use trilith_redis::command::{Reply, parse_integer, subcommand};
 
 use super::{Clients, kill, list};
 use crate::{Answer, Client, Hub, Replies, tracking};

@@ -10,7 +10,7 @@ use std::sync::atomic::{
 use bytes::Bytes;
 use futures_channel::oneshot;
 use parking_lot::Mutex;
-use trilith::command::{Protocol, Reply};
+use trilith_redis::command::{Protocol, Reply};
 
 use super::outbox::Outbox;
 use crate::CommandId;
@@ -348,7 +348,7 @@ impl Entry {
 
 #[cfg(test)]
 mod tests {
-    use trilith::command::table::find;
+    use trilith_redis::command::table::find;
 
     use super::*;
 

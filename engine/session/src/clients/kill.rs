@@ -1,7 +1,7 @@
 //! CLIENT KILL.
 
 use bytes::Bytes;
-use trilith::command::{Reply, parse_integer};
+use trilith_redis::command::{Reply, parse_integer};
 
 use super::list::client_type;
 use super::{Clients, Entry};

@@ -1,7 +1,7 @@
 //! CLIENT LIST.
 
 use bytes::Bytes;
-use trilith::command::{Reply, parse_integer};
+use trilith_redis::command::{Reply, parse_integer};
 
 use super::Clients;
 

@@ -9,7 +9,7 @@ use std::task::Poll;
 use atomic_waker::AtomicWaker;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith::command::{Encoder, Protocol, Reply};
+use trilith_redis::command::{Encoder, Protocol, Reply};
 
 /// What a message takes besides its texts, about.
 const PUSH_BYTES: usize = 64;

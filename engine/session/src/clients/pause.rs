@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use event_listener::Event;
 use parking_lot::Mutex;
-use trilith::command::table::{Flag, find};
+use trilith_redis::command::table::{Flag, find};
 
 use crate::{Cause, Hub};
 

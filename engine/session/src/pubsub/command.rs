@@ -1,7 +1,7 @@
 //! SUBSCRIBE, PUBLISH and their relatives.
 
 use bytes::Bytes;
-use trilith::command::{Encoder, Reply, Session, pattern, subcommand};
+use trilith_redis::command::{Encoder, Reply, Session, pattern, subcommand};
 
 use super::{Channels, Subscriptions, Topic};
 

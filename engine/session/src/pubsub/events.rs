@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use trilith::command::{Event, Watcher};
+use trilith_redis::command::{Event, Watcher};
 
 use super::Events;
 use crate::Hub;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use trilith::command::pattern;
+use trilith_redis::command::pattern;
 
 use crate::Hub;
 use crate::clients::{Entry, Loss, Push};

@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith::command::table::find;
-use trilith::command::{Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watcher, parse};
-use trilith::slot::{range_of_slot, slot_of};
+use trilith_redis::command::table::find;
+use trilith_redis::command::{
+    Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watcher, parse,
+};
+use trilith_redis::slot::{range_of_slot, slot_of};
 
 use crate::access::{Users, UsersStatus, rules_of_default};
 use crate::clients::Origin;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith::command::{Reply, parse_integer};
+use trilith_redis::command::{Reply, parse_integer};
 
 use super::listener::{How, Listener};
 use super::{Mode, Tracking};

@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use trilith::slot::RANGE_COUNT;
+use trilith_redis::slot::RANGE_COUNT;
 
 use super::listener::Listener;
 use crate::hash::{KeyMap, Secret};

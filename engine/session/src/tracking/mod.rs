@@ -11,8 +11,8 @@ mod listener;
 
 use std::sync::Arc;
 
-use trilith::command::Command;
-use trilith::slot::{range_of_slot, slot_of};
+use trilith_redis::command::Command;
+use trilith_redis::slot::{range_of_slot, slot_of};
 
 use crate::Client;
 use crate::clients::Tracks;

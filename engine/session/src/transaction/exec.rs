@@ -6,8 +6,8 @@
 use std::vec;
 
 use bytes::Bytes;
-use trilith::command::{Command, Reply, Session, Transaction, Watched, subcommand};
-use trilith::slot::{range_of_slot, slot_of};
+use trilith_redis::command::{Command, Reply, Session, Transaction, Watched, subcommand};
+use trilith_redis::slot::{range_of_slot, slot_of};
 
 use super::{NO_REPLY, Queued, Seen};
 use crate::tracking::Saved;

@@ -9,8 +9,8 @@ mod watched_keys;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use trilith::command::table::find;
-use trilith::command::{Command, Parsed, Reply, Session, parse, subcommand};
+use trilith_redis::command::table::find;
+use trilith_redis::command::{Command, Parsed, Reply, Session, parse, subcommand};
 
 use crate::access::Refusal;
 use crate::{Client, CommandId};

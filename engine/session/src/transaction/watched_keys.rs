@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith::command::DATABASES;
+use trilith_redis::command::DATABASES;
 
 use crate::hash::{KeyMap, Secret};
 

@@ -4,9 +4,10 @@ mod figures;
 mod save_points;
 mod settings;
 
-use trilith::command::{Commands, Reply};
+use trilith::archiver::Archiver;
+use trilith::command::Reply;
 use trilith::db::{Began, Busy};
-use trilith::{Db, Runtime, Storage};
+use trilith::{Runtime, Storage};
 
 pub use figures::{figures, persistence};
 pub use save_points::SavePoints;
@@ -31,35 +32,37 @@ pub enum Asked {
 }
 
 /// Carries it out, and answers as Redis does.
-pub async fn answer<S: Storage, R: Runtime>(db: &Db<S, R, Commands>, asked: Asked) -> Reply {
+pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: Asked) -> Reply {
     match asked {
-        Asked::Save => match db.save().await {
+        Asked::Save => match archiver.save().await {
             Ok(Ok(())) => Reply::OK,
             Ok(Err(error)) => Reply::Error(format!("ERR {error}").into()),
             Err(busy) => refuse_to_save(busy),
         },
-        Asked::SaveInBackground { scheduled } => match db.save_in_background(scheduled) {
+        Asked::SaveInBackground { scheduled } => match archiver.save_in_background(scheduled) {
             Ok(Began::Now) => Reply::Simple("Background saving started".into()),
             Ok(Began::Later) => Reply::Simple("Background saving scheduled".into()),
             Err(busy) => refuse_to_save(busy),
         },
-        Asked::Rewrite if !db.archive().aof.is_enabled => {
+        Asked::Rewrite if !archiver.stats().aof.is_enabled => {
             Reply::error("ERR there is no AOF: start the server with --appendonly yes")
         }
-        Asked::Rewrite => match db.rewrite_aof() {
+        Asked::Rewrite => match archiver.rewrite_aof() {
             Ok(Began::Now) => Reply::Simple("Background append only file rewriting started".into()),
             Ok(Began::Later) => {
                 Reply::Simple("Background append only file rewriting scheduled".into())
             }
             Err(_) => Reply::error("ERR Background append only file rewriting already in progress"),
         },
-        Asked::SaveAt(points) => match db.set_save_points(points.points()) {
+        Asked::SaveAt(points) => match archiver.set_save_points(points.points()) {
             true => Reply::OK,
             false => Reply::error(
                 "ERR CONFIG SET failed (possibly related to argument 'save') - the node was started without an archive: start it with --save or --appendonly yes",
             ),
         },
-        Asked::LastSave => Reply::Int(i64::try_from(db.archive().rdb.last_s).unwrap_or(i64::MAX)),
+        Asked::LastSave => {
+            Reply::Int(i64::try_from(archiver.stats().rdb.last_s).unwrap_or(i64::MAX))
+        }
     }
 }
 

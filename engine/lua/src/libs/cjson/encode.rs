@@ -1,6 +1,6 @@
 //! Lua values to JSON.
 
-use trilith::double;
+use trilith_redis::double;
 
 use super::tokens::ESCAPES;
 use super::{DEPTH_MAX, NULL, OFF, Settings};

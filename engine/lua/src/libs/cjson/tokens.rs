@@ -1,6 +1,6 @@
 //! Splits JSON into tokens. As in Redis a zero byte ends the text, and numbers are what C's `strtod` reads.
 
-use trilith::double;
+use trilith_redis::double;
 
 /// Bytes, and the letters that stand for them after a backslash.
 pub const ESCAPES: [(u8, u8); 8] = [

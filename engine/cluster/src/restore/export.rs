@@ -1,0 +1,69 @@
+//! Exports a node's keys as a snapshot that Redis reads.
+
+use bytes::Bytes;
+
+use super::report::Progress;
+use crate::ring::store::RangeStore;
+use trilith_redis::archive::rdb::{self, Sizes, Written};
+use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
+use trilith_store::db::Range;
+use trilith_store::{MaybeSend, Result, Runtime, Storage};
+
+/// Bytes between two reports of progress.
+const PART_BYTES: usize = 256 << 10;
+
+/// The result of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Exported {
+    /// What was written.
+    pub written: Written,
+    /// Keys that were left out because they had expired.
+    pub expired: u64,
+}
+
+/// Writes the code of `libraries` and all keys of a store that are alive at `now_ms` to the file `name` of the archive
+/// in `to`. Progress is reported in bytes written; the total is not known.
+///
+/// # Errors
+/// Those of both storages.
+pub async fn export_rdb<S: Storage, R: Runtime, T: Storage>(
+    store: &RangeStore<S, R>,
+    libraries: &[Bytes],
+    to: T,
+    name: &str,
+    options: rdb::EncodeOptions,
+    now_ms: u64,
+    mut progress: impl FnMut(Progress) + MaybeSend,
+) -> Result<Exported> {
+    let machine = store.commands();
+    let sizes = Sizes {
+        keys: machine.keys(),
+        keys_with_deadline: machine.keys_with_deadline(),
+    };
+    let seconds = (now_ms / 1000).to_string();
+    let aux: [(&str, &[u8]); 1] = [("ctime", seconds.as_bytes())];
+    let ranges = store.ranges();
+    let walk = KeyWalk::new(ranges.pin(), Range::all());
+    let mut items = RdbItems::new(ranges.clone(), walk, now_ms).with_options(options);
+    let mut writer = rdb::Writer::create(to, name, options, &aux, sizes).await?;
+    writer.items(&rdb::library_items(libraries), 0).await?;
+    let (mut told, mut part) = (Progress::default(), RdbPart::default());
+    loop {
+        match items.next(&mut part, PART_BYTES).await {
+            Ok(true) => writer.items(&part.bytes, part.keys).await?,
+            Ok(false) => break,
+            Err(error) => {
+                writer.abandon().await?;
+                return Err(error);
+            }
+        }
+        told.items += part.keys;
+        told.bytes = writer.bytes();
+        progress(told);
+    }
+    let written = writer.finish().await?;
+    Ok(Exported {
+        written,
+        expired: items.expired,
+    })
+}

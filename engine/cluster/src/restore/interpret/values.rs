@@ -1,0 +1,251 @@
+//! Writes whole values: those of a snapshot, of SET and RESTORE, and those that go from one key to another.
+//!
+//! A collection is written as a DEL, its pieces and its deadline. So no command is large, and loading it once more
+//! gives the same.
+
+use bytes::Bytes;
+
+use super::deadlines::at;
+use super::{Hold, Interpreter, Key, Sink};
+use trilith_redis::archive::aof;
+use trilith_redis::archive::rdb::{Dumped, ElementDeadline, NotRestored, Piece, read_dump};
+use trilith_redis::collection::Type;
+use trilith_redis::command::{
+    Command, Condition, Expiry, Parsed, Reply, Restore, SHORT_STRING_BYTES, Set, parse,
+    parse_integer,
+};
+use trilith_redis::slot::slot_of;
+use trilith_store::{Error, ErrorKind, Result};
+
+/// A RENAME, a MOVE or a COPY.
+pub(super) struct Transfer {
+    from: Key,
+    to: Key,
+    removes_source: bool,
+    replaces: bool,
+}
+
+impl<K: Sink> Interpreter<'_, K> {
+    /// Sets a key to a string.
+    pub(in crate::restore) async fn put(
+        &mut self,
+        key: Key,
+        value: Bytes,
+        deadline_ms: u64,
+    ) -> Result<()> {
+        let held_from = match value.len() {
+            ..=SHORT_STRING_BYTES => Hold::Everything,
+            _ => Hold::Collections,
+        };
+        let expiry = match self.deadline_for_sink(&key, deadline_ms, held_from) {
+            None => return self.delete(&key).await,
+            Some(0) => Expiry::Clear,
+            Some(deadline_ms) => Expiry::Set(at(deadline_ms)),
+        };
+        self.send(key.database, Command::set(key.name, value, expiry))
+            .await
+    }
+
+    /// Removes a key.
+    pub(in crate::restore) async fn delete(&mut self, key: &Key) -> Result<()> {
+        self.held.remove(key);
+        self.expiring.remove(key);
+        self.send(key.database, Command::Del(vec![key.name.clone()]))
+            .await
+    }
+
+    /// Removes a key in whose place a collection is to be written. False if that has expired for good.
+    pub(in crate::restore) async fn begin_collection(
+        &mut self,
+        key: &Key,
+        deadline_ms: u64,
+    ) -> Result<bool> {
+        self.delete(key).await?;
+        Ok(self
+            .deadline_for_sink(key, deadline_ms, Hold::Collections)
+            .is_some())
+    }
+
+    /// Adds the next piece to a collection. Its expired elements are left out, or removed after the last command.
+    pub(in crate::restore) async fn add_piece(
+        &mut self,
+        key: &Key,
+        mut piece: Piece,
+        deadlines: &[ElementDeadline],
+    ) -> Result<()> {
+        match self.hold {
+            Hold::Nothing => piece.remove_expired(deadlines, self.now_ms),
+            _ => self.hold_elements(key, &piece, deadlines),
+        }
+        for words in piece.commands(&key.name) {
+            let command = self.parsed(words)?;
+            self.send(key.database, command).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn parsed(&self, mut words: Vec<Bytes>) -> Result<Command> {
+        match parse(&mut words) {
+            Ok(Parsed::Store(command)) => Ok(command),
+            Err(Reply::Error(why)) => Err(self.error(ErrorKind::Corrupt, why)),
+            _ => Err(self.error(ErrorKind::Corrupt, "no command makes this value")),
+        }
+    }
+
+    /// Applies a SET.
+    pub(super) async fn set(&mut self, set: Set) -> Result<()> {
+        let Expiry::Set(deadline) = set.expiry else {
+            return self
+                .send(self.databases.selected(), Command::Set(set))
+                .await;
+        };
+        let key = self.key(set.key);
+        if set.condition != Condition::Always
+            && self.deadline(&key).await?.is_some() != (set.condition == Condition::Present)
+        {
+            return Ok(());
+        }
+        self.put(key, set.value, self.moment(deadline)).await
+    }
+
+    /// Applies an MSETNX in two steps, both of which a cluster takes for keys of several slots.
+    pub(super) async fn set_all_if_absent(&mut self, pairs: Vec<Bytes>) -> Result<()> {
+        let database = self.databases.selected();
+        let exists = Command::Exists(pairs.iter().step_by(2).cloned().collect());
+        match self.ask(database, exists).await? {
+            Reply::Int(0) => self.send(database, Command::MSet(pairs)).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Applies a RESTORE.
+    pub(super) async fn restore(&mut self, restore: Restore) -> Result<()> {
+        let deadline_ms = match restore.expiry {
+            Expiry::Set(deadline) => self.moment(deadline),
+            Expiry::Clear | Expiry::Keep => 0,
+        };
+        let key = self.key(restore.key);
+        match restore.of {
+            Type::String => self.put(key, restore.value, deadline_ms).await,
+            _ => self.put_dumped(key, &restore.value, deadline_ms).await,
+        }
+    }
+
+    async fn put_dumped(&mut self, key: Key, dumped: &[u8], deadline_ms: u64) -> Result<()> {
+        let mut pieces = match read_dump(dumped).map_err(|why| self.unreadable(why))? {
+            Dumped::String(value) => return self.put(key, value, deadline_ms).await,
+            Dumped::Collection(pieces) => pieces,
+        };
+        self.delete(&key).await?;
+        loop {
+            match pieces.next_piece() {
+                Ok(Some(piece)) => self.add_piece(&key, piece, pieces.deadlines()).await?,
+                // A RESTORE with deadlines of elements has been counted as unsupported already.
+                Ok(None) | Err(NotRestored::Deadlines) => break,
+                Err(why) => return Err(self.unreadable(why)),
+            }
+        }
+        self.set_deadline(&key, deadline_ms).await
+    }
+
+    fn unreadable(&self, why: NotRestored) -> Error {
+        self.error(
+            ErrorKind::Failed,
+            format!("a dumped value cannot be read: {why}"),
+        )
+    }
+
+    /// The transfer that a command is, if it is one.
+    pub(super) fn transfer_of(&self, command: &aof::Command) -> Option<Transfer> {
+        let [_, from, second, options @ ..] = &command.args[..] else {
+            return None;
+        };
+        let name = ["rename", "renamenx", "move", "copy"]
+            .into_iter()
+            .find(|name| command.is(name))?;
+        let database =
+            |word: &Bytes| Some(self.databases.target(parse_integer(word)?.try_into().ok()?));
+        let mut transfer = Transfer {
+            from: self.key(from.clone()),
+            to: self.key(second.clone()),
+            removes_source: name != "copy",
+            replaces: name == "rename",
+        };
+        if name == "move" {
+            transfer.to = Key {
+                database: database(second)?,
+                name: from.clone(),
+            };
+        }
+        let mut options = options.iter();
+        while let Some(option) = options.next() {
+            match &option.to_ascii_lowercase()[..] {
+                b"db" => transfer.to.database = database(options.next()?)?,
+                b"replace" => transfer.replaces = true,
+                _ => return None,
+            }
+        }
+        Some(transfer)
+    }
+
+    /// Applies a transfer. A cluster takes none between slots, and no node one that copies a large collection, so the
+    /// value is read and written anew unless it is renamed within its slot.
+    pub(super) async fn transfer(&mut self, transfer: Transfer) -> Result<()> {
+        let Transfer {
+            from,
+            to,
+            removes_source,
+            replaces,
+        } = transfer;
+        if from == to || !replaces && to.fits() && self.deadline(&to).await?.is_some() {
+            return Ok(());
+        }
+        let both_fit = self.admits(&from)? && self.admits(&to)?;
+        self.mark_known(&to);
+        let expiring = match removes_source {
+            true => self.expiring.remove(&from),
+            false => self.expiring.get(&from).cloned(),
+        };
+        self.expiring.remove(&to);
+        if !both_fit || !self.is_known(&from) {
+            self.drop_unknown(&to).await?;
+        } else if removes_source
+            && from.database == to.database
+            && slot_of(&from.name) == slot_of(&to.name)
+        {
+            self.expiring.extend(expiring.map(|all| (to.clone(), all)));
+            return self.rename(from, to).await;
+        } else {
+            self.copy(&from, to.clone()).await?;
+            self.expiring.extend(expiring.map(|all| (to, all)));
+        }
+        if removes_source && from.fits() {
+            self.mark_known(&from);
+            self.delete(&from).await?;
+        }
+        Ok(())
+    }
+
+    async fn rename(&mut self, from: Key, to: Key) -> Result<()> {
+        let held_ms = self.held.remove(&from).unwrap_or(0);
+        self.deadline_for_sink(&to, held_ms, Hold::Collections);
+        let rename = Command::Rename {
+            keys: [from.name, to.name],
+            if_absent: false,
+        };
+        self.send(to.database, rename).await
+    }
+
+    async fn copy(&mut self, from: &Key, to: Key) -> Result<()> {
+        let dump = self.parsed(vec![Bytes::from_static(b"DUMP"), from.name.clone()])?;
+        match (
+            self.deadline(from).await?,
+            self.ask(from.database, dump).await?,
+        ) {
+            (Some(deadline_ms), Reply::Bulk(dumped)) => {
+                self.put_dumped(to, &dumped, deadline_ms).await
+            }
+            _ => self.delete(&to).await,
+        }
+    }
+}

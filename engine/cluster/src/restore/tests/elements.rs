@@ -1,0 +1,90 @@
+//! Hash fields with deadlines, in the forms that Redis 8 and Valkey 9 write.
+
+use futures_lite::future::block_on;
+
+use crate::restore::testing::{MapSink, load_into, store};
+use crate::restore::{Options, load_rdb};
+use trilith_redis::archive::aof::encode;
+use trilith_redis::archive::rdb::sealed;
+use trilith_store::storage::{MemoryStorage, Object, Storage};
+
+const NOW_MS: u64 = 100;
+
+/// A hash in which `a` expires at 50, `b` at 200, and `c` never.
+const HASH: &[u8] = b"\x32\0\0\0\0\0\0\0\x03\x01\x01a\x011\x40\x97\x01b\x011\0\x01c\x011";
+
+fn snapshot() -> Vec<u8> {
+    [b"REDIS0012\x18\x01h", HASH, b"\xff", &[0; 8]].concat()
+}
+
+/// Which of the fields `a` to `d` the hash `h` has.
+fn fields(sink: &mut MapSink) -> String {
+    let exists = |field: &char| sink.store.run(&format!("HEXISTS h {field}")) == ":1";
+    ('a'..='d').filter(exists).collect()
+}
+
+fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
+    for line in lines.split_terminator("; ") {
+        encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
+    }
+    let mut sink = MapSink::at(NOW_MS);
+    load_into(&mut sink, &file, true).unwrap();
+    fields(&mut sink)
+}
+
+#[test]
+fn an_expired_field_of_a_snapshot_is_not_loaded() {
+    let (storage, object) = (MemoryStorage::new(), Object::Archive("dump.rdb".into()));
+    store(&storage, object.clone(), &snapshot());
+    let options = Options {
+        skip_unsupported: true,
+        to: None,
+        now_ms: NOW_MS,
+    };
+    let mut sink = MapSink::at(NOW_MS);
+    let reader = block_on(storage.open(object.clone())).unwrap();
+    let report = block_on(load_rdb(reader, object, options, &mut sink, |_| {})).unwrap();
+    assert_eq!((fields(&mut sink).as_str(), report.lost), ("bc", 1));
+}
+
+#[test]
+fn an_expired_field_of_a_logged_restore_is_not_loaded() {
+    let mut file = Vec::new();
+    let payload = sealed([b"\x18", HASH].concat(), 12);
+    encode::command(&mut file, &[&b"RESTORE"[..], b"h", b"0", &payload]);
+    assert_eq!(fields_after(file.clone(), ""), "bc");
+    assert_eq!(fields_after(file, "HPERSIST h FIELDS 1 a"), "abc");
+}
+
+#[test]
+fn the_last_deadline_of_a_field_in_a_log_decides() {
+    for (lines, expected) in [
+        ("", "bc"),
+        ("HPEXPIREAT h 100 FIELDS 2 b c", ""),
+        ("HPEXPIREAT h 101 FIELDS 1 a", "abc"),
+        ("HPEXPIREAT h 60 NX FIELDS 2 b c", "b"),
+        ("HPEXPIREAT h 150 GT FIELDS 2 a c", "abc"),
+        ("HPERSIST h FIELDS 1 a", "abc"),
+        ("HSET h a 2", "abc"),
+        ("HINCRBY h a 1; PEXPIREAT h 900; PERSIST h", "bc"),
+        ("HDEL h a; HINCRBY h a 1", "abc"),
+        ("HGETDEL h FIELDS 1 b", "c"),
+        ("HSETEX h FNX PXAT 60 FIELDS 1 d 1", "bc"),
+        ("HSETEX h PXAT 200 FIELDS 2 a 1 d 1", "abcd"),
+        ("HSETEX h KEEPTTL FIELDS 1 a 2", "bc"),
+        ("HSETEX h FIELDS 1 a 2", "abc"),
+        (
+            "HPEXPIREAT h 60 FIELDS 2 c d; HINCRBY h c 1; HINCRBY h d 1",
+            "bd",
+        ),
+        ("DEL h; HINCRBY h a 1", "a"),
+        ("FLUSHDB; HINCRBY h a 1", "a"),
+        ("RENAME h {h}2; RENAME {h}2 g; COPY g h", "bc"),
+        ("MOVE h 1; HINCRBY h a 1", "a"),
+        ("HSET g a 1; RENAME g h", "a"),
+        // The effect of a form that no server logs is unknown, so the key is left out.
+        ("HSETEX h EX 5 FIELDS 1 d 1", ""),
+    ] {
+        assert_eq!(fields_after(snapshot(), lines), expected, "{lines}");
+    }
+}

@@ -1,0 +1,55 @@
+//! Collections and databases in Redis's logs.
+
+use crate::restore::testing::{MapSink, load_into};
+use trilith_redis::archive::aof::encode;
+
+const NOW_MS: u64 = 1_700_000_000_000;
+
+/// The reply to a read in `database`, after a log of commands with `; ` between them was loaded.
+fn after(log: &str, database: u8, read: &str) -> String {
+    let mut bytes = Vec::new();
+    for line in log.split("; ") {
+        encode::command(&mut bytes, &line.split(' ').collect::<Vec<_>>());
+    }
+    let mut sink = MapSink::at(NOW_MS);
+    load_into(&mut sink, &bytes, false).unwrap();
+    sink.store.database = database;
+    sink.store.run(read)
+}
+
+#[test]
+fn a_collection_does_not_expire_while_a_log_is_read() {
+    for (rest, expected) in [
+        ("RPUSH l b", "[[] :-2]"),
+        ("RPUSH l b; PERSIST l", "[[$a $b] :-1]"),
+        ("RPUSH l b; PEXPIRE l 700", "[[$a $b] :700]"),
+        // The deadline went with the last element.
+        ("LPOP l; RPUSH l b", "[[$b] :-1]"),
+        ("SORT l ALPHA STORE l", "[[$a] :-1]"),
+        ("RENAME l m; RENAME m l", "[[] :-2]"),
+        ("RENAME l {l}2; RENAME {l}2 l", "[[] :-2]"),
+        ("MOVE l 3; SELECT 3; PERSIST l; COPY l l DB 0", "[[$a] :-1]"),
+        (
+            "RPUSH {l}2 b; EXPIRE {l}2 9000; RENAME {l}2 l",
+            "[[$b] :9000000]",
+        ),
+    ] {
+        let log = format!("RPUSH l a; PEXPIREAT l 5; {rest}");
+        assert_eq!(after(&log, 0, "LRANGE l 0 -1; PTTL l"), expected, "{rest}");
+    }
+}
+
+#[test]
+fn keys_end_up_in_the_databases_to_which_swaps_took_them() {
+    let log = "RPUSH l a; SWAPDB 0 1; RPUSH l b; SELECT 1; RPUSH l c; SWAPDB 1 2; RPUSH l d; FLUSHDB; \
+               SELECT 20; RPUSH l e; SWAPDB 20 3; SELECT 0; COPY l l DB 4; SWAPDB 4 5";
+    let lists = [0, 1, 2, 3, 4, 5].map(|database| after(log, database, "LRANGE l 0 -1"));
+    assert_eq!(lists, ["[$b]", "[]", "[$a $c]", "[$e]", "[]", "[$b]"]);
+}
+
+#[test]
+fn the_limit_that_redis_leaves_in_an_exact_trim_is_ignored() {
+    let log = "XADD s 1-1 a 1; XADD s 2-1 a 2; XADD s 3-1 a 3; XTRIM s LIMIT 1 MINID = 3-1; \
+               XADD s NOMKSTREAM MAXLEN = 1 LIMIT 9 4-1 LIMIT 4";
+    assert_eq!(after(log, 0, "XRANGE s - +"), "[[$4-1 [$LIMIT $4]]]");
+}

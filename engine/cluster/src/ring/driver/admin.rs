@@ -1,0 +1,341 @@
+//! Administration of a node: status, proposals, handover, recovery and shutdown; and the packets that it receives.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::clients::PATIENCE_MS;
+use super::inner::Inner;
+use super::options::Transport;
+use super::shard::Shard;
+use super::view::RangeStatus;
+use crate::ring::effect::{Input, Outcome, Refusal};
+use crate::ring::ids::{META, NodeId, RangeId};
+use crate::ring::membership::Member;
+use crate::ring::meta::{OLDEST_SEMANTICS, Proposal, encode_proposal};
+use crate::ring::node::{NodeInput, Packet, Said};
+use crate::ring::replica::Replica;
+use trilith_redis::command::Reply;
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
+
+/// How long a planned stop waits for other nodes to take over.
+const LEAVING_MS: u64 = 3_000;
+/// How often to check whether other nodes have taken over.
+const LOOK_MS: u64 = 20;
+/// How long a node still answers after it has handed over its ranges.
+const LINGERING_MS: u64 = 100;
+/// How often to check whether a node has applied its own log.
+const CATCH_UP_MS: u64 = 5;
+
+fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
+    Error::new(kind, "changing the cluster", detail)
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    pub(super) fn meet(self: &Arc<Self>, contacts: Vec<NodeId>) {
+        self.step(0, |shard, _| shard.node.meet(contacts));
+    }
+
+    /// Processes packets, then carries out the effects of all of them.
+    pub(super) async fn receive(self: &Arc<Self>, packets: Vec<Packet>) {
+        for packet in packets {
+            self.hear(packet);
+        }
+        self.carry_out_gathered().await;
+    }
+
+    /// Passes messages about a range to that range's shard, and those about the node to the first one.
+    fn hear(self: &Arc<Self>, packet: Packet) {
+        if packet.to != self.id || self.is_closed() {
+            return;
+        }
+        let from = packet.from;
+        let now_ms = self.now_ms();
+        self.heard.lock().note(from, now_ms, packet.map_version);
+        if self.failure().is_some() {
+            // A node that has failed only needs to know where to redirect clients.
+            for said in packet.said {
+                if let Said::Led(led) = said {
+                    self.heard.lock().note_led(from, led);
+                }
+            }
+            return;
+        }
+        let mut shares: Vec<Vec<Said>> = self.shards.iter().map(|_| Vec::new()).collect();
+        for said in packet.said {
+            let shard = match &said {
+                Said::Replica(message) => self.shard_of(message.range),
+                Said::Asked(asked) => self.shard_of(asked.range),
+                Said::Probe(range, _) => self.shard_of(*range),
+                // The request's number identifies the shard that has sent it.
+                Said::Answered { request, .. } => (*request % self.shards.len() as u64) as usize,
+                _ => 0,
+            };
+            match said {
+                Said::Led(led) => {
+                    if self.heard.lock().note_led(from, led) {
+                        self.look_soon();
+                    }
+                }
+                Said::Quota(bytes) => self.note_quota(from, bytes),
+                Said::AskedToRead(asked) => self.serve(from, asked),
+                Said::AnsweredRead { request, outcome } => {
+                    self.take_answered_read(request, outcome);
+                }
+                Said::Map(map) if self.must_keep(&map) => {}
+                said => shares[shard].push(said),
+            }
+        }
+        let is_news = self.differs(packet.map_version);
+        for (shard, said) in shares.into_iter().enumerate() {
+            if said.is_empty() && !(shard == 0 && is_news) {
+                continue;
+            }
+            let share = Packet {
+                from,
+                to: self.id,
+                // Only the first shard compares map versions.
+                map_version: if shard == 0 {
+                    packet.map_version
+                } else {
+                    u64::MAX
+                },
+                said,
+            };
+            self.gather(shard, |shard, now| {
+                for said in &share.said {
+                    if let Said::Asked(asked) = said
+                        && let Some(lane) = shard.lanes.get_mut(&asked.range)
+                    {
+                        lane.writes += 1;
+                    }
+                }
+                shard.step(now, NodeInput::Packet(share));
+            });
+        }
+    }
+
+    pub(super) async fn catch_up(self: &Arc<Self>) {
+        let is_behind = |range: &Replica| {
+            let can_lead = range.votes_alone() && !range.state().void && !range.has_ended();
+            can_lead && !range.may_read_alone()
+        };
+        while self.trouble().is_none() {
+            let are_behind = |shard: &Mutex<Shard<S, R>>| shard.lock().node.ranges().any(is_behind);
+            // A node that founds a cluster also waits for its first map.
+            let founds = || self.leads(META) && self.map().is_none();
+            if !self.shards.iter().any(are_behind) && !founds() {
+                break;
+            }
+            self.sleep_ms(CATCH_UP_MS).await;
+        }
+        // A node that is the whole cluster serves every command from its first request on.
+        if let Some(upgrade) = self.upgrade()
+            && let Err(error) = self.propose(&upgrade).await
+        {
+            tracing::warn!(%error, "could not complete the upgrade yet");
+        }
+        for place in 0..self.shards.len() {
+            self.step(place, |shard, now| shard.grant(now, &self.local));
+        }
+    }
+
+    pub(super) fn range_statuses(&self) -> Vec<RangeStatus> {
+        let mut statuses = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.lock();
+            for range in shard.node.ranges() {
+                let lane = shard.lanes.get(&range.id());
+                let (writes, reads) = lane.map_or((0, 0), |lane| (lane.writes, lane.reads));
+                let local = self.local.heat(range.id());
+                let mut status = status(range, (writes + local.0, reads + local.1));
+                if let Some(last) = self.local.last(range.id()) {
+                    (status.last, status.commit, status.applied) =
+                        (last.index, last.index, last.index);
+                }
+                statuses.push(status);
+            }
+        }
+        statuses.sort_unstable_by_key(|status| status.range);
+        statuses
+    }
+
+    pub(super) async fn propose(self: &Arc<Self>, proposal: &Proposal) -> Result<()> {
+        self.propose_and_hear(proposal).await.map(drop)
+    }
+
+    /// Has the meta range's leader change the map. Returns whether this node has heard of the new map in time.
+    pub(super) async fn propose_and_hear(self: &Arc<Self>, proposal: &Proposal) -> Result<bool> {
+        if matches!(proposal, Proposal::Libraries(_)) && self.semantics() == OLDEST_SEMANTICS {
+            return Err(failed(
+                ErrorKind::Failed,
+                "functions are refused until every member is upgraded",
+            ));
+        }
+        let began_ms = self.now_ms();
+        loop {
+            if let Some(error) = self.trouble() {
+                return Err(error);
+            }
+            let payload = encode_proposal(proposal);
+            let write = |request| NodeInput::Write {
+                request,
+                range: META,
+                payload,
+                at_least: 0,
+            };
+            match self.ask_one(META, Outcome::Unknown, write).await {
+                Outcome::Done {
+                    reply: Reply::Error(refused),
+                    ..
+                } => {
+                    let refused = refused.strip_prefix("ERR ").unwrap_or(&refused);
+                    return Err(failed(ErrorKind::Invalid, refused));
+                }
+                Outcome::Done { reply, .. } => {
+                    return Ok(match reply {
+                        Reply::Int(version) => {
+                            self.await_news(proposal, version.unsigned_abs()).await
+                        }
+                        _ => self.map().is_some(),
+                    });
+                }
+                Outcome::Unknown => {
+                    let detail = "whether the proposal was taken is not known: look at the map";
+                    return Err(failed(ErrorKind::Unknown, detail));
+                }
+                _ if self.now_ms() >= began_ms + PATIENCE_MS / 2 => {
+                    let detail = "the meta range had no master that could take the proposal";
+                    return Err(failed(ErrorKind::Failed, detail));
+                }
+                _ => self.sleep_ms(50).await,
+            }
+        }
+    }
+
+    pub(super) fn hand_over(self: &Arc<Self>, range: RangeId, to: Option<NodeId>) {
+        self.step(self.shard_of(range), |shard, now| {
+            shard.step(now, NodeInput::Range(range, Input::Handover { to }));
+        });
+    }
+
+    /// Ranges led here that another reachable voter can take over.
+    fn to_hand_over(&self) -> Vec<RangeId> {
+        let view = self.view.load();
+        let is_there = |voter: &Member| voter.node != self.id && !view.silent.contains(&voter.node);
+        let can_go = |range: &&Replica| {
+            let voters = &range.configuration().voters.members;
+            range.is_leader() && voters.iter().any(is_there)
+        };
+        let mut ranges = Vec::new();
+        for shard in &self.shards {
+            let shard = shard.lock();
+            ranges.extend(shard.node.ranges().filter(can_go).map(|range| range.id()));
+        }
+        ranges
+    }
+
+    pub(super) async fn step_down(self: &Arc<Self>) {
+        let began_ms = self.now_ms();
+        let is_late = || self.now_ms() >= began_ms + LEAVING_MS;
+        let mut ranges = self.to_hand_over();
+        if ranges.is_empty() {
+            return;
+        }
+        while !ranges.is_empty() && !is_late() && self.trouble().is_none() {
+            for range in ranges {
+                self.hand_over(range, None);
+            }
+            self.sleep_ms(LOOK_MS).await;
+            ranges = self.to_hand_over();
+        }
+        // Requests already on their way are answered with the new leader; if they were dropped, their outcome would be
+        // unknown.
+        self.sleep_ms(LINGERING_MS).await;
+    }
+
+    pub(super) async fn recover(self: &Arc<Self>, range: RangeId) -> Result<()> {
+        let failed = |kind, detail| Err(Error::new(kind, "recovering a range", detail));
+        let shard = self.shard_of(range);
+        if self.shards[shard].lock().node.range(range).is_none() {
+            return failed(ErrorKind::Invalid, "no copy of it is here");
+        }
+        let recover = |request| NodeInput::Range(range, Input::Recover { request });
+        match self.ask_one(range, Outcome::Unknown, recover).await {
+            Outcome::Changed(_) if range == META => {
+                self.pass_over_versions().await;
+                Ok(())
+            }
+            Outcome::Changed(_) => Ok(()),
+            Outcome::Refused(Refusal::Led) => {
+                failed(ErrorKind::Invalid, "it has a leader, so nothing is lost")
+            }
+            Outcome::Refused(_) | Outcome::NotLeader(_) => {
+                failed(ErrorKind::Invalid, "this copy holds nothing of it")
+            }
+            _ => failed(
+                ErrorKind::Unknown,
+                "it did not come about: look at the range, and try again",
+            ),
+        }
+    }
+
+    pub(super) async fn close(self: &Arc<Self>) -> Result<()> {
+        self.step_down().await;
+        if self.set_closed() {
+            // Appended entries still become durable, so that no task waits in vain.
+            self.reclaim_all();
+            let began_ms = self.now_ms();
+            let is_idle = || {
+                let are_idle = self.shards.iter().all(|shard| shard.lock().is_idle());
+                are_idle && self.local.is_empty()
+            };
+            while !is_idle() && self.now_ms() < began_ms + LEAVING_MS {
+                self.sleep_ms(5).await;
+            }
+            let mut wakers = Vec::new();
+            for shard in &self.shards {
+                shard.lock().waiting.give_up(&mut wakers);
+            }
+            wakers.into_iter().for_each(|waker| waker.wake());
+            self.forget_remote();
+        }
+        self.store.close().await
+    }
+}
+
+fn status(range: &Replica, (writes, reads): (u64, u64)) -> RangeStatus {
+    let configuration = range.configuration();
+    let nodes = |members: &[Member]| members.iter().map(|member| member.node).collect();
+    let quorum = configuration.voters.quorum;
+    RangeStatus {
+        range: range.id(),
+        role: role(range).to_owned(),
+        leader: range.leader(),
+        term: range.term(),
+        last: range.last().index,
+        commit: range.commit(),
+        applied: range.applied().index,
+        voters: nodes(&configuration.voters.members),
+        learners: nodes(&configuration.learners),
+        n: quorum.replicas(),
+        w: quorum.acknowledge(),
+        r: quorum.read(),
+        writes,
+        reads,
+    }
+}
+
+fn role(range: &Replica) -> &'static str {
+    if range.is_leader() {
+        "master"
+    } else if range.state().void {
+        "void"
+    } else if range.is_candidate() {
+        "candidate"
+    } else if range.configuration().is_voter(range.me().node) {
+        "voter"
+    } else {
+        "learner"
+    }
+}

@@ -1,0 +1,283 @@
+//! Atomic cross-range batches: commands about keys of several slots that cannot be split, and transactions over several
+//! slots. Where this node is the whole cluster, they take effect atomically, as in a store without slots.
+//!
+//! A range's log is independent of the others. So such a command runs on an overlay over the present state, and its
+//! writes are logged as one entry for each range, all of them in one record, if none of the ranges has been written to
+//! since. Otherwise it is tried again; after several failures it blocks other writes meanwhile.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::execute::{CROSSSLOT, NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::inner::Inner;
+use super::local::Standing;
+use super::options::Transport;
+use super::view::Consistency;
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{
+    Command, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
+};
+use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use trilith_store::halt::Halt;
+use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::{MaybeSend, Result, Runtime, Storage};
+
+/// How often a command is tried before it blocks other writes.
+const TRIES: u32 = 4;
+/// How long to wait until the ranges are under exclusive ownership.
+pub(super) const REST_MS: u64 = 5;
+
+/// No part of an MSET or DEL of up to this many words can exceed its quota.
+const MAX_SCATTERED_WORDS: usize = 10_000;
+
+/// The most bytes that are logged atomically.
+const BYTES_MAX: usize = 512 << 20;
+
+pub(super) const TOO_LARGE: Reply = Reply::error(
+    "ERR this is too much to be written at once, and nothing was written: do it in parts of less than 512 MiB",
+);
+
+const NO_PATTERNS: Reply = Reply::error(
+    "ERR BY and GET options of SORT denied in Cluster mode: the keys that they name may be on other nodes",
+);
+
+/// What has become of an atomic batch.
+pub(super) enum Logged {
+    Applied,
+    /// Nothing was logged, as one of its ranges was written to meanwhile.
+    Overtaken,
+}
+
+/// Whether this many bytes are too many to be logged atomically.
+pub(super) fn is_too_large(bytes: usize) -> bool {
+    bytes > BYTES_MAX
+}
+
+/// Whether a command names keys of several slots, or may touch keys that it does not name.
+fn spans(command: &Command) -> bool {
+    let mut keys = command.keys();
+    let first = keys.next().map(|key| (key, keys.next()));
+    if let Some((first, Some(second))) = first {
+        let slot = slot_of(first);
+        if slot_of(second) != slot || keys.any(|key| slot_of(key) != slot) {
+            return true;
+        }
+    }
+    command.touches_any_range()
+}
+
+/// Whether a command has to run as an atomic cross-range batch. Commands that can be split are, except reads where this
+/// node is the whole cluster: those see all of their keys at one moment.
+pub(super) fn is_atomic(command: &Command, is_all: bool) -> bool {
+    let (database, unwrapped) = command.unwrapped();
+    spans(command)
+        && match unwrapped {
+            // Outside database 0 each part has a quota of its own, and a large part could be refused alone.
+            Command::MSet(words) | Command::Del(words) => {
+                is_all && database != 0 && words.len() > MAX_SCATTERED_WORDS
+            }
+            Command::MGet(_) | Command::Exists(_) => is_all,
+            _ => true,
+        }
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    /// Whether this node is its cluster's only member.
+    pub(super) fn is_all(&self) -> bool {
+        let view = self.view.load();
+        (view.map.as_ref()).is_some_and(|map| map.members.len() == 1)
+    }
+
+    pub(super) async fn execute_atomic(
+        self: &Arc<Self>,
+        command: &Command,
+        how: Consistency,
+    ) -> Reply {
+        let keys = command
+            .keys()
+            .map(|key| RangeId::from(range_of_slot(slot_of(key))));
+        let ranges: SortedSet<RangeId> = match command.touches_any_range() {
+            true => (0..RANGE_COUNT.into()).collect(),
+            false => keys.collect(),
+        };
+        let began_ms = self.now_ms();
+        let mut tries = 0;
+        loop {
+            if !self.is_all() || how.w > 1 || how.r > 1 {
+                return match command.unwrapped().1 {
+                    Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
+                    _ => CROSSSLOT,
+                };
+            }
+            let tried = if tries < TRIES {
+                let _passes = self.pass_gate().await;
+                self.try_atomic(command, &ranges).await
+            } else {
+                let _closed = self.close_gate().await;
+                self.try_atomic(command, &ranges).await
+            };
+            match tried {
+                Ok(Some(reply)) | Err(reply) => return reply,
+                Ok(None) => tries += 1,
+            }
+            if self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some() {
+                self.counters.refused.add(1);
+                return NO_LEADER;
+            }
+            // Other writes are not the reason: some range is not under exclusive ownership yet.
+            if tries > TRIES || !ranges.iter().all(|&range| self.local.has(range)) {
+                self.counters.waits.add(1);
+                self.sleep_ms(REST_MS).await;
+            }
+        }
+    }
+
+    /// `None` if the ranges were written to meanwhile, or are not all under exclusive ownership.
+    async fn try_atomic(
+        self: &Arc<Self>,
+        command: &Command,
+        ranges: &SortedSet<RangeId>,
+    ) -> Result<Option<Reply>, Reply> {
+        if command.is_write()
+            && let Some(error) = self.store.trouble()
+        {
+            return Err(error.into());
+        }
+        let (standing, now_ms) = match self.await_standing(ranges.iter().copied()).await? {
+            Some((standing, now_ms)) => (Some(standing), now_ms),
+            // Entries that are stuck were not acknowledged, so a read need not see them.
+            None if !command.is_write() && self.store.trouble().is_some() => {
+                (None, self.latest_time())
+            }
+            None => return Ok(None),
+        };
+        let scope = self.scope_of_overlay(now_ms);
+        let scans = self.scans_of(command).await?;
+        let run = |state: &mut State<'_>| {
+            let reply =
+                state.within_quota(command, |state| run_with_scans(command, &scans, state))?;
+            Ok((reply, state.reads, effect_payloads(state)))
+        };
+        let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
+        if let Some(standing) = standing
+            && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
+        {
+            return Ok(None);
+        }
+        self.counters.note_reads(reads.hits, reads.misses);
+        Ok(Some(reply))
+    }
+
+    /// Waits for the writes that are under way, and holds others until the result is dropped.
+    pub(super) async fn close_gate(&self) -> impl MaybeSend {
+        let turn = self.gatekeepers.wait().await;
+        (self.gate.write().await, turn)
+    }
+
+    /// Keeps the gate open until the result is dropped. Writes that find it closed queue with the batches that close
+    /// it. In the lock's own queue they would starve behind a series of batches, and wake each other in a busy loop.
+    pub(super) async fn pass_gate(&self) -> async_lock::RwLockReadGuard<'_, ()> {
+        if let Some(passes) = self.gate.try_read() {
+            return passes;
+        }
+        let _turn = self.gatekeepers.wait().await;
+        self.gate.read().await
+    }
+
+    /// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
+    /// ownership, and while the store cannot apply their entries.
+    pub(super) async fn await_standing(
+        &self,
+        ranges: impl ExactSizeIterator<Item = RangeId>,
+    ) -> Result<Option<(Standing, u64)>> {
+        let Some(standing) = self.local.standing(ranges, || self.now()) else {
+            return Ok(None);
+        };
+        if let Some(ticket) = standing.ticket {
+            let finish = self.store.finish_local(ticket);
+            match self.store.unless_unwritable(finish).await {
+                Ok(finished) => finished?,
+                Err(_unwritable) => return Ok(None),
+            }
+        }
+        let now_ms = standing.time_ms;
+        Ok(Some((standing, now_ms)))
+    }
+
+    pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
+        Scope {
+            bounds: self.overlay_bounds(),
+            // The AOF may be on where and when the effects are applied.
+            journals: true,
+            logs_effects: true,
+            ..Scope::at(now_ms, self.runtime.seed())
+        }
+    }
+
+    /// Logs payloads atomically, and waits until they are applied. `gate` is dropped as soon as their order is fixed.
+    pub(super) async fn log_atomic(
+        self: &Arc<Self>,
+        standing: &Standing,
+        payloads: SortedMap<RangeId, Bytes>,
+        gate: impl MaybeSend,
+    ) -> Result<Logged, Reply> {
+        if payloads.is_empty() {
+            return Ok(Logged::Applied);
+        }
+        let bytes = payloads.values().map(Bytes::len).sum();
+        if is_too_large(bytes) {
+            return Err(TOO_LARGE);
+        }
+        if self.is_read_only()
+            && let Some(error) = self.store.trouble()
+        {
+            return Err(error.into());
+        }
+        self.store.admit(bytes).await?;
+        let Some(ticket) = self.append_atomic(standing, payloads)? else {
+            return Ok(Logged::Overtaken);
+        };
+        drop(gate);
+        if !self.is_finished(ticket).await {
+            self.counters.unknown.add(1);
+            return Err(UNKNOWN);
+        }
+        Ok(Logged::Applied)
+    }
+
+    /// The replies to those commands of a transaction that scan keys, as they are before it.
+    async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
+        let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
+        if let Command::Exec(transaction) = command {
+            for command in transaction.commands() {
+                if command.scans() {
+                    let reply = self.execute_whole(command, Consistency::default()).await;
+                    quota.charge(&reply)?;
+                    replies.push(reply);
+                }
+            }
+        }
+        Ok(replies)
+    }
+}
+
+/// Runs a command, given the replies of its scans.
+fn run_with_scans(
+    command: &Command,
+    scanned: &[Reply],
+    state: &mut State<'_>,
+) -> Result<Reply, Halt> {
+    let Command::Exec(transaction) = command else {
+        return step(command, state);
+    };
+    let mut scanned = scanned.iter();
+    exec(transaction, state, &mut |command, state| match command
+        .scans()
+        .then(|| scanned.next())
+        .flatten()
+    {
+        Some(before) => state.scanned(command, before.clone()),
+        None => step(command, state),
+    })
+}

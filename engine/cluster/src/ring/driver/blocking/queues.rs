@@ -1,0 +1,281 @@
+//! The queues of waiting clients, as plain data.
+//!
+//! Every change keeps one invariant: if a queue is ready and has no round under way, its first idle client has been
+//! woken.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::task::{Poll, Waker};
+
+use bytes::Bytes;
+
+use super::Permit;
+use crate::ring::driver::Consistency;
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{Reply, Source, Wait};
+
+/// Clients are numbered in the order of their arrival.
+pub(super) type ClientId = u64;
+
+/// Names a queue. Those of one range, and those of one key, are neighbours in the order.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct QueueId {
+    pub(super) range: RangeId,
+    pub(super) database: u8,
+    pub(super) key: Bytes,
+    pub(super) source: Source,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    clients: BTreeSet<ClientId>,
+    /// Set if the key may have changed since the last round began. A client's keys are served in this order.
+    ready_since: Option<u64>,
+    has_round: bool,
+}
+
+/// What a client has asked for.
+#[derive(Clone, Debug)]
+pub(super) struct Request {
+    pub(super) wait: Arc<Wait>,
+    pub(super) how: Consistency,
+    pub(super) permit: Option<Arc<dyn Permit>>,
+}
+
+impl Request {
+    /// See [`Permit::denial`]. Must not be called while the queues are locked.
+    pub(super) fn denial(&self) -> Option<Reply> {
+        self.permit.as_ref()?.denial()
+    }
+}
+
+#[derive(Debug)]
+struct Client {
+    request: Request,
+    queues: Arc<[QueueId]>,
+    state: State,
+    /// A round has passed it over as it was not idle, so it may have missed a change.
+    was_skipped: bool,
+    /// It takes no further try.
+    is_leaving: bool,
+    waker: Option<Waker>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum State {
+    /// Its first try is under way.
+    Arriving,
+    Idle,
+    /// A round runs its command.
+    Claimed,
+    /// Its wait is over, with or without an answer.
+    Done(Option<Reply>),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Queues {
+    queues: BTreeMap<QueueId, Queue>,
+    clients: BTreeMap<ClientId, Client>,
+    /// Numbers clients and changes.
+    serial: u64,
+    /// Queues that become ready at the next poll.
+    pub(super) retries: BTreeSet<QueueId>,
+    /// Tasks to wake once the lock is released.
+    pub(super) woken: Vec<Waker>,
+}
+
+impl Queues {
+    pub(super) fn join(&mut self, request: Request, queues: Arc<[QueueId]>) -> ClientId {
+        self.serial += 1;
+        for id in queues.iter() {
+            self.queues
+                .entry(id.clone())
+                .or_default()
+                .clients
+                .insert(self.serial);
+        }
+        let client = Client {
+            request,
+            queues,
+            state: State::Arriving,
+            was_skipped: false,
+            is_leaving: false,
+            waker: None,
+        };
+        self.clients.insert(self.serial, client);
+        self.serial
+    }
+
+    pub(super) fn remove(&mut self, number: ClientId) {
+        let Some(client) = self.clients.remove(&number) else {
+            return;
+        };
+        for id in client.queues.iter() {
+            let Some(queue) = self.queues.get_mut(id) else {
+                continue;
+            };
+            queue.clients.remove(&number);
+            if queue.clients.is_empty() {
+                self.queues.remove(id);
+                self.retries.remove(id);
+            }
+            self.wake_first(id);
+        }
+    }
+
+    /// The number of keys that have a queue.
+    pub(super) fn key_count(&self) -> usize {
+        let mut keys: Vec<_> = self
+            .queues
+            .keys()
+            .map(|id| (id.database, &id.key))
+            .collect();
+        keys.dedup();
+        keys.len()
+    }
+
+    /// Whether fewer than `count` clients wait in a queue.
+    pub(super) fn has_fewer(&self, id: &QueueId, count: usize) -> bool {
+        let waiting = self
+            .members(id)
+            .filter(|(_, client)| matches!(client.state, State::Idle | State::Claimed));
+        waiting.take(count).count() < count
+    }
+
+    fn members(&self, id: &QueueId) -> impl Iterator<Item = (ClientId, &Client)> {
+        let numbers = self
+            .queues
+            .get(id)
+            .into_iter()
+            .flat_map(|queue| &queue.clients);
+        numbers.filter_map(|number| Some((*number, self.clients.get(number)?)))
+    }
+
+    /// The client that has to begin a queue's next round now, and since when that is due.
+    fn due(&self, id: &QueueId) -> Option<(ClientId, u64)> {
+        let since = self
+            .queues
+            .get(id)
+            .filter(|queue| !queue.has_round)?
+            .ready_since?;
+        let (first, _) = self
+            .members(id)
+            .find(|(_, client)| client.state == State::Idle)?;
+        Some((first, since))
+    }
+
+    fn wake_first(&mut self, id: &QueueId) {
+        if let Some(client) = self
+            .due(id)
+            .and_then(|(first, _)| self.clients.get_mut(&first))
+        {
+            self.woken.extend(client.waker.take());
+        }
+    }
+
+    pub(super) fn set_ready(&mut self, id: &QueueId) {
+        if let Some(queue) = self.queues.get_mut(id) {
+            self.serial += 1;
+            queue.ready_since.get_or_insert(self.serial);
+            self.wake_first(id);
+        }
+    }
+
+    /// Makes the queues from `first` on ready, as long as they match.
+    pub(super) fn set_ready_from(&mut self, first: &QueueId, matches: impl Fn(&QueueId) -> bool) {
+        let ids = self.queues.range(first..).map(|(id, _)| id);
+        let ids: Vec<QueueId> = ids.take_while(|id| matches(id)).cloned().collect();
+        ids.iter().for_each(|id| self.set_ready(id));
+    }
+
+    /// Begins a round, if one falls to this client. `None` once the client has its answer.
+    pub(super) fn poll_round(&mut self, number: ClientId, waker: &Waker) -> Poll<Option<QueueId>> {
+        let client = self.clients.get_mut(&number);
+        let Some(client) = client.filter(|client| !matches!(client.state, State::Done(_))) else {
+            return Poll::Ready(None);
+        };
+        client.waker = Some(waker.clone());
+        let queues = Arc::clone(&client.queues);
+        let due = queues.iter().filter_map(|id| {
+            let (first, since) = self.due(id)?;
+            (first == number).then_some((since, id))
+        });
+        let Some((_, id)) = due.min() else {
+            return Poll::Pending;
+        };
+        if let Some(queue) = self.queues.get_mut(id) {
+            (queue.ready_since, queue.has_round) = (None, true);
+        }
+        Poll::Ready(Some(id.clone()))
+    }
+
+    pub(super) fn end_round(&mut self, id: &QueueId) {
+        if let Some(queue) = self.queues.get_mut(id) {
+            queue.has_round = false;
+        }
+        self.wake_first(id);
+    }
+
+    /// Reserves the first `count` idle clients of a queue for a try.
+    pub(super) fn claim(&mut self, id: &QueueId, count: usize) -> Vec<(ClientId, Request)> {
+        let (mut claimed, mut affected) = (Vec::new(), Vec::new());
+        for number in self
+            .queues
+            .get(id)
+            .into_iter()
+            .flat_map(|queue| &queue.clients)
+        {
+            match self.clients.get_mut(number) {
+                _ if claimed.len() == count => break,
+                Some(client) if client.state == State::Idle => {
+                    client.state = State::Claimed;
+                    claimed.push((*number, client.request.clone()));
+                    affected.push(Arc::clone(&client.queues));
+                }
+                Some(client) => client.was_skipped = true,
+                None => {}
+            }
+        }
+        for id in affected.iter().flat_map(|queues| queues.iter()) {
+            self.wake_first(id);
+        }
+        claimed
+    }
+
+    /// Ends a client's try.
+    pub(super) fn release(&mut self, number: ClientId, answer: Option<Reply>) {
+        let Some(client) = self.clients.get_mut(&number) else {
+            return;
+        };
+        if answer.is_some() || client.is_leaving {
+            client.state = State::Done(answer);
+            return self.woken.extend(client.waker.take());
+        }
+        client.state = State::Idle;
+        let was_skipped = std::mem::take(&mut client.was_skipped);
+        for id in Arc::clone(&client.queues).iter() {
+            match was_skipped {
+                true => self.set_ready(id),
+                false => self.wake_first(id),
+            }
+        }
+    }
+
+    /// Removes a client as soon as no try of it is under way. Ready with its answer, if it has got one.
+    pub(super) fn poll_leave(&mut self, number: ClientId, waker: &Waker) -> Poll<Option<Reply>> {
+        let Some(client) = self.clients.get_mut(&number) else {
+            return Poll::Ready(None);
+        };
+        let answer = match &mut client.state {
+            State::Claimed => {
+                (client.is_leaving, client.waker) = (true, Some(waker.clone()));
+                return Poll::Pending;
+            }
+            State::Done(answer) => answer.take(),
+            State::Arriving | State::Idle => None,
+        };
+        self.remove(number);
+        Poll::Ready(answer)
+    }
+}

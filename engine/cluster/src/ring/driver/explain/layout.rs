@@ -1,0 +1,65 @@
+//! How a key's value is stored.
+
+use bytes::Bytes;
+
+use trilith_redis::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
+use trilith_redis::command::{State, Stop};
+use trilith_store::halt::Halt;
+
+/// The size and the form of a collection.
+#[derive(Clone, Copy)]
+pub(super) struct Layout {
+    pub(super) of: Type,
+    pub(super) elements: u64,
+    /// About how many bytes its record and its nodes have.
+    pub(super) bytes: u64,
+    is_large: bool,
+}
+
+impl Layout {
+    /// `None` unless the key holds a collection. Reads no nodes.
+    pub(super) fn read(key: &Bytes, state: &mut State<'_>) -> Result<Option<Self>, Halt> {
+        let read = match state.meta(key)?.map(|meta| meta.of) {
+            None | Some(Type::String) => return Ok(None),
+            Some(Type::List) => Self::read_as::<List>(key, state),
+            Some(Type::Set) => Self::read_as::<Set>(key, state),
+            Some(Type::SortedSet) => Self::read_as::<SortedSet>(key, state),
+            Some(Type::Hash) => Self::read_as::<Hash>(key, state),
+            Some(Type::Stream) => Self::read_as::<Stream>(key, state),
+        };
+        match read {
+            Err(Stop::Halt(halt)) => Err(halt),
+            read => Ok(read.ok()),
+        }
+    }
+
+    fn read_as<C: Collection>(key: &Bytes, state: &mut State<'_>) -> Result<Self, Stop> {
+        let collection = state.open::<C>(key)?;
+        Ok(Self {
+            of: C::TYPE,
+            elements: collection.len(),
+            bytes: collection.bytes(),
+            is_large: state.get(key)?.is_some_and(|value| value.is_large),
+        })
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        if self.is_large { "large" } else { "packed" }
+    }
+
+    pub(super) fn sentence(self) -> String {
+        let form = match self.is_large {
+            true => format!(
+                "this record is its header; with its nodes it has about {} bytes",
+                self.bytes
+            ),
+            false => "all of it is in this record".to_owned(),
+        };
+        format!(
+            "a {} {} of length {}: {form}",
+            self.name(),
+            self.of.name(),
+            self.elements
+        )
+    }
+}

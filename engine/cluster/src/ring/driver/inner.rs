@@ -1,0 +1,435 @@
+//! What the driver's parts share: the shards, and how work gets into and out of them.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::task::{Context, Poll, Waker};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
+
+use super::blocking::Waiters;
+use super::counters::Counters;
+use super::job::{Done, Job, perform};
+use super::local::LocalPath;
+use super::map::Known;
+use super::options::{DriverOptions, Transport};
+use super::others::Heard;
+use super::read::Remote;
+use super::scripts::Scripts;
+use super::shard::{Outbox, Shard};
+use super::view::View;
+use crate::ring::effect::{Effect, Now, Outcome};
+use crate::ring::ids::{META, NodeId, RangeId, RequestId};
+use crate::ring::node::{NodeInput, Packet, Said};
+use crate::ring::store::RangeStore;
+use trilith_redis::command::Cursors;
+use trilith_store::sorted::SortedSet;
+use trilith_store::turns::Turns;
+use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
+
+/// How long the keys of a replica that has left its range stay before they are destroyed.
+const DESTROYED_AFTER: Duration = Duration::from_millis(1_000);
+/// Changes of leadership are published at once, but not more often than this; otherwise with the next tick.
+const LOOKS_APART_MS: u64 = 10;
+
+/// See the module.
+pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
+    pub(super) id: NodeId,
+    pub(super) runtime: R,
+    pub(super) store: RangeStore<S, R>,
+    pub(super) transport: T,
+    pub(super) options: DriverOptions,
+    pub(super) shards: Vec<Mutex<Shard<S, R>>>,
+    pub(super) counters: Arc<Counters>,
+    pub(super) view: ArcSwap<View>,
+    pub(super) known: Mutex<Known>,
+    pub(super) heard: Mutex<Heard>,
+    /// [`Heard::smallest_quota`], for writers, which do not take that lock.
+    pub(super) smallest_quota: AtomicU64,
+    /// Ranges under exclusive ownership.
+    pub(super) local: LocalPath,
+    /// Reads forwarded to other nodes.
+    pub(super) remote: Mutex<Remote>,
+    pub(super) scripts: Scripts,
+    pub(super) cursors: Mutex<Cursors>,
+    /// Clients of blocking commands.
+    pub(super) waiters: Arc<Waiters>,
+    /// Writes share it; an atomic batch that keeps failing because of other writes takes it exclusively.
+    pub(super) gate: async_lock::RwLock<()>,
+    /// Batches take the gate exclusively one after the other.
+    pub(super) gatekeepers: Turns,
+    /// Bytes of commands in progress.
+    pub(super) open_bytes: AtomicUsize,
+    /// Reads in progress for other nodes.
+    pub(super) serving: AtomicUsize,
+    /// Expired keys are not removed.
+    pub(super) keeps_expired: AtomicBool,
+    /// A sweep for expired keys is in progress.
+    pub(super) is_sweeping: AtomicBool,
+    /// Ranges whose clocks are being stepped back.
+    pub(super) stepping_back: Mutex<SortedSet<RangeId>>,
+    /// A proposal to join, or to complete an upgrade, is in progress.
+    pub(super) is_updating_map: AtomicBool,
+    /// When the ranges were last looked at, by the monotonic clock.
+    pub(super) looked_ms: AtomicU64,
+    /// Leadership has changed since then.
+    pub(super) must_look: AtomicBool,
+    /// The shards have been told that the store takes no writes at present.
+    is_read_only: AtomicBool,
+    failure: Mutex<Option<Error>>,
+    is_closed: AtomicBool,
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    pub(super) fn new(
+        runtime: R,
+        store: RangeStore<S, R>,
+        transport: T,
+        options: DriverOptions,
+        counters: Arc<Counters>,
+        shards: Vec<Shard<S, R>>,
+    ) -> Self {
+        let id = store.node_id();
+        Self {
+            id,
+            remote: Mutex::new(Remote::new(runtime.seed() >> 2)),
+            runtime,
+            store,
+            transport,
+            options,
+            shards: shards.into_iter().map(Mutex::new).collect(),
+            counters,
+            view: ArcSwap::from_pointee(View::unknown(id)),
+            known: Mutex::default(),
+            heard: Mutex::default(),
+            smallest_quota: AtomicU64::new(u64::MAX),
+            local: LocalPath::default(),
+            scripts: Scripts::default(),
+            cursors: Mutex::default(),
+            waiters: Arc::new(Waiters::new()),
+            gate: async_lock::RwLock::default(),
+            gatekeepers: Turns::default(),
+            open_bytes: AtomicUsize::new(0),
+            serving: AtomicUsize::new(0),
+            keeps_expired: AtomicBool::new(false),
+            is_sweeping: AtomicBool::new(false),
+            stepping_back: Mutex::default(),
+            is_updating_map: AtomicBool::new(false),
+            looked_ms: AtomicU64::new(0),
+            must_look: AtomicBool::new(false),
+            is_read_only: AtomicBool::new(false),
+            failure: Mutex::default(),
+            is_closed: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn now(&self) -> Now {
+        Now {
+            // Never zero, which a replica takes for "not begun".
+            monotonic_ms: self.runtime.monotonic().as_millis() as u64 + 1,
+            wall_ms: self.runtime.wall_ms(),
+        }
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now().monotonic_ms
+    }
+
+    pub(super) async fn sleep_ms(&self, time_ms: u64) {
+        self.runtime.sleep(Duration::from_millis(time_ms)).await;
+    }
+
+    /// The shard that a range belongs to.
+    pub(super) fn shard_of(&self, range: RangeId) -> usize {
+        match range {
+            META => 0,
+            range => range as usize % self.shards.len(),
+        }
+    }
+
+    pub(super) fn failure(&self) -> Option<Error> {
+        self.failure.lock().clone()
+    }
+
+    /// Why the node takes no requests any more: it was closed, or has failed.
+    pub(super) fn trouble(&self) -> Option<Error> {
+        if self.is_closed.load(SeqCst) {
+            let detail = "the node has been closed";
+            return Some(Error::new(ErrorKind::Closed, "using the ring", detail));
+        }
+        self.failure()
+    }
+
+    /// Whether the store took no writes when that was last checked, at most a tick ago.
+    pub(super) fn is_read_only(&self) -> bool {
+        self.is_read_only.load(SeqCst)
+    }
+
+    /// Tells the shards whether the store takes writes at present.
+    pub(super) fn look_at_store(self: &Arc<Self>) {
+        let trouble = self.store.trouble();
+        let is_read_only = trouble.is_some();
+        if self.is_read_only.swap(is_read_only, SeqCst) == is_read_only {
+            return;
+        }
+        match trouble {
+            Some(error) => tracing::warn!(%error, "the node takes no writes for now"),
+            None => tracing::info!("the node takes writes again"),
+        }
+        for place in 0..self.shards.len() {
+            self.step(place, |shard, now| {
+                shard.step(now, NodeInput::ReadOnly(is_read_only));
+            });
+        }
+    }
+
+    pub(super) fn is_closed(&self) -> bool {
+        self.is_closed.load(SeqCst)
+    }
+
+    /// Takes no requests from now on. False if the node was closed already.
+    pub(super) fn set_closed(&self) -> bool {
+        let was_closed = self.is_closed.swap(true, SeqCst);
+        self.waiters.wake_all();
+        !was_closed
+    }
+
+    /// Steps a shard, and carries out its effects.
+    pub(super) fn step<O>(
+        self: &Arc<Self>,
+        place: usize,
+        act: impl FnOnce(&mut Shard<S, R>, Now) -> O,
+    ) -> O {
+        let (done, out) = self.with_shard(place, |shard, now, _| act(shard, now));
+        self.carry_out(place, out);
+        done
+    }
+
+    /// Steps a shard, and leaves its effects to [`carry_out_gathered`](Self::carry_out_gathered).
+    pub(super) fn gather<O>(
+        &self,
+        place: usize,
+        act: impl FnOnce(&mut Shard<S, R>, Now) -> O,
+    ) -> O {
+        let mut shard = self.shards[place].lock();
+        let now = self.now();
+        act(&mut shard, now)
+    }
+
+    /// Yields, so that other ready tasks can add to the gathered effects, and carries them out: one write to the log
+    /// and one packet to each node serve all of them. If this is dropped meanwhile, the next call or the next tick does
+    /// it.
+    pub(super) async fn carry_out_gathered(self: &Arc<Self>) {
+        self.runtime.let_others_go().await;
+        for place in 0..self.shards.len() {
+            let mut out = Outbox::default();
+            let mut shard = self.shards[place].lock();
+            if shard.has_gathered() {
+                shard.flush(self.now(), &mut out);
+                drop(shard);
+                self.carry_out(place, out);
+            }
+        }
+    }
+
+    fn with_shard<O>(
+        &self,
+        place: usize,
+        act: impl FnOnce(&mut Shard<S, R>, Now, &mut Outbox<S, R>) -> O,
+    ) -> (O, Outbox<S, R>) {
+        let mut out = Outbox::default();
+        let mut shard = self.shards[place].lock();
+        let now = self.now();
+        let done = act(&mut shard, now, &mut out);
+        shard.flush(now, &mut out);
+        (done, out)
+    }
+
+    /// Carries out a shard's effects, and those that follow from them, until all that is left has to wait.
+    pub(super) fn carry_out(self: &Arc<Self>, place: usize, mut out: Outbox<S, R>) {
+        loop {
+            if let Some(observer) = &self.options.observer {
+                for (range, event) in out.events {
+                    observer.saw(range, event);
+                }
+            }
+            for packet in out.packets {
+                self.dispatch(packet);
+            }
+            out.wakers.into_iter().for_each(Waker::wake);
+            for range in out.recalls {
+                self.reclaim(range);
+            }
+            if out.comes_back {
+                self.store.destroy_gathered();
+            }
+            if let Some(map) = out.map {
+                self.learn_map(&map);
+            }
+            if out.leader_changed {
+                self.look_soon();
+            }
+            if let Some(error) = out.failure {
+                return self.fail(error);
+            }
+            let ended: Vec<Done<S, R>> = out
+                .jobs
+                .into_iter()
+                .filter_map(|job| self.begin(place, job))
+                .collect();
+            if ended.is_empty() {
+                return;
+            }
+            out = self.finish(place, ended);
+        }
+    }
+
+    fn finish(&self, place: usize, ended: Vec<Done<S, R>>) -> Outbox<S, R> {
+        let (_, out) = self.with_shard(place, |shard, now, out| {
+            for done in ended {
+                shard.take(now, done, out);
+            }
+        });
+        out
+    }
+
+    /// Does a job at once, if it does not have to wait; otherwise a task does it.
+    fn begin(self: &Arc<Self>, place: usize, job: Job<S, R>) -> Option<Done<S, R>> {
+        if job.is_long() {
+            self.begin_long(place, job);
+            return None;
+        }
+        match job {
+            Job::Map => self.begin_work(place, Arc::clone(self).read_and_keep()),
+            job => self.begin_work(place, perform(self.store.clone(), job)),
+        }
+    }
+
+    fn begin_work(
+        self: &Arc<Self>,
+        place: usize,
+        work: impl Future<Output = Done<S, R>> + MaybeSend + 'static,
+    ) -> Option<Done<S, R>> {
+        let mut work = Box::pin(work);
+        if let Some(done) = poll_once(&mut work) {
+            return Some(done);
+        }
+        let this = Arc::clone(self);
+        self.runtime.spawn(Work::Ring, async move {
+            let done = work.await;
+            this.go_on(place, done);
+        });
+        None
+    }
+
+    /// Does a job in the background: neither heartbeats nor the task that has stepped the shard wait for it.
+    fn begin_long(self: &Arc<Self>, place: usize, job: Job<S, R>) {
+        let this = Arc::clone(self);
+        self.runtime.spawn(Work::Copies, async move {
+            if let Job::Effect(_, _, Effect::Destroy) = job {
+                // Replicas that leave at about the same time are destroyed in one batch.
+                this.runtime.sleep(DESTROYED_AFTER).await;
+            }
+            let done = perform(this.store.clone(), job).await;
+            let runtime = this.runtime.clone();
+            runtime.spawn(Work::Ring, async move { this.go_on(place, done) });
+        });
+    }
+
+    fn go_on(self: &Arc<Self>, place: usize, done: Done<S, R>) {
+        let out = self.finish(place, vec![done]);
+        self.carry_out(place, out);
+    }
+
+    /// Leadership has changed: publishes it at once, or with the next tick.
+    pub(super) fn look_soon(self: &Arc<Self>) {
+        self.must_look.store(true, SeqCst);
+        if self.now_ms() >= self.looked_ms.load(SeqCst) + LOOKS_APART_MS {
+            self.look();
+        }
+    }
+
+    /// Runs work in the background, at once as far as it does not have to wait.
+    pub(super) fn run(&self, work: impl Future<Output = ()> + MaybeSend + 'static) {
+        let mut work = Box::pin(work);
+        if poll_once(&mut work).is_none() {
+            self.runtime.spawn(Work::Ring, work);
+        }
+    }
+
+    /// Sends a packet, except clients' writes to a node whose connection is broken: they were certainly not taken, so
+    /// they may go to another node.
+    fn dispatch(self: &Arc<Self>, mut packet: Packet) {
+        if self.transport.is_cut(packet.to) {
+            let is_asked = |said: &mut Said| matches!(said, Said::Asked(_));
+            let asked: Vec<Said> = packet.said.extract_if(.., is_asked).collect();
+            for said in asked {
+                if let Said::Asked(asked) = said {
+                    self.return_asked(packet.to, asked.request);
+                }
+            }
+        }
+        if !packet.said.is_empty() {
+            self.send(packet);
+        }
+    }
+
+    fn return_asked(self: &Arc<Self>, node: NodeId, request: RequestId) {
+        let outcome = Outcome::NotLeader(None);
+        let answer = Packet {
+            from: node,
+            to: self.id,
+            // The version of its map is not known.
+            map_version: 0,
+            said: vec![Said::Answered { request, outcome }],
+        };
+        // The request's number identifies the shard that has sent it.
+        let place = (request % self.shards.len() as u64) as usize;
+        self.step(place, |shard, now| {
+            shard.step(now, NodeInput::Packet(answer))
+        });
+    }
+
+    pub(super) fn send(&self, packet: Packet) {
+        let is_asked = |said: &&Said| matches!(said, Said::Asked(_) | Said::AskedToRead(_));
+        let asked = packet.said.iter().filter(is_asked).count();
+        if asked > 0 {
+            self.counters.forwards.add(asked as u64);
+        }
+        self.transport.send(packet);
+    }
+
+    /// Stops everything on this node, as its storage has failed.
+    pub(super) fn fail(self: &Arc<Self>, error: Error) {
+        if self.is_closed() {
+            return;
+        }
+        {
+            let mut failure = self.failure.lock();
+            if failure.is_some() {
+                return;
+            }
+            *failure = Some(error.clone());
+        }
+        tracing::error!(%error, "the node has stopped: its storage failed");
+        for shard in &self.shards {
+            let mut out = Outbox::default();
+            shard.lock().stop(self.now(), &mut out);
+            out.packets.into_iter().for_each(|packet| self.send(packet));
+            out.wakers.into_iter().for_each(Waker::wake);
+        }
+        self.forget_remote();
+        self.waiters.wake_all();
+        // Clients must not be redirected here any more.
+        self.look();
+    }
+}
+
+pub(super) fn poll_once<F: Future + ?Sized>(work: &mut Pin<Box<F>>) -> Option<F::Output> {
+    match work.as_mut().poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(done) => Some(done),
+        Poll::Pending => None,
+    }
+}

@@ -1,0 +1,173 @@
+//! Work that may have to wait for the storage, and its results.
+
+use std::sync::Arc;
+
+use crate::ring::effect::{Effect, Input};
+use crate::ring::entry::{Entry, EntryExt as _};
+use crate::ring::ids::{Index, LogId, META, RangeId};
+use crate::ring::membership::{Configuration, Member};
+use crate::ring::meta::{Map, apply_entry, decode_map};
+use crate::ring::store::{RangeSnapshot, RangeStore, Ticket};
+use trilith_redis::command::Reply;
+use trilith_store::sorted::SortedMap;
+use trilith_store::storage::Durability;
+use trilith_store::{Result, Runtime, Storage};
+
+/// Appends that are made durable in one batch.
+pub(super) struct Batch {
+    pub(super) ticket: Ticket,
+    pub(super) synced: bool,
+    /// The last append of each replica.
+    pub(super) appends: SortedMap<(RangeId, LogId), u64>,
+}
+
+/// What a state is pinned for. It can be read while further entries are applied.
+#[derive(Clone, Copy)]
+pub(super) enum Pinned {
+    /// A snapshot of this number.
+    Snapshot(u64),
+    /// A checksum of it, as of this entry.
+    Digest(Index),
+}
+
+/// A part of a snapshot.
+#[derive(Clone, Copy)]
+pub(super) struct Part {
+    /// The snapshot's number.
+    pub(super) id: u64,
+    /// The part's number.
+    pub(super) number: u64,
+    /// About how long it is.
+    pub(super) bytes: usize,
+}
+
+/// A piece of work. A job about a range names the replica that it is for.
+pub(super) enum Job<S: Storage, R: Runtime> {
+    Settle(Batch),
+    Begin(RangeId, Member, Configuration),
+    Apply(RangeId, LogId, Vec<Arc<Entry>>),
+    /// Pin the applied state.
+    Pin(RangeId, LogId, Pinned),
+    SnapshotRead(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Part),
+    Digest(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Index),
+    /// Any other effect that runs alone in its range.
+    Effect(RangeId, LogId, Effect),
+    /// Read the map.
+    Map,
+}
+
+impl<S: Storage, R: Runtime> Job<S, R> {
+    /// Whether it may keep a processor or the disk busy for long, and can run in the background.
+    pub(super) fn is_long(&self) -> bool {
+        matches!(
+            self,
+            // Beginning a replica where another one was may walk the whole hash table.
+            Self::Begin(..)
+                | Self::SnapshotRead(..)
+                | Self::Digest(..)
+                | Self::Effect(_, _, Effect::SnapshotInstall { .. } | Effect::Destroy)
+        )
+    }
+}
+
+/// The result of a job.
+pub(super) enum Done<S: Storage, R: Runtime> {
+    Settled(Batch, Result<()>),
+    Applied(RangeId, LogId, LogId, Result<Vec<(Index, Reply)>>),
+    Pinned(RangeId, LogId, Pinned, Result<Arc<RangeSnapshot<S, R>>>),
+    /// A pinned state.
+    Read(RangeId, LogId, Result<Input>),
+    Effect(RangeId, LogId, Result<Option<Input>>),
+    Map(Result<Option<Map>>),
+}
+
+/// Does a job. What no write has to wait for is boxed: a future is as large as the largest one that it awaits, and each
+/// write makes two of this one.
+pub(super) async fn perform<S: Storage, R: Runtime>(
+    store: RangeStore<S, R>,
+    job: Job<S, R>,
+) -> Done<S, R> {
+    match job {
+        Job::Settle(batch) => {
+            let at_least = if batch.synced {
+                Durability::Synced
+            } else {
+                Durability::Written
+            };
+            let settled = store.settle(batch.ticket, at_least).await;
+            Done::Settled(batch, settled)
+        }
+        Job::Begin(range, me, configuration) => {
+            let begun = Box::pin(store.found(range, me, &configuration)).await;
+            Done::Effect(range, me.incarnation, begun.map(|()| None))
+        }
+        Job::Apply(range, incarnation, entries) => {
+            let upto = entries.last().map_or(LogId::default(), |entry| entry.id());
+            let replies = match range {
+                META => Box::pin(store.apply_meta(&entries, apply_entry)).await,
+                _ => store.apply(range, &entries).await,
+            };
+            Done::Applied(range, incarnation, upto, replies)
+        }
+        Job::Pin(range, incarnation, what_for) => {
+            let pinned = Box::pin(store.snapshot_open(range)).await.map(Arc::new);
+            Done::Pinned(range, incarnation, what_for, pinned)
+        }
+        Job::SnapshotRead(range, incarnation, snapshot, part) => {
+            let Part { id, number, bytes } = part;
+            let part =
+                Box::pin(store.with_room(|| store.snapshot_read(&snapshot, number, bytes))).await;
+            let input = part.map(|(bytes, last)| Input::SnapshotRead {
+                id,
+                number,
+                bytes,
+                last,
+            });
+            Done::Read(range, incarnation, input)
+        }
+        Job::Digest(range, incarnation, snapshot, at) => {
+            let digest = Box::pin(store.with_room(|| store.digest(&snapshot))).await;
+            let input = digest.map(|digest| Input::Digested { at, digest });
+            Done::Read(range, incarnation, input)
+        }
+        Job::Effect(range, incarnation, effect) => {
+            let input = Box::pin(carry_out(&store, range, effect)).await;
+            Done::Effect(range, incarnation, input)
+        }
+        Job::Map => Done::Map(Box::pin(read_map(&store)).await),
+    }
+}
+
+async fn carry_out<S: Storage, R: Runtime>(
+    store: &RangeStore<S, R>,
+    range: RangeId,
+    effect: Effect,
+) -> Result<Option<Input>> {
+    Ok(match effect {
+        Effect::ChunkStore { id, number, bytes } => {
+            store.chunk_store(range, id, number, bytes).await?;
+            Some(Input::ChunkStored { id, number })
+        }
+        Effect::SnapshotInstall { head, state } => {
+            store.snapshot_install(range, &head, state).await?;
+            Some(Input::SnapshotInstalled { id: head.id })
+        }
+        Effect::WriteLost { entries, behind } => {
+            store.write_lost(range, &entries, behind).await?;
+            None
+        }
+        Effect::Destroy => {
+            store.destroy(range).await?;
+            None
+        }
+        _ => None,
+    })
+}
+
+/// The map in the meta range's state, if this node has that.
+pub(super) async fn read_map<S: Storage, R: Runtime>(
+    store: &RangeStore<S, R>,
+) -> Result<Option<Map>> {
+    let state = store.with_room(|| store.meta()).await?;
+    decode_map(state.as_deref().unwrap_or_default())
+}

@@ -1,0 +1,338 @@
+//! Runs operations in rounds, so that what one connection asks of a range happens in its order, and everything else
+//! concurrently.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
+
+use super::backlog::Backlog;
+use super::clients::{Kind, Op};
+use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::inner::Inner;
+use super::options::Transport;
+use super::read::Read;
+use super::view::Consistency;
+use crate::ring::effect::{Invalid, Outcome, Refusal};
+use crate::ring::ids::{NodeId, RangeId};
+use trilith_redis::command::{Command, Reply};
+use trilith_store::sorted::SortedMap;
+use trilith_store::{ErrorKind, Runtime, Storage};
+
+/// The longest pause before another attempt.
+const AGAIN_MOST_MS: u64 = 16;
+/// How long a write waits until enough replicas are reachable.
+const QUORUM_PATIENCE_MS: u64 = 1_000;
+/// A write waits for the reads before it if they are more than this.
+const MAX_OVERTAKEN_READS: usize = 32;
+/// Commands in progress may take one part in this many of the store's memory.
+const OPEN_SHARE: usize = 4;
+/// About how much memory a command takes besides its payload.
+const COMMAND_BYTES: usize = 512;
+
+const NOREPLICAS: Reply = Reply::error("NOREPLICAS not enough replicas to write");
+const READ_ONLY: Reply = Reply::error(
+    "READONLY the node that leads this key takes no writes at present, and nothing was written: free space on its disk, writes resume by themselves",
+);
+const TOO_BUSY: Reply =
+    Reply::error("TRYAGAIN too many commands are open: nothing was written, try again");
+
+/// What to do with an operation next.
+enum Verdict<'a> {
+    Answer(Reply),
+    /// Try again after a pause.
+    Again(Op<'a>),
+    /// Try again at once.
+    AtOnce(Op<'a>),
+}
+
+/// Bytes that a batch takes of the memory for commands, until it is dropped.
+struct Held<'a>(&'a AtomicUsize, usize);
+
+impl Drop for Held<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(self.1, SeqCst);
+    }
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    /// Runs operations, those of one range in order.
+    pub(super) async fn run_ops(
+        self: &Arc<Self>,
+        ops: Vec<Op<'_>>,
+        how: Consistency,
+        replies: &mut [Option<Reply>],
+    ) {
+        self.run_ops_within(ops, how, replies, &mut Backlog::new(false))
+            .await
+    }
+
+    pub(super) async fn run_ops_within(
+        self: &Arc<Self>,
+        mut ops: Vec<Op<'_>>,
+        how: Consistency,
+        replies: &mut [Option<Reply>],
+        backlog: &mut Backlog,
+    ) {
+        if ops.is_empty() {
+            return;
+        }
+        let began_ms = self.now_ms();
+        let bytes: usize = ops.iter().map(|op| op.payload.len() + COMMAND_BYTES).sum();
+        let Some(_held) = self.hold(bytes, began_ms).await else {
+            return ops.iter().for_each(|op| replies[op.place] = Some(TOO_BUSY));
+        };
+        let is_held = |op: &Op<'_>| {
+            op.kind == Kind::Write && op.command.is_some() && self.scripts.hold(op.range)
+        };
+        while ops.iter().any(is_held) && self.now_ms() < began_ms + QUORUM_PATIENCE_MS {
+            self.sleep_ms(1).await;
+        }
+        self.prepare(&mut ops, replies).await;
+        let mut backoff_ms = 2;
+        while !ops.is_empty() {
+            let mut round = self.next_round(&mut ops);
+            let writes = round.iter().filter(|op| op.kind == Kind::Write);
+            writes.for_each(|op| backlog.note_write(op.place));
+            let outcomes = self.ask(&mut round, how).await;
+            let mut again = Vec::new();
+            let mut must_wait = false;
+            for (op, outcome) in round.into_iter().zip(outcomes) {
+                let place = op.place;
+                if let Outcome::Done { reply, .. } = outcome {
+                    backlog.add(&reply);
+                    replies[place] = Some(reply);
+                    continue;
+                }
+                if op.kind != Kind::Write && backlog.ends_before(place) {
+                    continue;
+                }
+                match self.judge(op, outcome, how, began_ms).await {
+                    Verdict::Answer(reply) => {
+                        let max_bytes = self.store.command_bytes();
+                        replies[place] = Some(backlog.admit(place, reply, max_bytes));
+                    }
+                    Verdict::Again(op) => {
+                        must_wait = true;
+                        again.push(op);
+                    }
+                    Verdict::AtOnce(op) => again.push(op),
+                }
+            }
+            // Retries go before the later operations of their ranges.
+            again.append(&mut ops);
+            ops = again;
+            ops.retain(|op| !backlog.is_left_out(op.place));
+            if must_wait {
+                self.counters.waits.add(1);
+                self.sleep_ms(backoff_ms).await;
+                backoff_ms = (2 * backoff_ms).min(AGAIN_MOST_MS);
+            }
+        }
+    }
+
+    /// Takes the operations that can run now: the first ones of each range that are of one kind. Where all ranges are
+    /// under exclusive ownership, operations run in their overall order, as in a store without a cluster: a crash
+    /// leaves a prefix of them.
+    fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>) -> Vec<Op<'a>> {
+        let is_write = |op: &Op<'_>| op.kind == Kind::Write;
+        let first = ops.first().map(is_write);
+        let Some(others) = ops.iter().position(|op| Some(is_write(op)) != first) else {
+            return std::mem::take(ops);
+        };
+        if ops.iter().all(|op| self.local.has(op.range)) {
+            return ops.drain(..others).collect();
+        }
+        // For each range, whether its first operation is a write, and whether one of the other kind has come.
+        let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
+        let goes_now = |op: &mut Op<'_>| {
+            let (first, is_over) = seen.entry(op.range).or_insert((is_write(op), false));
+            *is_over |= is_write(op) != *first;
+            !*is_over
+        };
+        // A batch cannot end before a write that was submitted, so the replies of the reads before it are all held.
+        let mut reads = 0;
+        let follows_many_reads = |op: &Op<'_>| {
+            reads += usize::from(!is_write(op));
+            is_write(op) && reads > MAX_OVERTAKEN_READS
+        };
+        let end = ops.iter().position(follows_many_reads).unwrap_or(ops.len());
+        ops.extract_if(..end, goes_now).collect()
+    }
+
+    /// Waits until there is memory for a batch; `None` if there is not in time.
+    async fn hold(&self, bytes: usize, began_ms: u64) -> Option<Held<'_>> {
+        let most = self.options.store.memory_bytes / OPEN_SHARE;
+        loop {
+            let before = self.open_bytes.fetch_add(bytes, SeqCst);
+            let held = Held(&self.open_bytes, bytes);
+            // A batch that is too large by itself runs alone.
+            if before == 0 || before + bytes <= most {
+                return Some(held);
+            }
+            drop(held);
+            if self.now_ms() >= began_ms + PATIENCE_MS {
+                return None;
+            }
+            self.sleep_ms(5).await;
+        }
+    }
+
+    /// Waits until the store admits writes, and loads what they will read into memory.
+    async fn prepare(&self, ops: &mut Vec<Op<'_>>, replies: &mut [Option<Reply>]) {
+        if ops.len() > 1 {
+            self.store.prefetch(ops.iter().filter_map(|op| {
+                let (database, command) = op.command?.unwrapped();
+                Some((database, &command.keys().next()?[..]))
+            }));
+        }
+        let is_write = |op: &&Op<'_>| op.kind == Kind::Write;
+        let bytes: usize = ops.iter().filter(is_write).map(|op| op.payload.len()).sum();
+        if bytes == 0 {
+            return;
+        }
+        let mut ready = self.store.admit(bytes).await;
+        if ready.is_ok() && self.store.should_read_ahead(ops.len()) {
+            // Entries of other ranges are read ahead by each of their replicas.
+            let is_local = |op: &&Op<'_>| is_write(op) && self.local.has(op.range);
+            for command in ops.iter().filter(is_local).filter_map(|op| op.command) {
+                ready = ready
+                    .and(Box::pin(self.store.read_ahead(command, self.runtime.wall_ms(), 0)).await);
+            }
+        }
+        if let Err(error) = ready {
+            ops.retain(|op| {
+                // Another node may still take writes to the ranges that it leads.
+                let is_refused = op.kind == Kind::Write && self.leads(op.range);
+                if is_refused {
+                    replies[op.place] = Some(Reply::from(&error));
+                }
+                !is_refused
+            });
+        }
+    }
+
+    async fn judge<'a>(
+        &self,
+        op: Op<'a>,
+        outcome: Outcome,
+        how: Consistency,
+        began_ms: u64,
+    ) -> Verdict<'a> {
+        let is_write = op.kind == Kind::Write;
+        match outcome {
+            Outcome::Done { reply, .. } => Verdict::Answer(reply),
+            Outcome::Read { index, behind_ms } => {
+                let strong_at = behind_ms.is_none().then_some(index);
+                match op.command {
+                    Some(command) => {
+                        self.answer_read(op, command, strong_at, how, began_ms)
+                            .await
+                    }
+                    None => Verdict::Answer(UNKNOWN),
+                }
+            }
+            Outcome::Unknown if is_write => {
+                self.counters.unknown.add(1);
+                Verdict::Answer(UNKNOWN)
+            }
+            Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)) => Verdict::Answer(
+                Reply::error("ERR more replicas were asked for than the range has"),
+            ),
+            Outcome::Refused(Refusal::ReadOnly) => Verdict::Answer(
+                (self.store.trouble()).map_or(READ_ONLY, |error| Reply::from(&error)),
+            ),
+            Outcome::Refused(Refusal::TooFewReplicas) if is_write => {
+                // A new leader has yet to hear from its followers.
+                let since_ms = op.short_since_ms.unwrap_or(self.now_ms());
+                let is_late = self.now_ms() >= since_ms + QUORUM_PATIENCE_MS;
+                let op = Op {
+                    short_since_ms: Some(since_ms),
+                    ..op
+                };
+                self.again(op, is_late.then_some(NOREPLICAS), began_ms)
+            }
+            outcome if !is_write => {
+                // Reads alternate between this node and others.
+                let is_here = op.hint.is_none() && self.is_here(op.range);
+                let hint = match outcome {
+                    Outcome::NotLeader(hint) => hint.filter(|&node| node != self.id),
+                    _ => None,
+                };
+                let next = is_here.then(|| self.elsewhere(&op)).flatten();
+                let op = Op {
+                    hint: hint.or(next),
+                    ..op
+                };
+                self.again(op, None, began_ms)
+            }
+            _ => {
+                let op = Op {
+                    hint: None,
+                    short_since_ms: None,
+                    ..op
+                };
+                self.again(op, None, began_ms)
+            }
+        }
+    }
+
+    /// Tries an operation again, unless there is a reply or no time is left.
+    fn again<'a>(&self, op: Op<'a>, reply: Option<Reply>, began_ms: u64) -> Verdict<'a> {
+        let is_late = self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some();
+        match reply.or(is_late.then_some(NO_LEADER)) {
+            Some(reply) => {
+                self.counters.refused.add(1);
+                Verdict::Answer(reply)
+            }
+            None => Verdict::Again(Op {
+                tries: op.tries + 1,
+                ..op
+            }),
+        }
+    }
+
+    async fn answer_read<'a>(
+        &self,
+        op: Op<'a>,
+        command: &Command,
+        strong_at: Option<u64>,
+        how: Consistency,
+        began_ms: u64,
+    ) -> Verdict<'a> {
+        let read = self
+            .read_state(op.range, command, strong_at, op.has_elapsed, how.streams)
+            .await;
+        match read {
+            Ok(Read::Answer(reply)) => Verdict::Answer(reply),
+            Ok(Read::Elapses) => match self.leader_of(op.range) {
+                Some(leader) if leader == self.id => Verdict::AtOnce(Op {
+                    kind: Kind::Elapse,
+                    has_elapsed: true,
+                    ..op
+                }),
+                None => self.again(op, None, began_ms),
+                hint => Verdict::AtOnce(Op {
+                    hint,
+                    tries: op.tries + 1,
+                    ..op
+                }),
+            },
+            Ok(Read::Again) => self.again(op, None, began_ms),
+            // The replica here has just been destroyed.
+            Err(error) if error.kind() == ErrorKind::Invalid && !self.is_here(op.range) => {
+                self.again(op, None, began_ms)
+            }
+            Err(error) => Verdict::Answer(Reply::from(&error)),
+        }
+    }
+
+    /// Another node that can serve this read.
+    fn elsewhere(&self, op: &Op<'_>) -> Option<NodeId> {
+        let holders = self.holders_elsewhere(op.range);
+        holders.get(op.tries % holders.len().max(1)).copied()
+    }
+
+    pub(super) fn is_here(&self, range: RangeId) -> bool {
+        let shard = self.shards[self.shard_of(range)].lock();
+        shard.node.range(range).is_some()
+    }
+}

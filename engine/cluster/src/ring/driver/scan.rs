@@ -1,0 +1,172 @@
+//! SCAN: one page of the keys of the ranges led here. `command/cursors.rs` describes the positions between pages.
+
+use std::convert::Infallible;
+
+use bytes::Bytes;
+
+use super::inner::Inner;
+use super::options::Transport;
+use super::whole::KEYS_AT_ONCE;
+use trilith_redis::command::{Position, Reply, SCAN_HASHES, ScanArgs, Type, pattern, scan_hash};
+use trilith_store::{Result, Runtime, Storage};
+
+/// The most keys that one SCAN examines in key order, whatever COUNT says.
+const MAX_COUNT: usize = 100_000;
+/// A page in key order ends once its keys are this long together.
+const MAX_PAGE_BYTES: usize = 8 << 20;
+/// The size of a page in hash order. Each such page reads its whole range, so it is large whatever COUNT says.
+const MAX_HASH_PAGE_BYTES: usize = 2 << 20;
+
+/// The reply so far.
+struct Page {
+    keys: Vec<Bytes>,
+    /// How many more keys may be examined in key order.
+    count: usize,
+    /// The length of the keys that were found in key order.
+    bytes: usize,
+}
+
+/// The keys of a page whose hashes are in `start..end`. The interval shrinks until they fit.
+struct HashPage {
+    start: u64,
+    end: u64,
+    keys: Vec<Bytes>,
+    bytes: usize,
+}
+
+impl HashPage {
+    fn add(&mut self, key: Bytes) {
+        if !(self.start..self.end).contains(&scan_hash(&key)) {
+            return;
+        }
+        let size = |key: &Bytes| size_of::<Reply>() + key.len();
+        self.bytes += size(&key);
+        self.keys.push(key);
+        while self.bytes > MAX_HASH_PAGE_BYTES && self.end - self.start > 1 {
+            self.end = self.start.midpoint(self.end);
+            self.keys.retain(|key| scan_hash(key) < self.end);
+            self.bytes = self.keys.iter().map(size).sum();
+        }
+    }
+}
+
+fn is_wanted(scan: &ScanArgs, key: &[u8], of: Type) -> bool {
+    let (glob, of_type) = (scan.pattern.as_ref(), scan.of_type.as_deref());
+    of_type.is_none_or(|name| name == of.name().as_bytes())
+        && glob.is_none_or(|glob| pattern::matches(glob, key))
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    /// Some keys, and a cursor after them.
+    pub(super) async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
+        let (range, position) = self.cursors.lock().resolve(scan.cursor);
+        let mut page = Page {
+            keys: Vec::new(),
+            count: usize::try_from(scan.count).map_or(MAX_COUNT, |count| count.clamp(1, MAX_COUNT)),
+            bytes: 0,
+        };
+        let next = self.scan_from(range, position, scan, database, &mut page);
+        let cursor = match next.await? {
+            Some((range, position)) => self.cursors.lock().issue(range, position),
+            None => 0,
+        };
+        let found = Reply::Array(page.keys.into_iter().map(Reply::Bulk).collect());
+        Ok(Reply::Array(vec![Reply::text(cursor.to_string()), found]))
+    }
+
+    /// Fills a page, and returns where the next one begins.
+    async fn scan_from(
+        &self,
+        first: u8,
+        position: Position,
+        scan: &ScanArgs,
+        database: u8,
+        page: &mut Page,
+    ) -> Result<Option<(u8, Position)>> {
+        let led = self.led().into_iter().flat_map(u8::try_from);
+        // If the range where the scan stopped is led elsewhere by now, it continues with the next.
+        for range in led.filter(|&range| range >= first) {
+            match if range == first {
+                &position
+            } else {
+                &Position::START
+            } {
+                Position::After { key, is_restarted } => {
+                    if let Some(last) = self
+                        .fill_page(range, key.clone(), scan, database, page)
+                        .await?
+                    {
+                        let next = Position::After {
+                            key: Some(last),
+                            is_restarted: *is_restarted,
+                        };
+                        return Ok(Some((range, next)));
+                    }
+                }
+                &Position::FromHash(start) => {
+                    let hashed = self.hash_page(range, start, scan, database).await?;
+                    page.keys.extend(hashed.keys);
+                    if hashed.end < SCAN_HASHES {
+                        return Ok(Some((range, Position::FromHash(hashed.end))));
+                    }
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// Adds a range's keys after `after` to a page. Returns the last key that was examined if the page is complete.
+    async fn fill_page(
+        &self,
+        range: u8,
+        mut after: Option<Bytes>,
+        scan: &ScanArgs,
+        database: u8,
+        page: &mut Page,
+    ) -> Result<Option<Bytes>> {
+        loop {
+            let wanted = page.count.min(KEYS_AT_ONCE);
+            let keys = self
+                .keys_behind(range.into(), database, after.as_deref(), wanted)
+                .await?;
+            let is_last = keys.len() < wanted;
+            after = keys.last().map(|(key, _)| key.clone());
+            for (key, of) in keys {
+                page.count -= 1;
+                if is_wanted(scan, &key, of) {
+                    page.bytes += key.len();
+                    page.keys.push(key.clone());
+                }
+                if page.count == 0 || page.bytes > MAX_PAGE_BYTES {
+                    return Ok(Some(key));
+                }
+            }
+            if is_last {
+                return Ok(None);
+            }
+        }
+    }
+
+    async fn hash_page(
+        &self,
+        range: u8,
+        start: u64,
+        scan: &ScanArgs,
+        database: u8,
+    ) -> Result<HashPage> {
+        let mut page = HashPage {
+            start,
+            end: SCAN_HASHES,
+            keys: Vec::new(),
+            bytes: 0,
+        };
+        let add = |key: Bytes, of| {
+            if is_wanted(scan, &key, of) {
+                page.add(key);
+            }
+            Ok::<(), Infallible>(())
+        };
+        let Ok(()) = self.try_for_each_key(range.into(), database, add).await?;
+        Ok(page)
+    }
+}

@@ -1,0 +1,77 @@
+//! Removes expired keys, and the nodes of collections that are gone, from the ranges that are led here.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::SeqCst;
+
+use bytes::Bytes;
+
+use super::clients::Op;
+use super::inner::Inner;
+use super::options::Transport;
+use super::view::Consistency;
+use crate::ring::effect::Outcome;
+use crate::ring::ids::RangeId;
+use crate::ring::store::SweepCursor;
+use trilith_store::{Runtime, Storage};
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    /// Begins a sweep, if something may be due and none is in progress.
+    pub(super) fn sweep(self: &Arc<Self>) {
+        if self.keeps_expired.load(SeqCst) || self.store.trouble().is_some() {
+            return;
+        }
+        let commands = self.store.commands();
+        if !commands.may_have_expired(self.latest_time()) || self.is_sweeping.swap(true, SeqCst) {
+            return;
+        }
+        let from_ms = commands.begin_sweep();
+        let this = Arc::clone(self);
+        self.run(async move {
+            // An atomic batch notes its deadlines before it is visible, and no later sweep would look for them. An
+            // error here stops the node.
+            drop(this.store.ranges().begin_apply().await);
+            for range in this.led() {
+                if let Some(next_ms) = this.sweep_range(range, from_ms).await {
+                    this.store.commands().note_deadline(next_ms);
+                }
+            }
+            this.is_sweeping.store(false, SeqCst);
+        });
+    }
+
+    /// Sweeps a range that has no deadline before `from_ms`. Returns the deadline at which its next sweep begins.
+    async fn sweep_range(self: &Arc<Self>, range: RangeId, from_ms: u64) -> Option<u64> {
+        if self.doubts_clock(range) {
+            return Some(from_ms);
+        }
+        let now_ms = self.time_of(range);
+        let mut cursor = SweepCursor::from_deadline(from_ms);
+        loop {
+            let (payloads, next_ms) = match self.store.due(range, &mut cursor, now_ms).await {
+                Ok(due) => due,
+                Err(error) => {
+                    tracing::warn!(%error, "could not look for expired keys");
+                    return Some(from_ms);
+                }
+            };
+            if payloads.is_empty() {
+                return next_ms;
+            }
+            if !self.log_upkeep(range, payloads).await {
+                return Some(from_ms);
+            }
+            if next_ms.is_none_or(|next_ms| next_ms > now_ms) {
+                return next_ms;
+            }
+        }
+    }
+
+    /// Logs entries of the node's own. Returns whether all of them were applied.
+    pub(super) async fn log_upkeep(self: &Arc<Self>, range: RangeId, payloads: Vec<Bytes>) -> bool {
+        let ops = payloads.into_iter().map(|payload| Op::own(range, payload));
+        let mut ops: Vec<Op<'_>> = ops.collect();
+        let outcomes = self.ask(&mut ops, Consistency::default()).await;
+        let is_done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
+        outcomes.iter().all(is_done)
+    }
+}

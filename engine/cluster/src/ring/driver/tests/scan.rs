@@ -1,0 +1,68 @@
+//! SCAN among other scans.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use trilith_redis::command::Cursors;
+
+/// Scans to the end, and calls `between` with each page. Returns every key that was returned.
+fn scan_all(cluster: &Cluster, max_calls: usize, between: impl Fn(&[String])) -> Vec<String> {
+    let text = |reply: &Reply| match reply {
+        Reply::Bulk(bytes) => String::from_utf8(bytes.to_vec()).unwrap(),
+        other => panic!("{other:?}"),
+    };
+    let (mut cursor, mut found) = ("0".to_owned(), Vec::new());
+    for _ in 0..max_calls {
+        let Reply::Array(reply) = cluster.ask(0, &format!("SCAN {cursor}")) else {
+            panic!("not a scan");
+        };
+        let [next, Reply::Array(page)] = &reply[..] else {
+            panic!("{reply:?}");
+        };
+        let page: Vec<String> = page.iter().map(text).collect();
+        assert!(page.iter().map(String::len).sum::<usize>() < 3 << 20);
+        between(&page);
+        found.extend(page);
+        cursor = text(next);
+        if cursor == "0" {
+            return found;
+        }
+    }
+    panic!("the scan has not ended after {max_calls} calls");
+}
+
+fn filled(keys: &BTreeSet<String>) -> Cluster {
+    let cluster = Cluster::founded(BALANCED, 3);
+    for key in keys {
+        assert_eq!(cluster.insist(0, &format!("SET {key} x")), Reply::OK);
+    }
+    cluster
+}
+
+#[test]
+fn a_scan_keeps_its_position_while_others_scan() {
+    let keys = (0..30).map(|number| format!("{{shop}}{number}")).collect();
+    let cluster = filled(&keys);
+    let found = scan_all(&cluster, 4, |_| {
+        cluster.run(0, &["SCAN 0 COUNT 1"; 4096]);
+    });
+    assert!(found.iter().eq(&keys));
+}
+
+#[test]
+fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
+    // The first range takes several pages in hash order.
+    let padding = "x".repeat(20_000);
+    let long = (0..200).map(|number| format!("{{a}}{padding}{number}"));
+    let short = (0..100).map(|number| format!("{{b}}{number}"));
+    let keys = long.chain(short).collect();
+    let cluster = filled(&keys);
+    let found = scan_all(&cluster, 20, |page| {
+        *cluster.node(0).inner.cursors.lock() = Cursors::default();
+        // Deleting what was returned must not shift the position.
+        if let Some(key) = page.first() {
+            cluster.ask(0, &format!("DEL {key}"));
+        }
+    });
+    assert!(found.into_iter().collect::<BTreeSet<_>>() == keys);
+}

@@ -1,0 +1,125 @@
+//! Periodic work.
+
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use super::inner::Inner;
+use super::options::Transport;
+use crate::ring::effect::Input;
+use crate::ring::node::NodeInput;
+use trilith_store::{Runtime, Storage};
+
+/// Time between ticks.
+const TICK: Duration = Duration::from_millis(25);
+/// Ticks of the driver between ticks of the ranges: there are many ranges, and this is twice as often as leaders send
+/// heartbeats.
+const RANGES: u64 = 2;
+/// Ticks between looks at leadership.
+const LOOK: u64 = 4;
+/// Ticks between probes of keys that clients wait on, where no replica here reports their changes.
+const POLL: u64 = 4;
+/// Ticks between checks for late requests, expired keys and flushes.
+const UPKEEP: u64 = 10;
+/// Ticks between requests to join: a second.
+const JOIN: u64 = 40;
+
+/// Ticks until the driver is closed or dropped. One that has failed only keeps redirecting clients to other nodes.
+pub(super) async fn tick_forever<S: Storage, R: Runtime, T: Transport>(
+    inner: Weak<Inner<S, R, T>>,
+    runtime: R,
+) {
+    let flushes_seen = AtomicU64::new(u64::MAX);
+    for tick in 1_u64.. {
+        runtime.sleep(TICK).await;
+        let Some(inner) = inner.upgrade() else {
+            return;
+        };
+        if inner.is_closed() {
+            return;
+        }
+        if inner.failure().is_some() {
+            if tick.is_multiple_of(LOOK) {
+                inner.look();
+            }
+            continue;
+        }
+        inner.tick(tick, &flushes_seen);
+    }
+}
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    fn tick(self: &Arc<Self>, tick: u64, flushes_seen: &AtomicU64) {
+        self.look_at_store();
+        if tick.is_multiple_of(RANGES) {
+            self.tick_ranges();
+            self.step_clocks_back();
+        }
+        if tick.is_multiple_of(LOOK) || self.must_look.load(SeqCst) {
+            self.look();
+        }
+        if tick.is_multiple_of(POLL) {
+            self.poll_waiters();
+        }
+        if tick.is_multiple_of(UPKEEP) {
+            self.expire_requests();
+            self.tell_flushed(flushes_seen);
+            self.sweep();
+        }
+        if tick.is_multiple_of(JOIN) {
+            self.update_map();
+        }
+        let scrub = (self.options.scrub_every.as_millis() / TICK.as_millis()).max(1) as u64;
+        if tick.is_multiple_of(scrub) {
+            self.scrub(tick / scrub);
+        }
+    }
+
+    fn tick_ranges(self: &Arc<Self>) {
+        for shard in 0..self.shards.len() {
+            self.step(shard, |shard, now| {
+                shard.grant(now, &self.local);
+                shard.step(now, NodeInput::Tick);
+            });
+        }
+    }
+
+    fn expire_requests(&self) {
+        let mut wakers = Vec::new();
+        for shard in &self.shards {
+            let now_ms = self.now_ms();
+            shard.lock().waiting.expire(now_ms, &mut wakers);
+        }
+        wakers.into_iter().for_each(|waker| waker.wake());
+        self.expire_remote();
+    }
+
+    /// Tells the ranges which entries are in tables, and so need not be kept.
+    fn tell_flushed(self: &Arc<Self>, seen: &AtomicU64) {
+        let (flushes, upto) = self.store.flushed();
+        if seen.swap(flushes, Relaxed) == flushes {
+            return;
+        }
+        for shard in 0..self.shards.len() {
+            let its = upto
+                .iter()
+                .filter(|&&(range, _)| self.shard_of(range) == shard);
+            self.step(shard, |shard, now| {
+                for &(range, upto) in its {
+                    shard.step(now, NodeInput::Range(range, Input::Flushed { upto }));
+                }
+            });
+        }
+    }
+
+    /// Has the replicas of one of the ranges led here compared.
+    fn scrub(self: &Arc<Self>, turn: u64) {
+        let led = self.led();
+        if let Some(place) = turn.checked_rem(led.len() as u64) {
+            let range = led[place as usize];
+            self.step(self.shard_of(range), |shard, now| {
+                shard.step(now, NodeInput::Range(range, Input::Scrub));
+            });
+        }
+    }
+}

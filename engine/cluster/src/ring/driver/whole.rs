@@ -1,0 +1,159 @@
+//! Commands about all keys, which means those of the ranges led here. A client that wants all keys of the cluster asks
+//! every node.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::execute::{NO_LEADER, PATIENCE_MS};
+use super::inner::Inner;
+use super::options::Transport;
+use super::view::Consistency;
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
+use trilith_store::{Result, Runtime, Storage};
+
+/// Keys that are read at a time, so that other tasks get their turn.
+pub(super) const KEYS_AT_ONCE: usize = 1_000;
+
+impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+    pub(super) async fn execute_whole(
+        self: &Arc<Self>,
+        command: &Command,
+        how: Consistency,
+    ) -> Reply {
+        let (database, unwrapped) = command.unwrapped();
+        let done = match unwrapped {
+            // Members that know one database only know one command for both.
+            Command::ClearDatabase if database == 0 && self.semantics() < 3 => {
+                Ok(self.clear(&Command::Clear, how).await)
+            }
+            Command::Clear | Command::ClearDatabase => Ok(self.clear(command, how).await),
+            Command::DbSize => self.count_keys(&self.led(), database).await.map(Reply::Int),
+            Command::Scan(scan) => self.scan(scan, database).await,
+            Command::Keys(glob) => self.keys_matching(glob, database).await,
+            Command::RandomKey => self.random_key(database).await,
+            Command::ScanRange(range) => {
+                let ranges = self.times_of(&self.led());
+                self.store.in_order(range, &ranges, database).await
+            }
+            Command::Explain { command, as_fields } => {
+                let command = command.clone().in_database(database);
+                self.explain(&command, *as_fields).await
+            }
+            _ => Ok(Reply::error("ERR this command is not known to the ring")),
+        };
+        done.unwrap_or_else(|error| Reply::from(&error))
+    }
+
+    /// Whether a range with a replica here has no known leader.
+    fn has_leaderless_range(&self) -> bool {
+        let view = self.view.load();
+        let mut ranges = (0..).zip(&view.led);
+        ranges.any(|(range, &is_led)| !is_led && self.is_here(range) && !self.leads(range))
+    }
+
+    async fn clear(self: &Arc<Self>, command: &Command, how: Consistency) -> Reply {
+        // During an election no node leads the range, so it would survive a flush that every node has confirmed.
+        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        while self.has_leaderless_range() {
+            if self.now_ms() >= deadline_ms {
+                return NO_LEADER;
+            }
+            self.sleep_ms(5).await;
+        }
+        let ranges = self.led();
+        let mut replies: Vec<Option<Reply>> = vec![None; ranges.len()];
+        let mut ops = Vec::with_capacity(ranges.len());
+        for (place, range) in ranges.into_iter().enumerate() {
+            match self.operation_on(range, place, command, self.bounds()) {
+                Ok(op) => ops.push(op),
+                Err(reply) => replies[place] = Some(reply),
+            }
+        }
+        // Atomic on a lone node, so that no crash, backup or archive has only a part of it.
+        let is_all = self.is_all();
+        ops.iter_mut().for_each(|op| op.continues = is_all);
+        self.run_ops(ops, how, &mut replies).await;
+        let mut failed = replies.into_iter().flatten().filter(Reply::is_error);
+        failed.next().unwrap_or(Reply::OK)
+    }
+
+    async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {
+        Ok(self.store.databases(ranges).await?[usize::from(database)].keys)
+    }
+
+    /// A key of random rank. The host's random numbers choose it: a read has no entry, and so no seed.
+    async fn random_key(&self, database: u8) -> Result<Reply> {
+        let ranges = self.led();
+        let mut counts = Vec::with_capacity(ranges.len());
+        for &range in &ranges {
+            counts.push(self.count_keys(&[range], database).await?.unsigned_abs());
+        }
+        let mut rank = self
+            .runtime
+            .seed()
+            .checked_rem(counts.iter().sum())
+            .unwrap_or(0);
+        // Ranges before that of the key are skipped by their counts.
+        let first = counts.iter().position(|&keys| {
+            let is_there = rank < keys;
+            rank -= if is_there { 0 } else { keys };
+            is_there
+        });
+        let (before, from) = ranges.split_at(first.unwrap_or(0));
+        let ranges = self.times_of(&[from, before].concat());
+        let key = self.store.key_of_rank(&ranges, database, rank).await?;
+        Ok(key.map_or(Reply::Null, Reply::Bulk))
+    }
+
+    async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Reply> {
+        let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
+        for range in self.led() {
+            let add = |key: Bytes, _| {
+                if pattern::matches(glob, &key) {
+                    let key = Reply::Bulk(key);
+                    quota.charge(&key)?;
+                    found.push(key);
+                }
+                Ok(())
+            };
+            if let Err(refusal) = self.try_for_each_key(range, database, add).await? {
+                return Ok(refusal);
+            }
+        }
+        Ok(Reply::Array(found))
+    }
+
+    /// Visits the live keys of a database in a range, in order, until `visit` fails.
+    pub(super) async fn try_for_each_key<E>(
+        &self,
+        range: RangeId,
+        database: u8,
+        mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
+    ) -> Result<Result<(), E>> {
+        let mut behind: Option<Bytes> = None;
+        loop {
+            let keys = self
+                .keys_behind(range, database, behind.as_deref(), KEYS_AT_ONCE)
+                .await?;
+            let is_last = keys.len() < KEYS_AT_ONCE;
+            behind = keys.last().map(|(key, _)| key.clone());
+            let visited = keys.into_iter().try_for_each(|(key, of)| visit(key, of));
+            if is_last || visited.is_err() {
+                return Ok(visited);
+            }
+        }
+    }
+
+    pub(super) async fn keys_behind(
+        &self,
+        range: RangeId,
+        database: u8,
+        behind: Option<&[u8]>,
+        most: usize,
+    ) -> Result<Vec<(Bytes, Type)>> {
+        let now_ms = self.time_of(range);
+        self.store.keys(range, database, behind, most, now_ms).await
+    }
+}

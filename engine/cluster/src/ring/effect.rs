@@ -1,0 +1,343 @@
+//! The inputs of a range's replica, and the effects that it asks for.
+//!
+//! The replica does no I/O: a driver carries out the effects, in the order in which one range gave them, and reports
+//! their completion as inputs. It may batch as it likes between `Append` and `Settled`.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::entry::Entry;
+use super::ids::{Index, LogId, NodeId, RequestId, Term};
+use super::membership::Configuration;
+use super::message::{Message, SnapshotHead};
+use super::quorum::Quorum;
+use super::trace::Event;
+use trilith_redis::command::Reply;
+
+/// The host's clocks at the time of a step.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Now {
+    /// Milliseconds that never go back; says nothing across nodes.
+    pub monotonic_ms: u64,
+    /// Milliseconds since the Unix epoch, as far as the host knows.
+    pub wall_ms: u64,
+}
+
+/// Where a range's clock stands still until it steps back.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Hold {
+    /// The last entry of the log, which is applied.
+    pub last: LogId,
+    /// The clock's time, in milliseconds since the Unix epoch.
+    pub time_ms: u64,
+}
+
+/// What a replica must find again after a crash, besides its entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct HardState {
+    /// The latest term seen.
+    pub term: Term,
+    /// The candidate that this replica voted for in it.
+    pub vote: Option<NodeId>,
+    /// Entries may have been forgotten: the replica does not count, and its vote only if all replicas vote.
+    pub amnesiac: bool,
+    /// The state differs from the leader's log: the replica answers no reads and does not campaign; its vote counts
+    /// only if all replicas vote.
+    pub void: bool,
+}
+
+/// How recent the answer to a read has to be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReadLevel {
+    /// As the range's quorums say.
+    Configured,
+    /// Linearizable, confirmed by at least this many replicas.
+    Strong {
+        /// Replicas that confirm; never fewer than the quorums ask for.
+        at_least: u8,
+    },
+    /// Answered at once, however old the state is.
+    Weak,
+}
+
+/// A change of members, quorums or semantics.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Adds and removes learners: replicas that follow and do not vote.
+    Learners {
+        /// Nodes that get a learner.
+        add: Vec<NodeId>,
+        /// Learners to remove.
+        remove: Vec<NodeId>,
+    },
+    /// Makes these nodes the voters, the preferred leader first. Nodes that do not vote yet must be learners that have
+    /// caught up.
+    Voters {
+        /// The new voters.
+        nodes: Vec<NodeId>,
+        /// The new quorums.
+        quorum: Quorum,
+    },
+    /// Every member supports these semantics of commands.
+    Semantics(u16),
+}
+
+/// An input of a replica.
+#[derive(Clone, Debug)]
+pub enum Input {
+    /// Time has passed.
+    Tick,
+    /// A message from another replica.
+    Message(Message),
+    /// Every append up to this number is durable.
+    Settled {
+        /// The number that its `Append` had.
+        append: u64,
+    },
+    /// The log or the store has failed: nothing more will become durable or be applied here.
+    Failed,
+    /// The store accepts no writes for now, or does again. Pending records keep their order, and become durable then.
+    ReadOnly(bool),
+    /// A client's write.
+    Propose {
+        /// The client's request.
+        request: RequestId,
+        /// The command.
+        payload: Bytes,
+        /// Replicas that must store it; never fewer than W.
+        at_least: u8,
+    },
+    /// A client's read.
+    Read {
+        /// The client's request.
+        request: RequestId,
+        /// How recent the answer has to be.
+        level: ReadLevel,
+    },
+    /// A read has found a key that may have expired by the clock and not by the log's time. Only the leader takes this;
+    /// the client reads again at the index of the answer.
+    Elapse {
+        /// The client's request.
+        request: RequestId,
+    },
+    /// No key is left that has expired where the clock stands: it may step back.
+    StepBack(Hold),
+    /// Entries have been applied.
+    Applied {
+        /// The last of them.
+        upto: LogId,
+        /// The replies of the commands among them, in order.
+        replies: Vec<(Index, Reply)>,
+    },
+    /// The store's own files hold everything up to here.
+    Flushed {
+        /// The last entry that is in them.
+        upto: Index,
+    },
+    /// Change members or quorums.
+    Change {
+        /// The request to answer.
+        request: RequestId,
+        /// The change.
+        change: Change,
+    },
+    /// Hand leadership over.
+    Handover {
+        /// The voter that takes over; `None` for the best one.
+        to: Option<NodeId>,
+    },
+    /// An operator makes this replica the whole range, whatever the others hold. What only they know is lost.
+    Recover {
+        /// The request to answer.
+        request: RequestId,
+    },
+    /// Compare the replicas' states. Only the leader does.
+    Scrub,
+    /// The digest of the range's state is there.
+    Digested {
+        /// The last entry that was applied then.
+        at: Index,
+        /// The digest.
+        digest: u64,
+    },
+    /// The snapshot that was asked for is open.
+    SnapshotOpened {
+        /// Its number.
+        id: u64,
+        /// The last entry applied in it.
+        at: LogId,
+        /// That entry's time.
+        time_ms: u64,
+    },
+    /// A part of the snapshot has been read.
+    SnapshotRead {
+        /// The snapshot's number.
+        id: u64,
+        /// The part's number.
+        number: u64,
+        /// The part.
+        bytes: Bytes,
+        /// Whether it is the last.
+        last: bool,
+    },
+    /// A part of a leader's snapshot has been stored, to be installed with the others.
+    ChunkStored {
+        /// The snapshot's number.
+        id: u64,
+        /// The part's number.
+        number: u64,
+    },
+    /// The range's state has been replaced.
+    SnapshotInstalled {
+        /// The snapshot's number.
+        id: u64,
+    },
+}
+
+/// A record to log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Record {
+    /// An entry; it replaces whatever was at its index.
+    Entry(Arc<Entry>),
+    /// Term, vote and flags.
+    HardState(HardState),
+    /// Entries from this index on are void.
+    Truncate(Index),
+}
+
+/// The answer to a client's request.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    /// Done: acknowledged by as many replicas as required, and applied.
+    Done {
+        /// The command's reply.
+        reply: Reply,
+        /// Its entry.
+        at: LogId,
+    },
+    /// The client may read now: the applied state is recent enough.
+    Read {
+        /// The index that it was confirmed for, or that is applied.
+        index: Index,
+        /// For a weak read, milliseconds since a leader was last heard.
+        behind_ms: Option<u64>,
+    },
+    /// The members have changed.
+    Changed(Configuration),
+    /// The request takes no effect: ask the leader, if it is known.
+    NotLeader(Option<NodeId>),
+    /// Nothing was appended, and why.
+    Refused(Refusal),
+    /// The request may or may not take effect.
+    Unknown,
+}
+
+/// Why nothing was appended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Refusal {
+    /// Fewer replicas are reachable than have to store it.
+    TooFewReplicas,
+    /// Too much waits to be committed.
+    Busy,
+    /// Leadership is being handed over, or members are changing.
+    Changing,
+    /// This replica has to be replaced first.
+    Void,
+    /// The leader's store accepts no writes at present, and no other replica can take over.
+    ReadOnly,
+    /// There is a leader, so there is nothing to recover from.
+    Led,
+    /// The request makes no sense for this range.
+    Invalid(Invalid),
+}
+
+/// What is invalid about a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Invalid {
+    /// It asks for more replicas than the range has.
+    TooManyReplicas,
+    /// There must be as many voters as N says.
+    WrongNumberOfVoters,
+    /// A voter has to be a learner first.
+    NotALearner,
+    /// A node is named twice.
+    NamedTwice,
+}
+
+/// What a range asks its driver to do.
+#[derive(Clone, Debug)]
+pub enum Effect {
+    /// Send a message to another replica.
+    Send(Message),
+    /// Log these records, in order; answer with `Settled`.
+    Append {
+        /// Numbers the range's appends.
+        append: u64,
+        /// The records.
+        records: Vec<Record>,
+        /// Whether they must survive a power loss before they count as durable, whatever `appendfsync` says.
+        synced: bool,
+    },
+    /// Apply these entries, in order, and answer with `Applied`.
+    Apply(Vec<Arc<Entry>>),
+    /// Compute the digest of the range's applied state as it is now, with nothing applied after this entry; answer with
+    /// `Digested`.
+    Digest {
+        /// The last entry applied.
+        at: Index,
+    },
+    /// Answer a client.
+    Reply {
+        /// Its request.
+        request: RequestId,
+        /// The answer.
+        outcome: Outcome,
+    },
+    /// Pin the applied state; answer with `SnapshotOpened`.
+    SnapshotOpen {
+        /// Numbers the leader's snapshots.
+        id: u64,
+    },
+    /// Read a part; answer with `SnapshotRead`.
+    SnapshotRead {
+        /// The snapshot.
+        id: u64,
+        /// The part.
+        number: u64,
+    },
+    /// The snapshot is not needed any more.
+    SnapshotClose {
+        /// The snapshot.
+        id: u64,
+    },
+    /// Store a part of a leader's snapshot until all are there, and answer with `ChunkStored`. Part 0 begins anew.
+    ChunkStore {
+        /// The snapshot's number.
+        id: u64,
+        /// The part's number.
+        number: u64,
+        /// The part.
+        bytes: Bytes,
+    },
+    /// Replace the range's state by the stored parts, in one atomic commit with `head` and `state`, and answer with
+    /// `SnapshotInstalled`. The range's log is empty after that.
+    SnapshotInstall {
+        /// What it is a snapshot of.
+        head: SnapshotHead,
+        /// The hard state from then on.
+        state: HardState,
+    },
+    /// Write these entries to the lost-writes file and sync it, before anything that follows.
+    WriteLost {
+        /// The entries, which the range's log will not contain.
+        entries: Vec<Arc<Entry>>,
+        /// The last entry that both logs have.
+        behind: LogId,
+    },
+    /// Destroy this replica, and remember its incarnation for good.
+    Destroy,
+    /// An event for observers.
+    Trace(Event),
+}

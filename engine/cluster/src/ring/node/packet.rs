@@ -1,0 +1,113 @@
+//! Packets between nodes: one packet carries the heartbeats of all ranges that two nodes share.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use crate::ring::effect::{Outcome, ReadLevel};
+use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
+use crate::ring::membership::Member;
+use crate::ring::message::Message;
+use crate::ring::meta::Map;
+use trilith_store::sorted::SortedMap;
+
+/// Everything that one node has to send to another at one moment.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Packet {
+    /// The sender.
+    pub from: NodeId,
+    /// The receiver.
+    pub to: NodeId,
+    /// The version of the map that the sender has; 0 for none.
+    pub map_version: u64,
+    /// The messages, in order.
+    pub said: Vec<Said>,
+}
+
+/// One message of a packet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Said {
+    /// A replica's message to another.
+    Replica(Message),
+    /// The newest map.
+    Map(Box<Map>),
+    /// Only the version of the sender's map: if the receiver has sent a newer one, that was lost.
+    Greeting,
+    /// Asks whether this replica of the sender, which hears no leader, is still a member of its range.
+    Probe(RangeId, Member),
+    /// A client's request, for the leader of its range.
+    Asked(Forwarded),
+    /// The outcome of such a request.
+    Answered {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// The answer to the client.
+        outcome: Outcome,
+    },
+    /// All ranges that the sender leads, and since which term. This and the next two go from driver to driver; the node
+    /// ignores them.
+    Led(Vec<(RangeId, Term)>),
+    /// A client's read, for a node that holds the range.
+    AskedToRead(ForwardedRead),
+    /// The outcome of such a read: `Done`, or why not.
+    AnsweredRead {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// The answer to the client.
+        outcome: Outcome,
+    },
+    /// The bytes of memory that one command may take on the sender. From driver to driver, from semantics 4 on.
+    Quota(u64),
+}
+
+/// A client's read on its way to a node that holds the range.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForwardedRead {
+    /// The asking node's number of the request.
+    pub request: RequestId,
+    /// The range.
+    pub range: RangeId,
+    /// How recent the answer has to be.
+    pub level: ReadLevel,
+    /// The command.
+    pub payload: Bytes,
+}
+
+/// A client's write on its way to the leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Forwarded {
+    /// The asking node's number of the request.
+    pub request: RequestId,
+    /// The range.
+    pub range: RangeId,
+    /// The command.
+    pub payload: Bytes,
+    /// Replicas that must store it; never fewer than W.
+    pub at_least: u8,
+}
+
+/// Messages to send, by receiver.
+#[derive(Debug, Default)]
+pub(super) struct Packets {
+    waiting: SortedMap<NodeId, Vec<Said>>,
+}
+
+impl Packets {
+    pub(super) fn add(&mut self, to: NodeId, said: Said) {
+        self.waiting.entry(to).or_default().push(said);
+    }
+
+    /// Takes a packet for each node that there are messages for.
+    pub(super) fn take(
+        &mut self,
+        from: NodeId,
+        map_version: u64,
+    ) -> impl Iterator<Item = Packet> + use<> {
+        let waiting = std::mem::take(&mut self.waiting);
+        waiting.into_iter().map(move |(to, said)| Packet {
+            from,
+            to,
+            map_version,
+            said,
+        })
+    }
+}

@@ -1,0 +1,183 @@
+//! The table itself: for each range the nodes that hold its replicas, the preferred leader first.
+//!
+//! Every table has passed [`Table::check`], one that was read from bytes included, so code that has one can rely on it.
+
+use serde::{Deserialize, Serialize};
+
+use super::NodeId;
+use trilith_redis::slot::{RANGE_COUNT, SLOTS};
+use trilith_store::{Error, ErrorKind, Result};
+
+/// Where every range's replicas belong.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Vec<Vec<NodeId>>", into = "Vec<Vec<NodeId>>")]
+pub struct Table {
+    rows: Vec<Vec<NodeId>>,
+}
+
+impl Table {
+    /// The table of a cluster of one.
+    #[must_use]
+    pub fn new_single(node: NodeId) -> Self {
+        Self::of_rows(vec![vec![node]; usize::from(RANGE_COUNT)])
+    }
+
+    /// The table of a cluster of one whose ring is cut into `ranges`. The number is fixed when the cluster is made, and
+    /// has to divide the number of slots.
+    pub fn with_ranges(node: NodeId, ranges: u16) -> Result<Self> {
+        Self::try_from(vec![vec![node]; usize::from(ranges)])
+    }
+
+    pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
+        let table = Self { rows };
+        debug_assert!(table.check().is_ok(), "{:?}", table.check());
+        table
+    }
+
+    /// How many ranges the ring is cut into.
+    #[must_use]
+    pub fn range_count(&self) -> u16 {
+        self.rows.len() as u16
+    }
+
+    /// The former name of [`Table::with_ranges`].
+    #[doc(hidden)]
+    pub fn with_arcs(node: NodeId, ranges: u16) -> Result<Self> {
+        Self::with_ranges(node, ranges)
+    }
+
+    /// The former name of [`Table::range_count`].
+    #[doc(hidden)]
+    pub fn arcs(&self) -> u16 {
+        self.range_count()
+    }
+
+    /// How many replicas each range has.
+    #[must_use]
+    pub fn copies(&self) -> usize {
+        self.rows[0].len()
+    }
+
+    /// The nodes that hold replicas of each range, range by range, the preferred leader first.
+    pub fn rows(&self) -> impl ExactSizeIterator<Item = &[NodeId]> {
+        self.rows.iter().map(Vec::as_slice)
+    }
+
+    /// The range of a slot. Slots are counted modulo [`SLOTS`].
+    #[must_use]
+    pub fn range_of_slot(&self, slot: u16) -> u16 {
+        slot % SLOTS / (SLOTS / self.range_count())
+    }
+
+    /// The nodes that hold replicas of a slot, the preferred leader first.
+    #[must_use]
+    pub fn holders(&self, slot: u16) -> &[NodeId] {
+        &self.rows[usize::from(self.range_of_slot(slot))]
+    }
+
+    /// The preferred leader of a slot.
+    #[must_use]
+    pub fn owner(&self, slot: u16) -> NodeId {
+        self.holders(slot)[0]
+    }
+
+    /// Whether this is a table: ranges that divide the ring evenly, each with equally many replicas, at least one, no
+    /// two of them on one node. Whether it is balanced depends on the members, and is not asked.
+    pub fn check(&self) -> Result<()> {
+        let invalid =
+            |detail| Error::new(ErrorKind::Invalid, "checking a table of placement", detail);
+        let ranges = self.rows.len();
+        if ranges == 0 || ranges > usize::from(SLOTS) || usize::from(SLOTS) % ranges != 0 {
+            return Err(invalid(format!(
+                "{ranges} ranges do not divide {SLOTS} slots"
+            )));
+        }
+        let copies = self.rows[0].len();
+        let mut sorted = Vec::new();
+        for (range, row) in self.rows.iter().enumerate() {
+            if row.is_empty() || row.len() != copies {
+                let has = row.len();
+                return Err(invalid(format!(
+                    "range {range} has {has} copies, range 0 {copies}"
+                )));
+            }
+            sorted.clone_from(row);
+            sorted.sort_unstable();
+            if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
+                let node = twice[0].0;
+                return Err(invalid(format!(
+                    "node {node} has two copies of range {range}"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl TryFrom<Vec<Vec<NodeId>>> for Table {
+    type Error = Error;
+
+    fn try_from(rows: Vec<Vec<NodeId>>) -> Result<Self> {
+        let table = Self { rows };
+        table.check()?;
+        Ok(table)
+    }
+}
+
+impl From<Table> for Vec<Vec<NodeId>> {
+    fn from(table: Table) -> Self {
+        table.rows
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use trilith_redis::slot::range_of_slot;
+
+    fn rows(rows: &[&[u64]]) -> Vec<Vec<NodeId>> {
+        rows.iter()
+            .map(|row| row.iter().copied().map(NodeId).collect())
+            .collect()
+    }
+
+    #[test]
+    fn a_cluster_of_one_owns_every_slot() {
+        let table = Table::new_single(NodeId(7));
+        assert_eq!((table.range_count(), table.copies()), (RANGE_COUNT, 1));
+        assert!((0..SLOTS).all(|slot| table.owner(slot) == NodeId(7)));
+        assert!((0..SLOTS).all(|slot| table.range_of_slot(slot) == range_of_slot(slot)));
+    }
+
+    #[test]
+    fn the_owner_of_a_slot_is_the_first_of_its_range() {
+        let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
+        assert_eq!(table.owner(8191), NodeId(1));
+        assert_eq!(table.owner(8192), NodeId(2));
+        assert_eq!(table.holders(SLOTS - 1), [NodeId(2), NodeId(3)]);
+    }
+
+    #[test]
+    fn what_is_no_table_is_refused() {
+        for (bad, why) in [
+            (&[][..], "0 ranges"),
+            (&[&[1][..], &[1], &[1]], "3 ranges"),
+            (&[&[][..], &[]], "0 copies"),
+            (&[&[1][..], &[1, 2]], "range 1 has 2 copies"),
+            (&[&[1, 2][..], &[3, 3]], "node 3 has two copies of range 1"),
+        ] {
+            let error = Table::try_from(rows(bad)).unwrap_err().to_string();
+            assert!(error.contains(why), "{error}");
+        }
+        assert!(Table::with_ranges(NodeId(1), 3).is_err());
+    }
+
+    #[test]
+    fn a_table_reads_back_as_it_was_written_and_a_bad_one_does_not_read() {
+        let table = Table::try_from(rows(&[&[1, 2], &[2, 3]])).unwrap();
+        let bytes = postcard::to_allocvec(&table).unwrap();
+        assert_eq!(postcard::from_bytes::<Table>(&bytes).unwrap(), table);
+        let bad = postcard::to_allocvec(&rows(&[&[1, 1]])).unwrap();
+        assert!(postcard::from_bytes::<Table>(&bad).is_err());
+    }
+}

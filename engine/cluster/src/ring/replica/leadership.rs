@@ -1,0 +1,472 @@
+//! What a leader keeps while it leads, and how it steps down (rules 6, 7).
+
+use std::collections::VecDeque;
+
+use super::reads::Rounds;
+use super::scrub::Findings;
+use super::snapshots::Outgoing;
+use super::voter_clocks::{FollowerClock, VoterClocks};
+use super::writes::Writes;
+use super::{Mutation, Replica, Role};
+use crate::ring::effect::{Effect, Outcome};
+use crate::ring::entry::Content;
+use crate::ring::ids::{Index, NodeId, RequestId};
+use crate::ring::membership::Member;
+use crate::ring::message::Body;
+use crate::ring::trace::Event;
+use trilith_store::sorted::{SortedMap, sort_short};
+
+/// The state of a leader.
+pub(super) struct Leadership {
+    pub since_ms: u64,
+    /// The empty entry that began its term. Until that is committed, nothing is read strongly or changed (rule 3).
+    pub began_at: Index,
+    pub followers: SortedMap<NodeId, Follower>,
+    pub clocks: VoterClocks,
+    /// Whether it has set the range's clock. Until then its entries repeat the time of the last one.
+    pub has_set_clock: bool,
+    pub writes: Writes,
+    pub rounds: Rounds,
+    pub next_heartbeat_ms: u64,
+    pub next_look_ms: u64,
+    /// The configuration entry that is under way, and the request that waits for it.
+    pub change: Option<(Index, RequestId)>,
+    pub handover: Option<Handover>,
+    /// Whether a handover has begun in this term.
+    pub has_offered: bool,
+    pub findings: Option<Findings>,
+    /// Members that a committed change has left out, and how often they are still to be told.
+    pub leaving: Vec<(Member, u32)>,
+    /// Since when this leader is no longer a member itself, and only answers pending requests.
+    pub out_since_ms: Option<u64>,
+}
+
+/// What the leader knows of a follower.
+pub(super) struct Follower {
+    pub member: Member,
+    /// The last entry that it has stored.
+    pub stored: Index,
+    /// The entry to send next.
+    pub next: Index,
+    /// The last entry of each message that is under way.
+    pub inflight: VecDeque<Index>,
+    /// Heartbeats without progress.
+    pub stalled: u32,
+    pub pace: Pace,
+    /// It was sent a snapshot and has not caught up since: entries after the snapshot are kept for it.
+    pub catches_up: bool,
+    /// When it was last sent entries or a heartbeat.
+    pub told_ms: u64,
+    /// When it was last heard in this term.
+    pub heard_ms: Option<u64>,
+    /// When it last sent a message of a newer term, which this leader cannot store.
+    pub ahead_ms: Option<u64>,
+    /// The newest round that it has answered.
+    pub round: u64,
+    pub applied: Index,
+    /// Set while it may have forgotten entries.
+    pub nonce: Option<u64>,
+    /// Its store accepts no writes at present.
+    pub is_read_only: bool,
+    /// The newest round in which it reported a nonce.
+    pub forgot_in: u64,
+    /// The last nonce that was answered, and the log's last index at that time.
+    pub answered: Option<(u64, Index)>,
+    /// Its clock minus this node's, in milliseconds.
+    pub skew_ms: i64,
+    pub clock: FollowerClock,
+}
+
+/// How a follower is sent entries.
+pub(super) enum Pace {
+    /// One message at a time, until it is known where the logs agree.
+    Probe {
+        sent: bool,
+    },
+    Stream,
+    Snapshot(Box<Outgoing>),
+}
+
+/// A handover of leadership that is under way.
+pub(super) struct Handover {
+    pub to: NodeId,
+    pub until_ms: u64,
+    pub asked: bool,
+}
+
+impl Leadership {
+    /// How far the members' median clock is ahead of this one.
+    fn median_skew_ms(&self) -> i64 {
+        let skews = self.followers.values().map(|follower| follower.skew_ms);
+        let mut skews: Vec<i64> = skews.chain([0]).collect();
+        sort_short(&mut skews, |&skew| skew);
+        skews[skews.len() / 2]
+    }
+}
+
+impl Follower {
+    pub(super) fn new(member: Member, next: Index) -> Self {
+        Self {
+            member,
+            stored: 0,
+            next,
+            inflight: VecDeque::new(),
+            stalled: 0,
+            pace: Pace::Probe { sent: false },
+            catches_up: false,
+            told_ms: 0,
+            heard_ms: None,
+            ahead_ms: None,
+            round: 0,
+            applied: 0,
+            nonce: None,
+            is_read_only: false,
+            forgot_in: 0,
+            answered: None,
+            skew_ms: 0,
+            clock: FollowerClock::default(),
+        }
+    }
+
+    /// The last entry that counts as stored by it: none while it may have forgotten entries.
+    pub(super) fn counted(&self) -> Index {
+        if self.nonce.is_some() { 0 } else { self.stored }
+    }
+}
+
+/// Election timeouts after which a handover that has not come about is called off.
+const HANDOVER_PATIENCE: u64 = 2;
+
+impl Replica {
+    pub(super) fn begin_leading(&mut self, by_flagged: bool) {
+        let last = self.log.last();
+        let term = self.state.term;
+        if self.state.amnesiac {
+            // Of all voters it has the most entries: what no replica remembers is lost, and reported.
+            self.state.amnesiac = false;
+            self.record_state();
+        }
+        self.trace(|| Event::Elected {
+            term,
+            last,
+            by_flagged,
+        });
+        let now_ms = self.now.monotonic_ms;
+        let recovered = self.recovering.take();
+        let change = recovered.map(|request| (self.log.configured_at(), request));
+        self.role = Role::Leader(Box::new(Leadership {
+            since_ms: now_ms,
+            began_at: last.index + 1,
+            followers: SortedMap::new(),
+            clocks: VoterClocks::polling(now_ms + self.options.election_ms),
+            has_set_clock: false,
+            writes: Writes::default(),
+            rounds: Rounds::default(),
+            next_heartbeat_ms: now_ms,
+            next_look_ms: now_ms + 1000,
+            change,
+            handover: None,
+            has_offered: false,
+            findings: None,
+            leaving: Vec::new(),
+            out_since_ms: None,
+        }));
+        self.following = super::Following::new(None);
+        // Without reports from the leaders since, what this replica knows of the clock is out of date.
+        self.clock = self.clock.filter(|_| self.shares_clock);
+        self.adopt_members();
+        self.review_clocks();
+        self.append(Content::Empty);
+        self.heartbeat();
+        self.answer_own();
+    }
+
+    /// Keeps a [`Follower`] for every other member, and for no other node.
+    pub(super) fn adopt_members(&mut self) {
+        let next = self.log.last().index + 1;
+        let me = self.me.node;
+        let members = self.log.configuration().members();
+        let Role::Leader(leadership) = &mut self.role else {
+            return;
+        };
+        let gone = leadership
+            .followers
+            .extract_if(|_, follower| !members.contains(&follower.member));
+        for (_, follower) in gone {
+            if let Pace::Snapshot(outgoing) = follower.pace {
+                self.out.push(Effect::SnapshotClose { id: outgoing.id });
+            }
+        }
+        for member in members {
+            if member.node != me {
+                let fresh = || Follower::new(member, next);
+                leadership
+                    .followers
+                    .entry(member.node)
+                    .or_insert_with(fresh);
+            }
+        }
+    }
+
+    pub(super) fn tick_leader(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        let election_ms = self.options.election_ms;
+        let Role::Leader(leadership) = &self.role else {
+            return;
+        };
+        let stays = self.breaks(Mutation::NeverStepDown) || self.stood_still;
+        // A replica that votes alone stays: no other could take over, and pending requests would be answered as
+        // unknown.
+        let own = self
+            .appends
+            .outstanding_since_ms()
+            .filter(|_| !self.votes_alone() && !self.stays_read_only());
+        if own.is_some_and(|since_ms| since_ms + election_ms <= now_ms) && !stays {
+            return self.resign("its own append is outstanding");
+        }
+        // No replica follows a removed leader. All that it has accepted is committed, and answered once it is applied.
+        let is_out = leadership.out_since_ms.is_some();
+        let is_new = now_ms < leadership.since_ms + election_ms;
+        if !is_new && !is_out && !self.is_confirmed(leadership) && !stays {
+            return self.resign("too few follow it");
+        }
+        if self.stood_still {
+            self.heartbeat();
+        } else if now_ms >= leadership.next_heartbeat_ms {
+            self.regular_heartbeat();
+        }
+        self.review_clocks();
+        self.call_off_handover();
+        self.leave_when_done();
+        self.judge_copies();
+        self.look_around();
+    }
+
+    /// Whether no other node votes in this range.
+    pub fn votes_alone(&self) -> bool {
+        self.log.configuration().is_alone(self.me)
+    }
+
+    /// Whether enough replicas have lately followed this leader for there to be no other.
+    pub(super) fn is_confirmed(&self, leadership: &Leadership) -> bool {
+        let since_ms = self
+            .now
+            .monotonic_ms
+            .saturating_sub(self.options.election_ms);
+        let follows = |member: Member| {
+            member.node == self.me.node
+                || leadership
+                    .followers
+                    .get(&member.node)
+                    .is_some_and(|follower| {
+                        follower.member == member
+                            && follower.heard_ms.unwrap_or(leadership.since_ms) >= since_ms
+                    })
+        };
+        self.log.configuration().confirms(0, follows)
+    }
+
+    /// Steps down, if this is the leader. The next leader's log tells what becomes of pending writes.
+    pub(super) fn resign(&mut self, why: &'static str) {
+        if self.is_leader() && !self.log.configuration().writes_survive() {
+            self.unsecured_from = self.unsecured_from.min(self.secured() + 1);
+        }
+        let role = std::mem::replace(&mut self.role, Role::Follower);
+        self.following.lose_leader();
+        self.await_leader();
+        if let Some(request) = self.recovering.take() {
+            self.reply(request, Outcome::Unknown);
+        }
+        let Role::Leader(leadership) = role else {
+            return;
+        };
+        let term = self.state.term;
+        self.trace(|| Event::SteppedDown { term, why });
+        // A follower does not campaign in the same term again; what this replica verified was about another leader's
+        // log.
+        self.following.begin_term();
+        self.leave_undecided(&leadership.writes);
+        if let Some((_, request)) = leadership.change {
+            self.reply(request, Outcome::Unknown);
+        }
+        // A read has changed nothing: the client may send it to another node.
+        for request in leadership.rounds.requests() {
+            self.reply(request, Outcome::NotLeader(None));
+        }
+        for (to, token) in leadership.rounds.askers() {
+            self.send(to, Body::ReadIndex { token, index: None });
+        }
+        for follower in leadership.followers.into_values() {
+            if let Pace::Snapshot(outgoing) = follower.pace {
+                self.out.push(Effect::SnapshotClose { id: outgoing.id });
+            }
+        }
+    }
+
+    // Handing over.
+
+    pub(super) fn hand_over(&mut self, to: Option<NodeId>) {
+        let best = to.or_else(|| self.best_successor());
+        let now_ms = self.now.monotonic_ms;
+        let until_ms = now_ms + HANDOVER_PATIENCE * self.options.election_ms;
+        let is_staying = best.is_some_and(|to| self.log.configuration().is_staying(to));
+        let Role::Leader(leadership) = &mut self.role else {
+            return;
+        };
+        if let Some(to) = best
+            && is_staying
+            && to != self.me.node
+            && leadership.handover.is_none()
+        {
+            leadership.handover = Some(Handover {
+                to,
+                until_ms,
+                asked: false,
+            });
+            leadership.has_offered = true;
+            self.drive_handover();
+        }
+    }
+
+    /// The voter with the most entries, of those that are heard and could lead.
+    pub(super) fn best_successor(&self) -> Option<NodeId> {
+        let Role::Leader(leadership) = &self.role else {
+            return None;
+        };
+        let configuration = self.log.configuration();
+        let heard = leadership.followers.values().filter(|follower| {
+            configuration.is_staying(follower.member.node)
+                && follower.nonce.is_none()
+                && !follower.is_read_only
+                && self.has_heard(follower)
+        });
+        heard
+            .max_by_key(|follower| follower.stored)
+            .map(|follower| follower.member.node)
+    }
+
+    pub(super) fn has_heard(&self, follower: &Follower) -> bool {
+        let since_ms = self
+            .now
+            .monotonic_ms
+            .saturating_sub(self.options.election_ms);
+        follower
+            .heard_ms
+            .is_some_and(|heard_ms| heard_ms >= since_ms)
+    }
+
+    /// Asks the successor to campaign once it has all entries and no write is pending here.
+    pub(super) fn drive_handover(&mut self) {
+        let last = self.log.last().index;
+        let Role::Leader(leadership) = &mut self.role else {
+            return;
+        };
+        let Some(handover) = &mut leadership.handover else {
+            return;
+        };
+        let follower = leadership.followers.get(&handover.to);
+        let ready = follower
+            .filter(|follower| follower.stored >= last && leadership.writes.is_empty())
+            .map(|follower| follower.member);
+        if let Some(member) = ready
+            && !handover.asked
+        {
+            handover.asked = true;
+            self.send(member, Body::Handover);
+        }
+    }
+
+    fn call_off_handover(&mut self) {
+        let now_ms = self.now.monotonic_ms;
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership
+                .handover
+                .take_if(|handover| handover.until_ms <= now_ms);
+        }
+    }
+
+    /// The node that should take over from a leader that is not among `nodes`, before these become the voters: a leader
+    /// that leaves while it leads leaves the range without one until another is elected. `None` if no node can take
+    /// over, or once a handover was tried.
+    pub fn successor_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
+        let Role::Leader(leadership) = &self.role else {
+            return None;
+        };
+        let configuration = self.log.configuration();
+        let may_try = !nodes.contains(&self.me.node) && !leadership.has_offered;
+        let median = leadership.median_skew_ms();
+        let can = |node: &&NodeId| {
+            configuration.is_staying(**node) && self.could_lead(leadership, **node, median)
+        };
+        nodes.iter().find(can).copied().filter(|_| may_try)
+    }
+
+    /// Whether leadership should go to the voter that placement prefers, which is heard and can take over.
+    pub fn has_better_leader(&self) -> bool {
+        let Role::Leader(leadership) = &self.role else {
+            return false;
+        };
+        let voters = &self.log.configuration().voters.members;
+        let preferred = voters.first().map(|member| member.node);
+        let median = leadership.median_skew_ms();
+        preferred
+            .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
+    }
+
+    /// Whether a follower is heard, has forgotten nothing, accepts entries, and has a clock close to the members'
+    /// median.
+    fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
+        leadership.followers.get(&node).is_some_and(|follower| {
+            let skew_ms = (follower.skew_ms - median_skew_ms).unsigned_abs();
+            let is_sound = follower.nonce.is_none() && !follower.is_read_only;
+            is_sound && skew_ms <= self.options.skew_ms && self.has_heard(follower)
+        })
+    }
+
+    /// Once a second, hands leadership over if placement, the clocks or a full disk call for it.
+    fn look_around(&mut self) {
+        let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.skew_ms);
+        let last = self.log.last().index;
+        let configuration = self.log.configuration().clone();
+        let Role::Leader(leadership) = &mut self.role else {
+            return;
+        };
+        if now_ms < leadership.next_look_ms || leadership.handover.is_some() {
+            return;
+        }
+        leadership.next_look_ms = now_ms + 1000;
+        let median = leadership.median_skew_ms();
+        if self.is_read_only {
+            return self.hand_over_for_room();
+        }
+        let is_off = median.unsigned_abs() > skew_ms;
+        let Role::Leader(leadership) = &self.role else {
+            return;
+        };
+        let can_take_it = |node: NodeId| {
+            let follower = leadership.followers.get(&node);
+            let has_all = follower.is_some_and(|follower| follower.stored >= last);
+            has_all && self.could_lead(leadership, node, median)
+        };
+        let preferred = configuration
+            .voters
+            .members
+            .first()
+            .map(|member| member.node);
+        let to_preferred = preferred.filter(|&node| node != self.me.node && can_take_it(node));
+        let away = || {
+            let voters = configuration
+                .voters
+                .members
+                .iter()
+                .map(|member| member.node);
+            voters
+                .into_iter()
+                .find(|&node| node != self.me.node && can_take_it(node))
+        };
+        let to = if is_off { away() } else { to_preferred };
+        if to.is_some() && !configuration.is_joint() {
+            self.hand_over(to);
+        }
+    }
+}

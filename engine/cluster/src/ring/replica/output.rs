@@ -1,0 +1,93 @@
+//! What a replica emits: events, replies, messages and log records.
+
+use super::{Mutation, Replica};
+use crate::ring::effect::{Effect, Outcome, Record};
+use crate::ring::ids::{META, RequestId};
+use crate::ring::membership::Member;
+use crate::ring::message::{Body, Message};
+use crate::ring::trace::Event;
+
+impl Replica {
+    /// Emits an event that operators have to see, whether or not events are traced.
+    pub(super) fn notice(&mut self, event: Event) {
+        self.out.push(Effect::Trace(event));
+    }
+
+    pub(super) fn trace(&mut self, event: impl FnOnce() -> Event) {
+        if self.options.trace {
+            self.out.push(Effect::Trace(event()));
+        }
+    }
+
+    pub(super) fn reply(&mut self, request: RequestId, outcome: Outcome) {
+        self.out.push(Effect::Reply { request, outcome });
+    }
+
+    pub(super) fn send_message(&mut self, message: Message) {
+        self.trace(|| Event::Sent {
+            to: message.to.node,
+            message: message.body.name(),
+        });
+        self.out.push(Effect::Send(message));
+    }
+
+    /// Sends a message that depends on term and vote alone, as soon as these are synced (rule 1).
+    pub(super) fn send(&mut self, to: Member, body: Body) {
+        let message = Message {
+            range: self.id,
+            from: self.me,
+            to,
+            term: self.state.term,
+            body,
+        };
+        let state_is_pending = self
+            .records
+            .iter()
+            .any(|record| matches!(record, Record::HardState(_)));
+        let append = if state_is_pending {
+            self.appends.next()
+        } else {
+            self.state_append
+        };
+        if self.appends.has_settled(append) || self.breaks(Mutation::CountUnsynced) {
+            self.send_message(message);
+        } else if self.is_read_only {
+            self.send_without_promise(message);
+        } else {
+            self.appends.hold(append, message);
+        }
+    }
+
+    pub(super) fn record(&mut self, record: Record) {
+        self.records.push(record);
+    }
+
+    /// Logs term, vote and flags as they are now.
+    pub(super) fn record_state(&mut self) {
+        self.records_decide = true;
+        self.record(Record::HardState(self.state));
+    }
+
+    pub(super) fn emit_records(&mut self) {
+        if self.records.is_empty() {
+            return;
+        }
+        let records = std::mem::take(&mut self.records);
+        let has_state = records
+            .iter()
+            .any(|record| matches!(record, Record::HardState(_)));
+        // The meta range is synced, whatever the quorums of the ranges with keys promise.
+        let synced = std::mem::take(&mut self.records_decide) || self.id == META;
+        let append = self
+            .appends
+            .begin(self.log.last().index, self.now.monotonic_ms);
+        if has_state {
+            self.state_append = append;
+        }
+        self.out.push(Effect::Append {
+            append,
+            records,
+            synced,
+        });
+    }
+}

@@ -1,0 +1,149 @@
+//! Finds what is due to be removed from a range: expired keys, and the nodes of collections that are gone. The range's
+//! leader proposes the removal, so that all replicas do the same.
+
+use bytes::Bytes;
+
+use super::RangeStore;
+use super::keys::number_of;
+use crate::ring::ids::RangeId;
+use trilith_redis::collection::{Home, NodeKey};
+use trilith_redis::command::{
+    Sweep, deadlines_of, expire_payload, garbage_of, split_deadline, split_garbage, sweep_payload,
+};
+use trilith_store::db::Range;
+use trilith_store::sorted::SortedMap;
+use trilith_store::{Result, Runtime, Storage};
+
+/// The most keys or nodes that one entry removes.
+const AT_ONCE: usize = 512;
+
+/// How far a sweep of one range has come. Removed records remain as tombstones until they are compacted, so a sweep that
+/// started each batch at the beginning would take quadratic time.
+#[derive(Debug, Default)]
+pub struct SweepCursor {
+    from_ms: u64,
+    /// By database, the internal key at which its deadlines continue.
+    deadlines: SortedMap<u8, Vec<u8>>,
+    /// The internal key of the last collection that was swept, which may have more nodes.
+    garbage: Option<Vec<u8>>,
+}
+
+impl SweepCursor {
+    /// The start of a sweep that skips the deadlines before `from_ms`.
+    pub fn from_deadline(from_ms: u64) -> Self {
+        Self {
+            from_ms,
+            ..Self::default()
+        }
+    }
+}
+
+/// Payloads that remove some of what is due, and when more will be.
+type Due = (Vec<Bytes>, Option<u64>);
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// The next expired keys and garbage after `cursor`, which moves past them. It is of no more use if the payloads are
+    /// not applied.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn due(&self, range: RangeId, cursor: &mut SweepCursor, now_ms: u64) -> Result<Due> {
+        let (mut payloads, mut next_ms) = self.expired(range, cursor, now_ms).await?;
+        let range = number_of(range)?;
+        if self.census(range).await?.garbage > 0 {
+            let sweeps = self.garbage(range, cursor).await?;
+            payloads.extend((!sweeps.is_empty()).then(|| sweep_payload(&sweeps)));
+            next_ms = Some(next_ms.map_or(now_ms, |next_ms| next_ms.min(now_ms)));
+        }
+        Ok((payloads, next_ms))
+    }
+
+    /// As [`Self::due`], for expired keys only.
+    pub(crate) async fn expired(
+        &self,
+        range: RangeId,
+        cursor: &mut SweepCursor,
+        now_ms: u64,
+    ) -> Result<Due> {
+        let range = number_of(range)?;
+        let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
+        for database in self.census(range).await?.expiring() {
+            let home = Home { range, database };
+            let (expired, later_ms) = self.expired_in(home, cursor, now_ms).await?;
+            payloads.extend((!expired.is_empty()).then(|| expire_payload(database, &expired)));
+            next_ms.extend(later_ms);
+        }
+        Ok((payloads, next_ms.into_iter().min()))
+    }
+
+    /// Some keys that have expired, with their deadlines, and the next deadline after them.
+    async fn expired_in(
+        &self,
+        home: Home,
+        cursor: &mut SweepCursor,
+        now_ms: u64,
+    ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
+        let (prefix, end) = deadlines_of(home);
+        let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
+        let start = cursor.deadlines.entry(home.database).or_insert_with(first);
+        let mut found = Vec::new();
+        let mut deadlines = self.scan(Range::between(start, &end))?;
+        while let Some((place, _)) = deadlines.next().await? {
+            let Some((deadline_ms, key)) = split_deadline(place) else {
+                continue;
+            };
+            if deadline_ms > now_ms || found.len() == AT_ONCE {
+                return Ok((found, Some(deadline_ms)));
+            }
+            found.push((deadline_ms, Bytes::copy_from_slice(key)));
+            place.clone_into(start);
+            start.push(0);
+        }
+        Ok((found, None))
+    }
+
+    /// Some nodes that are garbage.
+    async fn garbage(&self, range: u16, cursor: &mut SweepCursor) -> Result<Vec<Sweep>> {
+        let (first, end) = garbage_of(range);
+        let start = cursor.garbage.get_or_insert_with(|| first.to_vec());
+        let mut notes = self.scan(Range::between(start, &end))?;
+        let (mut sweeps, mut left) = (Vec::new(), AT_ONCE);
+        while left > 0
+            && let Some((place, value)) = notes.next().await?
+            && let Some(first) = split_garbage(place, value)
+        {
+            place.clone_into(start);
+            let sweep = self.nodes_from(first, left).await?;
+            // Its note and the census are written too.
+            left = left.saturating_sub(sweep.nodes.len() + 2);
+            sweeps.push(sweep);
+        }
+        Ok(sweeps)
+    }
+
+    async fn nodes_from(&self, first: NodeKey, most: usize) -> Result<Sweep> {
+        let end = NodeKey {
+            collection: first.collection + 1,
+            node: 0,
+            ..first
+        };
+        let mut records = self.scan(Range::between(&first.internal_key(), &end.internal_key()))?;
+        let mut nodes = Vec::new();
+        while nodes.len() <= most
+            && let Some((place, _)) = records.next().await?
+        {
+            nodes.extend(place.last_chunk().copied().map(u64::from_be_bytes));
+        }
+        let next_node = if nodes.len() > most {
+            nodes.pop()
+        } else {
+            None
+        };
+        Ok(Sweep {
+            database: first.home.database,
+            collection: first.collection,
+            nodes,
+            next_node,
+        })
+    }
+}

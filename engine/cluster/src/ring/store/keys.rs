@@ -1,0 +1,140 @@
+//! Counts and lists the keys of ranges.
+
+use bytes::Bytes;
+
+use super::{RangeStore, invalid};
+use crate::ring::ids::RangeId;
+use trilith_redis::collection::{Home, Type};
+use trilith_redis::command::{
+    Census, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key, is_alive,
+    key_of_rank, keys_in_order, keys_of,
+};
+use trilith_redis::slot::RANGE_COUNT;
+use trilith_store::db::{Range, Scan};
+use trilith_store::{Result, Runtime, Storage};
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// How many keys each database has in these ranges, those that have expired and are yet to be removed included.
+    /// Waits until those that were written while the log was replayed are counted.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn databases(&self, ranges: &[RangeId]) -> Result<Databases> {
+        self.ranges().await_counts().await?;
+        let mut sum = Databases::default();
+        for range in ranges.iter().filter_map(|&range| u16::try_from(range).ok()) {
+            for (sum, counts) in sum.iter_mut().zip(self.databases_of(range).await?) {
+                *sum = sum.plus(counts);
+            }
+        }
+        Ok(sum)
+    }
+
+    async fn databases_of(&self, range: u16) -> Result<Databases> {
+        let ranges = self.ranges();
+        let all = ranges.counts(range.into());
+        let census = self.census(range).await?;
+        // While the disk is full, the task that applies may wait for a long time.
+        if census == Census::default() || self.trouble().is_some() {
+            return Ok(census.databases(all));
+        }
+        // The two agree between entries only.
+        let _applying = ranges.begin_apply().await?;
+        Ok(self
+            .census(range)
+            .await?
+            .databases(ranges.counts(range.into())))
+    }
+
+    pub(super) async fn census(&self, range: u16) -> Result<Census> {
+        Census::decode(self.db().get(&census_key(range)).await?.as_deref())
+    }
+
+    /// How many keys there are in all ranges and databases, those that have expired and are yet to be removed included.
+    pub fn dbsize(&self) -> u64 {
+        self.commands().keys()
+    }
+
+    /// Live keys of a database in a range with their types, in order, at most `most` of them, after `behind`.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn keys(
+        &self,
+        range: RangeId,
+        database: u8,
+        behind: Option<&[u8]>,
+        most: usize,
+        now_ms: u64,
+    ) -> Result<Vec<(Bytes, Type)>> {
+        let range = number_of(range)?;
+        let (start, end) = keys_of(Home { range, database });
+        let mut bounds = Range::between(&start, &end);
+        if let Some(key) = behind {
+            bounds.start = Some([&start, key, &[0]].concat().into());
+        }
+        let mut found = Vec::new();
+        let mut keys = self.scan(bounds)?;
+        while found.len() < most
+            && let Some((place, _, deadline_ms)) = keys.next_until().await?
+        {
+            if is_alive(deadline_ms, now_ms) {
+                let key = Bytes::copy_from_slice(&place[KEYS_PREFIX_BYTES..]);
+                found.push((key, Type::of(keys.value_type())?.0));
+            }
+        }
+        Ok(found)
+    }
+
+    /// The reply of SCANRANGE for a database in these ranges, each at its own time.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn in_order(
+        &self,
+        keys: &KeyRange,
+        ranges: &[(RangeId, u64)],
+        database: u8,
+    ) -> Result<Reply> {
+        let quota = ReplyQuota::new(self.command_bytes());
+        keys_in_order(keys, homes(ranges, database), quota, |range| {
+            self.scan(range)
+        })
+        .await
+    }
+
+    /// The live key of this rank, counted through the ranges one after the other, each at its own time; the last one if
+    /// there are fewer.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn key_of_rank(
+        &self,
+        ranges: &[(RangeId, u64)],
+        database: u8,
+        rank: u64,
+    ) -> Result<Option<Bytes>> {
+        key_of_rank(homes(ranges, database), rank, |range| self.scan(range)).await
+    }
+
+    /// Scans all records, expired ones included.
+    pub(super) fn scan(&self, range: Range) -> Result<Scan<S, R>> {
+        self.ranges().pin().scan(range)
+    }
+}
+
+fn homes(ranges: &[(RangeId, u64)], database: u8) -> Vec<(Home, u64)> {
+    let home = |&(range, now_ms): &(RangeId, u64)| {
+        let range = number_of(range).ok()?;
+        Some((Home { range, database }, now_ms))
+    };
+    ranges.iter().filter_map(home).collect()
+}
+
+/// The number of a range that has keys.
+pub(super) fn number_of(range: RangeId) -> Result<u16> {
+    let number = u16::try_from(range)
+        .ok()
+        .filter(|&range| range < RANGE_COUNT);
+    number.ok_or_else(|| invalid("this range has no keys"))
+}

@@ -1,0 +1,407 @@
+//! Many ranges in one store, which keeps the entries, the applied state and the hard state of their replicas.
+//!
+//! The ranges share one log and one tree. A record is logged at once, is safe when it is durable, and takes effect when
+//! the range's replica says that it is committed; the store itself never decides that. When it is opened, it returns
+//! everything that was durable, and says what may have been forgotten.
+//!
+//! A log that fails, or has no room, is repaired while the store goes on: pending records keep their order and become
+//! durable once it is repaired, and [`RangeStore::trouble`] says that nothing more should be asked for until then.
+//! Operations that have no room wait for it. If the repair fails, pending requests end with its error, nothing more is
+//! taken, and when the store is opened again every range is marked as one that may have forgotten something (rule 9). A
+//! failure to apply an entry is an error of its range, which has to stop, as the next entry cannot be applied without
+//! this one.
+
+mod alone;
+mod anew;
+mod backup;
+mod due;
+mod encode;
+mod keys;
+mod lost;
+mod members;
+mod overlay;
+mod prepare;
+mod read;
+mod room;
+mod snapshot;
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::effect::Record;
+use super::entry::{Entry, EntryExt as _};
+use super::ids::{Index, LogId, META, NodeId, RangeId};
+use super::membership::{Configuration, Member};
+use super::replica::Recovered;
+use trilith_redis::archiver::Archiver;
+use trilith_redis::collection::Limits;
+use trilith_redis::command::{Commands, Reply, command_in, is_step_back};
+use trilith_redis::slot::RANGE_COUNT;
+use trilith_store::db::{Db, Options};
+use trilith_store::ranges::{
+    Applied, Counts, LogOperation, OpeningRanges, RangeDb, Ranges, Replacement, Span,
+    StoredHardState,
+};
+use trilith_store::sorted::SortedMap;
+use trilith_store::storage::Durability;
+use trilith_store::turns::Turns;
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
+
+pub use alone::LocalReplies;
+pub(super) use anew::anew_at;
+pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
+pub use due::SweepCursor;
+pub use lost::LOST_WRITES;
+pub use members::Named;
+use overlay::Overlay;
+pub use read::Seen;
+pub use snapshot::RangeSnapshot;
+pub use trilith_store::ranges::LocalEntry;
+
+/// A store of ranges. See the [module](self). Clones share it; its background work ends when the last one is dropped.
+pub struct RangeStore<S: Storage, R: Runtime> {
+    inner: Arc<Inner<S, R>>,
+}
+
+impl<S: Storage, R: Runtime> Clone for RangeStore<S, R> {
+    fn clone(&self) -> Self {
+        Self {
+            inner: Arc::clone(&self.inner),
+        }
+    }
+}
+
+struct Inner<S: Storage, R: Runtime> {
+    db: Db<S, R, Ranges<Commands>>,
+    ranges: RangeDb<S, R, Commands>,
+    archiver: Arc<Archiver<S, R>>,
+    storage: S,
+    /// Stored parts of leaders' snapshots that are yet to be installed.
+    aside: Mutex<SortedMap<RangeId, snapshot::Aside<S>>>,
+    /// Held while the lost-writes file is written.
+    lost: Turns,
+    /// Operations that wait for room.
+    waits: Mutex<room::Waits>,
+    /// The sizes of collections that new entries state.
+    limits: Mutex<Limits>,
+    read_ahead: prepare::ReadAhead,
+    /// Counts the steps back of ranges' clocks, each before it is applied.
+    steps_back: AtomicU64,
+}
+
+/// Appended records, to wait for until they are durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[cfg_attr(test, derive(Default))]
+#[must_use = "what was appended is promised nothing until it has settled"]
+pub struct Ticket(trilith_store::db::Ticket);
+
+/// The internal keys that a range spans.
+fn span_of(range: RangeId) -> Result<Span> {
+    if range < RangeId::from(RANGE_COUNT) || range == META {
+        return Ok(trilith_redis::command::span_of(range));
+    }
+    Err(invalid(format!("there is no range {range}")))
+}
+
+/// Entries of one range that are applied before other ranges have their turn: a range that catches up must not hold up
+/// those that clients wait for.
+const APPLIED_AT_ONCE: usize = 64;
+
+/// The internal key of the state of [`META`].
+const META_KEY: &[u8] = &[0xff, 0xff, 0];
+
+fn invalid(detail: impl Into<String>) -> Error {
+    Error::new(ErrorKind::Invalid, "using a range", detail)
+}
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Opens the store in `storage`, or makes one there, and returns what it holds of each range. Entries that were not
+    /// in tables are not applied yet.
+    ///
+    /// # Errors
+    /// As [`Db::open`]; `Invalid` if the store was not made by a ring.
+    pub async fn open(storage: S, runtime: R, options: Options) -> Result<(Self, Vec<Recovered>)> {
+        let commands = Commands::of_ranges(encode::votes_alone);
+        let opening = OpeningRanges::begin(storage.clone(), runtime, commands, options).await?;
+        let (ranges, archiver) = (opening.ranges(), Archiver::open(&opening).await);
+        let db = opening.finish().await?;
+        let found = ranges.stored();
+        let live = found.into_iter().filter(|found| !found.destroyed);
+        let recovered: Result<Vec<Recovered>> = live.map(encode::recovered).collect();
+        let inner = Arc::new(Inner {
+            db,
+            ranges,
+            archiver,
+            storage,
+            aside: Mutex::default(),
+            lost: Turns::default(),
+            waits: Mutex::default(),
+            limits: Mutex::default(),
+            read_ahead: prepare::ReadAhead::default(),
+            steps_back: AtomicU64::new(0),
+        });
+        Ok((Self { inner }, recovered?))
+    }
+
+    /// The replicas that were destroyed here: they are never made again under the same incarnation.
+    pub fn destroyed(&self) -> Vec<(RangeId, Member)> {
+        let found = self.ranges().stored().into_iter();
+        found
+            .filter(|found| found.destroyed)
+            .map(|found| (found.range, encode::member(&found)))
+            .collect()
+    }
+
+    /// The node's id: the store's own identity, which no other store has.
+    pub fn node_id(&self) -> NodeId {
+        members::node_of(self.ranges().context().store_id())
+    }
+
+    /// The underlying store.
+    pub fn db(&self) -> &Db<S, R, Ranges<Commands>> {
+        &self.inner.db
+    }
+
+    /// Its ranges.
+    #[inline]
+    pub fn ranges(&self) -> &RangeDb<S, R, Commands> {
+        &self.inner.ranges
+    }
+
+    /// Its AOF and snapshots.
+    pub fn archiver(&self) -> &Archiver<S, R> {
+        &self.inner.archiver
+    }
+
+    /// The interpreter of its entries.
+    #[inline]
+    pub fn commands(&self) -> &Commands {
+        self.ranges().machine()
+    }
+
+    /// Logs records of a range. Their order is fixed when this returns; they are safe once they are durable.
+    ///
+    /// # Errors
+    /// `Invalid` if this replica of the range is not here. Any other error is final: nothing is logged any more.
+    pub fn append(&self, range: RangeId, incarnation: LogId, records: &[Record]) -> Result<Ticket> {
+        let operations = records.iter().map(encode::operation);
+        let operations: Vec<LogOperation> = operations.collect::<Result<_>>()?;
+        self.ranges()
+            .append(range, incarnation.to_number(), operations)
+            .map(Ticket)
+    }
+
+    /// Waits until everything up to the ticket is as durable as the store's entries have to be, and at least as
+    /// `at_least` says. If the log has failed, that includes its repair.
+    ///
+    /// # Errors
+    /// `Unknown`; final.
+    pub async fn settle(&self, ticket: Ticket, at_least: Durability) -> Result<()> {
+        self.ranges().await_durable(ticket.0, at_least).await
+    }
+
+    /// Ready as soon as it is known that a ticket's records have to wait until the log is repaired, or until a flush
+    /// stops failing.
+    pub async fn is_interrupted(&self, ticket: Ticket) {
+        self.ranges().await_interruption(ticket.0).await;
+    }
+
+    /// Waits, if necessary, until writes are admitted: a leader asks before it appends a command.
+    ///
+    /// # Errors
+    /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
+    pub async fn admit(&self, bytes: usize) -> Result<()> {
+        self.unless_unwritable(self.db().admit(bytes)).await?
+    }
+
+    /// Applies committed entries in order, and returns the replies of their commands. An entry takes effect as a whole,
+    /// atomically with the range's applied index, or not at all.
+    ///
+    /// # Errors
+    /// The range must stop: an entry could not be applied. Those before it have been.
+    pub async fn apply(
+        &self,
+        range: RangeId,
+        entries: &[Arc<Entry>],
+    ) -> Result<Vec<(Index, Reply)>> {
+        let ranges = self.ranges();
+        let mut replies = Vec::new();
+        for (slice, entries) in entries.chunks(APPLIED_AT_ONCE).enumerate() {
+            if slice > 0 {
+                ranges.yield_apply().await;
+            }
+            if self.should_read_ahead(entries.len()) {
+                for entry in entries {
+                    if let Some(command) = command_in(entry.payload()) {
+                        // An error shows again when the entry is applied, after those before it.
+                        let _read =
+                            Box::pin(self.read_ahead(&command, entry.time_ms, entry.seed)).await;
+                    }
+                }
+            }
+            let mut applying = ranges.begin_apply().await?;
+            for entry in entries {
+                applying = applying.with_memory().await?;
+                if is_step_back(entry.payload()) {
+                    self.inner.steps_back.fetch_add(1, SeqCst);
+                }
+                if let Some(reply) = applying.apply(range, entry).await? {
+                    replies.push((entry.index, reply));
+                }
+            }
+        }
+        Ok(replies)
+    }
+
+    /// As [`RangeStore::apply`], for [`META`]: `step` makes the next state from the present one and a command.
+    ///
+    /// # Errors
+    /// As [`RangeStore::apply`], and those of `step`.
+    pub async fn apply_meta(
+        &self,
+        entries: &[Arc<Entry>],
+        mut step: impl FnMut(Option<Bytes>, &Entry) -> Result<(Bytes, Reply)>,
+    ) -> Result<Vec<(Index, Reply)>> {
+        let ranges = self.ranges();
+        let mut replies = Vec::new();
+        let mut state = self.with_room(|| self.meta()).await?;
+        for entry in entries {
+            if !entry.is_command() {
+                let mut applying = ranges.begin_apply().await?.with_memory().await?;
+                applying.apply(META, entry).await?;
+                continue;
+            }
+            // This may take long, so it runs before the right to apply is taken, which all ranges need.
+            let (next, reply) = step(state, entry)?;
+            let mut applying = ranges.begin_apply().await?.with_memory().await?;
+            applying.apply_put(META, entry, META_KEY, &next)?;
+            state = Some(next);
+            replies.push((entry.index, reply));
+        }
+        Ok(replies)
+    }
+
+    /// The state of [`META`]; `None` before its first command.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn meta(&self) -> Result<Option<Bytes>> {
+        self.db().get(META_KEY).await
+    }
+
+    /// Begins an empty replica of a range. A founder knows the configuration; a node that was added does not. Durable
+    /// on return.
+    ///
+    /// # Errors
+    /// `Invalid` if a replica is here, or if this incarnation was destroyed here.
+    pub async fn found(
+        &self,
+        range: RangeId,
+        me: Member,
+        configuration: &Configuration,
+    ) -> Result<()> {
+        self.found_all(&[range], me, configuration).await
+    }
+
+    /// As [`RangeStore::found`], for many ranges at once: all of them, or none.
+    ///
+    /// # Errors
+    /// As [`RangeStore::found`].
+    pub async fn found_all(
+        &self,
+        ranges: &[RangeId],
+        me: Member,
+        configuration: &Configuration,
+    ) -> Result<()> {
+        self.with_room(|| self.try_to_found(ranges, me, configuration))
+            .await
+    }
+
+    async fn try_to_found(
+        &self,
+        ranges: &[RangeId],
+        me: Member,
+        configuration: &Configuration,
+    ) -> Result<()> {
+        let configuration = configuration.encode();
+        let mut news = Vec::with_capacity(ranges.len());
+        for &range in ranges {
+            span_of(range)?;
+            news.push(Replacement {
+                range,
+                node: me.node.0,
+                incarnation: me.incarnation.to_number(),
+                destroyed: false,
+                hard_state: StoredHardState::default(),
+                configured: (0, configuration.clone()),
+                applied: Applied::default(),
+                counts: Counts::default(),
+            });
+        }
+        self.ranges().found_ranges(news).await
+    }
+
+    /// Destroys a replica: its keys, log and hard state are removed; its incarnation is remembered. Takes seconds, so
+    /// that others can be destroyed in the same batch; see [`Self::destroy_gathered`].
+    ///
+    /// # Errors
+    /// `Invalid` if it is not here, and those of storage: then it is still here.
+    pub async fn destroy(&self, range: RangeId) -> Result<()> {
+        self.with_room(|| self.try_to_destroy(range)).await
+    }
+
+    /// Destroys the gathered replicas without waiting for more.
+    pub fn destroy_gathered(&self) {
+        self.ranges().destroy_gathered();
+    }
+
+    async fn try_to_destroy(&self, range: RangeId) -> Result<()> {
+        let span = span_of(range)?;
+        self.discard_aside(range).await?;
+        let ranges = self.ranges();
+        let found = ranges.stored().into_iter();
+        let found = found
+            .filter(|found| !found.destroyed)
+            .find(|found| found.range == range);
+        let found = found.ok_or_else(|| invalid(format!("range {range} is not here")))?;
+        let new = Replacement {
+            range,
+            node: found.node,
+            incarnation: found.incarnation,
+            destroyed: true,
+            hard_state: StoredHardState::default(),
+            configured: (0, Bytes::new()),
+            applied: Applied::default(),
+            counts: Counts::default(),
+        };
+        ranges.destroy_range(new, span).await
+    }
+
+    /// How often the indexes up to which ranges are in tables have moved, and these indexes. The ring need not keep
+    /// entries up to there for this store.
+    pub fn flushed(&self) -> (u64, Vec<(RangeId, Index)>) {
+        self.ranges().flushed()
+    }
+
+    /// Waits until the indexes up to which ranges are in tables have moved more than `seen` times.
+    ///
+    /// # Errors
+    /// `Closed`, or what has stopped the store.
+    pub async fn flushed_since(&self, seen: u64) -> Result<(u64, Vec<(RangeId, Index)>)> {
+        self.ranges().await_flushes(seen).await?;
+        Ok(self.flushed())
+    }
+
+    /// Closes the store cleanly. Nothing is forgotten then, whatever happens to the machine.
+    ///
+    /// # Errors
+    /// As [`Db::close`].
+    pub async fn close(&self) -> Result<()> {
+        self.db().close().await
+    }
+}

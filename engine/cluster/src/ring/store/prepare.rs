@@ -1,0 +1,144 @@
+//! Prepares for a command before it is logged: checks that its writes fit in memory, and loads what it will read.
+
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use super::RangeStore;
+use trilith_redis::collection::Limits;
+use trilith_redis::command::{
+    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, home_of, internal_key,
+};
+use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
+use trilith_store::record::hash_key;
+use trilith_store::{Result, Runtime, Storage};
+
+/// How many commands are read ahead after one has needed the disk.
+const READ_AHEAD_COMMANDS: usize = 1_000;
+
+/// Reading ahead runs a command twice, so it is only done while commands need the disk.
+#[derive(Default)]
+pub(super) struct ReadAhead {
+    /// How often applying had waited for the disk when that was last checked.
+    waits: AtomicU64,
+    /// Commands that are still to be read ahead.
+    left: AtomicUsize,
+}
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Sets the sizes that collections aim at in the entries that this node proposes. Tests make them small.
+    pub fn set_limits(&self, limits: Limits) {
+        *self.inner.limits.lock() = limits;
+    }
+
+    /// The memory that one command, transaction or script may take on this node.
+    pub(crate) fn command_bytes(&self) -> u64 {
+        self.ranges().max_command_bytes() as u64
+    }
+
+    /// The memory that the records of one entry may take without spilling.
+    pub(crate) fn entry_bytes(&self) -> usize {
+        self.ranges().max_entry_bytes()
+    }
+
+    /// What new entries state.
+    pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
+        Bounds {
+            quota,
+            limits: *self.inner.limits.lock(),
+        }
+    }
+
+    /// Fails if an entry is too large for the log, or for the memory budget where no quota limits it at apply.
+    ///
+    /// # Errors
+    /// `Invalid`.
+    pub(crate) fn check_needs(
+        &self,
+        command: &Command,
+        payload: &[u8],
+        bounds: Option<Bounds>,
+    ) -> Result<()> {
+        if payload.len() < NEEDS_NO_LOOK_BYTES {
+            return Ok(());
+        }
+        let (db, mut needs) = (self.ranges(), Needs::default());
+        if let Some(quota @ Quota::Memory(_)) = bounds.map(|bounds| bounds.quota)
+            && command.needs_bounds(quota)
+        {
+            return db.check_size(payload.len(), &needs);
+        }
+        let (_, command) = command.unwrapped();
+        let large_value_bytes = db.context().options().large_value_bytes;
+        let mut values = match command {
+            Command::MSet(pairs) => Some(pairs.iter().skip(1).step_by(2)),
+            _ => None,
+        };
+        for key in command.keys() {
+            let inline = values
+                .as_mut()
+                .and_then(Iterator::next)
+                .map_or(large_value_bytes, |value| {
+                    value.len().min(large_value_bytes)
+                });
+            let key_bytes = DEADLINE_PREFIX_BYTES + key.len();
+            // The record itself; where there is a deadline, the old one's tombstone and the new one.
+            match command {
+                Command::Del(_) => needs.add(key_bytes),
+                _ => needs.add(key_bytes + inline),
+            }
+            needs.add(key_bytes);
+        }
+        db.check_size(payload.len(), &needs)
+    }
+
+    /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
+    pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
+        let mut hashes = [0; 64];
+        let mut len = 0;
+        for (hash, (database, key)) in hashes.iter_mut().zip(keys) {
+            *hash = hash_key(&internal_key(home_of(database, key), key));
+            len += 1;
+        }
+        self.ranges().prefetch(&hashes[..len]);
+    }
+
+    /// Whether the next so many commands are to be [read ahead](Self::read_ahead).
+    pub(crate) fn should_read_ahead(&self, commands: usize) -> bool {
+        // These are hints: updates that get lost between threads do no harm.
+        let ReadAhead { waits, left } = &self.inner.read_ahead;
+        let waited = self.ranges().apply_reads();
+        if waits.load(Relaxed) != waited {
+            waits.store(waited, Relaxed);
+            left.store(READ_AHEAD_COMMANDS, Relaxed);
+        }
+        let before = left.load(Relaxed);
+        if before > 0 {
+            left.store(before.saturating_sub(commands), Relaxed);
+        }
+        before > 0
+    }
+
+    /// Loads into memory what a command will read when it is applied, by a dry run: entries are applied one after the
+    /// other, and a read from the disk would hold up those behind it.
+    pub(crate) async fn read_ahead(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
+        if command.is_about_all() {
+            return Ok(());
+        }
+        let scope = Scope {
+            bounds: self.bounds(Quota::Memory(self.command_bytes())),
+            ..Scope::at(now_ms, seed)
+        };
+        let (mut overlay, mut runs) = (self.overlay(), 0);
+        let dry_run = overlay.run(&scope, |state| {
+            runs += 1;
+            apply(command, state)
+        });
+        dry_run.await?;
+        if runs > 1 {
+            self.inner
+                .read_ahead
+                .left
+                .store(READ_AHEAD_COMMANDS, Relaxed);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,156 @@
+//! Runs reads on applied state. The caller gives the time: the log's, not the clock's.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use super::{Overlay, RangeStore, invalid};
+use crate::ring::ids::{Index, RangeId};
+use trilith_redis::collection::{Home, Type};
+use trilith_redis::command::{
+    Bounds, Command, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
+};
+use trilith_store::db::Meta;
+use trilith_store::{Result, Runtime, Storage};
+
+/// The result of a read.
+#[derive(Clone, Debug)]
+pub struct Seen {
+    /// The reply by the log's time.
+    pub reply: Reply,
+    /// The reply by the clock, where that is ahead and makes a difference.
+    pub later: Option<Reply>,
+    /// A key has expired by the clock and not by the log: a read that has to be certain waits for the log.
+    pub elapses: bool,
+    /// Keys that were found.
+    pub hits: u64,
+    /// Keys that were not found.
+    pub misses: u64,
+}
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// The reply to a read-only command on the applied state, all of its keys at one moment.
+    ///
+    /// # Errors
+    /// Those of storage; `Invalid` for a command that writes.
+    pub async fn read(&self, command: &Command, now_ms: u64) -> Result<Reply> {
+        let scope = self.scope_of_read(command, now_ms, false);
+        Ok(self.overlay().read(command, &scope).await?.0)
+    }
+
+    /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `clock`
+    /// reads the range's clock (rule 11). `None` if the read has to be repeated: the replica is being replaced, or a
+    /// clock has just stepped back. With `streams` the reply may be a [`Reply::Long`].
+    ///
+    /// # Errors
+    /// As [`RangeStore::read`]; `Invalid` if the range is not here.
+    pub async fn read_in(
+        &self,
+        range: RangeId,
+        command: &Command,
+        at_least: Index,
+        clock: impl FnOnce() -> u64,
+        streams: bool,
+    ) -> Result<Option<Seen>> {
+        let steps_back = self.inner.steps_back.load(SeqCst);
+        let mut overlay = self.overlay();
+        // Read after the state was pinned, which may be older than this time, and not newer.
+        let (applied, _) = self.ranges().applied(range)?;
+        // The state before a step back has keys that would be alive by the time after it.
+        if applied.index < at_least || self.inner.steps_back.load(SeqCst) != steps_back {
+            return Ok(None);
+        }
+        let mut scope = self.scope_of_read(command, applied.time_ms, streams);
+        let (reply, reads) = overlay.read(command, &scope).await?;
+        let tells_time = tells_time(command);
+        let now_ms = match tells_time || reads.first_deadline_ms.is_some() {
+            true => clock(),
+            false => 0,
+        };
+        let elapses = reads
+            .first_deadline_ms
+            .is_some_and(|deadline_ms| deadline_ms <= now_ms);
+        let mut later = None;
+        if elapses || (tells_time && now_ms > scope.now_ms) {
+            scope.now_ms = now_ms;
+            later = Some(overlay.read(command, &scope).await?.0);
+        }
+        Ok(Some(Seen {
+            reply,
+            later,
+            elapses,
+            hits: reads.hits,
+            misses: reads.misses,
+        }))
+    }
+
+    /// Looks a string up in memory alone. True if it is there, with its value appended to `out`; false if it is not
+    /// there. `None` if [`RangeStore::read_in`] has to be asked. Neither the log's time nor the clock's may be later
+    /// than `now_ms`.
+    #[inline]
+    pub(crate) fn get_now(
+        &self,
+        home: Home,
+        key: &[u8],
+        now_ms: impl Fn() -> u64,
+        out: &mut Vec<u8>,
+    ) -> Option<bool> {
+        // Keys that may have expired by one of the clocks are not decided here.
+        let alive = |Meta { of, deadline_ms }| {
+            let is_alive = deadline_ms == 0 || is_alive(deadline_ms, now_ms());
+            (of == Type::String.stored(false) && is_alive).then_some(true)
+        };
+        self.ranges()
+            .get_now(&internal_key(home, key), out, alive)
+            .ok()?
+    }
+
+    /// The same for any read whose reply is short and no error.
+    pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, Reads)> {
+        self.overlay()
+            .run_now(&self.scope_of_read(command, now_ms, true), |state| {
+                let reply = apply(command, state).ok()?;
+                let is_decided =
+                    !state.reads.has_expired && state.long.is_none() && !reply.is_error();
+                is_decided.then_some((reply, state.reads))
+            })
+    }
+
+    fn scope_of_read(&self, command: &Command, now_ms: u64, streams: bool) -> Scope {
+        // A read has no entry, and so no seed: the host has one for those that pick at random.
+        let seed = match command.unwrapped().1 {
+            Command::Call(_) | Command::Exec(_) => self.db().runtime().seed(),
+            _ => 0,
+        };
+        Scope {
+            streams,
+            bounds: Bounds::of(Quota::Memory(self.command_bytes())),
+            ..Scope::at(now_ms, seed)
+        }
+    }
+
+    /// Whether a replica of this range is here.
+    pub fn holds(&self, range: RangeId) -> bool {
+        self.ranges().applied(range).is_ok()
+    }
+}
+
+impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
+    async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, Reads)> {
+        if command.is_write() {
+            return Err(invalid("a command that writes was not logged"));
+        }
+        let read =
+            |state: &mut State<'_>| Ok((apply(command, state)?, state.reads, state.long.take()));
+        let (reply, reads, long) = self.run(scope, read).await?;
+        Ok((long.map_or(reply, |paged| self.long(*paged)), reads))
+    }
+}
+
+/// Whether the reply has a duration in it, which changes even where the log stands still.
+fn tells_time(command: &Command) -> bool {
+    match command.unwrapped().1 {
+        Command::Ttl { .. } => true,
+        Command::Call(call) => matches!(call.spec().name, "xinfo" | "xpending"),
+        Command::Exec(transaction) => transaction.commands().iter().any(tells_time),
+        _ => false,
+    }
+}

@@ -1,0 +1,200 @@
+//! Wherever the AOF ends, and whichever second is asked for, a transaction is loaded completely or not at all.
+
+use futures_lite::future::block_on;
+
+use super::lists::Recovered;
+use super::*;
+use crate::restore::{self, Depth, Log, Recovery};
+use trilith_redis::archive::aof::{Manifest, names};
+use trilith_redis::command::Transaction;
+
+/// The values of two keys in each of the three ranges.
+type State = Vec<Reply>;
+
+fn reads() -> impl Iterator<Item = Command> {
+    let keys = RANGES
+        .into_iter()
+        .flat_map(|range| [0, 1].map(|n| key(range, n)));
+    keys.map(Command::Get)
+}
+
+fn state_of(mut loaded: Recovered) -> State {
+    reads().map(|read| loaded.0.run(&read, 0)).collect()
+}
+
+/// What `--recover-from-archive` loads.
+fn recovered(storage: &FaultyStorage) -> State {
+    let mut loaded = Recovered::default();
+    block_on(async {
+        let recovery = Recovery::look(storage.clone(), |_| {}).await?.unwrap();
+        recovery.load(Default::default(), &mut loaded, |_| {}).await
+    })
+    .unwrap();
+    state_of(loaded)
+}
+
+/// What `restore` loads.
+fn restored(storage: &FaultyStorage, to: Option<u64>) -> State {
+    let mut loaded = Recovered::default();
+    block_on(async {
+        let log = Log::open(storage.clone(), names::manifest()).await?;
+        let survey = log.survey(Depth::Times, to, |_| {}).await?;
+        let options = restore::Options {
+            to,
+            ..Default::default()
+        };
+        log.load(&survey, options, &mut loaded, |_| {}).await
+    })
+    .unwrap();
+    state_of(loaded)
+}
+
+/// A store, and every state that it has had.
+struct History {
+    store: Archiving,
+    states: Vec<State>,
+}
+
+impl History {
+    fn new() -> Self {
+        let mut store = Archiving::new();
+        // Keeps the store from becoming empty, which would be archived as one FLUSHALL.
+        store.run(0, &set(RANGES[0], 9, b"stays").in_database(1));
+        Self {
+            store,
+            states: vec![vec![Reply::Null; 6]],
+        }
+    }
+
+    /// Sets both keys of each range in one atomic batch, whose entries are `apart_ms` apart.
+    fn write(&mut self, value: &[u8], flushes: bool, apart_ms: u64) {
+        let store = &mut self.store;
+        let mut entries = Vec::new();
+        for (nth, range) in RANGES.into_iter().enumerate() {
+            let mut commands = Vec::from_iter(flushes.then_some(Command::ClearDatabase));
+            commands.extend([0, 1].map(|n| set(range, n, value)));
+            store.index[nth] += 1;
+            let transaction = Command::Exec(Box::new(Transaction::new(Vec::new(), commands)));
+            let mut entry = store.entry(nth, &transaction);
+            entry.entry.time_ms += nth as u64 * apart_ms;
+            entry.continues = true;
+            entries.push(entry);
+        }
+        let process = &store.process;
+        let appended = (process.store).append_local(entries.into_iter(), &LocalReplies::default());
+        let finished = process.do_(process.store.finish_local(appended.unwrap()));
+        finished.unwrap();
+        let value = Reply::Bulk(value.to_vec().into());
+        self.states.push(vec![value; 6]);
+    }
+
+    fn survivor(&self) -> FaultyStorage {
+        let storage = &self.store.process.storage;
+        storage.survivor(CrashMode::ProcessKilled)
+    }
+
+    /// Cuts the newest incremental file before each command and annotation, and loads what is left.
+    fn assert_never_torn(&self) {
+        self.store.settle();
+        assert!(Some(&recovered(&self.survivor())) == self.states.last());
+        let storage = self.survivor();
+        let manifest = Manifest::decode(&storage.bytes_of(&names::manifest()).unwrap()).unwrap();
+        for file in manifest.increments.iter().rev() {
+            let object = names::in_folder(&file.name);
+            let bytes = storage.bytes_of(&object).unwrap();
+            let is_start = |&at: &usize| bytes[at - 1] == b'\n' && b"*#".contains(&bytes[at]);
+            for cut in (1..bytes.len()).rev().filter(is_start) {
+                storage.tamper(&object, |bytes| bytes.truncate(cut));
+                for state in [recovered(&storage), restored(&storage, None)] {
+                    assert!(self.states.contains(&state), "{object} cut at {cut}");
+                }
+            }
+            // The file before it becomes the newest.
+            let mut shorter = manifest.clone();
+            shorter.increments.retain(|other| other.seq < file.seq);
+            storage.tamper(&names::manifest(), |bytes| *bytes = shorter.encode());
+        }
+    }
+
+    fn assert_no_second_is_torn(&self) {
+        self.store.settle();
+        let storage = self.survivor();
+        let survey = block_on(async {
+            let log = Log::open(storage.clone(), names::manifest()).await?;
+            log.survey(Depth::Times, None, |_| {}).await
+        });
+        let covered = survey.unwrap().covered()[0];
+        assert!(covered.from < covered.to);
+        for second in covered.from..=covered.to {
+            let state = restored(&storage, Some(second));
+            assert!(self.states.contains(&state), "at {second}");
+        }
+    }
+}
+
+#[test]
+fn a_file_that_ends_within_a_transaction_loads_none_of_it() {
+    let mut history = History::new();
+    for value in [b"1", b"2", b"3"] {
+        history.write(value, false, 0);
+    }
+    history.assert_never_torn();
+}
+
+#[test]
+fn a_transaction_that_flushes_a_database_is_not_torn() {
+    let mut history = History::new();
+    for (value, flushes) in [(b"1", false), (b"2", true), (b"3", true), (b"4", false)] {
+        history.write(value, flushes, 0);
+        history.store.sleep(Duration::from_millis(700));
+    }
+    history.assert_never_torn();
+    history.assert_no_second_is_torn();
+}
+
+#[test]
+fn a_transaction_that_is_written_in_parts_is_not_torn() {
+    let mut history = History::new();
+    history.write(b"1", false, 0);
+    history.write(&[b'2'; 150 << 10], false, 0);
+    history.assert_never_torn();
+}
+
+#[test]
+fn no_second_ends_within_a_transaction() {
+    let mut history = History::new();
+    for value in [b"1", b"2", b"3"] {
+        history.write(value, false, 1_000);
+        history.store.sleep(Duration::from_secs(3));
+    }
+    history.assert_no_second_is_torn();
+}
+
+#[test]
+fn a_transaction_that_is_archived_by_replay_is_not_torn() {
+    let mut history = History::new();
+    history.write(b"1", false, 0);
+    history.store.settle();
+    history.write(b"2", false, 1_000);
+    assert!(recovered(&history.survivor()) == history.states[1]);
+    history.store = history.store.restart(CrashMode::ProcessKilled);
+    history.assert_never_torn();
+    history.assert_no_second_is_torn();
+}
+
+#[test]
+fn a_store_opens_only_when_its_last_transaction_is_replayed_completely() {
+    let mut history = History::new();
+    // Each entry fills a memtable, so that replay has to wait for a flush within the batch.
+    let value = vec![b'v'; 150 << 10];
+    history.write(&value, false, 0);
+    let options = Options {
+        memtable_bytes: Some(256 << 10),
+        ..archived(Sync::EverySecond)
+    };
+    let process = history.store.process;
+    let process = process.restart_with(CrashMode::ProcessKilled, options);
+    let contents = contents(&process.unwrap());
+    let written = contents.values().filter(|(found, _)| *found == value);
+    assert_eq!(written.count(), 6);
+}

@@ -1,0 +1,54 @@
+//! When snapshots are written without being asked for.
+
+use super::*;
+use trilith_redis::archive::SavePoint;
+
+#[test]
+fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
+    let mut store = Archiving::new();
+    store.sleep(Duration::from_secs(400));
+    assert_eq!(store.stats().rdb.saves.done, 0);
+    store.set(0, 1, b"v");
+    store.sleep(Duration::from_secs(2));
+    assert_eq!(store.stats().rdb.saves.done, 1, "the time had come before");
+    store.set(0, 1, b"w");
+    // Each store writes them up to a quarter sooner, so that not all do it at once.
+    store.sleep(Duration::from_secs(220));
+    assert_eq!(store.stats().rdb.saves.done, 1);
+    store.sleep(Duration::from_secs(85));
+    assert_eq!(store.stats().rdb.saves.done, 2);
+    store.sleep(Duration::from_secs(700));
+    assert_eq!(store.stats().rdb.saves.done, 2);
+}
+
+#[test]
+fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
+    let mut store = Archiving::new();
+    let point = |seconds, changes| SavePoint {
+        after: Duration::from_secs(seconds),
+        changes,
+    };
+    let points = vec![point(3600, 1), point(60, 10)];
+    assert!(store.process.store.archiver().set_save_points(points));
+    let change = |store: &mut Archiving, times: u64| {
+        (0..times).for_each(|n| store.set(0, n, b"v"));
+    };
+    change(&mut store, 9);
+    store.sleep(Duration::from_secs(100));
+    assert_eq!(store.stats().rdb.saves.done, 0, "too few changes");
+    change(&mut store, 1);
+    store.sleep(Duration::from_secs(2));
+    assert_eq!(store.stats().rdb.saves.done, 1);
+    change(&mut store, 10);
+    store.sleep(Duration::from_secs(40));
+    assert_eq!(store.stats().rdb.saves.done, 1, "too early");
+    store.sleep(Duration::from_secs(25));
+    assert_eq!(store.stats().rdb.saves.done, 2);
+    change(&mut store, 1);
+    store.sleep(Duration::from_secs(3605));
+    assert_eq!(store.stats().rdb.saves.done, 3);
+    assert!(store.process.store.archiver().set_save_points(Vec::new()));
+    change(&mut store, 100);
+    store.sleep(Duration::from_secs(4000));
+    assert_eq!(store.stats().rdb.saves.done, 3);
+}

@@ -1,0 +1,217 @@
+//! Collections in every encoding, made by the formats' descriptions: what they decode to, and what is refused.
+
+use super::super::listpack::Builder;
+use super::*;
+use trilith_store::ErrorKind;
+
+/// The commands that make the collections in a file, with `!` behind one whose elements have deadlines.
+fn decoded_in(file: &[u8], read_bytes: usize) -> Result<String> {
+    block_on(async {
+        let mut file = open(file, read_bytes).await?;
+        let mut words = Vec::new();
+        while file.next().await?.is_some() {
+            let mut pieces = file.pieces();
+            while let Some(piece) = pieces.next().await? {
+                words.extend(piece.commands(&"k".into()).concat());
+            }
+            words.extend(pieces.has_deadlines().then(|| "!".into()));
+        }
+        Ok(words.join(&b' ').escape_ascii().to_string())
+    })
+}
+
+/// A file with one value, behind a template of the fields `f` and `g`.
+fn file_with(number: u8, value: &[u8]) -> Vec<u8> {
+    file_of(
+        17,
+        &[b"\xf2\x03\x02\x01f\x01g", &[number, 1, b'k'][..], value].concat(),
+    )
+}
+
+fn string(bytes: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    super::super::put_string(&mut out, bytes);
+    out
+}
+
+fn listpack(words: &str) -> Vec<u8> {
+    let mut builder = Builder::default();
+    for word in words.split_whitespace() {
+        match word.parse() {
+            Ok(integer) => builder.integer(integer),
+            Err(_) => builder.string(word.as_bytes()),
+        }
+    }
+    string(&builder.finish())
+}
+
+fn ziplist(elements: &[&[u8]]) -> Vec<u8> {
+    let mut out = vec![0, 0, 0, 0, 10, 0, 0, 0, elements.len() as u8, 0];
+    let mut previous = 0;
+    for element in elements {
+        out[4] = out.len() as u8;
+        out.push(std::mem::replace(&mut previous, 1 + element.len() as u8));
+        out.extend_from_slice(element);
+    }
+    out.push(255);
+    out[0] = out.len() as u8;
+    string(&out)
+}
+
+#[rustfmt::skip]
+fn values() -> Vec<(u8, Vec<u8>, &'static str)> {
+    let integers: [&[u8]; 7] = [
+        b"\xf1", b"\xfd", b"\xfe\xff", b"\xc0\0\x80", b"\xf0\0\0\x80", b"\xd0\0\0\0\x01", b"\xe0\0\0\0\0\x01\0\0\0",
+    ];
+    let earliest = |value: &[u8]| [&[9; 8], value].concat();
+    vec![
+        (1, b"\x03\x01a\xc0\xf9\xc3\x04\x05\0b\x40\0".into(), "RPUSH k a -7 bbbbb"),
+        (2, b"\x01\x01a".into(), "SADD k a"),
+        (2, b"\0".into(), ""),
+        (3, b"\x03\x01a\x031.5\x01b\xfe\x01c\xff".into(), "ZADD k 1.5 a inf b -inf c"),
+        (4, b"\x01\x01f\x01v".into(), "HSET k f v"),
+        (5, b"\x01\x01a\0\0\0\0\0\0\xf8\x3f".into(), "ZADD k 1.5 a"),
+        (9, string(b"\x02\x01f\x01\x02v..\xfe\x01\0\0\0g\x01\0w\xff"), "HSET k f v g w"),
+        (10, ziplist(&integers), "RPUSH k 0 12 -1 -32768 -8388608 16777216 4294967296"),
+        (11, string(b"\x02\0\0\0\x02\0\0\0\xff\xff\x07\0"), "SADD k -1 7"),
+        (12, ziplist(&[b"\x01a", b"\x032.5", b"\x01b", b"\xf4"]), "ZADD k 2.5 a 3 b"),
+        (13, ziplist(&[b"\x40\x01f", b"\x80\0\0\0\x01v"]), "HSET k f v"),
+        (14, [vec![3], ziplist(&[b"\x01a"]), ziplist(&[b"\x01b"]), ziplist(&[])].concat(), "RPUSH k a b"),
+        (16, listpack("f 1 g w"), "HSET k f 1 g w"),
+        (17, listpack("a -inf b 2"), "ZADD k -inf a 2 b"),
+        (18, [b"\x02\x01\x03big\x02".into(), listpack("a 1")].concat(), "RPUSH k big a 1"),
+        (20, listpack("a 1"), "SADD k a 1"),
+        (22, b"\x01\0\x01f\x01v".into(), "HSET k f v"),
+        (23, listpack("f v 0"), "HSET k f v"),
+        (24, earliest(b"\x02\x01\x01f\x01v\0\x01g\x01w"), "HSET k f v g w !"),
+        (25, earliest(&listpack("f v 99 g w 0")), "HSET k f v g w !"),
+        (30, listpack("3 v w"), "HSET k f v g w"),
+        (32, b"\x03\x01v\x01w".into(), "HSET k f v g w"),
+        (34, earliest(&listpack("a 99 b 0")), "SADD k a b !"),
+        (35, earliest(b"\x01\0\x01a"), "SADD k a"),
+    ]
+}
+
+#[test]
+fn every_encoding_is_decoded_however_its_bytes_arrive() {
+    for (number, value, expected) in values() {
+        for read_bytes in [1, 7, READ_BYTES] {
+            assert_eq!(
+                decoded_in(&file_with(number, &value), read_bytes).unwrap(),
+                expected,
+                "{number}"
+            );
+        }
+    }
+    for (deadline, expected) in [([0xff; 8], "HSET k f v"), ([1; 8], "HSET k f v !")] {
+        let file = [
+            b"VALKEY080\x16\x01k\x01\x01f\x01v",
+            &deadline[..],
+            b"\xff",
+            &[0; 8],
+        ]
+        .concat();
+        assert_eq!(decoded_in(&file, 1).unwrap(), expected);
+    }
+}
+
+#[test]
+fn no_changed_byte_causes_a_panic() {
+    for (number, value, _) in values() {
+        for place in 0..value.len() {
+            for byte in [0, 1, 0x40, 0x80, 0xc0, 0xe0, 0xf0, 0xf4, 0xfe, 0xff] {
+                let mut changed = value.clone();
+                changed[place] = byte;
+                let _ = decoded_in(&file_with(number, &changed), READ_BYTES);
+            }
+        }
+    }
+}
+
+#[test]
+fn what_no_server_writes_is_corrupt() {
+    for (number, value) in [
+        (3, b"\x01\x01a\xfd".into()),
+        (11, string(b"\x02\0\0\0\xff\xff\xff\xff\x07\0")),
+        (16, listpack("f v g")),
+        (17, listpack("a high")),
+        (18, b"\x01\x03\x01a".into()),
+        (20, string(b"\x09\0\0\0\x02\0\x01\x01\xff")),
+        (23, listpack("f v")),
+        (30, listpack("3 v")),
+    ] {
+        let error = decoded_in(&file_with(number, &value), READ_BYTES).unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::Corrupt, "{number}");
+    }
+}
+
+#[test]
+fn a_long_collection_comes_in_pieces_all_of_which_have_to_be_read() {
+    let file = file_with(1, &[b"\x50\0".into(), b"\x01a".repeat(4096)].concat());
+    block_on(async {
+        let mut file = open(&file, READ_BYTES).await.unwrap();
+        file.next().await.unwrap();
+        let first = file.pieces().next().await.unwrap();
+        assert_eq!(
+            first,
+            Some(super::super::Piece::List(vec!["a".into(); 512]))
+        );
+        assert_eq!(file.next().await.unwrap_err().kind(), ErrorKind::Invalid);
+    });
+}
+
+#[test]
+fn expired_elements_are_removed_in_every_encoding() {
+    let earliest = |value: &[u8]| [&50u64.to_le_bytes(), value].concat();
+    let valkey =
+        |field: u8, deadline: i64| [&[1, field, 1, b'v'], &deadline.to_le_bytes()[..]].concat();
+    let valkey = [
+        vec![3],
+        valkey(b'a', 50),
+        valkey(b'b', 51),
+        valkey(b'c', -1),
+    ]
+    .concat();
+    let (packed, hash, set) = (
+        listpack("a v 50 b v 51 c v 0"),
+        "HSET k b v c v",
+        "SADD k b c",
+    );
+    for (file, expected) in [
+        (
+            file_with(22, b"\x03\x32\x01a\x01v\x33\x01b\x01v\0\x01c\x01v"),
+            hash,
+        ),
+        (file_with(23, &packed), hash),
+        (
+            file_with(
+                24,
+                &earliest(b"\x03\x01\x01a\x01v\x02\x01b\x01v\0\x01c\x01v"),
+            ),
+            hash,
+        ),
+        (file_with(25, &earliest(&packed)), hash),
+        (file_with(34, &earliest(&listpack("a 50 b 51 c 0"))), set),
+        (
+            file_with(35, &earliest(b"\x03\x01\x01a\x02\x01b\0\x01c")),
+            set,
+        ),
+        (
+            [b"VALKEY080\x16\x01k", &valkey[..], b"\xff", &[0; 8]].concat(),
+            hash,
+        ),
+    ] {
+        block_on(async {
+            let mut file = open(&file, 1).await.unwrap();
+            file.next().await.unwrap();
+            let mut pieces = file.pieces();
+            let mut piece = pieces.next().await.unwrap().unwrap();
+            assert_eq!(pieces.deadlines().len(), 2);
+            piece.remove_expired(pieces.deadlines(), 50);
+            assert_eq!(
+                piece.commands(&"k".into()).concat().join(&b' '),
+                expected.as_bytes()
+            );
+        });
+    }
+}

@@ -1,0 +1,129 @@
+//! Encodes a pinned state as the items of an RDB file, a part at a time: for bases, snapshots, exports and backups.
+//!
+//! Keys come range by range, so a database is selected again in each. A part may end within a large collection.
+
+use bytes::Bytes;
+
+use super::keys::KeyWalk;
+use crate::archive::rdb::{EncodeOptions, Strings, put_select, value_type};
+use crate::collection::{Context, Dump, Stored, Type};
+use crate::command::Commands;
+use trilith_store::halt::Halt;
+use trilith_store::ranges::RangeDb;
+use trilith_store::{Error, Result, Runtime, Storage};
+
+/// The next bytes of the items of an RDB file, which begin in database 0.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RdbPart {
+    /// The bytes; none after the last part.
+    pub bytes: Vec<u8>,
+    /// How many keys begin in them.
+    pub keys: u64,
+}
+
+/// See the [module](self).
+pub struct RdbItems<S: Storage, R: Runtime> {
+    db: RangeDb<S, R, Commands>,
+    pub walk: KeyWalk<S, R>,
+    /// Keys with a deadline up to this are left out.
+    now_ms: u64,
+    /// How many were.
+    pub expired: u64,
+    strings: Strings,
+    database: u8,
+    /// The collection that is being written.
+    collection: Option<Dump>,
+}
+
+impl<S: Storage, R: Runtime> RdbItems<S, R> {
+    /// The items for the keys of `walk` that have not expired at `now_ms`; with 0 for all.
+    pub fn new(db: RangeDb<S, R, Commands>, walk: KeyWalk<S, R>, now_ms: u64) -> Self {
+        let strings = Strings::new(EncodeOptions::default().compress);
+        Self {
+            db,
+            walk,
+            now_ms,
+            expired: 0,
+            strings,
+            database: 0,
+            collection: None,
+        }
+    }
+
+    /// The same for a file with other than the default options.
+    pub fn with_options(mut self, options: EncodeOptions) -> Self {
+        self.strings = Strings::new(options.compress);
+        self
+    }
+
+    /// Replaces `part` by the next, which has at least `bytes` unless it is the last. False if there is none.
+    pub async fn next(&mut self, part: &mut RdbPart, bytes: usize) -> Result<bool> {
+        part.bytes.clear();
+        part.keys = 0;
+        while part.bytes.len() < bytes {
+            if self.collection.is_some() {
+                self.put_page(&mut part.bytes).await?;
+            } else if !self.put_key(part).await? {
+                break;
+            }
+        }
+        if part.keys == 0 {
+            // A large collection is being written, which may take long.
+            self.walk.pause();
+        }
+        Ok(!part.bytes.is_empty())
+    }
+
+    /// Appends the next string, or begins the next collection. False after the last.
+    async fn put_key(&mut self, part: &mut RdbPart) -> Result<bool> {
+        let Some(record) = self.walk.next().await? else {
+            return Ok(false);
+        };
+        if (1..=self.now_ms).contains(&record.deadline_ms) {
+            self.expired += 1;
+            return Ok(true);
+        }
+        part.keys += 1;
+        let (out, strings) = (&mut part.bytes, &mut self.strings);
+        if self.database != record.home.database {
+            self.database = record.home.database;
+            put_select(out, self.database);
+        }
+        let (of, is_large) = Type::of(record.of)?;
+        if of == Type::String {
+            strings.put_key(out, value_type::STRING, record.key, record.deadline_ms);
+            strings.put(out, record.value);
+            return Ok(true);
+        }
+        let context = Context {
+            home: record.home,
+            ..Context::default()
+        };
+        let stored = Stored {
+            bytes: Bytes::copy_from_slice(record.value),
+            is_large,
+        };
+        let dump = Dump::open(of, context, stored).map_err(|halt| match halt {
+            Halt::Failed(error) => error,
+            _ => Error::corrupt("writing a snapshot", "a collection's record cannot be read"),
+        })?;
+        strings.put_key(out, dump.value_type(), record.key, record.deadline_ms);
+        dump.put_head(out);
+        self.collection = Some(dump);
+        Ok(true)
+    }
+
+    async fn put_page(&mut self, out: &mut Vec<u8>) -> Result<()> {
+        // New for each page, as it keeps the nodes that it loads.
+        let mut nodes = self.db.lookups(self.walk.pin.seq());
+        while let Some(dump) = &mut self.collection {
+            let page = dump.put_page(&nodes, &mut self.strings, out);
+            match page {
+                Ok(true) => break,
+                Ok(false) => self.collection = None,
+                Err(halt) => nodes.resolve(halt).await?,
+            }
+        }
+        Ok(())
+    }
+}

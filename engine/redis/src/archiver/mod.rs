@@ -1,0 +1,193 @@
+//! The archive of a node's store: what is applied goes to an AOF, and from time to time to a snapshot (RDB).
+//!
+//! The task that applies an entry adds its effects to a feed (`tap`). Another task writes what has gathered
+//! (`task`), and has the AOF rewritten and snapshots written where they are due (`job`, `base`). No client's
+//! answer waits for it. Apply waits only while too much is yet to be written, or while the store finds out which keys a
+//! range had that were all removed at once (`clear`).
+//!
+//! A flush is committed only once everything in the memtable is in the AOF and synced: so the AOF has every entry that
+//! the log no longer has. If the AOF cannot be written the store goes on without it, reports that, and begins it anew
+//! from a snapshot when that is possible.
+
+mod base;
+mod clear;
+mod items;
+mod job;
+mod keys;
+mod libraries;
+mod open;
+mod save;
+mod stats;
+mod tap;
+mod task;
+
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::archive::{Appender, ArchiveOptions, Feed, SavePoint};
+use crate::command::Commands;
+use crate::slot::RANGE_COUNT;
+use trilith_store::db::Context;
+use trilith_store::ranges::{OpeningRanges, Progress, WeakRangeDb};
+use trilith_store::signal::Signal;
+use trilith_store::sorted::SortedMap;
+use trilith_store::turns::Lock;
+use trilith_store::{Error, MaybeSend, Result, Runtime, Storage, Work};
+
+pub use items::{RdbItems, RdbPart};
+pub use keys::KeyWalk;
+
+/// The effects that wait to be written may take this part of the store's memory: one in so many bytes.
+const WAITING_SHARE: usize = 16;
+/// But not more than this.
+const WAITING_MOST: usize = 64 << 20;
+
+/// See the [module](self).
+pub struct Archiver<S: Storage, R: Runtime> {
+    myself: Weak<Self>,
+    db: WeakRangeDb<S, R, Commands>,
+    context: Arc<Context<S, R>>,
+    options: ArchiveOptions,
+    feed: Feed,
+    appender: Lock<Option<Appender<S>>>,
+    /// Ranges whose keys are being found out.
+    clears: Mutex<clear::Clears<S, R>>,
+    /// They are to be found out now.
+    must_resolve: AtomicBool,
+    /// All of the first so many entries of the feed are synced.
+    synced: AtomicU64,
+    /// A task waits until so many are.
+    sync_wanted: AtomicU64,
+    /// The task has something to do.
+    wanted: Signal,
+    /// So many bytes may wait to be written.
+    waiting_most: usize,
+    libraries: Mutex<libraries::Libraries>,
+    jobs: Mutex<job::Jobs>,
+    status: Mutex<Status>,
+}
+
+/// The state of the files.
+#[derive(Default)]
+struct Status {
+    /// Why the AOF cannot be written, if it cannot.
+    trouble: Option<Error>,
+    /// Counts how often that has happened.
+    breaks: u64,
+    gap_s: Option<u64>,
+    base_bytes: u64,
+    bytes: u64,
+    rewritten_bytes: u64,
+    history_bytes: u64,
+    written_bytes: u64,
+    /// When the last snapshot was complete, by the host's clock.
+    saved_s: u64,
+    /// The feed's count of changes at that snapshot.
+    saved_changes: u64,
+    /// The store had changed since the last snapshot when it was opened.
+    was_changed: bool,
+    /// When the AOF may next be rewritten without being requested, by the monotonic clock.
+    rewrite_from: Duration,
+    /// The same for a rewrite because of a gap in it.
+    gap_from: Duration,
+    /// When snapshots are written without being requested; empty for never.
+    save_points: Vec<SavePoint>,
+    /// How old the last snapshot was at a moment of the monotonic clock.
+    saved: (Duration, Duration),
+    /// When the next snapshot may be written without being requested: later than it is due if the last one failed.
+    save_from: Duration,
+}
+
+impl Status {
+    /// Whether a snapshot is due at one of the save points, with their times multiplied by `share`.
+    fn is_save_due(&self, now: Duration, changes: u64, share: f64) -> bool {
+        let (age, at) = self.saved;
+        let age = age + now.saturating_sub(at);
+        let is_reached =
+            |point: &SavePoint| age >= point.after.mul_f64(share) && changes >= point.changes;
+        now >= self.save_from && self.save_points.iter().any(is_reached)
+    }
+}
+
+impl<S: Storage, R: Runtime> Archiver<S, R> {
+    /// Opens the archive of a store that is being opened, and becomes its apply hook.
+    pub async fn open(store: &OpeningRanges<S, R, Commands>) -> Arc<Self> {
+        let db = store.ranges();
+        let this = Arc::new_cyclic(|myself| {
+            Self::new(myself.clone(), db.downgrade(), Arc::clone(db.context()))
+        });
+        store.set_hook(this.clone());
+        this.open_files(store.contents()).await;
+        this
+    }
+
+    fn new(
+        myself: Weak<Self>,
+        db: WeakRangeDb<S, R, Commands>,
+        context: Arc<Context<S, R>>,
+    ) -> Self {
+        let (options, memory_bytes) = (
+            context.options().archive.clone(),
+            context.options().memory_bytes,
+        );
+        let status = Status {
+            save_points: options
+                .save_every
+                .map(SavePoint::every)
+                .into_iter()
+                .collect(),
+            ..Status::default()
+        };
+        Self {
+            myself,
+            db,
+            context,
+            options,
+            feed: Feed::default(),
+            appender: Lock::default(),
+            clears: Mutex::default(),
+            must_resolve: AtomicBool::new(false),
+            synced: AtomicU64::new(0),
+            sync_wanted: AtomicU64::new(0),
+            wanted: Signal::default(),
+            waiting_most: (memory_bytes / WAITING_SHARE).min(WAITING_MOST),
+            libraries: Mutex::default(),
+            jobs: Mutex::default(),
+            status: Mutex::new(status),
+        }
+    }
+
+    /// Has the task check for work, also for its end.
+    fn wake(&self) {
+        self.wanted.notify();
+    }
+
+    /// Runs a background task that holds the archive and its store until it ends.
+    fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(
+        &self,
+        work: Work,
+        task: impl FnOnce(Arc<Self>) -> F,
+    ) {
+        if let (Some(this), Ok(db)) = (self.myself.upgrade(), self.db.upgrade()) {
+            let task = task(this);
+            self.context.spawn(work, async move {
+                task.await;
+                drop(db);
+            });
+        }
+    }
+
+    /// How far each archived range has come.
+    fn progress(&self) -> Result<SortedMap<u32, Progress>> {
+        let all = self.db.upgrade()?.progress().into_iter();
+        Ok(all.filter(|(range, _)| is_archived(*range)).collect())
+    }
+}
+
+/// Whether a range holds clients' keys.
+fn is_archived(range: u32) -> bool {
+    range < u32::from(RANGE_COUNT)
+}

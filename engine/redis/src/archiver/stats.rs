@@ -1,0 +1,66 @@
+//! The archive's numbers, and requests to it.
+
+use super::Archiver;
+use super::job::Kind;
+use crate::archive::{AofStats, ArchiveStats, Began, Busy, RdbStats, SavePoint};
+use trilith_store::{Result, Runtime, Storage};
+
+impl<S: Storage, R: Runtime> Archiver<S, R> {
+    /// The state of the archive.
+    pub fn stats(&self) -> ArchiveStats {
+        let now = self.context.runtime().monotonic();
+        let (rewrites, saves) = {
+            let jobs = self.jobs.lock();
+            (jobs.stats(Kind::Rewrite, now), jobs.stats(Kind::Save, now))
+        };
+        let changes = self.changes_since_saved();
+        let status = self.status.lock();
+        ArchiveStats {
+            aof: AofStats {
+                is_enabled: self.options.aof,
+                trouble: status.trouble.clone(),
+                gap_s: status.gap_s,
+                base_bytes: status.base_bytes,
+                bytes: status.bytes,
+                rewritten_bytes: status.rewritten_bytes,
+                history_bytes: status.history_bytes,
+                waiting_bytes: self.feed.waiting() as u64,
+                written_bytes: status.written_bytes,
+                rewrites,
+            },
+            rdb: RdbStats {
+                changes,
+                last_s: status.saved_s,
+                saves,
+            },
+        }
+    }
+
+    /// Has a snapshot written in the background. While the AOF is being rewritten it begins afterwards if `scheduled`.
+    ///
+    /// # Errors
+    /// The job that is running.
+    pub fn save_in_background(&self, scheduled: bool) -> Result<Began, Busy> {
+        self.begin_job(Kind::Save, scheduled)
+    }
+
+    /// Has a snapshot written whenever one of these points is reached; none for only on request. False if the store was
+    /// opened without an archive: then nothing writes any.
+    pub fn set_save_points(&self, points: Vec<SavePoint>) -> bool {
+        let is_on = self.options.aof || self.options.save_every.is_some();
+        let is_taken = is_on || points.is_empty();
+        if is_on {
+            self.status.lock().save_points = points;
+        }
+        is_taken
+    }
+
+    /// Has the AOF rewritten in the background, as soon as nothing else is under way. Does nothing unless there is
+    /// one.
+    ///
+    /// # Errors
+    /// It is being rewritten.
+    pub fn rewrite_aof(&self) -> Result<Began, Busy> {
+        self.begin_job(Kind::Rewrite, true)
+    }
+}

@@ -1,0 +1,164 @@
+//! Adds entries to the archive's feed as they are applied.
+
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+
+use super::clear::Clear;
+use super::task::WRITE_BYTES;
+use super::{Archiver, is_archived};
+use crate::archive::Fsync;
+use crate::command::split_key;
+use trilith_store::db::{Content, Entry};
+use trilith_store::ranges::{Applicable, ApplyHook, Changes};
+use trilith_store::sorted::SortedSet;
+use trilith_store::{Runtime, Storage};
+
+/// A position is a number of entries in the feed.
+impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
+    fn wants_journal(&self, range: u32) -> bool {
+        self.feed.is_on() && is_archived(range)
+    }
+
+    fn is_ready_for(&self, range: u32, entry: &Entry) -> bool {
+        let adds = || matches!(entry.content, Content::Command(_)) && is_archived(range);
+        let is_blocked = self.feed.any_held() && adds() && self.feed.blocks(range);
+        self.feed.waiting() < self.waiting_most && !is_blocked
+    }
+
+    /// A batch waits for the keys of earlier clears, so that its unit in the feed does not include them.
+    fn try_begin_batch(&self, time_ms: u64) -> bool {
+        if self.feed.is_in_batch() {
+            return true;
+        }
+        let is_ready = !self.feed.any_held();
+        if is_ready {
+            self.feed.begin_batch(time_ms);
+        }
+        is_ready
+    }
+
+    fn hurry(&self) {
+        self.must_resolve.store(true, SeqCst);
+        self.wake();
+    }
+
+    /// Pins the keys that the entry removes without naming them, so that they can be archived afterwards.
+    fn before_clear(&self, range: u32, entry: &Entry, changes: &Changes) {
+        if let Ok(db) = self.db.upgrade()
+            && db.counts(range).keys > 0
+        {
+            let clear = Clear::new(db.pin(), entry.index, changes);
+            if self
+                .feed
+                .hold(range, entry.index, entry.time_ms, &changes.journal)
+            {
+                self.clears.lock().insert(range, clear);
+            }
+        }
+    }
+
+    fn applied(&self, applied: Applicable<'_>, changes: &Changes) {
+        let keys = changes
+            .writes()
+            .filter_map(|(key, _)| split_key(key))
+            .count() as u64;
+        if !applied.is_archived {
+            return self.feed.note_changes(keys);
+        }
+        let Entry { index, time_ms, .. } = *applied.entry;
+        self.wake_writer_for(
+            self.feed
+                .add(applied.range, index, time_ms, &changes.journal, keys),
+        );
+        let is_empty = || {
+            self.db
+                .upgrade()
+                .is_ok_and(|db| db.total_counts().keys == 0)
+        };
+        if changes.clears() && is_empty() && self.feed.any_held() {
+            self.feed.clear();
+            self.clears.lock().clear();
+        }
+    }
+
+    fn end_batch(&self) {
+        if self.feed.is_in_batch() {
+            self.wake_writer_for(self.feed.end_batch());
+            if self.is_sync_wanted() {
+                self.wake();
+            }
+        }
+    }
+
+    /// Records a gap in the AOF if keys change by no entry, or if the indexes of a range with a pending clear restart.
+    fn before_replace(&self, ranges: &[(u32, bool)]) -> u64 {
+        let is_gap = |&&(range, changes): &&(u32, bool)| {
+            is_archived(range) && (changes || self.feed.is_held(range))
+        };
+        let ranges: SortedSet<u32> = ranges
+            .iter()
+            .filter(is_gap)
+            .map(|&(range, _)| range)
+            .collect();
+        match !ranges.is_empty() && self.feed.is_on() {
+            true => self
+                .feed
+                .gap(self.context.runtime().wall_ms(), Some(ranges)),
+            false => 0,
+        }
+    }
+
+    fn replaced(&self, range: u32, index: u64) {
+        if self.wants_journal(range) {
+            self.clears.lock().remove(&range);
+            self.feed.replace(range, index);
+        }
+    }
+
+    fn position(&self) -> u64 {
+        if self.feed.is_on() {
+            self.feed.entries()
+        } else {
+            0
+        }
+    }
+
+    fn request_sync(&self, position: u64) {
+        self.sync_wanted.fetch_max(position, SeqCst);
+        self.wake();
+    }
+
+    fn is_synced(&self, position: u64) -> bool {
+        self.synced.load(SeqCst) >= position || !self.feed.is_on()
+    }
+
+    fn stop(&self) {
+        self.wake();
+    }
+}
+
+impl<S: Storage, R: Runtime> Archiver<S, R> {
+    /// Wakes the archive's task if this many bytes are not to wait for its next tick.
+    #[inline]
+    pub(super) fn wake_writer_for(&self, waiting: usize) {
+        if waiting >= WRITE_BYTES || (self.options.fsync == Fsync::Always && waiting > 0) {
+            self.wake();
+        }
+    }
+
+    /// Whether a task waits for entries that can be synced now.
+    pub(super) fn is_sync_wanted(&self) -> bool {
+        let wanted = self.sync_wanted.load(SeqCst);
+        wanted > self.synced.load(SeqCst) && wanted <= self.position()
+    }
+
+    /// Keys that were set or removed since the last snapshot.
+    pub(super) fn changes_since_saved(&self) -> u64 {
+        let status = self.status.lock();
+        self.feed.changes() - status.saved_changes + u64::from(status.was_changed)
+    }
+
+    pub(super) fn note_synced(&self, entries: u64) {
+        self.synced.fetch_max(entries, Relaxed);
+        self.context.notify();
+    }
+}

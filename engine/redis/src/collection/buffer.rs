@@ -1,0 +1,300 @@
+//! What all handles have in common: the nodes that they changed, their journal, and the start of the header.
+//!
+//! ```text
+//! header = id u64 · changes varint · next node varint · bytes of all nodes varint · the type's own part
+//! ```
+//!
+//! `changes` grows with every save, so that WATCH sees a change of any node in the key's record.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::journal::Journal;
+use super::run::Run;
+use super::{Context, Damaged, Limits, NodeKey, Nodes, Saved, Stored};
+use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::halt::Halt;
+
+/// Node numbers from here on are the buckets of the hash table. Lower ones are handed out in turn, from 1.
+pub(super) const FIRST_BUCKET: u64 = 1 << 63;
+
+/// What a changed node takes in memory besides its bytes.
+const NODE_BYTES: u64 = 96;
+/// What a word takes in the journal besides its bytes.
+const WORD_BYTES: usize = 12;
+
+/// See the module.
+#[derive(Clone, Debug)]
+pub(super) struct Buffer {
+    context: Context,
+    /// `None` until the collection has been saved as a large one.
+    id: Option<u64>,
+    changes: u64,
+    next_node: u64,
+    /// The first number that this handle handed out.
+    first_new_node: u64,
+    node_bytes: u64,
+    header_bytes: usize,
+    changed: BTreeMap<u64, Option<Bytes>>,
+    is_changed: bool,
+    journal: Journal,
+    /// About the length of the journal, whether or not it is kept.
+    journal_bytes: usize,
+    /// The length of the changed nodes.
+    changed_bytes: u64,
+    /// The memory that has been charged for the changed nodes and the journal.
+    charged_bytes: u64,
+}
+
+impl Buffer {
+    /// The buffer of a collection that has no nodes.
+    pub(super) fn new(context: Context) -> Self {
+        Self {
+            context,
+            id: None,
+            changes: 0,
+            next_node: 1,
+            first_new_node: 1,
+            node_bytes: 0,
+            header_bytes: 0,
+            changed: BTreeMap::new(),
+            is_changed: false,
+            journal: Journal::default(),
+            journal_bytes: 0,
+            changed_bytes: 0,
+            charged_bytes: 0,
+        }
+    }
+
+    /// The buffer of a large collection, and the type's own part of the header.
+    pub(super) fn open(context: Context, header: &Bytes) -> Result<(Self, Bytes), Halt> {
+        let mut decoder = Decoder::new(header);
+        let mut buffer = Self::new(context);
+        buffer.id = Some(decoder.u64().ok_or(Damaged)?);
+        buffer.changes = read_count(&mut decoder)?;
+        buffer.next_node = read_count(&mut decoder)?;
+        buffer.first_new_node = buffer.next_node;
+        buffer.node_bytes = read_count(&mut decoder)?;
+        buffer.header_bytes = header.len();
+        Ok((buffer, header.slice_ref(decoder.rest())))
+    }
+
+    pub(super) fn key(&self) -> &Bytes {
+        &self.context.key
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        self.context.limits
+    }
+
+    pub(super) fn seed(&self) -> u64 {
+        self.context.seed
+    }
+
+    /// The bytes of all nodes.
+    pub(super) fn node_bytes(&self) -> u64 {
+        self.node_bytes
+    }
+
+    pub(super) fn changed_nodes(&self) -> usize {
+        self.changed.len()
+    }
+
+    pub(super) fn is_changed(&self) -> bool {
+        self.is_changed
+    }
+
+    pub(super) fn mark_changed(&mut self) {
+        self.is_changed = true;
+    }
+
+    /// Charges for what the handle has grown by. Every change is journaled, and that calls this.
+    pub(super) fn charge(&mut self, nodes: &dyn Nodes) -> Result<(), Halt> {
+        let held =
+            self.changed_bytes + NODE_BYTES * self.changed.len() as u64 + self.journal_bytes as u64;
+        let growth = held.saturating_sub(self.charged_bytes);
+        self.charged_bytes += growth;
+        nodes.charge(growth)
+    }
+
+    /// Marks the collection as changed by a command with these words.
+    fn note_change(&mut self, nodes: &dyn Nodes, words: &[impl AsRef<[u8]>]) -> Result<(), Halt> {
+        self.mark_changed();
+        let lengths = words.iter().map(|word| word.as_ref().len() + WORD_BYTES);
+        self.journal_bytes += lengths.sum::<usize>();
+        self.charge(nodes)
+    }
+
+    /// Records a change as the command `name key arguments`, which has at most three arguments.
+    pub(super) fn journal(
+        &mut self,
+        nodes: &dyn Nodes,
+        name: &str,
+        arguments: &[&[u8]],
+    ) -> Result<(), Halt> {
+        let key = self.key().clone();
+        let mut words = [name.as_bytes(), &key, &[], &[], &[]];
+        let words = &mut words[..2 + arguments.len()];
+        words[2..].copy_from_slice(arguments);
+        self.journal_words(nodes, words)
+    }
+
+    /// Records a change as the command of these words.
+    pub(super) fn journal_words(
+        &mut self,
+        nodes: &dyn Nodes,
+        words: &[impl AsRef<[u8]>],
+    ) -> Result<(), Halt> {
+        self.note_change(nodes, words)?;
+        if self.context.journals {
+            self.journal.push(&self.context.key, words);
+        }
+        Ok(())
+    }
+
+    /// Records a change as more arguments of the variadic command `name key`.
+    pub(super) fn journal_variadic(
+        &mut self,
+        nodes: &dyn Nodes,
+        name: &'static str,
+        arguments: &[&[u8]],
+    ) -> Result<(), Halt> {
+        // The key is written once, and again whenever the command is full.
+        self.journal_bytes += match self.is_changed {
+            true => self.key().len() / 512,
+            false => self.key().len(),
+        };
+        self.note_change(nodes, arguments)?;
+        if self.context.journals {
+            self.journal.extend(name, &self.context.key, arguments);
+        }
+        Ok(())
+    }
+
+    fn node_key(&self, node: u64) -> Option<NodeKey> {
+        Some(NodeKey {
+            home: self.context.home,
+            collection: self.id?,
+            node,
+        })
+    }
+
+    pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Halt> {
+        match self.changed.get(&number) {
+            Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
+            None => nodes.node(self.node_key(number).ok_or(Damaged)?),
+        }
+    }
+
+    pub(super) fn read_run(&self, nodes: &dyn Nodes, number: u64) -> Result<Run, Halt> {
+        Ok(Run::decode(self.read(nodes, number)?)?)
+    }
+
+    /// Has one halt load all of these nodes. A single node is left to its read.
+    pub(super) fn prefetch(
+        &self,
+        nodes: &dyn Nodes,
+        numbers: impl IntoIterator<Item = u64>,
+    ) -> Result<(), Halt> {
+        let numbers = numbers.into_iter();
+        if at_most_one(&numbers) {
+            return Ok(());
+        }
+        let stored = numbers.filter(|number| !self.changed.contains_key(number));
+        let mut keys: Vec<_> = stored.filter_map(|number| self.node_key(number)).collect();
+        keys.sort_unstable_by_key(|key| key.node);
+        keys.dedup();
+        nodes.prefetch(&keys)
+    }
+
+    /// Writes a new node and returns its number.
+    pub(super) fn add(&mut self, bytes: Bytes) -> u64 {
+        let number = self.next_node;
+        self.next_node += 1;
+        self.replace(number, 0, bytes);
+        number
+    }
+
+    pub(super) fn replace(&mut self, number: u64, old_len: usize, bytes: Bytes) {
+        self.node_bytes = self.node_bytes.saturating_sub(old_len as u64) + bytes.len() as u64;
+        self.changed_bytes += bytes.len() as u64;
+        let old = self.changed.insert(number, Some(bytes));
+        self.release(old);
+    }
+
+    pub(super) fn remove(&mut self, number: u64, old_len: usize) {
+        self.node_bytes = self.node_bytes.saturating_sub(old_len as u64);
+        // A node that was never stored needs no tombstone.
+        let old = if self.id.is_none() || (self.first_new_node..FIRST_BUCKET).contains(&number) {
+            self.changed.remove(&number)
+        } else {
+            self.changed.insert(number, None)
+        };
+        self.release(old);
+    }
+
+    /// Drops the change of a node that has changed again.
+    fn release(&mut self, old: Option<Option<Bytes>>) {
+        self.changed_bytes -= old.flatten().map_or(0, |bytes| bytes.len() as u64);
+    }
+
+    /// Gives up the id, which leaves all nodes to the background sweep.
+    pub(super) fn abandon_nodes(&mut self) {
+        self.id = None;
+        self.node_bytes = 0;
+        self.changed.clear();
+        self.changed_bytes = 0;
+    }
+
+    /// Saves a packed collection. An empty run removes the key.
+    pub(super) fn save_packed(self, run: Run) -> Saved {
+        Saved {
+            record: (!run.is_empty()).then(|| Stored {
+                bytes: run.into_bytes(),
+                is_large: false,
+            }),
+            nodes: Vec::new(),
+            journal: self.journal.finish(&self.context.key),
+            journal_bytes: self.journal_bytes,
+        }
+    }
+
+    /// Saves a large collection. `body` appends the type's own part of the header.
+    pub(super) fn save_large(
+        self,
+        new_id: &mut dyn FnMut() -> Result<u64, Halt>,
+        body: impl FnOnce(&mut Vec<u8>),
+    ) -> Result<Saved, Halt> {
+        let id = self.id.map_or_else(new_id, Ok)?;
+        let mut header = Vec::with_capacity(self.header_bytes + 160);
+        header.extend_from_slice(&id.to_le_bytes());
+        for number in [self.changes + 1, self.next_node, self.node_bytes] {
+            put_varint(&mut header, number);
+        }
+        body(&mut header);
+        Ok(Saved {
+            record: Some(Stored {
+                bytes: header.into(),
+                is_large: true,
+            }),
+            nodes: self.changed.into_iter().collect(),
+            journal: self.journal.finish(&self.context.key),
+            journal_bytes: self.journal_bytes,
+        })
+    }
+}
+
+/// Reads a varint that is small enough for sums of a few not to overflow.
+#[inline]
+pub(super) fn read_count(decoder: &mut Decoder<'_>) -> Result<u64, Damaged> {
+    decoder
+        .varint()
+        .filter(|&count| count < 1 << 56)
+        .ok_or(Damaged)
+}
+
+/// Whether there are too few items for a prefetch to save a halt.
+pub(super) fn at_most_one(items: &impl Iterator) -> bool {
+    matches!(items.size_hint().1, Some(0 | 1))
+}

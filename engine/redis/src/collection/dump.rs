@@ -1,0 +1,146 @@
+//! Writes a collection as the value of an RDB file or of DUMP, a page at a time.
+
+use std::ops::Range;
+
+use super::{
+    Collection, Context, Damaged, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
+    Type, stream,
+};
+use crate::archive::rdb::{Strings, put_length, value_type};
+use trilith_store::halt::Halt;
+
+/// The number of elements that one halt loads.
+const PREFETCH_LEN: usize = 1 << 16;
+
+/// A collection that does not change, and how far it has been written.
+pub(crate) enum Dump {
+    List(List, Range<u64>),
+    Set(Set, Pager),
+    SortedSet(SortedSet, Range<u64>),
+    Hash(Hash, Pager),
+    Stream(Stream, Box<stream::Dump>),
+}
+
+impl Dump {
+    /// Begins with a key's record.
+    pub(crate) fn open(of: Type, context: Context, stored: Stored) -> Result<Self, Halt> {
+        Ok(match of {
+            Type::String => return Err(Damaged.into()),
+            Type::List => {
+                let list = List::open(context, stored)?;
+                let left = 0..list.len();
+                Self::List(list, left)
+            }
+            Type::Set => Self::Set(Set::open(context, stored)?, Pager::default()),
+            Type::SortedSet => {
+                let set = SortedSet::open(context, stored)?;
+                let left = 0..set.len();
+                Self::SortedSet(set, left)
+            }
+            Type::Hash => Self::Hash(Hash::open(context, stored)?, Pager::default()),
+            Type::Stream => Self::Stream(Stream::open(context, stored)?, Box::default()),
+        })
+    }
+
+    /// The number of its type in the format.
+    pub(crate) fn value_type(&self) -> u8 {
+        match self {
+            Self::List(..) => value_type::LIST,
+            Self::Set(..) => value_type::SET,
+            Self::SortedSet(..) => value_type::SORTED_SET,
+            Self::Hash(..) => value_type::HASH,
+            Self::Stream(..) => value_type::STREAM,
+        }
+    }
+
+    /// About how many bytes the collection has in the store.
+    pub(crate) fn bytes(&self) -> u64 {
+        match self {
+            Self::List(list, _) => list.bytes(),
+            Self::Set(set, _) => set.bytes(),
+            Self::SortedSet(set, _) => set.bytes(),
+            Self::Hash(hash, _) => hash.bytes(),
+            Self::Stream(stream, _) => stream.bytes(),
+        }
+    }
+
+    /// Halts until all elements are in memory. A command that writes all pages would otherwise halt for each of them,
+    /// and begin again with the first.
+    pub(crate) fn prefetch(&self, nodes: &dyn Nodes) -> Result<(), Halt> {
+        let by_rank = |len: u64, read: &dyn Fn(Range<u64>) -> Result<(), Halt>| {
+            let mut starts = (0..len).step_by(PREFETCH_LEN);
+            starts.try_for_each(|start| read(start..start + PREFETCH_LEN as u64))
+        };
+        let by_cursor = |scan: &dyn Fn(u64) -> Result<u64, Halt>| {
+            let mut cursor = scan(0)?;
+            while cursor != 0 {
+                cursor = scan(cursor)?;
+            }
+            Ok(())
+        };
+        match self {
+            Self::List(list, _) => by_rank(list.len(), &|ranks| list.range(nodes, ranks).map(drop)),
+            Self::Set(set, _) => by_cursor(&|cursor| Ok(set.scan(nodes, cursor, PREFETCH_LEN)?.0)),
+            Self::SortedSet(set, _) => {
+                by_rank(set.len(), &|ranks| set.range(nodes, ranks).map(drop))
+            }
+            Self::Hash(hash, _) => {
+                by_cursor(&|cursor| Ok(hash.scan(nodes, cursor, PREFETCH_LEN)?.0))
+            }
+            Self::Stream(stream, _) => {
+                by_rank(stream.len(), &|ranks| stream.range(nodes, ranks).map(drop))
+            }
+        }
+    }
+
+    /// Appends what stands before the first page.
+    pub(crate) fn put_head(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::List(list, _) => put_length(out, list.len()),
+            Self::Set(set, _) => put_length(out, set.len()),
+            Self::SortedSet(set, _) => put_length(out, set.len()),
+            Self::Hash(hash, _) => put_length(out, hash.len()),
+            Self::Stream(..) => {}
+        }
+    }
+
+    /// Appends the next page, and returns whether there may be more. After a halt nothing has changed.
+    pub(crate) fn put_page(
+        &mut self,
+        nodes: &dyn Nodes,
+        strings: &mut Strings,
+        out: &mut Vec<u8>,
+    ) -> Result<bool, Halt> {
+        let begin = out.len();
+        match self {
+            Self::List(list, left) => {
+                for element in list.page(nodes, left, End::Front)? {
+                    strings.put(out, &element);
+                }
+            }
+            Self::Set(set, pager) => {
+                for member in set.page(nodes, pager)? {
+                    strings.put(out, &member);
+                }
+            }
+            Self::SortedSet(set, left) => {
+                for (member, score) in set.page(nodes, left, End::Front)? {
+                    strings.put(out, &member);
+                    out.extend_from_slice(&score.to_le_bytes());
+                }
+            }
+            Self::Hash(hash, pager) => {
+                for (field, value) in hash.page(nodes, pager)? {
+                    strings.put(out, &field);
+                    strings.put(out, &value);
+                }
+            }
+            Self::Stream(stream, dump) => {
+                return dump
+                    .next(stream, nodes, out)
+                    .inspect_err(|_| out.truncate(begin));
+            }
+        }
+        Ok(out.len() > begin)
+    }
+}

@@ -1,0 +1,316 @@
+//! Hashes, sets, lists, sorted sets and streams: how they lie in the store's records.
+//!
+//! A small collection is *packed* into its key's record. A *large* one has a header there, and its elements in *nodes*:
+//! records of their own under the collection's id. A handle ([`Hash`](struct@Hash), [`Set`], [`List`], [`SortedSet`])
+//! hides the difference. It reads through [`Nodes`], and keeps its changes until it is [saved](Collection::save).
+//!
+//! Every method that takes [`Nodes`] may halt: `Cold` if a node is not in memory, `Failed` if one is damaged,
+//! `OverQuota` if the command takes too much memory. A read
+//! can then be repeated on the same handle. After a write has halted, the handle must be dropped.
+//!
+//! | file | holds |
+//! |---|---|
+//! | `run` | entries one after another: the content of every packed record and node |
+//! | `buffer`, `journal` | a handle's changed nodes, and its changes as commands for the AOF |
+//! | `overflow` | long keys and values, in nodes of their own |
+//! | `table` | linear hashing: large hashes and sets, and a sorted set's index by member |
+//! | `tree` | a B+ tree with a count per child |
+//! | `deque` | a tree whose ends lie in the header: large lists, and a stream's entries |
+
+mod buffer;
+mod copy;
+mod deque;
+mod dump;
+mod hash;
+mod journal;
+mod list;
+mod map;
+mod overflow;
+mod paging;
+mod picks;
+mod records;
+mod run;
+mod score;
+mod set;
+mod sorted_set;
+pub mod stream;
+mod table;
+#[cfg(test)]
+mod tests;
+mod tree;
+
+use bytes::Bytes;
+
+pub use copy::copy;
+pub(crate) use dump::Dump;
+pub use hash::Hash;
+pub use list::List;
+pub(crate) use paging::PageByPage;
+pub use paging::Pager;
+use paging::{page_len, take_page};
+pub use picks::Picks;
+pub(crate) use records::{node_of, prefetch_nodes};
+pub use set::Set;
+pub use sorted_set::SortedSet;
+pub use stream::Stream;
+
+use trilith_store::codec::Decoder;
+use trilith_store::halt::Halt;
+use trilith_store::record::ValueType;
+use trilith_store::{Error, ErrorKind};
+
+/// What kind of value a key has.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Type {
+    /// Bytes.
+    #[default]
+    String,
+    /// Elements by position.
+    List,
+    /// Members, each once.
+    Set,
+    /// Members in the order of their scores.
+    SortedSet,
+    /// Fields with their values.
+    Hash,
+    /// Entries in the order of their IDs.
+    Stream,
+}
+
+impl Type {
+    /// All of them, in the order of their numbers in the store.
+    pub const ALL: [Self; 6] = [
+        Self::String,
+        Self::List,
+        Self::Set,
+        Self::SortedSet,
+        Self::Hash,
+        Self::Stream,
+    ];
+
+    /// The bit of a stored type that marks a header.
+    const LARGE: u8 = 1 << 3;
+
+    /// Its name, as TYPE answers it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::String => "string",
+            Self::List => "list",
+            Self::Set => "set",
+            Self::SortedSet => "zset",
+            Self::Hash => "hash",
+            Self::Stream => "stream",
+        }
+    }
+
+    /// The type of a record, and whether the record is the header of a large collection.
+    ///
+    /// # Errors
+    /// `Newer`: this version does not know the type.
+    #[inline]
+    pub fn of(stored: ValueType) -> trilith_store::Result<(Self, bool)> {
+        let number = stored.number();
+        match Self::ALL.get(usize::from(number & !Self::LARGE)) {
+            Some(&of) if number != Self::LARGE => Ok((of, number & Self::LARGE != 0)),
+            _ => {
+                let detail = format!("its type has the number {number}");
+                Err(Error::new(ErrorKind::Newer, "reading a value", detail))
+            }
+        }
+    }
+
+    /// How the store keeps it.
+    #[inline]
+    pub fn stored(self, is_large: bool) -> ValueType {
+        let large = if is_large { Self::LARGE } else { 0 };
+        ValueType::new(self as u8 | large).unwrap_or_default()
+    }
+}
+
+/// The sizes that a write aims at. They may differ from write to write; reads do not depend on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Limits {
+    /// The longest packed record.
+    pub packed_bytes: usize,
+    /// The longest leaf of a tree. The sizes of the other nodes are fractions of it.
+    pub node_bytes: usize,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            packed_bytes: 4095,
+            node_bytes: 1024,
+        }
+    }
+}
+
+/// Where a collection's key and nodes are.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Home {
+    /// The key's range.
+    pub range: u16,
+    /// The key's database.
+    pub database: u8,
+}
+
+/// The address of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct NodeKey {
+    /// Where its collection is.
+    pub home: Home,
+    /// The collection's id.
+    pub collection: u64,
+    /// Its number in the collection. Numbers are sparse.
+    pub node: u64,
+}
+
+impl NodeKey {
+    /// The key of its record: range, 64 + database, collection and node, all big-endian.
+    pub fn internal_key(&self) -> [u8; 19] {
+        let mut key = [0; 19];
+        key[..2].copy_from_slice(&self.home.range.to_be_bytes());
+        key[2] = 64 | self.home.database;
+        key[3..11].copy_from_slice(&self.collection.to_be_bytes());
+        key[11..].copy_from_slice(&self.node.to_be_bytes());
+        key
+    }
+}
+
+/// The stored nodes of all collections.
+pub trait Nodes {
+    /// The bytes of a node.
+    ///
+    /// # Errors
+    /// `Cold` if it is not in memory, `Failed` if it does not exist.
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt>;
+
+    /// Announces that these nodes are about to be read, so that one halt loads them all.
+    ///
+    /// # Errors
+    /// `Cold`, with all that are not in memory.
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt>;
+
+    /// Accounts for memory that a handle takes for decoded elements, changed nodes or its journal. Readers that go
+    /// page by page have no limit.
+    ///
+    /// # Errors
+    /// `OverQuota`.
+    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+        let _ = bytes;
+        Ok(())
+    }
+}
+
+/// The [`Nodes`] for a handle that is new or packed, which reads none.
+#[derive(Clone, Copy, Debug)]
+pub struct NoNodes;
+
+impl Nodes for NoNodes {
+    fn node(&self, _: NodeKey) -> Result<Bytes, Halt> {
+        Err(Damaged.into())
+    }
+
+    fn prefetch(&self, _: &[NodeKey]) -> Result<(), Halt> {
+        Ok(())
+    }
+}
+
+/// What a handle needs to know besides its record.
+#[derive(Clone, Debug, Default)]
+pub struct Context {
+    /// The key, as the journal names it.
+    pub key: Bytes,
+    /// Where the nodes are.
+    pub home: Home,
+    /// The sizes that writes aim at.
+    pub limits: Limits,
+    /// Salts a new hash table.
+    pub seed: u64,
+    /// Whether changes are also written as commands for the AOF.
+    pub journals: bool,
+}
+
+/// The record of a collection's key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Stored {
+    /// The packed elements, or the header.
+    pub bytes: Bytes,
+    /// Whether it is a header.
+    pub is_large: bool,
+}
+
+impl Stored {
+    /// The id of a large collection.
+    pub fn id(&self) -> Option<u64> {
+        Decoder::new(&self.bytes).u64().filter(|_| self.is_large)
+    }
+}
+
+/// What a handle has to write. If the record's id is no longer the old one, all old nodes are garbage.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Saved {
+    /// The key's record; `None` if the collection is empty and the key goes.
+    pub record: Option<Stored>,
+    /// The changed nodes under the record's id, by ascending number; `None` deletes one.
+    pub nodes: Vec<(u64, Option<Bytes>)>,
+    /// The changes as RESP commands, if the context asked for them.
+    pub journal: Vec<u8>,
+    /// About the length of these commands, whether or not they were asked for.
+    pub journal_bytes: usize,
+}
+
+/// A handle of a collection.
+pub trait Collection: Sized {
+    /// The type of its key.
+    const TYPE: Type;
+
+    /// An empty collection.
+    fn new(context: Context) -> Self;
+
+    /// The collection with this record.
+    ///
+    /// # Errors
+    /// `Failed`: the record is damaged.
+    fn open(context: Context, stored: Stored) -> Result<Self, Halt>;
+
+    /// The number of elements.
+    fn len(&self) -> u64;
+
+    /// Whether there are no elements.
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// About how many bytes its record and nodes have.
+    fn bytes(&self) -> u64;
+
+    /// Whether there is anything to save.
+    fn is_changed(&self) -> bool;
+
+    /// The records to write. Calls `new_id` if the collection is large and has no id yet.
+    ///
+    /// # Errors
+    /// Those of `new_id`.
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt>;
+}
+
+/// An end of an ordered collection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum End {
+    /// Rank 0: a list's left end, the lowest score.
+    Front,
+    /// The highest rank.
+    Back,
+}
+
+/// Bytes that are not a valid record or node.
+#[derive(Clone, Copy, Debug)]
+struct Damaged;
+
+impl From<Damaged> for Halt {
+    #[cold]
+    fn from(_: Damaged) -> Self {
+        Error::corrupt("reading a collection", "a record or node is malformed").into()
+    }
+}

@@ -1,0 +1,191 @@
+//! Overflow nodes: a long key or value lies in a node of its own, so that changes of its neighbours do not rewrite it.
+//!
+//! The run then holds `node varint · length varint · hint`. The hint answers most comparisons without the node: it is
+//! the key's hash in a hash table, the key's first bytes in a tree, and empty for a value.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::buffer::Buffer;
+use super::paging::within;
+use super::run::{Entry, Part, Run, Span};
+use super::{Damaged, Nodes};
+use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::halt::Halt;
+
+/// What an element takes in memory once it is decoded, besides its bytes.
+pub(super) const ELEMENT_BYTES: u64 = 96;
+
+/// A reference to an overflow node.
+pub(super) struct Overflow<'a> {
+    pub(super) node: u64,
+    pub(super) len: usize,
+    pub(super) hint: &'a [u8],
+}
+
+impl<'a> Part<'a> {
+    /// The reference, unless the content is inline.
+    #[inline]
+    pub(super) fn overflow(self) -> Result<Option<Overflow<'a>>, Damaged> {
+        if !self.overflows {
+            return Ok(None);
+        }
+        let mut decoder = Decoder::new(self.bytes);
+        let node = decoder.varint().ok_or(Damaged)?;
+        let len = usize::try_from(decoder.varint().ok_or(Damaged)?).map_err(|_| Damaged)?;
+        Ok(Some(Overflow {
+            node,
+            len,
+            hint: decoder.rest(),
+        }))
+    }
+}
+
+/// A part that is ready to go into a run. Its overflow node, if it needs one, is written.
+pub(super) struct NewPart<'a> {
+    bytes: Cow<'a, [u8]>,
+    overflows: bool,
+}
+
+impl NewPart<'_> {
+    /// Takes over a part, with its overflow node.
+    pub(super) fn moved(part: Part<'_>) -> Self {
+        Self {
+            bytes: part.bytes.to_vec().into(),
+            overflows: part.overflows,
+        }
+    }
+
+    pub(super) fn part(&self) -> Part<'_> {
+        Part {
+            bytes: &self.bytes,
+            overflows: self.overflows,
+        }
+    }
+}
+
+impl Buffer {
+    /// The part for `content`, which overflows if it is longer than `inline_max`.
+    pub(super) fn new_part<'a>(
+        &mut self,
+        content: &'a [u8],
+        inline_max: usize,
+        hint: &[u8],
+    ) -> NewPart<'a> {
+        if content.len() <= inline_max {
+            return NewPart {
+                bytes: content.into(),
+                overflows: false,
+            };
+        }
+        let mut reference = Vec::with_capacity(16 + hint.len());
+        put_varint(&mut reference, self.add(Bytes::copy_from_slice(content)));
+        put_varint(&mut reference, content.len() as u64);
+        reference.extend_from_slice(hint);
+        NewPart {
+            bytes: reference.into(),
+            overflows: true,
+        }
+    }
+
+    /// The content of a part of `run`.
+    pub(super) fn content(
+        &self,
+        nodes: &dyn Nodes,
+        run: &Run,
+        part: Part<'_>,
+    ) -> Result<Bytes, Halt> {
+        match part.overflow()? {
+            Some(overflow) => self.read(nodes, overflow.node),
+            None => Ok(run.bytes().slice_ref(part.bytes)),
+        }
+    }
+
+    /// Removes the part's overflow node, if it has one.
+    pub(super) fn free(&mut self, part: Part<'_>) -> Result<(), Damaged> {
+        if let Some(overflow) = part.overflow()? {
+            self.remove(overflow.node, overflow.len);
+        }
+        Ok(())
+    }
+
+    /// Removes the overflow nodes of these entries.
+    pub(super) fn free_entries(&mut self, run: &Run, span: Span) -> Result<(), Damaged> {
+        for entry in run.entries_in(span) {
+            let entry = entry?;
+            self.free(entry.key)?;
+            self.free(entry.value)?;
+        }
+        Ok(())
+    }
+}
+
+/// Collects the contents of entries. Overflow nodes are read at the end, so that one halt loads them all.
+pub(super) struct Contents {
+    pairs: Vec<(Bytes, Bytes)>,
+    /// The parts still to be read: the index of the pair, whether it is the key, and the node.
+    missing: Vec<(usize, bool, u64)>,
+}
+
+impl Contents {
+    /// Charges for `len` entries that are going to be [pushed](Self::push).
+    #[inline]
+    pub(super) fn for_len(nodes: &dyn Nodes, len: u64) -> Result<Self, Halt> {
+        nodes.charge(len.saturating_mul(ELEMENT_BYTES))?;
+        Ok(Self {
+            pairs: Vec::new(),
+            missing: Vec::new(),
+        })
+    }
+
+    /// Charges for those of `ranks` that a collection of `len` entries has.
+    #[inline]
+    pub(super) fn for_ranks(nodes: &dyn Nodes, ranks: &Range<u64>, len: u64) -> Result<Self, Halt> {
+        let ranks = within(ranks, 0, len);
+        Self::for_len(nodes, ranks.end - ranks.start)
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.pairs.len()
+    }
+
+    pub(super) fn push(&mut self, run: &Run, entry: Entry<'_>) -> Result<(), Damaged> {
+        let pair = (
+            self.inline(run, entry.key, true)?,
+            self.inline(run, entry.value, false)?,
+        );
+        self.pairs.push(pair);
+        Ok(())
+    }
+
+    /// Charges for the entries of a run, and adds them.
+    pub(super) fn push_all(&mut self, nodes: &dyn Nodes, run: &Run) -> Result<(), Halt> {
+        nodes.charge(run.len() as u64 * ELEMENT_BYTES)?;
+        self.pairs.reserve(run.len());
+        Ok(run.entries().try_for_each(|entry| self.push(run, entry?))?)
+    }
+
+    #[inline]
+    fn inline(&mut self, run: &Run, part: Part<'_>, is_key: bool) -> Result<Bytes, Damaged> {
+        let Some(overflow) = part.overflow()? else {
+            return Ok(run.bytes().slice_ref(part.bytes));
+        };
+        self.missing.push((self.pairs.len(), is_key, overflow.node));
+        Ok(Bytes::new())
+    }
+
+    pub(super) fn finish(
+        mut self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        buffer.prefetch(nodes, self.missing.iter().map(|&(_, _, node)| node))?;
+        for (index, is_key, node) in self.missing {
+            let (key, value) = &mut self.pairs[index];
+            *(if is_key { key } else { value }) = buffer.read(nodes, node)?;
+        }
+        Ok(self.pairs)
+    }
+}

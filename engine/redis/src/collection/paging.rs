@@ -1,0 +1,73 @@
+//! Reads a collection a page at a time, so that a long reply needs bounded memory.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::{End, NodeKey, Nodes};
+use trilith_store::halt::Halt;
+
+const PAGE_LEN_MAX: u64 = 1000;
+const PAGE_BYTES: u64 = 1 << 20;
+
+/// The position of a full read of a hash or set that does not change meanwhile. The default is the start.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Pager {
+    pub(super) bucket: u64,
+}
+
+/// The number of elements in a page of a collection with `len` elements in `bytes` bytes.
+pub(super) fn page_len(bytes: u64, len: u64) -> u64 {
+    (PAGE_BYTES / (bytes / len.max(1)).max(1)).clamp(1, PAGE_LEN_MAX)
+}
+
+/// Reads up to `len` ranks at one end of `left`, starting from that end. Removes them from `left` only on success.
+pub(super) fn take_page<T>(
+    left: &mut Range<u64>,
+    from: End,
+    len: u64,
+    read: impl FnOnce(Range<u64>) -> Result<Vec<T>, Halt>,
+) -> Result<Vec<T>, Halt> {
+    if left.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (taken, rest) = split_off(left.clone(), from, len);
+    let mut page = read(taken)?;
+    if from == End::Back {
+        page.reverse();
+    }
+    *left = rest;
+    Ok(page)
+}
+
+/// Up to `len` ranks at one end, and the others.
+pub(super) fn split_off(
+    Range { start, end }: Range<u64>,
+    from: End,
+    len: u64,
+) -> (Range<u64>, Range<u64>) {
+    let len = len.min(end.saturating_sub(start));
+    match from {
+        End::Front => (start..start + len, start + len..end),
+        End::Back => (end - len..end, start..end - len),
+    }
+}
+
+/// Those of `ranks` that lie among the `len` ranks from `offset` on, counted from there.
+pub(super) fn within(ranks: &Range<u64>, offset: u64, len: u64) -> Range<u64> {
+    let end = ranks.end.saturating_sub(offset).min(len);
+    ranks.start.saturating_sub(offset).min(end)..end
+}
+
+/// Nodes for a reader that drops each page before it reads the next, so that its elements are not charged.
+pub(crate) struct PageByPage<'a>(pub &'a dyn Nodes);
+
+impl Nodes for PageByPage<'_> {
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+        self.0.node(key)
+    }
+
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        self.0.prefetch(keys)
+    }
+}

@@ -1,0 +1,243 @@
+//! Streams: entries in the order of their IDs, and consumer groups.
+//!
+//! ```text
+//! header     counters · first ID · groups · entries
+//! entries    deque: ID -> fields and values
+//! groups     tree: name -> position · pending · consumers
+//! pending    tree: ID -> time · count · consumer's name
+//! consumers  tree: name -> time seen · owned
+//! owned      tree: ID -> nothing
+//! ```
+//!
+//! A nested tree's descriptor lies in its parent's value, so neither the header nor a write grows with the number of
+//! entries, groups, consumers or pending entries. A stream always has a header, and keeps its key when it is empty.
+
+mod dump;
+mod groups;
+mod pending;
+mod records;
+mod restore;
+#[cfg(test)]
+mod tests;
+
+use std::ops::{Range, RangeInclusive};
+
+use bytes::Bytes;
+
+pub use crate::archive::rdb::stream::{Counters, Delivery, Entry, Id, Position};
+pub use dump::Dump;
+pub use records::{Consumer, Group, Pending};
+
+use super::buffer::Buffer;
+use super::deque::Deque;
+use super::tree::Tree;
+use super::{Collection, Context, End, Nodes, Saved, Stored, Type, page_len, take_page};
+use crate::archive::rdb::stream::commands::{self, Words};
+use trilith_store::codec::Decoder;
+use trilith_store::halt::Halt;
+
+/// A handle of a stream.
+pub struct Stream {
+    buffer: Buffer,
+    counters: Counters,
+    /// The ID of the first entry, or 0-0. It is in the header because every group's read needs it.
+    first_id: Id,
+    groups: Tree,
+    entries: Deque,
+}
+
+impl Collection for Stream {
+    const TYPE: Type = Type::Stream;
+
+    fn new(context: Context) -> Self {
+        Self {
+            buffer: Buffer::new(context),
+            counters: Counters::default(),
+            first_id: Id::MIN,
+            groups: Tree::default(),
+            entries: Deque::default(),
+        }
+    }
+
+    fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
+        let (buffer, body) = Buffer::open(context, &stored.bytes)?;
+        let mut decoder = Decoder::new(&body);
+        Ok(Self {
+            buffer,
+            counters: records::take_counters(&mut decoder)?,
+            first_id: records::take_id(&mut decoder)?,
+            groups: Tree::decode(&mut decoder)?,
+            entries: Deque::decode(&body, &mut decoder)?,
+        })
+    }
+
+    fn len(&self) -> u64 {
+        self.entries.len()
+    }
+
+    fn bytes(&self) -> u64 {
+        self.buffer.node_bytes() + self.entries.inline_bytes()
+    }
+
+    fn is_changed(&self) -> bool {
+        self.buffer.is_changed()
+    }
+
+    fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+        self.buffer.save_large(new_id, |out| {
+            records::put_counters(out, self.counters);
+            records::put_id(out, self.first_id);
+            self.groups.encode(out);
+            self.entries.encode(out);
+        })
+    }
+}
+
+impl Stream {
+    /// What it records about its history.
+    pub fn counters(&self) -> Counters {
+        self.counters
+    }
+
+    /// The ID of the first entry, or 0-0.
+    pub fn first_id(&self) -> Id {
+        self.first_id
+    }
+
+    /// The ranks of the entries with these IDs.
+    pub fn ranks(&self, nodes: &dyn Nodes, ids: RangeInclusive<Id>) -> Result<Range<u64>, Halt> {
+        // A reader that has caught up needs no node.
+        if *ids.start() > self.counters.last_id {
+            return Ok(self.len()..self.len());
+        }
+        ranks_of(ids, self.len(), |key| {
+            self.entries.rank(nodes, &self.buffer, key)
+        })
+    }
+
+    /// The entries with these ranks.
+    pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Entry>, Halt> {
+        records::decode_all(
+            nodes,
+            self.entries.range(nodes, &self.buffer, ranks)?,
+            |key, value| records::decode_entry(nodes, key, value),
+        )
+    }
+
+    /// Takes a page of entries off one end of the ranks `left`; from the back in descending order.
+    pub fn page(
+        &self,
+        nodes: &dyn Nodes,
+        left: &mut Range<u64>,
+        from: End,
+    ) -> Result<Vec<Entry>, Halt> {
+        let len = page_len(self.bytes(), self.len());
+        take_page(left, from, len, |ranks| self.range(nodes, ranks))
+    }
+
+    /// The first or the last entry.
+    pub fn edge(&self, nodes: &dyn Nodes, end: End) -> Result<Option<Entry>, Halt> {
+        let rank = match end {
+            End::Front => 0,
+            End::Back => self.len().saturating_sub(1),
+        };
+        Ok(self.range(nodes, rank..rank + 1)?.pop())
+    }
+
+    /// The entry with this ID.
+    pub fn get(&self, nodes: &dyn Nodes, id: Id) -> Result<Option<Entry>, Halt> {
+        match self.entries.rank(nodes, &self.buffer, &id.to_bytes())? {
+            (rank, true) => Ok(self.range(nodes, rank..rank + 1)?.pop()),
+            (_, false) => Ok(None),
+        }
+    }
+
+    /// Announces that the entries with these IDs are about to be read or removed.
+    pub fn prefetch(&self, nodes: &dyn Nodes, ids: &[Id]) -> Result<(), Halt> {
+        self.entries.prefetch(nodes, &self.buffer, &keys_of(ids))
+    }
+
+    /// Appends an entry. Its ID must be above the last ID.
+    pub fn append(&mut self, nodes: &dyn Nodes, id: Id, fields: &[Bytes]) -> Result<(), Halt> {
+        if self.is_empty() {
+            self.first_id = id;
+        }
+        let value = records::encode_fields(fields);
+        self.entries
+            .push(nodes, &mut self.buffer, End::Back, &id.to_bytes(), &value)?;
+        self.counters.last_id = id;
+        self.counters.entries_added = self.counters.entries_added.saturating_add(1);
+        self.journal(nodes, |key| [commands::add(key, id, fields)])?;
+        Ok(())
+    }
+
+    /// Removes an entry, and returns whether it was there. It stays pending in the groups that have it.
+    pub fn remove(&mut self, nodes: &dyn Nodes, id: Id) -> Result<bool, Halt> {
+        let (rank, is_present) = self.entries.rank(nodes, &self.buffer, &id.to_bytes())?;
+        if is_present {
+            self.remove_ranks(nodes, rank..rank + 1)?;
+            self.counters.max_deleted_id = self.counters.max_deleted_id.max(id);
+            self.journal(nodes, |key| [commands::command("XDEL", key, [id.text()])])?;
+        }
+        Ok(is_present)
+    }
+
+    /// Removes the first `count` entries.
+    pub fn trim(&mut self, nodes: &dyn Nodes, count: u64) -> Result<(), Halt> {
+        if count > 0 {
+            self.remove_ranks(nodes, 0..count)?;
+            let len = self.len();
+            self.journal(nodes, |key| [commands::trim(key, len)])?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the counters, which must cover the entries.
+    pub fn set_counters(&mut self, nodes: &dyn Nodes, counters: Counters) -> Result<(), Halt> {
+        self.counters = counters;
+        self.journal(nodes, |key| commands::set_counters(key, counters))
+    }
+
+    fn remove_ranks(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<(), Halt> {
+        let removes_first = ranks.start == 0;
+        self.entries.remove_range(nodes, &mut self.buffer, ranks)?;
+        if removes_first {
+            self.first_id = self
+                .edge(nodes, End::Front)?
+                .map_or(Id::MIN, |entry| entry.id);
+        }
+        Ok(())
+    }
+
+    /// Records a change. `commands` gets the key.
+    fn journal<C: IntoIterator<Item = Words>>(
+        &mut self,
+        nodes: &dyn Nodes,
+        commands: impl FnOnce(&Bytes) -> C,
+    ) -> Result<(), Halt> {
+        self.buffer.mark_changed();
+        let mut commands = commands(self.buffer.key()).into_iter();
+        commands.try_for_each(|words| self.buffer.journal_words(nodes, &words))
+    }
+}
+
+/// The ranks of `ids` among `len` IDs. `rank` returns how many keys are below a key, and whether that is present.
+fn ranks_of(
+    ids: RangeInclusive<Id>,
+    len: u64,
+    rank: impl Fn(&[u8]) -> Result<(u64, bool), Halt>,
+) -> Result<Range<u64>, Halt> {
+    let start = match *ids.start() {
+        Id::MIN => 0,
+        id => rank(&id.to_bytes())?.0,
+    };
+    let end = match ids.end().successor() {
+        None => len,
+        Some(id) => rank(&id.to_bytes())?.0,
+    };
+    Ok(start..end.max(start))
+}
+
+fn keys_of(ids: &[Id]) -> Vec<[u8; 16]> {
+    ids.iter().map(|id| id.to_bytes()).collect()
+}

@@ -1,0 +1,264 @@
+//! A hash table that grows and shrinks one bucket at a time: linear hashing.
+//!
+//! ```text
+//! descriptor = salt u64 · entries varint · buckets varint · their bytes varint · longest varint · overflows u8
+//! bucket     = run of key, value, in no order
+//! ```
+//!
+//! The low bits of a key's salted XXH3 choose its bucket. Every bucket is stored, also an empty one.
+
+mod resize;
+mod walk;
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::buffer::{Buffer, FIRST_BUCKET, read_count};
+use super::run::{Entry, Part, Run, same};
+use super::{Damaged, End, Nodes};
+use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::halt::Halt;
+
+/// Cursors are below the number of buckets, rounded up to a power of two, and have to fit a double.
+const BUCKETS_MAX: u64 = 1 << 48;
+
+/// See the module. A collection has at most one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Table {
+    salt: u64,
+    len: u64,
+    buckets: u64,
+    bucket_bytes: u64,
+    /// No bucket has more entries than this.
+    longest: u64,
+    /// Whether a key or value has ever overflowed.
+    overflows: bool,
+}
+
+impl Table {
+    pub(super) fn new(buffer: &mut Buffer) -> Self {
+        let mut table = Self {
+            salt: buffer.seed(),
+            len: 0,
+            buckets: 1,
+            bucket_bytes: 0,
+            longest: 0,
+            overflows: false,
+        };
+        table.write(buffer, 0, 0, Run::of(&[]));
+        table
+    }
+
+    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+        let table = Self {
+            salt: decoder.u64().ok_or(Damaged)?,
+            len: read_count(decoder)?,
+            buckets: read_count(decoder)?,
+            bucket_bytes: read_count(decoder)?,
+            longest: read_count(decoder)?,
+            overflows: decoder.u8().ok_or(Damaged)? != 0,
+        };
+        (1..=BUCKETS_MAX)
+            .contains(&table.buckets)
+            .then_some(table)
+            .ok_or(Damaged)
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.salt.to_le_bytes());
+        for number in [self.len, self.buckets, self.bucket_bytes, self.longest] {
+            put_varint(out, number);
+        }
+        out.push(self.overflows.into());
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.len
+    }
+
+    fn hash(&self, key: &[u8]) -> u64 {
+        xxh3_64_with_seed(key, self.salt)
+    }
+
+    fn hash_of(&self, key: Part<'_>) -> Result<u64, Damaged> {
+        match key.overflow()? {
+            Some(overflow) => Decoder::new(overflow.hint).u64().ok_or(Damaged),
+            None => Ok(self.hash(key.bytes)),
+        }
+    }
+
+    /// The bits that all hashes in the bucket of `hash` share: one more if the bucket has been split in this round.
+    fn mask(&self, hash: u64) -> u64 {
+        let round = 1 << self.buckets.ilog2();
+        match (hash & (round - 1)) + round < self.buckets {
+            true => 2 * round - 1,
+            false => round - 1,
+        }
+    }
+
+    fn bucket(&self, hash: u64) -> u64 {
+        hash & self.mask(hash)
+    }
+
+    fn write(&mut self, buffer: &mut Buffer, bucket: u64, old_size: usize, run: Run) {
+        self.bucket_bytes = self.bucket_bytes.saturating_sub(old_size as u64) + run.size() as u64;
+        self.longest = self.longest.max(run.len() as u64);
+        buffer.replace(FIRST_BUCKET + bucket, old_size, run.into_bytes());
+    }
+
+    /// The hash of `key`, and the content of its bucket.
+    fn look_up(&self, nodes: &dyn Nodes, buffer: &Buffer, key: &[u8]) -> Result<(u64, Run), Halt> {
+        let hash = self.hash(key);
+        Ok((hash, read(nodes, buffer, self.bucket(hash))?))
+    }
+
+    pub(super) fn contains(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        key: &[u8],
+    ) -> Result<bool, Halt> {
+        let (hash, run) = self.look_up(nodes, buffer, key)?;
+        Ok(find(nodes, buffer, &run, key, hash)?.is_some())
+    }
+
+    pub(super) fn get(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, Halt> {
+        let (hash, run) = self.look_up(nodes, buffer, key)?;
+        let found = find(nodes, buffer, &run, key, hash)?;
+        found
+            .map(|entry| buffer.content(nodes, &run, entry.value))
+            .transpose()
+    }
+
+    /// Loads the buckets of these keys, and then their overflow nodes.
+    pub(super) fn prefetch(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        keys: impl Iterator<Item = impl AsRef<[u8]>>,
+    ) -> Result<(), Halt> {
+        let hashes: Vec<_> = keys.map(|key| self.hash(key.as_ref())).collect();
+        self.prefetch_hashes(nodes, buffer, &hashes)
+    }
+
+    fn prefetch_hashes(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        hashes: &[u64],
+    ) -> Result<(), Halt> {
+        prefetch(nodes, buffer, hashes.iter().map(|&hash| self.bucket(hash)))?;
+        if !self.overflows {
+            return Ok(());
+        }
+        let mut wanted = Vec::new();
+        for &hash in hashes {
+            for entry in read(nodes, buffer, self.bucket(hash))?.entries() {
+                let Entry { key, value, .. } = entry?;
+                if (key.overflows || value.overflows) && self.hash_of(key)? == hash {
+                    let overflows = key.overflow()?.into_iter().chain(value.overflow()?);
+                    wanted.extend(overflows.map(|overflow| overflow.node));
+                }
+            }
+        }
+        buffer.prefetch(nodes, wanted)
+    }
+
+    /// Sets the value of `key`. Returns whether the key is new.
+    pub(super) fn insert(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<bool, Halt> {
+        let (hash, run) = self.look_up(nodes, buffer, key)?;
+        let old = find(nodes, buffer, &run, key, hash)?;
+        let inline_max = buffer.limits().node_bytes / 4;
+        let new_value = buffer.new_part(value, inline_max, &[]);
+        let changed = match old {
+            Some(old)
+                if !old.value.overflows
+                    && old.value.bytes == value
+                    && value.len() <= inline_max =>
+            {
+                return Ok(false);
+            }
+            Some(old) => {
+                buffer.free(old.value)?;
+                run.splice(old.span, &[(old.key, new_value.part())])
+            }
+            None => {
+                let new_key = buffer.new_part(key, inline_max, &hash.to_le_bytes());
+                self.len += 1;
+                run.splice(run.end(End::Back), &[(new_key.part(), new_value.part())])
+            }
+        };
+        self.overflows |= key.len().max(value.len()) > inline_max;
+        self.write(buffer, self.bucket(hash), run.size(), changed);
+        self.resize(nodes, buffer)?;
+        Ok(old.is_none())
+    }
+
+    /// Returns whether `key` was there.
+    pub(super) fn remove(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        key: &[u8],
+    ) -> Result<bool, Halt> {
+        let (hash, run) = self.look_up(nodes, buffer, key)?;
+        let Some(old) = find(nodes, buffer, &run, key, hash)? else {
+            return Ok(false);
+        };
+        buffer.free_entries(&run, old.span)?;
+        self.len = self.len.checked_sub(1).ok_or(Damaged)?;
+        self.write(
+            buffer,
+            self.bucket(hash),
+            run.size(),
+            run.splice(old.span, &[]),
+        );
+        self.resize(nodes, buffer)?;
+        Ok(true)
+    }
+}
+
+fn read(nodes: &dyn Nodes, buffer: &Buffer, bucket: u64) -> Result<Run, Halt> {
+    buffer.read_run(nodes, FIRST_BUCKET + bucket)
+}
+
+fn prefetch(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    buckets: impl Iterator<Item = u64>,
+) -> Result<(), Halt> {
+    buffer.prefetch(nodes, buckets.map(|bucket| FIRST_BUCKET + bucket))
+}
+
+fn find<'a>(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    bucket: &'a Run,
+    key: &[u8],
+    hash: u64,
+) -> Result<Option<Entry<'a>>, Halt> {
+    for entry in bucket.entries() {
+        let entry = entry?;
+        let is_it = match entry.key.overflow()? {
+            None => same(entry.key.bytes, key),
+            Some(overflow) => {
+                overflow.hint == hash.to_le_bytes() && buffer.read(nodes, overflow.node)? == key
+            }
+        };
+        if is_it {
+            return Ok(Some(entry));
+        }
+    }
+    Ok(None)
+}

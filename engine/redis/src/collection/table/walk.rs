@@ -1,0 +1,130 @@
+//! Reads of many buckets: scans, pages and random picks.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{Table, prefetch, read};
+use crate::collection::buffer::Buffer;
+use crate::collection::overflow::Contents;
+use crate::collection::{Damaged, Nodes, Pager, Picks};
+use trilith_store::halt::Halt;
+use trilith_store::random::Random;
+
+/// The most buckets that one halt asks for.
+const BATCH_MAX: u64 = 1 << 16;
+
+/// A round of draws finds nothing about every other time at worst. This many in a row mean that the counts are wrong.
+const EMPTY_ROUNDS_MAX: u32 = 200;
+
+impl Table {
+    /// The number of buckets that have about `entries` entries.
+    fn buckets_for(&self, entries: u64) -> u64 {
+        entries
+            .saturating_mul(self.buckets)
+            .div_ceil(self.len.max(1))
+            .clamp(1, BATCH_MAX)
+    }
+
+    /// About `count` entries from `cursor` on, and the next cursor, which is 0 at the end.
+    ///
+    /// The scan goes through the hashes in the order of their reversed bits. In that order every bucket is an interval,
+    /// which a split halves, so no split or merge between two calls moves an entry behind the cursor.
+    pub(in crate::collection) fn scan(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        mut cursor: u64,
+        count: usize,
+    ) -> Result<(u64, Vec<(Bytes, Bytes)>), Halt> {
+        let mut buckets = Vec::new();
+        for _ in 0..self.buckets_for(count as u64) {
+            buckets.push(self.bucket(cursor));
+            let last_of_bucket = (cursor | !self.mask(cursor)).reverse_bits();
+            cursor = last_of_bucket.wrapping_add(1).reverse_bits();
+            if cursor == 0 {
+                break;
+            }
+        }
+        let mut contents = Contents::for_len(nodes, 0)?;
+        collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
+        Ok((cursor, contents.finish(nodes, buffer)?))
+    }
+
+    /// The next `len` entries or a few more, in the order in which the buckets are stored.
+    pub(in crate::collection) fn page(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        pager: &mut Pager,
+        len: u64,
+    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        let mut contents = Contents::for_len(nodes, 0)?;
+        let mut next = pager.bucket;
+        while next < self.buckets && (contents.len() as u64) < len {
+            let end = self
+                .buckets
+                .min(next + self.buckets_for(len - contents.len() as u64));
+            collect(nodes, buffer, next..end, &mut contents)?;
+            next = end;
+        }
+        let page = contents.finish(nodes, buffer)?;
+        pager.bucket = next;
+        Ok(page)
+    }
+
+    /// Uniform picks, by rejection: a draw is a bucket and an index below `longest`, and counts if an entry is there.
+    pub(in crate::collection) fn random(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        random: &mut Random,
+        count: usize,
+        picks: Picks,
+    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        if count as u64 > self.len / 3 {
+            let all = self.page(nodes, buffer, &mut Pager::default(), u64::MAX)?;
+            return picks.among(nodes, all, random, count);
+        }
+        let mut contents = Contents::for_len(nodes, count as u64)?;
+        let mut taken = BTreeSet::new();
+        let mut empty_rounds = 0;
+        while contents.len() < count {
+            let missing = (count - contents.len()) as u64;
+            let draws: Vec<_> = (0..self.buckets_for(missing.saturating_mul(self.longest)))
+                .map(|_| (random.below(self.buckets), random.below(self.longest)))
+                .collect();
+            prefetch(nodes, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
+            empty_rounds += 1;
+            for (bucket, index) in draws {
+                let run = read(nodes, buffer, bucket)?;
+                if index < run.len() as u64
+                    && (picks == Picks::Repeating || taken.insert((bucket, index)))
+                {
+                    contents.push(&run, run.entry(index as usize)?)?;
+                    empty_rounds = 0;
+                }
+                if contents.len() == count {
+                    break;
+                }
+            }
+            if empty_rounds == EMPTY_ROUNDS_MAX {
+                return Err(Damaged.into());
+            }
+        }
+        contents.finish(nodes, buffer)
+    }
+}
+
+fn collect(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    buckets: impl Iterator<Item = u64> + Clone,
+    contents: &mut Contents,
+) -> Result<(), Halt> {
+    prefetch(nodes, buffer, buckets.clone())?;
+    for bucket in buckets {
+        contents.push_all(nodes, &read(nodes, buffer, bucket)?)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,336 @@
+//! A B+ tree with a count per child, which finds an entry by key or by rank in O(log n).
+//!
+//! ```text
+//! descriptor = entries varint · root varint · height varint      height 0: the root is a leaf
+//! leaf       = run of key, value
+//! inner node = run of separator, (entries below the child varint · child varint)
+//! ```
+//!
+//! A child has the keys from its separator up to the next. The first separator of a node is ignored. A list's keys are
+//! all empty: it uses ranks only. Empty nodes are dropped, and none are merged.
+
+mod batch;
+mod write;
+
+use std::cmp::Ordering;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use super::buffer::{Buffer, read_count};
+use super::overflow::Contents;
+use super::paging::within;
+use super::run::{Entry, Part, Run, Span, Visitor, order};
+use super::{Damaged, End, Nodes};
+use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::halt::Halt;
+
+pub(super) use write::new_key;
+
+/// No real tree is this high. The bound ends a descent through damaged nodes that form a cycle.
+const HEIGHT_MAX: u64 = 128;
+
+/// See the module. An empty tree has no nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tree {
+    root: Child,
+    height: u64,
+}
+
+/// A node, and the number of entries in the leaves below it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Child {
+    node: u64,
+    len: u64,
+}
+
+impl Child {
+    #[inline]
+    fn of(entry: &Entry<'_>) -> Result<Self, Damaged> {
+        Self::decode(&mut Decoder::new(entry.value.bytes))
+    }
+
+    #[inline]
+    fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+        Ok(Self {
+            len: read_count(decoder)?,
+            node: decoder.varint().ok_or(Damaged)?,
+        })
+    }
+
+    /// The `len` alone, which is all that a descent needs of the children that it passes.
+    #[inline]
+    fn len_of(entry: &Entry<'_>) -> Result<u64, Damaged> {
+        read_count(&mut Decoder::new(entry.value.bytes))
+    }
+
+    fn encode(self, out: &mut Vec<u8>) {
+        put_varint(out, self.len);
+        put_varint(out, self.node);
+    }
+}
+
+/// What a descent looks for.
+#[derive(Clone, Copy)]
+enum Target<'a> {
+    Key(&'a [u8]),
+    Rank(u64),
+}
+
+/// A node as it was read.
+struct Node {
+    child: Child,
+    run: Run,
+}
+
+/// The way from the root to a leaf.
+struct Path {
+    /// The inner nodes, each with the entry that was followed.
+    inner: Vec<(Node, Span)>,
+    leaf: Node,
+    /// The number of entries in the leaves before this one.
+    before: u64,
+}
+
+impl Tree {
+    pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
+        let root = Child::decode(decoder)?;
+        let height = decoder.varint().filter(|&height| height <= HEIGHT_MAX);
+        Ok(Self {
+            root,
+            height: height.ok_or(Damaged)?,
+        })
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        self.root.encode(out);
+        put_varint(out, self.height);
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.root.len
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// The tree must not be empty.
+    fn descend(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        target: Target<'_>,
+    ) -> Result<Path, Halt> {
+        let mut inner = Vec::with_capacity(self.height as usize);
+        let (mut child, mut before) = (self.root, 0);
+        for _ in 0..self.height {
+            let run = buffer.read_run(nodes, child.node)?;
+            let entry = choose(nodes, buffer, &run, target, &mut before)?;
+            let (next, span) = (Child::of(&entry)?, entry.span);
+            inner.push((Node { child, run }, span));
+            child = next;
+        }
+        let run = buffer.read_run(nodes, child.node)?;
+        if run.is_empty()
+            || run.len() as u64 != child.len
+            || before.saturating_add(child.len) > self.len()
+        {
+            return Err(Damaged.into());
+        }
+        Ok(Path {
+            inner,
+            leaf: Node { child, run },
+            before,
+        })
+    }
+
+    /// The leaf for `key`, and in it the key's entry or the position for one. `None` if the tree is empty.
+    fn seek(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        key: &[u8],
+    ) -> Result<Option<(Path, Span)>, Halt> {
+        if self.is_empty() {
+            return Ok(None);
+        }
+        let path = self.descend(nodes, buffer, Target::Key(key))?;
+        let span = search(nodes, buffer, &path.leaf.run, key)?;
+        Ok(Some((path, span)))
+    }
+
+    pub(super) fn get(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        key: &[u8],
+    ) -> Result<Option<Bytes>, Halt> {
+        match self.seek(nodes, buffer, key)? {
+            Some((Path { leaf, .. }, span)) if span.len == 1 => buffer
+                .content(nodes, &leaf.run, leaf.run.entry_at(span)?.value)
+                .map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    /// The number of keys below `key`, and whether it is there itself.
+    pub(super) fn rank(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        key: &[u8],
+    ) -> Result<(u64, bool), Halt> {
+        let found = self.seek(nodes, buffer, key)?;
+        Ok(found.map_or((0, false), |(path, span)| {
+            (path.before + span.index as u64, span.len == 1)
+        }))
+    }
+
+    /// Loads the paths to these keys, with one halt a level.
+    pub(super) fn prefetch(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        keys: &[impl AsRef<[u8]>],
+    ) -> Result<(), Halt> {
+        if keys.len() < 2 {
+            return Ok(());
+        }
+        let mut level = vec![self.root.node; keys.len()];
+        for _ in 0..self.height {
+            for (node, key) in level.iter_mut().zip(keys) {
+                let run = buffer.read_run(nodes, *node)?;
+                let entry = choose(nodes, buffer, &run, Target::Key(key.as_ref()), &mut 0)?;
+                *node = Child::of(&entry)?.node;
+            }
+            buffer.prefetch(nodes, level.iter().copied())?;
+        }
+        Ok(())
+    }
+
+    /// Loads the leaves that have `ranks`, with one halt a level. Returns each with the rank of its first entry.
+    fn leaves(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        ranks: &Range<u64>,
+    ) -> Result<Vec<(u64, Child)>, Halt> {
+        if within(ranks, 0, self.len()).is_empty() {
+            return Ok(Vec::new());
+        }
+        let (mut level, mut below) = (vec![(0, self.root)], Vec::new());
+        for _ in 0..self.height {
+            for (mut rank, parent) in level.drain(..) {
+                let end = rank + parent.len;
+                let run = buffer.read_run(nodes, parent.node)?;
+                let mut entries = run.entries();
+                while rank < end.min(ranks.end) {
+                    let entry = entries.next().ok_or(Damaged)??;
+                    let next = rank + Child::len_of(&entry)?;
+                    if next > end {
+                        return Err(Damaged.into());
+                    }
+                    if next > ranks.start {
+                        below.push((rank, Child::of(&entry)?));
+                    }
+                    rank = next;
+                }
+            }
+            std::mem::swap(&mut level, &mut below);
+            buffer.prefetch(nodes, level.iter().map(|(_, child)| child.node))?;
+        }
+        Ok(level)
+    }
+
+    /// Visits the entries at `ranks`, in order.
+    pub(super) fn visit(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        ranks: Range<u64>,
+        visitor: &mut Visitor<'_>,
+    ) -> Result<(), Halt> {
+        for (rank, leaf) in self.leaves(nodes, buffer, &ranks)? {
+            let run = buffer.read_run(nodes, leaf.node)?;
+            if run.len() as u64 != leaf.len {
+                return Err(Damaged.into());
+            }
+            run.visit(within(&ranks, rank, leaf.len), visitor)?;
+        }
+        Ok(())
+    }
+
+    /// The keys and values at `ranks`.
+    pub(super) fn range(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        ranks: Range<u64>,
+    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
+        self.visit(nodes, buffer, ranks, &mut |run, entry| {
+            contents.push(run, entry)
+        })?;
+        contents.finish(nodes, buffer)
+    }
+}
+
+/// The entry of an inner node that leads to `target`. Adds the counts of the entries before it to `before`.
+fn choose<'a>(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    run: &'a Run,
+    target: Target<'_>,
+    before: &mut u64,
+) -> Result<Entry<'a>, Halt> {
+    let mut entries = run.entries();
+    let mut chosen = entries.next().ok_or(Damaged)??;
+    for next in entries {
+        let next = next?;
+        let next_rank = before.saturating_add(Child::len_of(&chosen)?);
+        let is_beyond = match target {
+            Target::Key(key) => compare(nodes, buffer, next.key, key)?.is_gt(),
+            Target::Rank(rank) => next_rank > rank,
+        };
+        if is_beyond {
+            break;
+        }
+        (chosen, *before) = (next, next_rank);
+    }
+    Ok(chosen)
+}
+
+/// The entry of `key` in a leaf, or the position for one.
+pub(super) fn search(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    leaf: &Run,
+    key: &[u8],
+) -> Result<Span, Halt> {
+    for entry in leaf.entries() {
+        let entry = entry?;
+        match compare(nodes, buffer, entry.key, key)? {
+            Ordering::Less => {}
+            Ordering::Equal => return Ok(entry.span),
+            Ordering::Greater => return Ok(entry.span.before()),
+        }
+    }
+    Ok(leaf.end(End::Back))
+}
+
+#[inline(always)]
+fn compare(
+    nodes: &dyn Nodes,
+    buffer: &Buffer,
+    stored: Part<'_>,
+    key: &[u8],
+) -> Result<Ordering, Halt> {
+    Ok(match stored.overflow()? {
+        None => order(stored.bytes, key),
+        Some(overflow) if key.starts_with(overflow.hint) => {
+            buffer.read(nodes, overflow.node)?[..].cmp(key)
+        }
+        Some(overflow) => overflow.hint.cmp(key),
+    })
+}

@@ -1,0 +1,82 @@
+//! Running a command against the state, at the moment its log entry is applied.
+
+use super::keyspace::internal_key;
+use super::state::Stop;
+use super::{Command, Reply, State, dump, expiry, keys, moving, strings, transaction};
+use trilith_store::halt::Halt;
+
+/// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica. A
+/// command or transaction that exceeds its quota has no effect.
+///
+/// # Errors
+/// Those of the state: the command has to run again, or the store has failed.
+pub fn apply(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+    state.within_quota(command, |state| step(command, state))
+}
+
+/// Runs a command as part of a unit, which the caller has to undo if the quota is exceeded.
+pub fn step(command: &Command, state: &mut State<'_>) -> Result<Reply, Halt> {
+    let (database, command) = command.unwrapped();
+    if let Command::Exec(transaction) = command {
+        return transaction::exec(transaction, state, &mut step);
+    }
+    state.select(database);
+    let before = state.begin(command.is_write().then(|| command.spec()).flatten());
+    let reply = match run(command, state).inspect_err(|_| state.undo(before)) {
+        Ok(reply) | Err(Stop::Reply(reply)) => reply,
+        Err(Stop::Halt(Halt::Cold(mut cold))) => {
+            // One halt for each of a thousand keys would run the command a thousand times.
+            let others = command
+                .keys()
+                .skip(1)
+                .map(|key| internal_key(state.home(key), key));
+            cold.keys.extend(others.map(|key| key.to_vec().into()));
+            return Err(Halt::Cold(cold));
+        }
+        Err(Stop::Halt(halt)) => return Err(halt),
+    };
+    state.end(&reply)?;
+    Ok(reply)
+}
+
+#[inline]
+fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
+    match command {
+        Command::Call(call) => call.run(state),
+        Command::Get(key) => strings::get(key, state),
+        Command::Set(set) => strings::set(set, state),
+        Command::SetNx { key, value } => strings::setnx(key, value, state),
+        Command::GetSet { key, value } => strings::getset(key, value, state),
+        Command::GetEx { key, expiry } => strings::getex(key, *expiry, state),
+        Command::Append { key, value } => strings::append(key, value, state),
+        Command::StrLen(key) => strings::strlen(key, state),
+        Command::IncrBy { key, by } => strings::incr_by(key, *by, state),
+        Command::MGet(keys) => strings::mget(keys, state),
+        Command::MSet(pairs) => strings::mset(pairs, state),
+        Command::MSetNx(pairs) => strings::msetnx(pairs, state),
+        Command::Del(keys) => keys::del(keys, state),
+        Command::Exists(keys) => keys::exists(keys, state),
+        Command::Rename { keys, if_absent } => moving::rename(keys, *if_absent, state),
+        Command::Copy {
+            keys,
+            replace,
+            database,
+        } => moving::copy(keys, *replace, *database, state),
+        Command::Restore(restore) => dump::restore(restore, state),
+        Command::Expire(expire) => expiry::expire(expire, state),
+        Command::Persist(key) => expiry::persist(key, state),
+        Command::Ttl { key, form } => expiry::ttl(key, *form, state),
+        Command::Clear => keys::clear(None, state),
+        Command::ClearDatabase => keys::clear(Some(state.database()), state),
+        Command::DbSize => Ok(Reply::Int(state.key_count()?)),
+        Command::Watch(keys) => transaction::watch(keys, state),
+        Command::Exec(_)
+        | Command::Scan(_)
+        | Command::ScanRange(_)
+        | Command::RandomKey
+        | Command::Keys(_)
+        | Command::In { .. }
+        | Command::Script(_)
+        | Command::Explain { .. } => Ok(Reply::error("ERR this command cannot be part of another")),
+    }
+}

@@ -1,0 +1,284 @@
+//! BITFIELD: numbers of any width up to 64 bits, anywhere in a value.
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::bits::parse_offset;
+use super::number::parse_integer;
+use super::state::{Stop, string};
+use super::{Reply, State, Value};
+use trilith_store::Result;
+
+/// One operation on a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Field {
+    /// The operation.
+    action: FieldAction,
+    /// Whether the number is signed.
+    is_signed: bool,
+    /// Its width in bits.
+    width: u8,
+    /// The position of its highest bit.
+    offset: u64,
+}
+
+/// An operation on a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum FieldAction {
+    /// GET: returns it.
+    Get,
+    /// SET: replaces it, and returns the old one.
+    Set(i64, Overflow),
+    /// INCRBY: adds to it, and returns the sum.
+    IncrBy(i64, Overflow),
+}
+
+/// What happens to a result that does not fit the width.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Overflow {
+    /// WRAP: the lowest bits are kept.
+    #[default]
+    Wrap,
+    /// SAT: the nearest number that fits is stored.
+    Saturate,
+    /// FAIL: the number is not changed.
+    Fail,
+}
+
+fn parse_type(word: &[u8]) -> Result<(bool, u8), Reply> {
+    const BAD_TYPE: Reply = Reply::error(
+        "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
+    );
+    let (is_signed, width) = match word {
+        [b'i', width @ ..] => (true, width),
+        [b'u', width @ ..] => (false, width),
+        _ => return Err(BAD_TYPE),
+    };
+    let most = if is_signed { 64 } else { 63 };
+    let width = parse_integer(width).and_then(|width| u8::try_from(width).ok());
+    let width = width.filter(|width| (1..=most).contains(width));
+    Ok((is_signed, width.ok_or(BAD_TYPE)?))
+}
+
+fn parse_overflow(word: &[u8]) -> Result<Overflow, Reply> {
+    match word.to_ascii_lowercase().as_slice() {
+        b"wrap" => Ok(Overflow::Wrap),
+        b"sat" => Ok(Overflow::Saturate),
+        b"fail" => Ok(Overflow::Fail),
+        _ => Err(Reply::error("ERR Invalid OVERFLOW type specified")),
+    }
+}
+
+/// The arguments of BITFIELD.
+pub(super) struct Operations<'a> {
+    key: &'a Bytes,
+    fields: Vec<Field>,
+    /// The words that the fields were read from.
+    words: &'a [Bytes],
+}
+
+/// Reads the key, and the operations on its fields in order.
+pub(super) fn read_bitfield<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let (key, words) = (args.word(), args.words());
+    let args = &mut Args::shared(args.command(), words);
+    let mut fields = Vec::new();
+    let mut overflow = Overflow::default();
+    while let Some(word) = args.next() {
+        let name = word.to_ascii_lowercase();
+        match (name.as_slice(), args.len()) {
+            (b"overflow", 1..) => {
+                overflow = parse_overflow(&args.take())?;
+                continue;
+            }
+            (b"get", 2..) | (b"set" | b"incrby", 3..) => {}
+            _ => return Err(Reply::SYNTAX),
+        }
+        let (is_signed, width) = parse_type(&args.take())?;
+        let offset = parse_offset(&args.take(), Some(width))?;
+        let action = match name.as_slice() {
+            b"get" => FieldAction::Get,
+            b"set" => FieldAction::Set(args.integer()?, overflow),
+            _ => FieldAction::IncrBy(args.integer()?, overflow),
+        };
+        fields.push(Field {
+            action,
+            is_signed,
+            width,
+            offset,
+        });
+    }
+    Ok(Operations { key, fields, words })
+}
+
+/// As [`read_bitfield`], if no operation writes.
+pub(super) fn read_bitfield_ro<'a>(args: &mut Args<'a>) -> Result<Operations<'a>, Reply> {
+    let operations = read_bitfield(args)?;
+    if operations.fields.iter().any(Field::writes) {
+        return Err(Reply::error(
+            "ERR BITFIELD_RO only supports the GET subcommand",
+        ));
+    }
+    Ok(operations)
+}
+
+pub(super) fn bitfield(
+    Operations { key, fields, words }: Operations<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let old = string(key, state)?;
+    let bytes = Value::bytes_of(old.as_ref());
+    // The value grows up to the last bit that may be written, even if that write fails.
+    let written = fields.iter().filter(|field| field.writes());
+    let Some(len) = written.map(Field::end).max() else {
+        let replies = fields.iter().map(|field| Reply::Int(field.read(bytes)));
+        return Ok(Reply::Array(replies.collect()));
+    };
+    let mut value = state.copy_string(old.as_ref(), len)?;
+    let replies = fields.iter().map(|field| field.run(&mut value)).collect();
+    if value != bytes {
+        let mut command = vec![b"BITFIELD", &key[..]];
+        command.extend(words.iter().map(|word| &word[..]));
+        state.put_edited(key, old.as_ref(), value, &command)?;
+    }
+    Ok(Reply::Array(replies))
+}
+
+impl Field {
+    fn writes(&self) -> bool {
+        self.action != FieldAction::Get
+    }
+
+    /// The length in bytes of a value that ends with it.
+    fn end(&self) -> usize {
+        let last = self.offset + u64::from(self.width) - 1;
+        usize::try_from(last / 8 + 1).unwrap_or(usize::MAX)
+    }
+
+    fn run(&self, value: &mut [u8]) -> Reply {
+        let old = self.read(value);
+        let (wanted, overflow, answers_new) = match self.action {
+            FieldAction::Get => return Reply::Int(old),
+            // For an unsigned field, a negative argument stands for a very large number.
+            FieldAction::Set(new, overflow) if !self.is_signed => {
+                (i128::from(new.cast_unsigned()), overflow, false)
+            }
+            FieldAction::Set(new, overflow) => (i128::from(new), overflow, false),
+            FieldAction::IncrBy(by, overflow) => (i128::from(old) + i128::from(by), overflow, true),
+        };
+        let (least, most) = self.limits();
+        let new = match overflow {
+            _ if (least..=most).contains(&wanted) => wanted,
+            Overflow::Fail => return Reply::Null,
+            Overflow::Saturate => wanted.clamp(least, most),
+            Overflow::Wrap => i128::from(self.widened(wanted as u64)),
+        };
+        self.write(value, new as u64);
+        Reply::Int(if answers_new { new as i64 } else { old })
+    }
+
+    fn limits(&self) -> (i128, i128) {
+        let count = 1 << self.width;
+        if self.is_signed {
+            (-count / 2, count / 2 - 1)
+        } else {
+            (0, count - 1)
+        }
+    }
+
+    /// The number in the lowest bits.
+    fn widened(&self, bits: u64) -> i64 {
+        let unused = 64 - u32::from(self.width);
+        let high = bits << unused;
+        if self.is_signed {
+            high.cast_signed() >> unused
+        } else {
+            (high >> unused).cast_signed()
+        }
+    }
+
+    /// The bytes that it overlaps, and the number of their bits after it.
+    fn window(&self) -> (std::ops::Range<usize>, u32) {
+        let first = usize::try_from(self.offset / 8).unwrap_or(usize::MAX - 16);
+        let end = self.end();
+        let behind = 8 * (end - first) as u32 - (self.offset % 8) as u32 - u32::from(self.width);
+        (first..end, behind)
+    }
+
+    fn read(&self, value: &[u8]) -> i64 {
+        let (bytes, behind) = self.window();
+        let byte = |at| value.get(at).copied().unwrap_or(0);
+        let bits = bytes.fold(0u128, |bits, at| bits << 8 | u128::from(byte(at)));
+        self.widened((bits >> behind) as u64)
+    }
+
+    fn write(&self, value: &mut [u8], number: u64) {
+        let (bytes, behind) = self.window();
+        let mask = ((1u128 << self.width) - 1) << behind;
+        let number = u128::from(number) << behind;
+        for (place, byte) in value[bytes].iter_mut().rev().enumerate() {
+            let (mask, number) = ((mask >> (8 * place)) as u8, (number >> (8 * place)) as u8);
+            *byte = *byte & !mask | number & mask;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn numbers_are_set_got_and_added_to_anywhere() {
+        let mut store = Store::at(1_000_000);
+        assert_eq!(
+            store.run("BITFIELD k SET u8 #0 255 GET u8 0 SET i8 #1 -100 GET i8 #1"),
+            "[:0 :255 :0 :-100]"
+        );
+        assert_eq!(store.run("BITFIELD k INCRBY i5 100 1 GET u4 0"), "[:1 :15]");
+        assert_eq!(
+            store.run("BITFIELD k SET i64 3 -2 GET i64 3"),
+            "[:-225179981368524800 :-2]"
+        );
+        assert_eq!(store.run("BITFIELD none GET u8 0"), "[:0]");
+        assert_eq!(store.run("EXISTS none"), ":0");
+        assert_eq!(store.run("BITFIELD_RO k GET u1 0"), "[:1]");
+    }
+
+    #[test]
+    fn a_number_that_does_not_fit_wraps_saturates_or_fails() {
+        let mut store = Store::at(1_000_000);
+        store.run("BITFIELD k SET u2 0 3 SET i8 8 127");
+        assert_eq!(store.run("BITFIELD k INCRBY u2 0 1"), "[:0]");
+        assert_eq!(
+            store.run("BITFIELD k OVERFLOW SAT INCRBY i8 8 1 INCRBY u2 0 9 INCRBY u2 0 -9"),
+            "[:127 :3 :0]"
+        );
+        assert_eq!(store.run("BITFIELD k OVERFLOW FAIL INCRBY i8 8 1"), "[$-1]");
+        assert_eq!(store.run("BITFIELD k INCRBY i8 8 1"), "[:-128]");
+    }
+
+    #[test]
+    fn what_cannot_be_is_refused_with_redis_texts() {
+        let mut store = Store::at(1_000_000);
+        for (command, error) in [
+            (
+                "BITFIELD k GET u64 0",
+                "Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 is.",
+            ),
+            ("BITFIELD k GET u8", "syntax error"),
+            (
+                "BITFIELD k OVERFLOW MAYBE",
+                "Invalid OVERFLOW type specified",
+            ),
+            (
+                "BITFIELD k GET u8 -1",
+                "bit offset is not an integer or out of range",
+            ),
+            (
+                "BITFIELD_RO k SET u8 0 1",
+                "BITFIELD_RO only supports the GET subcommand",
+            ),
+        ] {
+            assert_eq!(store.run(command), format!("-ERR {error}"));
+        }
+    }
+}

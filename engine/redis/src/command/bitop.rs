@@ -1,0 +1,122 @@
+//! BITOP: values combined bit by bit.
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::state::{Stop, string};
+use super::strings::length;
+use super::{Reply, State, Value};
+use trilith_store::Result;
+
+/// How values are combined.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum BitOperation {
+    /// AND: set if all are.
+    And,
+    /// OR: set if any is.
+    Or,
+    /// XOR: set if an odd number is.
+    Xor,
+    /// NOT: set if the only one is not.
+    Not,
+}
+
+impl BitOperation {
+    /// Its name, as BITOP takes it.
+    fn name(self) -> &'static str {
+        match self {
+            Self::And => "AND",
+            Self::Or => "OR",
+            Self::Xor => "XOR",
+            Self::Not => "NOT",
+        }
+    }
+
+    fn combine(self, one: u8, other: u8) -> u8 {
+        match self {
+            Self::And => one & other,
+            Self::Or => one | other,
+            Self::Xor | Self::Not => one ^ other,
+        }
+    }
+}
+
+/// Reads the operation; then the key for the result, and the keys of the values.
+pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
+    use BitOperation::{And, Not, Or, Xor};
+    let name = args.take();
+    let operation = [And, Or, Xor, Not]
+        .into_iter()
+        .find(|operation| name.eq_ignore_ascii_case(operation.name().as_bytes()))
+        .ok_or(Reply::SYNTAX)?;
+    let keys = args.rest();
+    if operation == Not && keys.len() != 2 {
+        return Err(Reply::error(
+            "ERR BITOP NOT must be called with a single source key.",
+        ));
+    }
+    Ok((operation, keys))
+}
+
+pub(super) fn bitop(
+    (operation, keys): (BitOperation, Vec<Bytes>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let Some((to, from)) = keys.split_first() else {
+        return Ok(Reply::SYNTAX);
+    };
+    let mut values = Vec::with_capacity(from.len());
+    for key in from {
+        let value = string(key, state)?;
+        values.push(value.map_or_else(Bytes::new, |value| value.bytes));
+    }
+    let len = values.iter().map(Bytes::len).max().unwrap_or(0);
+    if len == 0 {
+        state.delete(to)?;
+        return Ok(length(0));
+    }
+    state.reserve(len)?;
+    let mut combined = vec![0; len];
+    combined[..values[0].len()].copy_from_slice(&values[0]);
+    for value in &values[1..] {
+        for (byte, other) in combined.iter_mut().zip(&value[..]) {
+            *byte = operation.combine(*byte, *other);
+        }
+        // A shorter value is padded with zeros.
+        if operation == BitOperation::And {
+            combined[value.len()..].fill(0);
+        }
+    }
+    if operation == BitOperation::Not {
+        combined.iter_mut().for_each(|byte| *byte = !*byte);
+    }
+    state.put(to, Value::string(combined, 0))?;
+    Ok(length(len))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn values_are_combined_and_the_shorter_ones_go_on_with_zeros() {
+        let mut store = Store::at(1_000_000);
+        store.run("MSET a abc b ab c ABC");
+        assert_eq!(store.run("BITOP AND to a b"), ":3");
+        assert_eq!(store.run("GET to"), "$ab\0");
+        assert_eq!(store.run("BITOP or to c b"), ":3");
+        assert_eq!(store.run("GET to"), "$abC");
+        assert_eq!(store.run("BITOP XOR to a c"), ":3");
+        assert_eq!(store.run("GET to"), "$   ");
+        assert_eq!(store.run("BITOP NOT to a"), ":3");
+        assert_eq!(store.run("BITOP NOT to to"), ":3");
+        assert_eq!(store.run("GET to"), "$abc");
+        assert_eq!(store.run("BITOP OR to none nothing"), ":0");
+        assert_eq!(store.run("EXISTS to"), ":0");
+        assert_eq!(store.run("BITOP NAND to a b"), "-ERR syntax error");
+        assert_eq!(
+            store.run("BITOP NOT to a b"),
+            "-ERR BITOP NOT must be called with a single source key."
+        );
+    }
+}

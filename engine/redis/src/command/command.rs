@@ -1,0 +1,428 @@
+//! A command as data: parsed, owned, independent of when and where it runs.
+//!
+//! Most commands are a [`Call`]. One has a variant of its own if its speed matters by the nanosecond, as that of GET
+//! and SET does, or if a module outside its family inspects it: the driver splits MSET, and a restore follows RENAME.
+
+use bytes::Bytes;
+
+use super::payload::Quota;
+use super::{Call, KeyRange, Restore, SharedScript, Transaction};
+
+/// A request to the store. Commands about the connection are [`super::Session`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Command {
+    /// Any command that has no variant of its own.
+    Call(Call),
+    /// A command on a database other than 0: see [`Command::in_database`].
+    In {
+        /// The database.
+        database: u8,
+        /// The command, which is neither this variant nor a transaction.
+        command: Box<Command>,
+    },
+    /// GET: the value of a key.
+    Get(Bytes),
+    /// SET and its relatives that answer OK.
+    Set(Set),
+    /// SETNX: set unless it exists; answers 1 or 0.
+    SetNx {
+        /// The key.
+        key: Bytes,
+        /// Its value, if there is none yet.
+        value: Bytes,
+    },
+    /// GETSET: set, and answer the old value.
+    GetSet {
+        /// The key.
+        key: Bytes,
+        /// Its new value.
+        value: Bytes,
+    },
+    /// GETEX: answer the value, and change when the key expires.
+    GetEx {
+        /// The key.
+        key: Bytes,
+        /// The change of its deadline.
+        expiry: Expiry,
+    },
+    /// APPEND: add bytes at the end of a value; answers the new length.
+    Append {
+        /// The key.
+        key: Bytes,
+        /// What to add.
+        value: Bytes,
+    },
+    /// STRLEN: the length of a value.
+    StrLen(Bytes),
+    /// INCR, DECR, INCRBY, DECRBY: add to a number; answers the sum.
+    IncrBy {
+        /// The key.
+        key: Bytes,
+        /// What to add.
+        by: i64,
+    },
+    /// MGET: the values of several keys.
+    MGet(Vec<Bytes>),
+    /// MSET: set several keys at once. Keys and values alternate.
+    MSet(Vec<Bytes>),
+    /// MSETNX: set several keys if none of them exists; answers 1 or 0. Keys and values alternate.
+    MSetNx(Vec<Bytes>),
+    /// DEL, UNLINK, DELETE: remove keys; answers how many existed.
+    Del(Vec<Bytes>),
+    /// EXISTS, TOUCH: how many of the keys exist.
+    Exists(Vec<Bytes>),
+    /// RENAME, RENAMENX: move a value to another key.
+    Rename {
+        /// The old key and the new one.
+        keys: [Bytes; 2],
+        /// Whether the new key must not exist yet.
+        if_absent: bool,
+    },
+    /// COPY: copy a value to another key; answers 1 or 0.
+    Copy {
+        /// The key to copy from, and the one to copy to.
+        keys: [Bytes; 2],
+        /// Whether it may replace another value.
+        replace: bool,
+        /// The database to copy to, if one is named.
+        database: Option<u8>,
+    },
+    /// RESTORE: set a key to a value from DUMP.
+    Restore(Box<Restore>),
+    /// EXPIRE and its relatives: set when a key expires.
+    Expire(Expire),
+    /// PERSIST: let a key never expire.
+    Persist(Bytes),
+    /// TTL and its relatives: when a key expires.
+    Ttl {
+        /// The key.
+        key: Bytes,
+        /// The unit, and what it counts from.
+        form: TtlForm,
+    },
+    /// FLUSHALL: remove every key.
+    Clear,
+    /// FLUSHDB: remove every key of the database.
+    ClearDatabase,
+    /// WATCH: for each key a mark that changes with the key.
+    Watch(Vec<Bytes>),
+    /// EXEC: commands that take effect atomically.
+    Exec(Box<Transaction>),
+    /// EVAL, FCALL: a program of the host. Its effects are logged, never the command.
+    Script(SharedScript),
+    /// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.
+    Scan(ScanArgs),
+    /// KEYS: every key that matches a pattern. Answered by the store.
+    Keys(Bytes),
+    /// RANDOMKEY: any key. Answered by the store.
+    RandomKey,
+    /// SCANRANGE: keys in their own order. Answered by the store.
+    ScanRange(KeyRange),
+    /// DBSIZE: how many keys there are. Answered by the store.
+    DbSize,
+    /// EXPLAIN: the path that a command's keys take. Answered by the store.
+    Explain {
+        /// The command, which is no other `Explain`.
+        command: Box<Command>,
+        /// FIELDS: as names and values, for programs.
+        as_fields: bool,
+    },
+}
+
+/// The arguments of SET and its relatives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Set {
+    /// The key.
+    pub key: Bytes,
+    /// Its new value.
+    pub value: Bytes,
+    /// The change of its deadline.
+    pub expiry: Expiry,
+    /// The condition for setting it.
+    pub condition: Condition,
+    /// Whether the old value is the answer.
+    pub get: bool,
+}
+
+/// When a key expires. Relative times count from the time of the log entry, so that all replicas agree on them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Deadline {
+    /// This many milliseconds after the entry's time.
+    In(i64),
+    /// At this many milliseconds since the Unix epoch.
+    At(i64),
+}
+
+impl Deadline {
+    /// The deadline for an entry of time `now_ms`; `None` when it has passed already.
+    pub fn resolve(self, now_ms: u64) -> Option<u64> {
+        let at_ms = match self {
+            Self::In(ms) => now_ms.saturating_add_signed(ms),
+            Self::At(ms) => u64::try_from(ms).unwrap_or(0),
+        };
+        (at_ms > now_ms).then_some(at_ms)
+    }
+}
+
+/// The effect of a write on its key's deadline.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Expiry {
+    /// The key no longer expires.
+    Clear,
+    /// The key keeps its deadline.
+    Keep,
+    /// The key gets this deadline.
+    Set(Deadline),
+}
+
+/// The condition of a SET.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Condition {
+    /// Always.
+    Always,
+    /// NX: only if the key does not exist.
+    Absent,
+    /// XX: only if the key exists.
+    Present,
+}
+
+/// The arguments of EXPIRE and its relatives.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expire {
+    /// The key.
+    pub key: Bytes,
+    /// Its new deadline.
+    pub deadline: Deadline,
+    /// The condition for the new deadline.
+    pub condition: ExpireCondition,
+}
+
+/// The condition of an EXPIRE: every part that is set must hold.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExpireCondition {
+    /// NX: only if the key has none.
+    pub absent: bool,
+    /// XX: only if the key has one.
+    pub present: bool,
+    /// GT: only if the new one is later (never is the latest).
+    pub later: bool,
+    /// LT: only if the new one is earlier.
+    pub earlier: bool,
+}
+
+/// The form in which TTL and its relatives answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TtlForm {
+    /// TTL: remaining seconds.
+    Seconds,
+    /// PTTL: remaining milliseconds.
+    Millis,
+    /// EXPIRETIME: Unix time in seconds.
+    AtSeconds,
+    /// PEXPIRETIME: Unix time in milliseconds.
+    AtMillis,
+}
+
+/// The arguments of SCAN.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScanArgs {
+    /// Where to continue; 0 begins.
+    pub cursor: u64,
+    /// Which keys to answer (see [`super::pattern`]); `None` for all.
+    pub pattern: Option<Bytes>,
+    /// About how many keys to look at.
+    pub count: u64,
+    /// Keep only keys of this type, in lower case.
+    pub of_type: Option<Bytes>,
+}
+
+impl Command {
+    /// SET without a condition.
+    pub fn set(key: Bytes, value: Bytes, expiry: Expiry) -> Self {
+        Self::Set(Set {
+            key,
+            value,
+            expiry,
+            condition: Condition::Always,
+            get: false,
+        })
+    }
+
+    /// The command on a database. The commands of a transaction or a script name their own.
+    #[must_use]
+    #[inline]
+    pub fn in_database(self, database: u8) -> Self {
+        if database == 0 || matches!(self, Self::Exec(_) | Self::Script(_) | Self::In { .. }) {
+            return self;
+        }
+        Self::In {
+            database,
+            command: Box::new(self),
+        }
+    }
+
+    /// Its database, and what it does there.
+    #[inline]
+    pub fn unwrapped(&self) -> (u8, &Self) {
+        match self {
+            Self::In { database, command } => (*database, command),
+            command => (0, command),
+        }
+    }
+
+    /// The keys that it reads or writes, in the order it names them.
+    pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
+        let command = match self.unwrapped().1 {
+            Self::Explain { command, .. } => command,
+            other => other,
+        };
+        let (slice, step): (&[Bytes], usize) = match command {
+            Self::Get(key)
+            | Self::SetNx { key, .. }
+            | Self::GetSet { key, .. }
+            | Self::GetEx { key, .. }
+            | Self::Append { key, .. }
+            | Self::StrLen(key)
+            | Self::IncrBy { key, .. }
+            | Self::Persist(key)
+            | Self::Ttl { key, .. } => (std::slice::from_ref(key), 1),
+            Self::Script(script) => (script.0.keys(), 1),
+            Self::Call(call) => call.keys(),
+            Self::Set(set) => (std::slice::from_ref(&set.key), 1),
+            Self::Expire(expire) => (std::slice::from_ref(&expire.key), 1),
+            Self::Restore(restore) => (std::slice::from_ref(&restore.key), 1),
+            Self::Rename { keys, .. } | Self::Copy { keys, .. } => (keys, 1),
+            Self::Exec(transaction) => (transaction.keys(), 1),
+            Self::MGet(keys) | Self::Del(keys) | Self::Exists(keys) | Self::Watch(keys) => {
+                (keys, 1)
+            }
+            Self::MSet(pairs) | Self::MSetNx(pairs) => (pairs, 2),
+            Self::Clear
+            | Self::ClearDatabase
+            | Self::In { .. }
+            | Self::Scan(_)
+            | Self::ScanRange(_)
+            | Self::RandomKey
+            | Self::Keys(_)
+            | Self::DbSize
+            | Self::Explain { .. } => (&[], 1),
+        };
+        slice.iter().step_by(step)
+    }
+
+    /// Whether it may change anything, and so must be logged.
+    pub fn is_write(&self) -> bool {
+        match self {
+            Self::Set(_)
+            | Self::SetNx { .. }
+            | Self::GetSet { .. }
+            | Self::GetEx { .. }
+            | Self::Append { .. }
+            | Self::IncrBy { .. }
+            | Self::MSet(_)
+            | Self::MSetNx(_)
+            | Self::Rename { .. }
+            | Self::Copy { .. }
+            | Self::Restore(_)
+            | Self::Del(_)
+            | Self::Expire(_)
+            | Self::Persist(_)
+            | Self::Clear
+            | Self::ClearDatabase
+            | Self::Script(_) => true,
+            Self::Call(call) => call.is_write(),
+            Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
+            Self::Get(_)
+            | Self::StrLen(_)
+            | Self::Watch(_)
+            | Self::RandomKey
+            | Self::ScanRange(_)
+            | Self::MGet(_)
+            | Self::Exists(_)
+            | Self::Ttl { .. }
+            | Self::Scan(_)
+            | Self::Keys(_)
+            | Self::DbSize => false,
+            Self::In { command, .. } | Self::Explain { command, .. } => command.is_write(),
+        }
+    }
+
+    /// Whether it is a write whose reply can hold stored values, and so can be much longer than its arguments.
+    pub fn writes_and_returns_values(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Set(set) => set.get,
+            Self::GetSet { .. } | Self::GetEx { .. } => true,
+            Self::Exec(_) => self.is_write(),
+            Self::Call(call) => call.is_write() && call.spec().returns_values(),
+            _ => false,
+        }
+    }
+
+    /// Whether it is about all keys: then no single range can run it.
+    pub fn is_about_all(&self) -> bool {
+        self.is_for_store() || matches!(self.unwrapped().1, Self::Clear | Self::ClearDatabase)
+    }
+
+    /// Whether it scans keys, which waits for the disk.
+    pub fn scans(&self) -> bool {
+        self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize)
+    }
+
+    /// Whether it may touch keys of any range, besides those that it names.
+    pub fn touches_any_range(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Call(call) => call.reads_unnamed_keys(),
+            Self::Exec(transaction) => {
+                let mut commands = transaction.commands().iter();
+                commands.any(|command| command.is_about_all() || command.touches_any_range())
+            }
+            _ => false,
+        }
+    }
+
+    /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
+    /// database, or can take more memory than its arguments and one value.
+    #[inline]
+    pub fn needs_bounds(&self, quota: Quota) -> bool {
+        match self {
+            Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
+            Self::Call(_) | Self::Append { .. } if matches!(quota, Quota::Memory(_)) => true,
+            _ => self.semantics() > 2,
+        }
+    }
+
+    /// The length of the keys and values that the client has sent for it.
+    pub(super) fn argument_bytes(&self) -> usize {
+        let sum = |words: &[Bytes]| words.iter().map(Bytes::len).sum();
+        let values = match self {
+            Self::In { command, .. } => return command.argument_bytes(),
+            Self::Exec(transaction) => {
+                let commands = transaction.commands().iter();
+                return commands.map(Self::argument_bytes).sum();
+            }
+            Self::Call(call) => return sum(call.arguments()),
+            Self::MSet(pairs) | Self::MSetNx(pairs) => return sum(pairs),
+            Self::Script(script) => return sum(&script.0.words()),
+            Self::Set(set) => set.value.len(),
+            Self::Restore(restore) => restore.value.len(),
+            Self::SetNx { value, .. } | Self::GetSet { value, .. } | Self::Append { value, .. } => {
+                value.len()
+            }
+            _ => 0,
+        };
+        values + self.keys().map(Bytes::len).sum::<usize>()
+    }
+
+    /// Whether the store answers it without [`super::apply()`]: it is about all keys, or about the path of a request.
+    pub fn is_for_store(&self) -> bool {
+        matches!(
+            self.unwrapped().1,
+            Self::Scan(_)
+                | Self::ScanRange(_)
+                | Self::RandomKey
+                | Self::Keys(_)
+                | Self::DbSize
+                | Self::Explain { .. }
+        )
+    }
+}

@@ -1,0 +1,114 @@
+//! The effects of commands that have run on an overlay over several ranges, as one log entry for each range.
+//!
+//! The commands themselves cannot be logged: an entry must depend on the state of its own range only.
+//!
+//! ```text
+//! effects   item*
+//! item      0 · key bytes                                            a delete
+//!           1 · key bytes · type u8 · deadline varint · value bytes  a put
+//!           2 · key bytes · end bytes                                a range delete
+//!           3 · keys zigzag · with a deadline zigzag · commands bytes   the change of the counts, and the AOF's commands
+//!           4 · due varint · events bytes                            in the batch's last entry, for all of them
+//! ```
+
+use bytes::Bytes;
+
+use super::payload::EFFECTS;
+use super::{Commands, State, Tally};
+use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
+use trilith_store::db::Meta;
+use trilith_store::ranges::{Action, Changes, Counts, Machine as _};
+use trilith_store::record::ValueType;
+use trilith_store::sorted::SortedMap;
+
+const DELETE: u8 = 0;
+const PUT: u8 = 1;
+const DELETE_UPTO: u8 = 2;
+const PART: u8 = 3;
+const END: u8 = 4;
+
+/// The payload for each range that a state has written to.
+pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
+    let changes = state.changes();
+    let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
+    for (key, action) in changes.last_writes() {
+        let payload = payloads.entry(Commands::range_of(key));
+        put_write(payload.or_insert_with(|| vec![EFFECTS]), key, action);
+    }
+    for (part, commands) in changes.parts() {
+        if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
+            out.push(PART);
+            put_signed(out, part.counts.keys);
+            put_signed(out, part.counts.with_deadline);
+            put_bytes(out, commands);
+        }
+    }
+    if let Some(out) = payloads.values_mut().next_back() {
+        out.push(END);
+        put_varint(out, state.tally.due_ms);
+        put_bytes(out, &changes.events);
+    }
+    let payloads = payloads.into_iter();
+    payloads
+        .map(|(range, payload)| (range, payload.into()))
+        .collect()
+}
+
+fn put_write(out: &mut Vec<u8>, key: &[u8], action: &Action) {
+    out.push(match action {
+        Action::Delete => DELETE,
+        Action::Put(..) => PUT,
+        Action::DeleteUpto(_) => DELETE_UPTO,
+    });
+    put_bytes(out, key);
+    match action {
+        Action::Delete => {}
+        Action::Put(value, meta) => {
+            out.push(meta.of.number());
+            put_varint(out, meta.deadline_ms);
+            put_bytes(out, value);
+        }
+        Action::DeleteUpto(end) => put_bytes(out, end),
+    }
+}
+
+/// Reads a range's `effects`, which lie in `payload`. `None` if they are malformed.
+pub(super) fn read(
+    range: u16,
+    payload: &Bytes,
+    effects: &[u8],
+    changes: &mut Changes,
+) -> Option<Tally> {
+    let (mut from, mut tally) = (Decoder::new(effects), Tally::default());
+    while let Some(kind) = from.u8() {
+        match kind {
+            DELETE => changes.push(from.bytes()?, Action::Delete),
+            PUT => {
+                let key = from.bytes()?;
+                let meta = Meta {
+                    of: ValueType::new(from.u8()?)?,
+                    deadline_ms: from.varint()?,
+                };
+                changes.push(key, Action::Put(payload.slice_ref(from.bytes()?), meta));
+            }
+            DELETE_UPTO => changes.push(
+                from.bytes()?,
+                Action::DeleteUpto(payload.slice_ref(from.bytes()?)),
+            ),
+            PART => {
+                let counts = &mut changes.part(range, 0).counts;
+                *counts = Counts {
+                    keys: counts.keys.checked_add(from.signed()?)?,
+                    with_deadline: counts.with_deadline.checked_add(from.signed()?)?,
+                };
+                changes.journal.extend_from_slice(from.bytes()?);
+            }
+            END => {
+                tally.note_due(from.varint()?);
+                changes.events.extend_from_slice(from.bytes()?);
+            }
+            _ => return None,
+        }
+    }
+    Some(tally)
+}

@@ -1,0 +1,123 @@
+//! Keyspace events: the changes of keys by commands, under Redis's names.
+//!
+//! A command records its events while it runs, whether or not a watcher is on: one may come on before the writes are
+//! visible, and must not miss them. Watchers are told once they are.
+//!
+//! ```text
+//! event   range u16 · class u8 · database u8 · type u8 (255: none) · name bytes · key bytes
+//!         range u16 · 0                        any key of the range may have changed
+//! ```
+
+use std::fmt;
+
+use crate::collection::{Home, Type};
+use trilith_store::codec::{Decoder, put_bytes};
+use trilith_store::storage::{MaybeSend, MaybeSync};
+
+/// A receiver of key changes, on every replica.
+pub trait Watcher: fmt::Debug + MaybeSend + MaybeSync {
+    /// Whether events are wanted at present. Called for each entry, so it must cost next to nothing.
+    fn is_on(&self) -> bool;
+
+    /// Takes a change of a key of a range. Called in the order of the range's log; must return soon.
+    fn saw(&self, range: u32, event: Event<'_>);
+
+    /// Any key of a range may have changed: all were removed, or this replica was replaced or removed.
+    fn saw_all(&self, range: u32);
+}
+
+/// A change of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Event<'a> {
+    /// The letter of its class in `notify-keyspace-events`: `g` for any type, `$` for strings, `x` for expired keys.
+    pub class: char,
+    /// Its name, such as `set` or `expired`; empty for a change that is no keyspace event.
+    pub name: &'a str,
+    /// The key.
+    pub key: &'a [u8],
+    /// The key's database.
+    pub database: u8,
+    /// The type that the key has now; `None` if it was removed.
+    pub of: Option<Type>,
+}
+
+/// The class and the name of an [`Event`].
+pub type EventKind = (char, &'static str);
+
+pub(super) const SET: EventKind = ('$', "set");
+pub(super) const DELETED: EventKind = ('g', "del");
+pub(super) const EXPIRE: EventKind = ('g', "expire");
+pub(super) const PERSIST: EventKind = ('g', "persist");
+pub(super) const UNNAMED: EventKind = ('g', "");
+
+#[inline]
+pub(super) fn put_change(
+    out: &mut Vec<u8>,
+    home: Home,
+    key: &[u8],
+    (class, name): EventKind,
+    of: Option<Type>,
+) {
+    let [low, high] = home.range.to_le_bytes();
+    let of = of.map_or(u8::MAX, |of| of as u8);
+    out.extend_from_slice(&[low, high, class as u8, home.database, of]);
+    put_bytes(out, name.as_bytes());
+    put_bytes(out, key);
+}
+
+pub(super) fn put_clear(out: &mut Vec<u8>, range: u16) {
+    out.extend_from_slice(&range.to_le_bytes());
+    out.push(0);
+}
+
+/// The recorded events with their ranges; `None` stands for all keys of the range.
+pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Option<Event<'_>>)> {
+    let mut from = Decoder::new(events);
+    std::iter::from_fn(move || {
+        let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
+        let class @ 1.. = from.u8()? else {
+            return Some((range, None));
+        };
+        let event = Event {
+            class: class.into(),
+            database: from.u8()?,
+            of: Type::ALL.get(usize::from(from.u8()?)).copied(),
+            name: str::from_utf8(from.bytes()?).ok()?,
+            key: from.bytes()?,
+        };
+        Some((range, Some(event)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn events_have_the_names_of_redis() {
+        let mut store = Store::at(1_000);
+        for (line, expected) in [
+            ("SET k 1", "$ set k"),
+            ("SET k 1 EX 5", "$ set k, g expire k"),
+            ("SET k 1 KEEPTTL", "$ set k"),
+            ("GETEX k PERSIST", "g persist k"),
+            ("GETEX k EX 5", "g expire k"),
+            ("RENAME k l", "g rename_from k, g rename_to l"),
+            ("COPY l k", "g copy_to k"),
+            ("INCR k", "$ incrby k"),
+            ("APPEND k v", "$ append k"),
+            ("EXPIRE k 5", "g expire k"),
+            ("PERSIST k", "g persist k"),
+            ("EXPIRE k 0", "g del k"),
+            ("DEL k l", "g del l"),
+            ("DEL k l", ""),
+            (
+                "SET k v; INCR k; APPEND k v; DEL k",
+                "$ set k, $ append k, g del k",
+            ),
+        ] {
+            store.run(line);
+            assert_eq!(store.events(), expected, "{line}");
+        }
+    }
+}

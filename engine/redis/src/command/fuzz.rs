@@ -1,0 +1,44 @@
+//! What the fuzz targets need of a keyspace's internals.
+
+use bytes::Bytes;
+
+use super::{Commands, Volatile, events, split_deadline, split_garbage};
+use trilith_store::db::{Content, Entry};
+use trilith_store::ranges::{Action, Applicable, Changes, Machine};
+
+/// The bytes of every record, in the order of their keys.
+pub fn records(keyspace: &mut Volatile) -> Vec<&mut Bytes> {
+    let records = keyspace.records.values_mut();
+    records.map(|(bytes, _)| bytes).collect()
+}
+
+/// The content of a DUMP payload, with a version and the checksum that it should have.
+pub fn sealed(content: &[u8], version: u16) -> Vec<u8> {
+    crate::archive::rdb::sealed(content.to_vec(), version)
+}
+
+/// Applies an entry of a range to an overlay, and decodes the events and keys that it leaves. False if it is rejected.
+pub fn apply_entry(keyspace: &Volatile, range: u16, payload: Bytes, time_ms: u64) -> bool {
+    let entry = Entry {
+        term: 1,
+        index: 1,
+        time_ms,
+        seed: 1,
+        content: Content::Command(payload),
+    };
+    let next = Applicable {
+        entry: &entry,
+        range: range.into(),
+        is_archived: true,
+    };
+    let mut changes = Changes::default();
+    let applied = Commands::default().apply(next, keyspace, &mut changes);
+    events::decode(&changes.events).for_each(drop);
+    for (key, action) in changes.writes() {
+        split_deadline(key);
+        if let Action::Put(value, _) = action {
+            split_garbage(key, value);
+        }
+    }
+    applied.is_ok()
+}

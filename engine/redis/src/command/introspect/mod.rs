@@ -1,0 +1,426 @@
+//! The table of commands in the replies to COMMAND, and as the page docs/commands.md.
+
+mod key_specs;
+
+use bytes::Bytes;
+
+use super::args::is;
+use super::positions::NO_KEY;
+use super::routing::tips;
+use super::table::{self, Flag, Group, KeyWords, Movable, Spec, TABLE};
+use super::usage::arguments;
+use super::{CATEGORIES, KeyUse, Reply, Subcommand, explained, pattern, subcommand};
+
+/// A command, or one of its subcommands.
+#[derive(Clone, Copy)]
+struct Row(&'static Spec, Option<&'static Subcommand>);
+
+/// The reply to COMMAND and its subcommands. `words` are all words, the name included.
+pub fn answer_command(words: &[Bytes]) -> Reply {
+    if words.len() < 2 {
+        return Reply::Array(TABLE.iter().map(info).collect());
+    }
+    let row = match subcommand(words) {
+        Ok(row) => row,
+        Err(reply) => return reply,
+    };
+    let rest = &words[2..];
+    match row.name {
+        "count" => count(TABLE.len()),
+        "info" if rest.is_empty() => Reply::Array(TABLE.iter().map(info).collect()),
+        "info" => Reply::Array(
+            rest.iter()
+                .map(|name| Row::find(name).map_or(Reply::NullArray, Row::info))
+                .collect(),
+        ),
+        "docs" if rest.is_empty() => Reply::Map(TABLE.iter().map(docs).collect()),
+        "docs" => Reply::Map(
+            rest.iter()
+                .filter_map(|name| Row::find(name))
+                .map(|Row(spec, sub)| sub.map_or_else(|| docs(spec), |sub| docs_of(spec, sub)))
+                .collect(),
+        ),
+        "list" => list(rest),
+        "getkeys" => keys_of(rest, |key, _| key),
+        "getkeysandflags" => keys_of(rest, |key, used| {
+            Reply::Array(vec![key, set_of(used.names.iter().copied())])
+        }),
+        "help" => row.help(),
+        _ => Reply::SYNTAX,
+    }
+}
+
+/// COMMAND LIST: the names of all commands, or of those that match a filter.
+fn list(filter: &[Bytes]) -> Reply {
+    let of_category = |category: &Bytes| {
+        let category = String::from_utf8_lossy(category).to_ascii_lowercase();
+        move |row: &Row| row.is_in(&category)
+    };
+    let rows = TABLE.iter().flat_map(Row::with_subcommands);
+    let rows: Vec<Row> = match filter {
+        [] => rows.collect(),
+        [by, kind, value] if is(by, "filterby") && is(kind, "aclcat") => {
+            rows.filter(of_category(value)).collect()
+        }
+        [by, kind, value] if is(by, "filterby") && is(kind, "pattern") => rows
+            .filter(|row| pattern::matches(value, row.name().as_bytes()))
+            .collect(),
+        // There are no modules.
+        [by, kind, _] if is(by, "filterby") && is(kind, "module") => Vec::new(),
+        _ => return Reply::SYNTAX,
+    };
+    Reply::Array(
+        rows.into_iter()
+            .map(|row| Reply::text(row.name()))
+            .collect(),
+    )
+}
+
+fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
+    let Some(spec) = table::find(&words[0]) else {
+        return Reply::error("ERR Invalid command specified");
+    };
+    if !spec.accepts(words.len()) {
+        return Reply::error("ERR Invalid number of arguments specified for command");
+    }
+    // The keys of a command within another one.
+    if let Some(inner) = explained(words).map(|at| &words[at..])
+        && let Some(spec) = inner.first().and_then(|name| table::find(name))
+        && spec.accepts(inner.len())
+    {
+        return keys_of(inner, tell);
+    }
+    if spec.is_container() && subcommand(words).is_err() {
+        return Reply::error("ERR Invalid command specified");
+    }
+    let needs_movable = matches!(
+        spec.movable,
+        Some(Movable::Counted(_) | Movable::Streams(_))
+    );
+    if needs_movable && spec.movable_keys(&words[1..]).is_empty() {
+        return match spec.is(Flag::NoMandatoryKeys) {
+            true => Reply::Array(Vec::new()),
+            false => Reply::error("ERR Invalid arguments specified for command"),
+        };
+    }
+    let positions = spec.key_positions(words);
+    let keys: Vec<Reply> = positions
+        .map(|at| tell(Reply::Bulk(words[at].clone()), spec.key_use(words, at)))
+        .collect();
+    if keys.is_empty() {
+        return Reply::error("ERR The command has no key arguments");
+    }
+    Reply::Array(keys)
+}
+
+fn count(number: usize) -> Reply {
+    Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
+}
+
+fn set_of(names: impl IntoIterator<Item = &'static str>) -> Reply {
+    let names = names.into_iter().map(|name| Reply::Simple(name.into()));
+    Reply::Set(names.collect())
+}
+
+fn map<const N: usize>(pairs: [(&'static str, Reply); N]) -> Reply {
+    let pairs = pairs.map(|(name, value)| (Reply::fixed(name), value));
+    Reply::Map(pairs.into())
+}
+
+fn info(spec: &'static Spec) -> Reply {
+    Row(spec, None).info()
+}
+
+impl Row {
+    /// The row with this name, in any case: `config`, or `config|get`.
+    fn find(name: &[u8]) -> Option<Self> {
+        let mut parts = name.splitn(2, |&byte| byte == b'|');
+        let spec = table::find(parts.next()?)?;
+        let Some(name) = parts.next() else {
+            return Some(Self(spec, None));
+        };
+        Some(Self(spec, Some(spec.subcommand(name)?)))
+    }
+
+    fn with_subcommands(spec: &'static Spec) -> impl Iterator<Item = Self> {
+        let subcommands = spec.subcommands().map(move |row| Self(spec, Some(row)));
+        std::iter::once(Self(spec, None)).chain(subcommands)
+    }
+
+    fn name(self) -> String {
+        let Self(spec, subcommand) = self;
+        subcommand.map_or_else(|| spec.name.to_owned(), Subcommand::full_name)
+    }
+
+    fn is_in(self, category: &str) -> bool {
+        let Self(spec, subcommand) = self;
+        subcommand.map_or_else(|| spec.is_in(category), |row| row.is_in(spec, category))
+    }
+
+    /// The positions of its keys.
+    fn keys(self) -> KeyWords {
+        let Self(spec, subcommand) = self;
+        let has_keys = match subcommand {
+            // The other subcommands end before the first key.
+            Some(row) => row.arity.unsigned_abs() as usize > spec.keys.first,
+            None => !spec.is_container(),
+        };
+        if has_keys { spec.keys } else { NO_KEY }
+    }
+
+    fn info(self) -> Reply {
+        let Self(spec, subcommand) = self;
+        let (arity, flags, subcommands) = match subcommand {
+            Some(row) => (row.arity, row.flags, Vec::new()),
+            None => {
+                let rows = spec.subcommands().map(|row| Self(spec, Some(row)).info());
+                (spec.arity, spec.flags, rows.collect())
+            }
+        };
+        let categories = CATEGORIES.into_iter().filter(|name| self.is_in(name));
+        let categories = categories.map(|name| Reply::Simple(format!("@{name}").into()));
+        let flags = flags.iter().filter_map(|flag| flag.name());
+        let name = self.name();
+        let keys = self.keys();
+        let tips = subcommand.map_or(spec.tips, |_| tips(&name));
+        let tips = tips.iter().map(|tip| Reply::fixed(tip));
+        Reply::Array(vec![
+            Reply::text(name),
+            Reply::Int(arity.into()),
+            set_of(flags.chain(spec.movable.map(|_| "movablekeys"))),
+            count(keys.first),
+            Reply::Int(keys.last as i64),
+            count(keys.step),
+            Reply::Set(categories.collect()),
+            Reply::Set(tips.collect()),
+            Reply::Set(key_specs::all(
+                keys,
+                spec.movable,
+                spec.key_uses_of(subcommand),
+            )),
+            Reply::Array(subcommands),
+        ])
+    }
+}
+
+fn docs(spec: &Spec) -> (Reply, Reply) {
+    let subcommands: Vec<_> = spec.subcommands().map(|row| docs_of(spec, row)).collect();
+    let more = if subcommands.is_empty() {
+        ("arguments", Reply::Array(arguments(spec.arguments)))
+    } else {
+        ("subcommands", Reply::Map(subcommands))
+    };
+    (Reply::fixed(spec.name), described(spec, spec.summary, more))
+}
+
+fn docs_of(spec: &Spec, row: &Subcommand) -> (Reply, Reply) {
+    let more = ("arguments", Reply::Array(arguments(row.arguments)));
+    let docs = described(spec, row.summary, more);
+    (Reply::text(row.full_name()), docs)
+}
+
+fn described(spec: &Spec, summary: &'static str, more: (&'static str, Reply)) -> Reply {
+    map([
+        ("summary", Reply::fixed(summary)),
+        ("since", Reply::fixed(spec.since)),
+        ("group", Reply::fixed(spec.group.name())),
+        ("complexity", Reply::fixed(spec.complexity)),
+        more,
+    ])
+}
+
+/// The page docs/commands.md.
+pub fn markdown() -> String {
+    let mut page = String::from(
+        "# Commands\n\n\
+         Made from the table in `engine/redis/src/command/table/`; do not edit.\n\n\
+         Replies and error texts are those of Redis 7. *Since* is the version of Redis that brought the \
+         command; 0.1.0 marks those of Trilith itself.\n",
+    );
+    for group in Group::ALL {
+        let name = group.name().replace('-', " ");
+        page += &format!("\n## {}{}\n", name[..1].to_uppercase(), &name[1..]);
+        for spec in TABLE.iter().filter(|spec| spec.group == group) {
+            page += &entry(spec);
+        }
+    }
+    page
+}
+
+fn entry(spec: &Spec) -> String {
+    let name = spec.name.to_uppercase();
+    let usage = format!("{name} {}", spec.arguments);
+    let mut notes = vec![
+        format!("{}.", spec.complexity),
+        format!("Since {}.", spec.since),
+    ];
+    let categories: Vec<_> = spec
+        .categories()
+        .iter()
+        .map(|name| format!("`@{name}`"))
+        .collect();
+    notes.push(format!("{}.", categories.join(" ")));
+    let subcommands: String = spec
+        .subcommands()
+        .map(|row| format!("- `{}`: {}\n", row.usage(), row.summary))
+        .collect();
+    let gap = if subcommands.is_empty() { "" } else { "\n" };
+    format!(
+        "\n### {name}\n\n```\n{}\n```\n\n{}\n{gap}{subcommands}\n{}\n",
+        usage.trim_end(),
+        spec.summary,
+        notes.join(" ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{show, words};
+    use super::*;
+
+    #[cfg(not(target_family = "wasm"))] // There are no files.
+    #[test]
+    fn the_page_of_commands_is_up_to_date() {
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/commands.md");
+        if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
+            std::fs::write(path, markdown()).unwrap();
+        }
+        let page = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(
+            page.replace("\r\n", "\n") == markdown(),
+            "docs/commands.md differs from the table: run the tests once with TRILITH_WRITE_DOCS=1"
+        );
+    }
+
+    fn ask(line: &str) -> Reply {
+        answer_command(&words(line))
+    }
+
+    #[test]
+    fn command_info_has_the_shape_that_clients_read() {
+        let Reply::Array(rows) = ask("COMMAND INFO GET nope") else {
+            panic!("not a list");
+        };
+        let Reply::Array(get) = &rows[0] else {
+            panic!("not a row");
+        };
+        assert_eq!(get.len(), 10);
+        assert_eq!(get[..2], [Reply::fixed("get"), Reply::Int(2)]);
+        assert_eq!(get[3..6], [Reply::Int(1), Reply::Int(1), Reply::Int(1)]);
+        assert_eq!(rows[1], Reply::NullArray);
+        let Reply::Array(all) = ask("COMMAND") else {
+            panic!("not a list");
+        };
+        assert_eq!(ask("COMMAND COUNT"), Reply::Int(all.len() as i64));
+    }
+
+    /// Its key specifications as text.
+    fn specifications(name: &str) -> String {
+        let Reply::Array(rows) = ask(&format!("COMMAND INFO {name}")) else {
+            panic!("not a list");
+        };
+        let Reply::Array(row) = &rows[0] else {
+            panic!("not a row");
+        };
+        show(&row[8])
+    }
+
+    #[test]
+    fn key_specifications_tell_where_keys_begin_and_end() {
+        let spec = |flags: &str, first, last, step| {
+            format!(
+                "{{$flags=[{flags}] $begin_search={{$type=$index $spec={{$index=:{first}}}}} $find_keys={{$type=$range $spec={{$lastkey=:{last} $keystep=:{step} $limit=:0}}}}}}"
+            )
+        };
+        assert_eq!(
+            specifications("mset"),
+            format!("[{}]", spec("+OW +update", 1, -1, 2))
+        );
+        assert_eq!(
+            specifications("get"),
+            format!("[{}]", spec("+RO +access", 1, 0, 1))
+        );
+        assert_eq!(
+            specifications("bitop"),
+            format!(
+                "[{} {}]",
+                spec("+OW +update", 2, 0, 1),
+                spec("+RO +access", 3, -1, 1)
+            )
+        );
+        assert_eq!(
+            specifications("object|freq"),
+            format!("[{}]", spec("+RO", 2, 0, 1))
+        );
+        assert_eq!(specifications("object|help"), "[]");
+        assert_eq!(specifications("ping"), "[]");
+    }
+
+    #[test]
+    fn names_are_listed_by_pattern_and_category() {
+        assert_eq!(
+            show(&ask("COMMAND LIST FILTERBY PATTERN getr*")),
+            "[$getrange]"
+        );
+        assert_eq!(
+            show(&ask("COMMAND LIST FILTERBY ACLCAT transaction")),
+            "[$discard $exec $multi $unwatch $watch]"
+        );
+        assert_eq!(show(&ask("COMMAND LIST FILTERBY MODULE any")), "[]");
+        assert_eq!(ask("COMMAND LIST FILTERBY"), Reply::SYNTAX);
+    }
+
+    #[test]
+    fn subcommands_are_told_with_their_command() {
+        let Reply::Array(rows) = ask("COMMAND INFO cluster") else {
+            panic!("not a list");
+        };
+        let shown = format!("{rows:?}");
+        assert!(shown.contains("cluster|slots"), "{shown}");
+        assert!(format!("{:?}", ask("COMMAND DOCS ring")).contains("ring|drain"));
+    }
+
+    #[test]
+    fn command_getkeys_finds_the_keys() {
+        assert_eq!(
+            ask("COMMAND GETKEYS MSET a 1 b 2"),
+            Reply::Array(vec![Reply::fixed("a"), Reply::fixed("b")])
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS EXPLAIN GET k"),
+            Reply::Array(vec![Reply::fixed("k")])
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS EXPLAIN FIELDS GET k"),
+            Reply::Array(vec![Reply::fixed("k")])
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS WATCH a"),
+            Reply::Array(vec![Reply::fixed("a")])
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS MEMORY USAGE k"),
+            Reply::Array(vec![Reply::fixed("k")])
+        );
+        assert_eq!(
+            show(&ask("COMMAND GETKEYSANDFLAGS COPY a b")),
+            "[[$a [+RO +access]] [$b [+OW +update]]]"
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS PING a"),
+            Reply::error("ERR The command has no key arguments")
+        );
+        assert_eq!(
+            ask("COMMAND GETKEYS NOPE a"),
+            Reply::error("ERR Invalid command specified")
+        );
+    }
+
+    #[test]
+    fn subcommands_that_do_not_exist_are_named() {
+        assert_eq!(
+            ask("COMMAND FOO"),
+            Reply::error("ERR unknown subcommand 'FOO'. Try COMMAND HELP.")
+        );
+    }
+}

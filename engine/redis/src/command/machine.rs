@@ -1,0 +1,253 @@
+//! The machine of a node's store: applies the [payloads](super::payload) of its ranges' entries.
+
+use std::sync::Arc;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+use super::events::{self, Watcher};
+use super::keyspace::census_key;
+use super::payload::{Bounds, Payload, malformed};
+use super::{Census, Reply, Scope, State, apply, effects, read_set};
+use crate::slot::RANGE_COUNT;
+use trilith_store::halt::Halt;
+use trilith_store::ranges::{Applicable, Changes, Counts, Machine, Records};
+use trilith_store::sorted::SortedSet;
+
+/// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
+#[derive(Debug, Default)]
+pub struct Commands {
+    keys: AtomicI64,
+    with_deadline: AtomicI64,
+    expired: AtomicU64,
+    /// No key expires before this time, and there is no garbage unless it has passed.
+    due_ms: AtomicU64,
+    /// The receivers of key changes: the driver's for blocked clients, and the host's.
+    watchers: [OnceLock<Arc<dyn Watcher>>; 2],
+    /// While the log is replayed: ranges that are known never to have held a large collection.
+    plain: Mutex<SortedSet<u16>>,
+    /// Tells whether this node, in this incarnation, is the only voter in a configuration.
+    votes_alone: Option<VotesAlone>,
+}
+
+/// See [`Machine::commits_alone`].
+pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
+
+/// What an entry changes in the machine itself.
+#[derive(Clone, Copy, Debug)]
+pub struct Tally {
+    /// Expired keys that it has removed.
+    pub(super) expired: u64,
+    /// When the first thing that it has left is due to be removed.
+    pub(super) due_ms: u64,
+}
+
+impl Default for Tally {
+    fn default() -> Self {
+        Self {
+            expired: 0,
+            due_ms: u64::MAX,
+        }
+    }
+}
+
+impl Tally {
+    pub(super) fn note_due(&mut self, due_ms: u64) {
+        self.due_ms = self.due_ms.min(due_ms);
+    }
+}
+
+impl Commands {
+    /// Commands for ranges, with the function that reads their configurations.
+    pub fn of_ranges(votes_alone: VotesAlone) -> Self {
+        Self {
+            votes_alone: Some(votes_alone),
+            ..Self::default()
+        }
+    }
+
+    /// Adds a receiver of key changes. There is room for two; a third is ignored.
+    pub fn watch(&self, watcher: Arc<dyn Watcher>) {
+        for slot in &self.watchers {
+            if slot.set(Arc::clone(&watcher)).is_ok() {
+                return;
+            }
+        }
+    }
+
+    /// The receivers that want key changes at present.
+    fn watchers(&self) -> impl Iterator<Item = &Arc<dyn Watcher>> {
+        let watchers = self.watchers.iter().filter_map(OnceLock::get);
+        watchers.filter(|watcher| watcher.is_on())
+    }
+
+    /// The number of keys, including expired ones that are not removed yet.
+    pub fn keys(&self) -> u64 {
+        self.keys.load(Relaxed).try_into().unwrap_or(0)
+    }
+
+    /// The number of keys that expire.
+    pub fn keys_with_deadline(&self) -> u64 {
+        self.with_deadline.load(Relaxed).try_into().unwrap_or(0)
+    }
+
+    /// The number of expired keys that were removed.
+    pub fn expired(&self) -> u64 {
+        self.expired.load(Relaxed)
+    }
+
+    /// Whether any key may have expired by `now_ms`, or there may be garbage.
+    pub fn may_have_expired(&self, now_ms: u64) -> bool {
+        self.due_ms.load(Relaxed) <= now_ms
+    }
+
+    /// Called before the deadlines are scanned: later writes lower the bound again. Returns the bound, before which
+    /// there is no deadline to look for.
+    pub fn begin_sweep(&self) -> u64 {
+        self.due_ms.swap(u64::MAX, Relaxed)
+    }
+
+    /// Records a future deadline.
+    pub fn note_deadline(&self, deadline_ms: u64) {
+        self.due_ms.fetch_min(deadline_ms, Relaxed);
+    }
+
+    /// Whether a range has never held a large collection. Only then may a write be blind: it would not notice that the
+    /// nodes of what it replaces are garbage.
+    fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Halt> {
+        if self.plain.lock().contains(&range) {
+            return Ok(true);
+        }
+        let record = below.get(&census_key(range))?;
+        let is_plain = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id == 0;
+        if is_plain {
+            self.plain.lock().insert(range);
+        }
+        Ok(is_plain)
+    }
+}
+
+impl Machine for Commands {
+    type Reply = Reply;
+    type Summary = Tally;
+
+    fn apply(
+        &self,
+        next: Applicable<'_>,
+        below: &impl Records,
+        changes: &mut Changes,
+    ) -> Result<(Reply, Tally), Halt> {
+        let entry = next.entry;
+        let range = u16::try_from(next.range).map_err(|_| malformed())?;
+        let payload = Payload::decode(entry.payload())?;
+        let mut scope = Scope {
+            ranges: range..range + 1,
+            journals: next.is_archived,
+            bounds: Bounds::default(),
+            ..Scope::at(entry.time_ms, entry.seed)
+        };
+        match payload {
+            Payload::Command(_, None) => {
+                scope.writes_blindly = below.allows_blind_writes() && self.is_plain(range, below)?
+            }
+            Payload::Command(_, Some(bounds)) => scope.bounds = bounds,
+            Payload::Expire(..) | Payload::Sweep(_) => {}
+            Payload::Effects(read_set, effects) => {
+                if !read_set::holds(read_set, below, entry.time_ms)? {
+                    return Ok((Reply::Null, Tally::default()));
+                }
+                self.plain.lock().remove(&range);
+                let tally = effects::read(range, entry.payload(), effects, changes);
+                return Ok((Reply::OK, tally.ok_or_else(malformed)?));
+            }
+        }
+        let mut state = State::new(below, changes, scope);
+        let reply = run(&payload, range, &mut state)?;
+        if state.has_new_ids {
+            self.plain.lock().remove(&range);
+        }
+        Ok((reply, state.tally))
+    }
+
+    #[inline]
+    fn applied(&self, tally: Tally, change: Counts) {
+        // Most writes change none of these, and an atomic update costs more than the test.
+        if change != Counts::default() {
+            self.keys.fetch_add(change.keys, Relaxed);
+            self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+        }
+        if tally.expired != 0 {
+            self.expired.fetch_add(tally.expired, Relaxed);
+        }
+        if tally.due_ms != u64::MAX {
+            self.note_deadline(tally.due_ms);
+        }
+    }
+
+    fn is_watched(&self) -> bool {
+        self.watchers().next().is_some()
+    }
+
+    fn watched(&self, events: &[u8]) {
+        for watcher in self.watchers() {
+            for (range, event) in events::decode(events) {
+                match event {
+                    Some(event) => watcher.saw(range, event),
+                    None => watcher.saw_all(range),
+                }
+            }
+        }
+    }
+
+    fn watched_all(&self, range: u32) {
+        self.watchers().for_each(|watcher| watcher.saw_all(range));
+    }
+
+    fn commits_alone(
+        &self,
+        range: u32,
+        node: u64,
+        incarnation: u128,
+        configuration: &[u8],
+    ) -> bool {
+        // Entries outside the ranges are not applied by this machine.
+        let votes_alone = self.votes_alone.filter(|_| range < u32::from(RANGE_COUNT));
+        votes_alone.is_some_and(|votes_alone| votes_alone(node, incarnation, configuration))
+    }
+
+    fn range_of(place: &[u8]) -> u32 {
+        let range = place.first_chunk::<2>();
+        range.map_or(u32::MAX, |range| u16::from_be_bytes(*range).into())
+    }
+
+    fn recount(&self, change: Counts) {
+        self.keys.fetch_add(change.keys, Relaxed);
+        self.with_deadline.fetch_add(change.with_deadline, Relaxed);
+        // The new keys may expire at any time.
+        self.note_deadline(0);
+    }
+}
+
+/// Runs a payload that depends on the state. Upkeep answers how much it has removed.
+#[inline]
+fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply, Halt> {
+    let mut removed = 0;
+    match payload {
+        Payload::Command(command, _) => return apply(command, state),
+        Payload::Expire(database, keys) => {
+            state.select(*database);
+            for &(deadline_ms, key) in keys {
+                removed += i64::from(state.expire(key, deadline_ms)?);
+            }
+        }
+        Payload::Sweep(sweeps) => {
+            for sweep in sweeps {
+                state.sweep(range, sweep)?;
+                removed += 1;
+            }
+        }
+        Payload::Effects(..) => {}
+    }
+    Ok(Reply::Int(removed))
+}

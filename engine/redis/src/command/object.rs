@@ -1,0 +1,214 @@
+//! OBJECT: how a value is stored.
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::number::parse_integer;
+use super::state::Stop;
+use super::{Call, Command, Reply, State, Value, subcommand};
+use crate::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
+use trilith_store::Result;
+
+/// What OBJECT returns about a value.
+#[derive(Clone, Copy)]
+pub(super) enum ObjectAspect {
+    /// BYTES: its size, which MEMORY USAGE builds on.
+    Bytes,
+    /// ENCODING: the name of the encoding that Redis would use.
+    Encoding,
+    /// FREQ: how often it is used, which is not recorded.
+    Frequency,
+    /// IDLETIME: how long it has not been used, which is not recorded.
+    IdleTime,
+    /// REFCOUNT: the number of references to it.
+    References,
+}
+
+impl ObjectAspect {
+    const ALL: [(Self, &'static str); 5] = [
+        (Self::Bytes, "BYTES"),
+        (Self::Encoding, "ENCODING"),
+        (Self::Frequency, "FREQ"),
+        (Self::IdleTime, "IDLETIME"),
+        (Self::References, "REFCOUNT"),
+    ];
+}
+
+/// Redis allocates longer strings separately from their headers.
+const EMBEDDED_BYTES_MAX: usize = 44;
+/// Redis shares numbers below this, and reports this many references to them.
+const SHARED_BELOW: i64 = 10_000;
+const SHARED_REFERENCES: i64 = i32::MAX as i64;
+/// Redis's default limits of a listpack: fields of a hash, members of a sorted set, and bytes of an element.
+const LISTPACK_FIELDS_MAX: u64 = 512;
+const LISTPACK_MEMBERS_MAX: u64 = 128;
+const LISTPACK_ELEMENT_BYTES_MAX: usize = 64;
+
+/// `OBJECT BYTES key`, which answers the size of the key's value, or null.
+pub fn memory_usage(key: Bytes) -> Command {
+    let arguments = vec![Bytes::from_static(b"bytes"), key.clone()];
+    let call = super::lookup::find(b"object").and_then(|row| Call::logged(row, arguments));
+    call.map_or(Command::StrLen(key), Command::Call)
+}
+
+pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), Reply> {
+    let mut words = vec![Bytes::from_static(b"object")];
+    words.extend(args.rest());
+    let row = subcommand(&words)?;
+    let aspect = ObjectAspect::ALL
+        .into_iter()
+        .find(|(_, name)| name.eq_ignore_ascii_case(row.name));
+    match (aspect, words.pop()) {
+        (Some((aspect, _)), Some(key)) => Ok((key, aspect)),
+        _ => Err(row.help()),
+    }
+}
+
+pub(super) fn object(
+    (key, aspect): (Bytes, ObjectAspect),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let Some(value) = state.get(&key)? else {
+        return Ok(Reply::Null);
+    };
+    let number = parse_integer(&value.bytes).filter(|_| value.of == Type::String);
+    Ok(match aspect {
+        ObjectAspect::Bytes => Reply::Int(bytes(&key, &value, state)? as i64),
+        ObjectAspect::Encoding => Reply::fixed(encoding(&key, &value, state)?),
+        ObjectAspect::Frequency => Reply::error(
+            "ERR An LFU maxmemory policy is not selected, access frequency not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.",
+        ),
+        ObjectAspect::IdleTime => {
+            // Redis refuses this, in these words, under a policy that does not record it.
+            Reply::error(
+                "ERR The maxmemory policy is noeviction and keys stay on disk, idle time not tracked.",
+            )
+        }
+        ObjectAspect::References => Reply::Int(match number {
+            Some(0..SHARED_BELOW) => SHARED_REFERENCES,
+            _ => 1,
+        }),
+    })
+}
+
+fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop> {
+    Ok(match value.of {
+        Type::String => value.bytes.len() as u64,
+        Type::List => state.open::<List>(key)?.bytes(),
+        Type::Set => state.open::<Set>(key)?.bytes(),
+        Type::SortedSet => state.open::<SortedSet>(key)?.bytes(),
+        Type::Hash => state.open::<Hash>(key)?.bytes(),
+        Type::Stream => state.open::<Stream>(key)?.bytes(),
+    })
+}
+
+/// The encoding that Redis would choose if it loaded the value. What the value was earlier is not recorded.
+fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'static str, Stop> {
+    let is_short = |element: &Bytes| element.len() <= LISTPACK_ELEMENT_BYTES_MAX;
+    Ok(match value.of {
+        Type::String if parse_integer(&value.bytes).is_some() => "int",
+        Type::String if value.bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
+        Type::String => "raw",
+        Type::List => "quicklist",
+        Type::Stream => "stream",
+        Type::Set => {
+            let set = state.open::<Set>(key)?;
+            let is_compact = may_be_compact(&*set, Set::ORDERED_LEN_MAX)
+                && set
+                    .all(state)?
+                    .iter()
+                    .all(|member| parse_integer(member).is_some());
+            if is_compact { "intset" } else { "hashtable" }
+        }
+        Type::Hash => {
+            let hash = state.open::<Hash>(key)?;
+            let is_compact = may_be_compact(&*hash, LISTPACK_FIELDS_MAX)
+                && hash
+                    .all(state)?
+                    .iter()
+                    .all(|(field, value)| is_short(field) && is_short(value));
+            if is_compact { "listpack" } else { "hashtable" }
+        }
+        Type::SortedSet => {
+            let set = state.open::<SortedSet>(key)?;
+            let is_compact = may_be_compact(&*set, LISTPACK_MEMBERS_MAX)
+                && set
+                    .range(state, 0..set.len())?
+                    .iter()
+                    .all(|(member, _)| is_short(member));
+            if is_compact { "listpack" } else { "skiplist" }
+        }
+    })
+}
+
+/// Whether the elements have to be read to tell. A few hundred short ones are far below a megabyte.
+fn may_be_compact(collection: &impl Collection, len_max: u64) -> bool {
+    collection.len() <= len_max && collection.bytes() < 1 << 20
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn what_is_not_tracked_is_refused_with_the_policy_that_is_why() {
+        let mut store = Store::at(1_000_000);
+        store.run("SET k v");
+        let idle = store.run("OBJECT IDLETIME k");
+        assert!(
+            idle.contains("policy is noeviction") && idle.contains("idle time not tracked"),
+            "{idle}"
+        );
+        let frequency = store.run("OBJECT FREQ k");
+        assert!(frequency.starts_with("-ERR An LFU maxmemory policy is not selected"));
+        for subcommand in ["IDLETIME", "FREQ"] {
+            assert_eq!(store.run(&format!("OBJECT {subcommand} none")), "$-1");
+        }
+    }
+
+    #[test]
+    fn collections_change_their_encoding_at_the_thresholds_of_redis() {
+        for (add, most, compact, general) in [
+            ("HSET k # v", 512, "$listpack", "$hashtable"),
+            ("SADD k #", 512, "$intset", "$hashtable"),
+            ("ZADD k 1 #", 128, "$listpack", "$skiplist"),
+            ("RPUSH k #", 1, "$quicklist", "$quicklist"),
+        ] {
+            let mut store = Store::at(1_000_000);
+            for number in 0..most {
+                store.run(&add.replace('#', &(1_000_000_000 + number).to_string()));
+            }
+            assert_eq!(store.run("OBJECT ENCODING k"), compact);
+            store.run(&add.replace('#', "1"));
+            assert_eq!(store.run("OBJECT ENCODING k"), general);
+            let bytes: i32 = store.run("OBJECT BYTES k")[1..].parse().unwrap();
+            assert!((10 * most..50 * most).contains(&bytes), "{add}: {bytes}");
+            store.run("DEL k");
+            store.run(&add.replace('#', &"x".repeat(65)));
+            assert_eq!(store.run("OBJECT ENCODING k"), general);
+        }
+    }
+
+    #[test]
+    fn encodings_have_redis_names() {
+        let mut store = Store::at(1_000_000);
+        store.run(&format!("MSET n 12 w word s {}", "x".repeat(45)));
+        for (key, encoding) in [("n", "int"), ("w", "embstr"), ("s", "raw")] {
+            assert_eq!(
+                store.run(&format!("OBJECT encoding {key}")),
+                format!("${encoding}")
+            );
+        }
+        assert_eq!(store.run("OBJECT REFCOUNT n"), ":2147483647");
+        assert_eq!(store.run("OBJECT REFCOUNT w"), ":1");
+        assert_eq!(store.run("OBJECT ENCODING none"), "$-1");
+        assert_eq!(
+            store.run("OBJECT ENCODING"),
+            "-ERR wrong number of arguments for 'object|encoding' command"
+        );
+        assert_eq!(
+            store.run("OBJECT COLOUR w"),
+            "-ERR unknown subcommand 'COLOUR'. Try OBJECT HELP."
+        );
+    }
+}

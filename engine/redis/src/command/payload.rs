@@ -1,0 +1,297 @@
+//! The payloads of a range's log entries.
+//!
+//! ```text
+//! payload   2 · command                               a command that saves no collection
+//!           3 · expired*                              keys of database 0 to be removed
+//!           4 · bounds · command                      any command
+//!           5 · database u8 · expired*                keys of another database to be removed
+//!           6 · sweep*                                nodes to be removed
+//!           7 · effects                               a range's part of an atomic cross-range batch
+//!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
+//!           9 · quota · command                       any command, from semantics 4 on
+//!           11                                         a step back of the range's clock; it removes nothing
+//! expired   deadline varint · key bytes
+//! bounds    KiB per entry varint · packed bytes varint · node bytes varint
+//! quota     KiB of memory varint · packed bytes varint · node bytes varint
+//! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
+//! ```
+
+use bytes::Bytes;
+
+use super::keyspace::DATABASES;
+use super::step_back::STEP_BACK;
+use super::{Command, Reply};
+use crate::collection::Limits;
+use trilith_store::codec::{Decoder, put_bytes, put_varint};
+use trilith_store::{Error, Result};
+
+const COMMAND: u8 = 2;
+pub(super) const EXPIRE: u8 = 3;
+const BOUNDED_COMMAND: u8 = 4;
+pub(super) const EXPIRE_IN: u8 = 5;
+const SWEEP: u8 = 6;
+pub(super) const EFFECTS: u8 = 7;
+const CONDITIONAL: u8 = 8;
+const METERED_COMMAND: u8 = 9;
+
+/// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Bounds {
+    pub quota: Quota,
+    pub limits: Limits,
+}
+
+/// The limit of a command, a transaction or a script.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quota {
+    /// Bytes of memory for all that it reads, computes and writes. Beyond them it has no effect at all.
+    Memory(u64),
+    /// Bytes of the collections that it saves; nothing else is limited. For entries from before semantics 4.
+    Saved(usize),
+}
+
+impl Quota {
+    /// The reply to what exceeds it.
+    #[cold]
+    pub(crate) fn refusal(self) -> Reply {
+        let text = match self {
+            Self::Memory(bytes) => format!(
+                "ERR this request needs more than {} KiB of memory, and wrote nothing: do it in parts, or raise maxmemory on every node",
+                bytes >> 10
+            ),
+            Self::Saved(bytes) => format!(
+                "ERR this command would write more than {} KiB at once, and wrote nothing: do it in parts, or raise maxmemory",
+                bytes >> 10
+            ),
+        };
+        Reply::Error(text.into())
+    }
+}
+
+impl Bounds {
+    /// A quota with the default sizes of collections.
+    pub fn of(quota: Quota) -> Self {
+        Self {
+            quota,
+            limits: Limits::default(),
+        }
+    }
+}
+
+impl Default for Bounds {
+    /// Those of entries that state none.
+    fn default() -> Self {
+        Self::of(Quota::Saved(256 << 10))
+    }
+}
+
+/// Some nodes of a collection that is garbage.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Sweep {
+    pub database: u8,
+    pub collection: u64,
+    pub nodes: Vec<u64>,
+    /// The first node after these, if there is one.
+    pub next_node: Option<u64>,
+}
+
+/// See the module.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Payload<'a> {
+    Command(Command, Option<Bounds>),
+    /// A database, and deadlines with their keys.
+    Expire(u8, Vec<(u64, &'a [u8])>),
+    Sweep(Vec<Sweep>),
+    /// A read set, and effects.
+    Effects(&'a [u8], &'a [u8]),
+}
+
+impl<'a> Payload<'a> {
+    /// Words share the memory of `payload`.
+    #[inline]
+    pub(super) fn decode(payload: &'a Bytes) -> Result<Self> {
+        let mut from = Decoder::new(payload);
+        let bounds = match from.u8() {
+            Some(COMMAND) => None,
+            Some(kind @ (BOUNDED_COMMAND | METERED_COMMAND)) => {
+                Some(read_bounds(kind, &mut from).ok_or_else(malformed)?)
+            }
+            kind => {
+                return kind
+                    .and_then(|kind| Self::read_other(kind, from))
+                    .ok_or_else(malformed);
+            }
+        };
+        Ok(Self::Command(
+            Command::decode_shared(payload, from.rest())?,
+            bounds,
+        ))
+    }
+
+    fn read_other(kind: u8, mut from: Decoder<'a>) -> Option<Self> {
+        let expired = |from: &mut Decoder<'a>| Some((from.varint()?, from.bytes()?));
+        Some(match kind {
+            EXPIRE => Self::Expire(0, read_all(from, expired)?),
+            EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
+            SWEEP => Self::Sweep(read_all(from, read_sweep)?),
+            STEP_BACK if from.is_empty() => Self::Sweep(Vec::new()),
+            EFFECTS => Self::Effects(&[], from.rest()),
+            CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
+            _ => return None,
+        })
+    }
+}
+
+#[cold]
+pub(super) fn malformed() -> Error {
+    Error::corrupt("applying an entry", "it is neither a command nor a batch")
+}
+
+fn read_all<'a, T>(
+    mut from: Decoder<'a>,
+    one: impl Fn(&mut Decoder<'a>) -> Option<T>,
+) -> Option<Vec<T>> {
+    std::iter::from_fn(|| (!from.is_empty()).then(|| one(&mut from))).collect()
+}
+
+pub(super) fn read_database(from: &mut Decoder<'_>) -> Option<u8> {
+    from.u8().filter(|&database| database < DATABASES)
+}
+
+fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
+    let bytes = from.varint()?.checked_mul(1 << 10)?;
+    let quota = match kind {
+        METERED_COMMAND => Quota::Memory(bytes),
+        _ => Quota::Saved(bytes.try_into().ok()?),
+    };
+    let mut size = || usize::try_from(from.varint()?).ok();
+    Some(Bounds {
+        quota,
+        limits: Limits {
+            packed_bytes: size()?,
+            node_bytes: size()?,
+        },
+    })
+}
+
+fn read_sweep(from: &mut Decoder<'_>) -> Option<Sweep> {
+    Some(Sweep {
+        database: read_database(from)?,
+        collection: from.varint()?,
+        next_node: Some(from.varint()?).filter(|&node| node != 0),
+        nodes: (0..from.varint()?)
+            .map(|_| from.varint())
+            .collect::<Option<_>>()?,
+    })
+}
+
+/// The command in a payload, if it has one.
+pub fn command_in(payload: &Bytes) -> Option<Command> {
+    match Payload::decode(payload) {
+        Ok(Payload::Command(command, _)) => Some(command),
+        _ => None,
+    }
+}
+
+/// The payload of the log entry that runs a command, within small bounds.
+pub fn command_payload(command: &Command) -> Bytes {
+    bounded_payload(command, (command.semantics() > 2).then(Bounds::default))
+}
+
+/// The same with bounds, which are left out where the command has no use for them. `None` in a cluster with members
+/// that know no collections.
+#[inline]
+pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
+    let mut payload = Vec::with_capacity(192);
+    match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
+        None => payload.push(COMMAND),
+        Some(Bounds { quota, limits }) => {
+            let (kind, bytes) = match quota {
+                Quota::Memory(bytes) => (METERED_COMMAND, bytes),
+                Quota::Saved(bytes) => (BOUNDED_COMMAND, bytes as u64),
+            };
+            payload.push(kind);
+            put_varint(&mut payload, bytes >> 10);
+            put_varint(&mut payload, limits.packed_bytes as u64);
+            put_varint(&mut payload, limits.node_bytes as u64);
+        }
+    }
+    command.encode(&mut payload);
+    payload.into()
+}
+
+/// Makes a payload of effects depend on a read set.
+pub fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
+    let mut payload = vec![CONDITIONAL];
+    put_bytes(&mut payload, read_set);
+    payload.extend_from_slice(
+        effects
+            .and_then(|effects| effects.strip_prefix(&[EFFECTS]))
+            .unwrap_or_default(),
+    );
+    payload.into()
+}
+
+/// The payload that removes expired keys.
+pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
+    let mut payload = match database {
+        0 => vec![EXPIRE],
+        _ => vec![EXPIRE_IN, database],
+    };
+    for (deadline_ms, key) in expired {
+        put_varint(&mut payload, *deadline_ms);
+        put_bytes(&mut payload, key);
+    }
+    payload.into()
+}
+
+/// The payload that removes nodes.
+pub fn sweep_payload(sweeps: &[Sweep]) -> Bytes {
+    let mut payload = vec![SWEEP];
+    for sweep in sweeps {
+        payload.push(sweep.database);
+        let head = [
+            sweep.collection,
+            sweep.next_node.unwrap_or(0),
+            sweep.nodes.len() as u64,
+        ];
+        for &number in head.iter().chain(&sweep.nodes) {
+            put_varint(&mut payload, number);
+        }
+    }
+    payload.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::super::effects;
+    use super::*;
+    use trilith_store::ranges::Changes;
+
+    #[test]
+    fn a_sweep_survives_its_encoding() {
+        let sweep = |next_node| Sweep {
+            database: 15,
+            collection: 300,
+            nodes: vec![0, u64::MAX - 1],
+            next_node,
+        };
+        let sweeps = vec![sweep(None), sweep(Some(u64::MAX))];
+        assert_eq!(
+            Payload::decode(&sweep_payload(&sweeps)).unwrap(),
+            Payload::Sweep(sweeps)
+        );
+    }
+
+    proptest! {
+        #[test]
+        fn any_bytes_are_read_or_refused(kind in 0_u8..10, rest in prop::collection::vec(0_u8..20, 0..40)) {
+            let payload = Bytes::from([&[kind], &rest[..]].concat());
+            if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
+                let _read = effects::read(0, &payload, bytes, &mut Changes::default());
+            }
+        }
+    }
+}

@@ -1,0 +1,404 @@
+//! Replies, and their bytes on the wire (RESP2 and RESP3).
+
+use std::borrow::Cow;
+
+use bytes::Bytes;
+use serde::Serialize;
+
+use super::long::{Long, Shape};
+use super::number::format_integer;
+use trilith_store::{Error, ErrorKind};
+
+/// The answer to one command.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub enum Reply {
+    /// A short status, such as `OK`.
+    Simple(Cow<'static, str>),
+    /// An error: a code in capitals, a space, and a sentence.
+    Error(Cow<'static, str>),
+    /// A number.
+    Int(i64),
+    /// Bytes.
+    Bulk(Bytes),
+    /// No value.
+    Null,
+    /// No list.
+    NullArray,
+    /// A list.
+    Array(Vec<Reply>),
+    /// Pairs; a flat list in RESP2.
+    Map(Vec<(Reply, Reply)>),
+    /// A list without an order; an ordinary one in RESP2.
+    Set(Vec<Reply>),
+    /// Text for people; ordinary bytes in RESP2.
+    Verbatim(String),
+    /// A floating-point number as text; ordinary bytes in RESP2.
+    Double(Bytes),
+    /// A list of pairs; a flat list in RESP2.
+    Pairs(Vec<(Reply, Reply)>),
+    /// A map; a list of pairs in RESP2.
+    Keyed(Vec<(Reply, Reply)>),
+    /// True or false; 1 or 0 in RESP2.
+    Bool(bool),
+    /// The digits of an integer of any size; ordinary bytes in RESP2.
+    BigNumber(Bytes),
+    /// Verbatim text that begins with its format, three bytes and a colon; only the text in RESP2.
+    Formatted(Bytes),
+    /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
+    #[serde(skip)]
+    Long(Long),
+}
+
+impl Reply {
+    /// The status `OK`.
+    pub const OK: Self = Self::Simple(Cow::Borrowed("OK"));
+
+    /// An error of a fixed text, code included.
+    pub const fn error(text: &'static str) -> Self {
+        Self::Error(Cow::Borrowed(text))
+    }
+
+    /// The arguments do not fit the command.
+    pub const SYNTAX: Self = Self::error("ERR syntax error");
+
+    /// The key has a value of another type than the command is for.
+    pub const WRONG_TYPE: Self =
+        Self::error("WRONGTYPE Operation against a key holding the wrong kind of value");
+
+    /// An argument that must be a number is not one.
+    pub const NOT_AN_INTEGER: Self = Self::error("ERR value is not an integer or out of range");
+
+    /// The wrong number of words for `command` (a subcommand as `client|setname`).
+    pub fn wrong_arity(command: &str) -> Self {
+        Self::Error(format!("ERR wrong number of arguments for '{command}' command").into())
+    }
+
+    /// An invalid time to live.
+    pub fn invalid_expire(command: &str) -> Self {
+        Self::Error(format!("ERR invalid expire time in '{command}' command").into())
+    }
+
+    /// A bulk of text.
+    pub fn text(text: impl Into<String>) -> Self {
+        Self::Bulk(Bytes::from(text.into().into_bytes()))
+    }
+
+    /// A bulk of fixed bytes.
+    pub const fn fixed(text: &'static str) -> Self {
+        Self::Bulk(Bytes::from_static(text.as_bytes()))
+    }
+
+    /// Whether it is an error.
+    pub fn is_error(&self) -> bool {
+        matches!(self, Self::Error(_))
+    }
+
+    /// What it takes in memory, or encoded, at most. The same on every platform.
+    pub fn logical_bytes(&self) -> u64 {
+        const ITEM_BYTES: u64 = 48;
+        let pair = |(first, second): &(Self, Self)| first.logical_bytes() + second.logical_bytes();
+        ITEM_BYTES
+            + match self {
+                Self::Bulk(bytes)
+                | Self::Double(bytes)
+                | Self::BigNumber(bytes)
+                | Self::Formatted(bytes) => bytes.len() as u64,
+                Self::Verbatim(text) => text.len() as u64,
+                Self::Array(items) | Self::Set(items) => {
+                    items.iter().map(Self::logical_bytes).sum()
+                }
+                Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
+                    pairs.iter().map(pair).sum()
+                }
+                // Rewording a message must not change which transactions fit.
+                Self::Simple(_) | Self::Error(_) => 0,
+                Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Long(_) => 0,
+            }
+    }
+
+    /// Appends its bytes in RESP2.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        Encoder::new(out, Protocol::Resp2).reply(self);
+    }
+}
+
+/// The reply for an error of the engine: the outcome of the request, then what to do.
+impl From<&Error> for Reply {
+    fn from(error: &Error) -> Self {
+        let text = match error.kind() {
+            ErrorKind::Full => format!(
+                "READONLY no space is left, so nothing was written: free some space, writes resume by themselves ({error})"
+            ),
+            ErrorKind::ReadOnly => format!(
+                "READONLY the store takes no writes at present and nothing was written: try again later, and see the server's log ({error})"
+            ),
+            ErrorKind::Unknown => format!(
+                "UNKNOWN the outcome of this write is not known: read the key back before deciding ({error})"
+            ),
+            ErrorKind::Closed => {
+                "IOERR the store is closed: connect again when the server is back".to_owned()
+            }
+            ErrorKind::OutOfDescriptors => format!("IOERR a file cannot be opened ({error})"),
+            ErrorKind::Invalid => format!("ERR {error}"),
+            ErrorKind::Corrupt | ErrorKind::Missing => format!(
+                "IOERR stored data is damaged: run `trilith verify` to learn how much, and restore it ({error})"
+            ),
+            _ => {
+                format!("IOERR the storage failed: check the disk and the server's log ({error})")
+            }
+        };
+        Self::Error(text.into())
+    }
+}
+
+impl From<Error> for Reply {
+    fn from(error: Error) -> Self {
+        Self::from(&error)
+    }
+}
+
+/// The protocol of a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Protocol {
+    /// The protocol that every client supports.
+    #[default]
+    Resp2,
+    /// The protocol that HELLO 3 asks for: it has maps, and one kind of null.
+    Resp3,
+}
+
+/// Writes replies one after another into a buffer.
+#[derive(Debug)]
+pub struct Encoder<'a> {
+    out: &'a mut Vec<u8>,
+    protocol: Protocol,
+}
+
+impl<'a> Encoder<'a> {
+    /// Appends to `out` in `protocol`.
+    pub fn new(out: &'a mut Vec<u8>, protocol: Protocol) -> Self {
+        Self { out, protocol }
+    }
+
+    /// An out-of-band message: a list that RESP3 distinguishes from replies.
+    pub fn push(&mut self, items: &[Reply]) {
+        let mark = match self.protocol {
+            Protocol::Resp2 => b'*',
+            Protocol::Resp3 => b'>',
+        };
+        self.list(mark, items);
+    }
+
+    fn list(&mut self, mark: u8, items: &[Reply]) {
+        self.header(mark, items.len());
+        for item in items {
+            self.reply(item);
+        }
+    }
+
+    /// A whole reply.
+    pub fn reply(&mut self, reply: &Reply) {
+        match reply {
+            Reply::Simple(text) => self.line(b'+', text),
+            Reply::Error(text) => self.line(b'-', text),
+            Reply::Int(number) => self.int(*number),
+            Reply::Bulk(bytes) => self.bulk(bytes),
+            Reply::Null => self.null(),
+            Reply::NullArray => match self.protocol {
+                Protocol::Resp2 => self.out.extend_from_slice(b"*-1\r\n"),
+                Protocol::Resp3 => self.null(),
+            },
+            Reply::Array(items) => self.list(b'*', items),
+            Reply::Set(items) => {
+                self.begin(Shape::Set, items.len());
+                items.iter().for_each(|item| self.reply(item));
+            }
+            Reply::Verbatim(text) => self.formatted(&[b"txt:", text.as_bytes()].concat()),
+            Reply::Double(text) => match self.protocol {
+                Protocol::Resp2 => self.bulk(text),
+                Protocol::Resp3 => self.line(b',', &String::from_utf8_lossy(text)),
+            },
+            Reply::Bool(value) => match self.protocol {
+                Protocol::Resp2 => self.int(i64::from(*value)),
+                Protocol::Resp3 => self.line(b'#', if *value { "t" } else { "f" }),
+            },
+            Reply::BigNumber(digits) => match self.protocol {
+                Protocol::Resp2 => self.bulk(digits),
+                Protocol::Resp3 => self.line(b'(', &String::from_utf8_lossy(digits)),
+            },
+            Reply::Formatted(text) => self.formatted(text),
+            Reply::Pairs(pairs) => {
+                self.begin(Shape::Pairs, pairs.len());
+                pairs
+                    .iter()
+                    .for_each(|(first, second)| self.pair(first, second));
+            }
+            Reply::Keyed(pairs) if self.protocol == Protocol::Resp2 => {
+                self.array_header(pairs.len());
+                for (key, value) in pairs {
+                    self.array_header(2);
+                    self.reply(key);
+                    self.reply(value);
+                }
+            }
+            Reply::Map(pairs) | Reply::Keyed(pairs) => {
+                self.begin(Shape::Map, pairs.len());
+                for (key, value) in pairs {
+                    self.reply(key);
+                    self.reply(value);
+                }
+            }
+            Reply::Long(_) => self.line(b'-', "ERR this reply has to be read in pages"),
+        }
+    }
+
+    fn formatted(&mut self, text: &[u8]) {
+        match self.protocol {
+            Protocol::Resp2 => self.bulk(text.get(4..).unwrap_or_default()),
+            Protocol::Resp3 => {
+                self.header(b'=', text.len());
+                self.out.extend_from_slice(text);
+                self.out.extend_from_slice(b"\r\n");
+            }
+        }
+    }
+
+    /// The header of so many elements or pairs.
+    pub(super) fn begin(&mut self, shape: Shape, len: usize) {
+        match (self.protocol, shape) {
+            (Protocol::Resp2, Shape::Map | Shape::Pairs) => self.header(b'*', 2 * len),
+            (Protocol::Resp3, Shape::Map) => self.header(b'%', len),
+            (Protocol::Resp3, Shape::Set) => self.header(b'~', len),
+            _ => self.header(b'*', len),
+        }
+    }
+
+    /// An element of [`Reply::Pairs`].
+    pub(super) fn pair(&mut self, first: &Reply, second: &Reply) {
+        if self.protocol == Protocol::Resp3 {
+            self.array_header(2);
+        }
+        self.reply(first);
+        self.reply(second);
+    }
+
+    /// Bytes.
+    #[inline]
+    pub fn bulk(&mut self, bytes: &[u8]) {
+        self.out.reserve(bytes.len() + 16);
+        self.bulk_header(bytes.len());
+        self.out.extend_from_slice(bytes);
+        self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// The header of a bulk: its `len` bytes and a line end must follow.
+    #[inline]
+    pub fn bulk_header(&mut self, len: usize) {
+        self.header(b'$', len);
+    }
+
+    /// A number.
+    #[inline]
+    pub fn int(&mut self, number: i64) {
+        self.out.push(b':');
+        format_integer(self.out, number);
+        self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// No value.
+    #[inline]
+    pub fn null(&mut self) {
+        self.out.extend_from_slice(match self.protocol {
+            Protocol::Resp2 => b"$-1\r\n",
+            Protocol::Resp3 => b"_\r\n",
+        });
+    }
+
+    /// The header of a list: `len` replies must follow.
+    #[inline]
+    pub fn array_header(&mut self, len: usize) {
+        self.header(b'*', len);
+    }
+
+    fn header(&mut self, mark: u8, len: usize) {
+        self.out.push(mark);
+        self.out
+            .extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
+        self.out.extend_from_slice(b"\r\n");
+    }
+
+    fn line(&mut self, mark: u8, text: &str) {
+        self.out.push(mark);
+        // With a line end, a text that quotes a client could forge a reply.
+        self.out.extend(text.bytes().map(|byte| match byte {
+            b'\r' | b'\n' => b' ',
+            other => other,
+        }));
+        self.out.extend_from_slice(b"\r\n");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn resp2(reply: &Reply) -> String {
+        let mut out = Vec::new();
+        reply.encode(&mut out);
+        String::from_utf8(out).unwrap()
+    }
+
+    fn resp3(reply: &Reply) -> String {
+        let mut out = Vec::new();
+        Encoder::new(&mut out, Protocol::Resp3).reply(reply);
+        String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn every_kind_of_reply_has_its_bytes() {
+        assert_eq!(resp2(&Reply::OK), "+OK\r\n");
+        assert_eq!(resp2(&Reply::SYNTAX), "-ERR syntax error\r\n");
+        assert_eq!(resp2(&Reply::Int(i64::MIN)), ":-9223372036854775808\r\n");
+        assert_eq!(resp2(&Reply::fixed("a\r\nb")), "$4\r\na\r\nb\r\n");
+        assert_eq!(resp2(&Reply::fixed("")), "$0\r\n\r\n");
+        assert_eq!(resp2(&Reply::Null), "$-1\r\n");
+        assert_eq!(resp2(&Reply::NullArray), "*-1\r\n");
+        assert_eq!(
+            resp2(&Reply::Array(vec![Reply::Int(1), Reply::Array(vec![])])),
+            "*2\r\n:1\r\n*0\r\n"
+        );
+    }
+
+    #[test]
+    fn a_map_is_flat_in_resp2_and_a_map_in_resp3() {
+        let map = Reply::Map(vec![(Reply::fixed("a"), Reply::Null)]);
+        assert_eq!(resp2(&map), "*2\r\n$1\r\na\r\n$-1\r\n");
+        assert_eq!(resp3(&map), "%1\r\n$1\r\na\r\n_\r\n");
+        assert_eq!(resp3(&Reply::NullArray), "_\r\n");
+    }
+
+    #[test]
+    fn sets_and_verbatim_text_are_ordinary_in_resp2() {
+        let set = Reply::Set(vec![Reply::Int(1)]);
+        assert_eq!(resp2(&set), "*1\r\n:1\r\n");
+        assert_eq!(resp3(&set), "~1\r\n:1\r\n");
+        let text = Reply::Verbatim("größer\n".to_owned());
+        assert_eq!(resp2(&text), "$9\r\ngrößer\n\r\n");
+        assert_eq!(resp3(&text), "=13\r\ntxt:größer\n\r\n");
+    }
+
+    #[test]
+    fn an_error_that_quotes_a_line_end_stays_one_line() {
+        let reply = Reply::Error("ERR no 'x\r\n+OK'".to_owned().into());
+        assert_eq!(resp2(&reply), "-ERR no 'x  +OK'\r\n");
+    }
+
+    #[test]
+    fn an_unknown_outcome_has_its_own_code() {
+        let error = Error::new(ErrorKind::Unknown, "syncing", "gone");
+        let Reply::Error(text) = Reply::from(&error) else {
+            panic!("not an error");
+        };
+        assert!(text.starts_with("UNKNOWN the outcome of this write is not known"));
+    }
+}

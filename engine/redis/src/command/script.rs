@@ -1,0 +1,224 @@
+//! Scripts: programs of the host that run commands atomically.
+//!
+//! The engine has no interpreter. A script runs once on an overlay, and the log gets its [effects](super::effects), so
+//! replicas and replay never run it, and a script that is stopped has written nothing.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::transaction::is_unchanged;
+use super::{Command, Quota, Reply, State, step};
+use crate::slot::slot_of;
+use trilith_store::halt::Halt;
+use trilith_store::{MaybeSend, MaybeSync};
+
+const OTHER_SLOT: Reply = Reply::error(
+    "ERR Script attempted to access a non local key in a cluster node: its keys must be in the slot of those that it declares",
+);
+
+/// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
+/// another. One that needs more runs alone.
+const SHARED_QUOTA_PARTS: u64 = 16;
+
+/// Work that a host runs on a thread of its own.
+pub trait Task: Future<Output = ()> + MaybeSend {}
+
+impl<F: Future<Output = ()> + MaybeSend> Task for F {}
+
+/// A script with its arguments.
+pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
+    /// The keys that it declares. In a cluster they choose its slot.
+    fn keys(&self) -> &[Bytes];
+
+    /// The words that the client has sent.
+    fn words(&self) -> Vec<Bytes>;
+
+    /// Runs it from the start. That may happen several times, and the last run counts. A reply that is an error keeps
+    /// the writes before it.
+    ///
+    /// # Errors
+    /// Those of [`Calls::call`], and its own reasons to stop.
+    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt>;
+
+    /// Runs the task of a [slow](Interrupt::Slow) script, on a thread that may block.
+    fn spawn(&self, task: Pin<Box<dyn Task>>);
+
+    /// Blocks that thread until a scan of keys is done.
+    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply;
+}
+
+/// Why a run of a script has no effect.
+#[derive(Debug)]
+pub enum Interrupt {
+    /// A command has halted.
+    Halt(Halt),
+    /// It takes too long for a thread that serves clients, and is to run again on one of its own.
+    Slow,
+    /// It was killed, or has passed a limit. This is the reply, also of a transaction around it.
+    Abort(Reply),
+}
+
+impl From<Halt> for Interrupt {
+    fn from(halt: Halt) -> Self {
+        Self::Halt(halt)
+    }
+}
+
+/// A script as part of a [`Command`]. It is equal only to its clones.
+#[derive(Clone, Debug)]
+pub struct SharedScript(pub(super) Arc<dyn Script>);
+
+impl PartialEq for SharedScript {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for SharedScript {}
+
+impl Command {
+    /// The command that runs a script.
+    pub fn script(script: Arc<dyn Script>) -> Self {
+        Self::Script(SharedScript(script))
+    }
+
+    /// The script that it is, or the first one in a transaction.
+    #[inline]
+    pub fn first_script(&self) -> Option<&Arc<dyn Script>> {
+        match self {
+            Self::Script(script) => Some(&script.0),
+            Self::Exec(transaction) => transaction.commands().iter().find_map(Self::first_script),
+            _ => None,
+        }
+    }
+}
+
+/// Answers a command that scans keys.
+pub type Scanner<'a> = &'a dyn Fn(&Command) -> Reply;
+
+/// The store as a script sees it.
+pub struct Calls<'a, 'b> {
+    state: &'a mut State<'b>,
+    /// Whether this node is the whole cluster, so that any key may be touched.
+    is_all: bool,
+    /// Otherwise: the slot whose keys may be.
+    slot: Option<u16>,
+    /// Only a script on a thread of its own has one.
+    scanner: Option<Scanner<'a>>,
+}
+
+impl<'a, 'b> Calls<'a, 'b> {
+    pub fn new(state: &'a mut State<'b>, is_all: bool, scanner: Option<Scanner<'a>>) -> Self {
+        Self {
+            state,
+            is_all,
+            slot: None,
+            scanner,
+        }
+    }
+
+    /// The time, in milliseconds since the Unix epoch. It stands still while a script runs.
+    pub fn now_ms(&self) -> u64 {
+        self.state.now_ms()
+    }
+
+    /// Whether the script has a thread of its own.
+    pub fn may_take_long(&self) -> bool {
+        self.scanner.is_some()
+    }
+
+    /// Runs a command.
+    ///
+    /// # Errors
+    /// The script has to end at once, and return this.
+    pub fn call(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        // The interpreter accounts for the replies that a script keeps.
+        let before = self.state.begin(None);
+        let reply = self.command(command)?;
+        self.state.forget_replies(before);
+        Ok(reply)
+    }
+
+    /// Runs a command of a script, or of a transaction around one.
+    fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        let is_elsewhere = |key: &Bytes| Some(slot_of(key)) != self.slot;
+        if !self.is_all
+            && (command.is_about_all()
+                || command.touches_any_range()
+                || command.keys().any(is_elsewhere))
+        {
+            return Ok(OTHER_SLOT);
+        }
+        if command.is_about_all() {
+            // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
+            let scan = self.scanner.ok_or(Interrupt::Slow)?;
+            if command.scans() {
+                let reply = self.state.scanned(command, scan(command));
+                return self.checked(reply);
+            }
+        }
+        let reply = step(command, self.state);
+        self.checked(reply)
+    }
+
+    /// Stops a script that has exceeded its quota, or its share of it.
+    fn checked<T>(&self, ended: Result<T, Halt>) -> Result<T, Interrupt> {
+        match ended {
+            Err(Halt::OverQuota) if self.may_take_long() => {
+                Err(Interrupt::Abort(self.state.scope.bounds.quota.refusal()))
+            }
+            Err(Halt::OverQuota) => Err(Interrupt::Slow),
+            Ok(_) if !self.may_take_long() && self.holds_over(SHARED_QUOTA_PARTS) => {
+                Err(Interrupt::Slow)
+            }
+            ended => Ok(ended?),
+        }
+    }
+
+    /// Whether more than one part in `parts` of the quota is in use.
+    fn holds_over(&self, parts: u64) -> bool {
+        match self.state.scope.bounds.quota {
+            Quota::Memory(bytes) => self.state.retained_bytes() > bytes / parts,
+            Quota::Saved(_) => false,
+        }
+    }
+
+    /// Whether no further script should share the entry.
+    pub fn is_full(&self) -> bool {
+        self.holds_over(2 * SHARED_QUOTA_PARTS)
+    }
+
+    /// Runs a script, or a transaction with scripts. If that is interrupted, what it has done is undone.
+    pub fn run(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        if !self.is_all {
+            self.slot = command.keys().next().map(|key| slot_of(key));
+        }
+        let before = self.state.begin_unit(command);
+        self.step(command).inspect_err(|_| self.state.undo(before))
+    }
+
+    fn step(&mut self, command: &Command) -> Result<Reply, Interrupt> {
+        match command {
+            Command::Script(script) => {
+                let reply = script.0.run(self)?;
+                let ended = self.state.end(&reply);
+                self.checked(ended.map(|()| reply))
+            }
+            Command::Exec(transaction) => {
+                let is_unchanged = is_unchanged(transaction, self.state);
+                if !self.checked(is_unchanged)? {
+                    return Ok(Reply::NullArray);
+                }
+                let replies = transaction
+                    .commands()
+                    .iter()
+                    .map(|command| self.step(command));
+                replies.collect::<Result<_, _>>().map(Reply::Array)
+            }
+            command => self.command(command),
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Opens and saves collections, and moves values of any type between keys.
+
+use std::ops::{Deref, DerefMut};
+
+use bytes::Bytes;
+
+use super::write::journal_deadline;
+use super::{State, Stop, Value};
+use crate::archive::aof::encode;
+use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Stored, Type};
+use crate::command::events::{DELETED, EventKind, UNNAMED};
+use crate::command::{Quota, Reply};
+use crate::slot::slot_of;
+use trilith_store::ranges::Action;
+
+/// A collection that a command works on. Nothing changes until it is [saved](State::save).
+pub struct Open<C> {
+    collection: C,
+    target: Target,
+}
+
+/// The key that a collection is saved to.
+struct Target {
+    key: Bytes,
+    home: Home,
+    origin: Origin,
+    deadline_ms: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Origin {
+    /// The key had the collection.
+    Found,
+    /// The key did not exist.
+    Absent,
+    /// The collection replaces whatever the key has.
+    Created,
+}
+
+impl<C> Open<C> {
+    /// Whether the key had it when it was opened.
+    pub fn exists(&self) -> bool {
+        self.target.origin == Origin::Found
+    }
+
+    /// The collection, only to be read.
+    pub fn into_inner(self) -> C {
+        self.collection
+    }
+
+    /// Gives a collection that was [created](State::create) a deadline; 0 for never.
+    pub fn expire_at(&mut self, deadline_ms: u64) {
+        self.target.deadline_ms = deadline_ms;
+    }
+}
+
+impl<C> Deref for Open<C> {
+    type Target = C;
+
+    fn deref(&self) -> &C {
+        &self.collection
+    }
+}
+
+impl<C> DerefMut for Open<C> {
+    fn deref_mut(&mut self) -> &mut C {
+        &mut self.collection
+    }
+}
+
+impl State<'_> {
+    /// The collection at `key`; an empty one if the key does not exist.
+    ///
+    /// # Errors
+    /// WRONGTYPE, and those of [`State::get`].
+    pub fn open<C: Collection>(&mut self, key: &Bytes) -> Result<Open<C>, Stop> {
+        let mut target = self.target(key, Origin::Absent);
+        let context = self.context(target.home, key);
+        let collection = match self.get_at(target.home, key)? {
+            None => C::new(context),
+            Some(value) if value.of != C::TYPE => return Err(Reply::WRONG_TYPE.into()),
+            Some(value) => {
+                (target.origin, target.deadline_ms) = (Origin::Found, value.deadline_ms);
+                C::open(context, value.into_collection())?
+            }
+        };
+        Ok(Open { collection, target })
+    }
+
+    /// An empty collection. Saving it replaces whatever `key` has, and its deadline.
+    pub fn create<C: Collection>(&mut self, key: &Bytes) -> Open<C> {
+        let target = self.target(key, Origin::Created);
+        let collection = C::new(self.context(target.home, key));
+        Open { collection, target }
+    }
+
+    /// Writes a collection's changes, with the event of the command's row. The key of an empty one is removed.
+    ///
+    /// # Errors
+    /// They exceed the quota; and those of [`State::get`].
+    pub fn save<C: Collection>(&mut self, open: Open<C>) -> Result<(), Stop> {
+        let event = self.row.and_then(|row| row.event);
+        self.save_as(open, event.as_slice())
+    }
+
+    /// As [`State::save`], with these events.
+    ///
+    /// # Errors
+    /// As [`State::save`].
+    pub fn save_as<C: Collection>(
+        &mut self,
+        open: Open<C>,
+        events: &[EventKind],
+    ) -> Result<(), Stop> {
+        let Open { collection, target } = open;
+        if !collection.is_changed() && target.origin != Origin::Created {
+            return Ok(());
+        }
+        let saved = collection.save(&mut || self.new_id(target.home.range))?;
+        self.store(&target, C::TYPE, saved, events)
+    }
+
+    fn target(&self, key: &Bytes, origin: Origin) -> Target {
+        Target {
+            key: key.clone(),
+            home: self.home(key),
+            origin,
+            deadline_ms: 0,
+        }
+    }
+
+    fn context(&mut self, home: Home, key: &Bytes) -> Context {
+        Context {
+            key: key.clone(),
+            home,
+            limits: self.scope.bounds.limits,
+            seed: self.random.next(),
+            journals: self.scope.journals,
+        }
+    }
+
+    fn store(
+        &mut self,
+        target: &Target,
+        of: Type,
+        saved: Saved,
+        events: &[EventKind],
+    ) -> Result<(), Stop> {
+        let (home, key, deadline_ms) = (target.home, &target.key, target.deadline_ms);
+        let is_new = target.origin != Origin::Found;
+        let Some(record) = saved.record else {
+            if self.remove(home, key)? {
+                for &event in events.iter().filter(|_| !is_new).chain([&DELETED]) {
+                    self.notify_at(home, key, event, None);
+                }
+            }
+            return Ok(());
+        };
+        let id = record.id();
+        self.write_nodes(home, &record, saved.nodes)?;
+        let Stored { bytes, is_large } = record;
+        let replaced = self.replace(
+            home,
+            key,
+            Some(Value {
+                bytes,
+                of,
+                is_large,
+                deadline_ms,
+            }),
+        )?;
+        self.discard(home, replaced.filter(|replaced| replaced.collection != id))?;
+        self.journal(home, saved.journal_bytes, |out| {
+            if is_new && replaced.is_some() {
+                encode::del(out, key);
+            }
+            out.extend_from_slice(&saved.journal);
+            if is_new && deadline_ms != 0 {
+                journal_deadline(out, key, deadline_ms);
+            }
+        });
+        for &event in if events.is_empty() {
+            &[UNNAMED]
+        } else {
+            events
+        } {
+            self.notify_at(home, key, event, Some(of));
+        }
+        Ok(())
+    }
+
+    /// Writes the nodes of a record, if the entry has room for them and for the record.
+    fn write_nodes(
+        &mut self,
+        home: Home,
+        record: &Stored,
+        nodes: Vec<(u64, Option<Bytes>)>,
+    ) -> Result<(), Stop> {
+        let lengths = nodes
+            .iter()
+            .map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
+        self.check_saved(lengths.chain([record.bytes.len()]))?;
+        let collection = record.id().unwrap_or(0);
+        for (node, bytes) in nodes {
+            let place = NodeKey {
+                home,
+                collection,
+                node,
+            }
+            .internal_key();
+            match bytes {
+                Some(bytes) => self.put_plain(&place, bytes),
+                None => self.changes.write(&place, Action::Delete),
+            }
+        }
+        Ok(())
+    }
+
+    /// Sets `to` to a copy of a value, which `from` has or has just had.
+    pub(in crate::command) fn put_copy(
+        &mut self,
+        from: (Home, &Bytes),
+        value: Value,
+        to: &Bytes,
+    ) -> Result<(), Stop> {
+        if value.of == Type::String {
+            return Ok(self.put(to, value)?);
+        }
+        let target = Target {
+            deadline_ms: value.deadline_ms,
+            ..self.target(to, Origin::Created)
+        };
+        let (from, to) = (self.context(from.0, from.1), self.context(target.home, to));
+        let (of, range) = (value.of, target.home.range);
+        // The copy reads through this state, so its id is only taken afterwards.
+        let mut next_id = || Ok(self.census(range)?.last_id + 1);
+        let quota = self.scope.bounds.quota;
+        let max_bytes = match quota {
+            Quota::Memory(_) => usize::MAX,
+            Quota::Saved(bytes) => bytes,
+        };
+        let copy = collection::copy(
+            of,
+            self,
+            from,
+            value.into_collection(),
+            to,
+            max_bytes,
+            &mut next_id,
+        )?;
+        let copy = copy.ok_or_else(|| quota.refusal())?;
+        if copy.record.as_ref().is_some_and(|record| record.is_large) {
+            self.new_id(range)?;
+        }
+        let event = self.row.and_then(|row| row.event);
+        self.store(&target, of, copy, event.as_slice())
+    }
+
+    /// Moves the value of `from` to another key. Within a slot a collection's nodes stay where they are.
+    pub(in crate::command) fn rename(
+        &mut self,
+        from: &Bytes,
+        value: Value,
+        to: &Bytes,
+    ) -> Result<(), Stop> {
+        let (home, of) = (self.home(from), value.of);
+        if of == Type::String || slot_of(from) != slot_of(to) {
+            self.delete(from)?;
+            return self.put_copy((home, from), value, to);
+        }
+        self.replace(home, from, None)?;
+        let replaced = self.replace(home, to, Some(value))?;
+        self.journal(home, from.len() + to.len(), |out| {
+            encode::command(out, &[&b"RENAME"[..], from, to])
+        });
+        self.notify_at(home, from, ('g', "rename_from"), None);
+        self.notify_at(home, to, ('g', "rename_to"), Some(of));
+        Ok(self.discard(home, replaced)?)
+    }
+}

@@ -1,0 +1,278 @@
+//! The keyspace as a command sees it: the store's records, with the writes so far over them.
+//!
+//! Commands are plain functions of this state. They never wait: a record that is not in memory halts the command, and
+//! its host runs it again from the start once the record is loaded. The same type serves an entry that is applied, a
+//! read, and an overlay over several ranges.
+
+mod collections;
+mod databases;
+mod edits;
+mod meter;
+mod steps;
+#[cfg(test)]
+mod tests;
+mod upkeep;
+mod value;
+mod write;
+
+use std::ops::Range;
+
+use bytes::Bytes;
+
+pub use collections::Open;
+pub use edits::SHORT_STRING_BYTES;
+pub use value::{Meta, Stop, Value};
+
+use self::meter::Meter;
+use super::events::{self, EventKind};
+use super::keyspace::{home_of, internal_key};
+use super::long::Paged;
+use super::payload::{Bounds, Quota};
+use super::{Reply, Spec, Tally};
+use crate::collection::node_of;
+use crate::collection::{Home, NodeKey, Nodes, Type};
+use crate::slot::RANGE_COUNT;
+use trilith_store::db::{self, MIN_COMMAND_BYTES};
+use trilith_store::halt::Halt;
+use trilith_store::random::Random;
+use trilith_store::ranges::{Changes, Records};
+
+/// Everything that a command depends on besides the records.
+#[derive(Clone, Debug)]
+pub struct Scope {
+    /// The time, in milliseconds since the Unix epoch.
+    pub now_ms: u64,
+    /// The only source of randomness.
+    pub seed: u64,
+    /// The ranges that commands about all keys mean.
+    pub ranges: Range<u16>,
+    pub bounds: Bounds,
+    /// Whether changes are also written as commands for the AOF.
+    pub journals: bool,
+    /// Whether the changes are logged as effects, which copies them several times more than applying them does.
+    pub logs_effects: bool,
+    /// Whether a string may be set without a look-up on disk: see [`Records::is_unseen`].
+    pub writes_blindly: bool,
+    /// Whether a long reply may be left to be read in pages.
+    pub streams: bool,
+}
+
+impl Scope {
+    /// All ranges at a time.
+    pub fn at(now_ms: u64, seed: u64) -> Self {
+        Self {
+            now_ms,
+            seed,
+            ranges: 0..RANGE_COUNT,
+            bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
+            journals: false,
+            logs_effects: false,
+            writes_blindly: false,
+            streams: false,
+        }
+    }
+}
+
+/// What commands have found.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Reads {
+    pub hits: u64,
+    pub misses: u64,
+    /// When the first of the keys that were found expires.
+    pub first_deadline_ms: Option<u64>,
+    /// Whether a key was not found only because it has expired.
+    pub has_expired: bool,
+}
+
+/// See the module. Reads see the writes made through the same state. Every error is to be handed on: `?` does.
+pub struct State<'a> {
+    below: &'a dyn Records,
+    changes: &'a mut Changes,
+    pub(super) scope: Scope,
+    random: Random,
+    database: u8,
+    /// The row of the command that runs, which names its events.
+    row: Option<&'static Spec>,
+    /// What the collections that were saved take of a [`Quota::Saved`].
+    saved_bytes: usize,
+    meter: Meter,
+    /// The size of the commands for the AOF, whether or not it is on.
+    journal_bytes: u64,
+    /// Whether a collection has become large.
+    pub(super) has_new_ids: bool,
+    pub(super) tally: Tally,
+    pub reads: Reads,
+    /// The reply, if the command has left it to be read in pages.
+    pub long: Option<Box<Paged>>,
+}
+
+/// Whether a key with this deadline exists at a time.
+pub fn is_alive(deadline_ms: u64, now_ms: u64) -> bool {
+    deadline_ms == 0 || deadline_ms > now_ms
+}
+
+impl<'a> State<'a> {
+    #[inline]
+    pub fn new(below: &'a dyn Records, changes: &'a mut Changes, scope: Scope) -> Self {
+        Self {
+            below,
+            changes,
+            random: Random::new(scope.seed),
+            meter: Meter::new(match scope.bounds.quota {
+                Quota::Memory(bytes) => Some(bytes),
+                Quota::Saved(_) => None,
+            }),
+            journal_bytes: 0,
+            scope,
+            database: 0,
+            row: None,
+            saved_bytes: 0,
+            has_new_ids: false,
+            tally: Tally::default(),
+            reads: Reads::default(),
+            long: None,
+        }
+    }
+
+    /// The entry's time, in milliseconds since the Unix epoch.
+    pub fn now_ms(&self) -> u64 {
+        self.scope.now_ms
+    }
+
+    /// Random numbers from the entry's seed.
+    pub fn random(&mut self) -> &mut Random {
+        &mut self.random
+    }
+
+    /// The database that keys are in.
+    pub fn database(&self) -> u8 {
+        self.database
+    }
+
+    /// Makes keys mean those of another database.
+    pub fn select(&mut self, database: u8) {
+        self.database = database;
+    }
+
+    /// What the commands have done.
+    pub(super) fn changes(&self) -> &Changes {
+        self.changes
+    }
+
+    /// The record of `key`, if the key is alive.
+    ///
+    /// # Errors
+    /// It is not in memory, or the store has failed.
+    pub fn get(&mut self, key: &[u8]) -> Result<Option<Value>, Halt> {
+        self.get_at(self.home(key), key)
+    }
+
+    fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
+        let found = self.record(&internal_key(home, key))?;
+        let is_alive = self.note_read(found.as_ref().map(|(_, meta)| meta.deadline_ms));
+        let alive = found.filter(|_| is_alive);
+        alive
+            .map(|(bytes, meta)| Value::stored(bytes, meta))
+            .transpose()
+    }
+
+    /// The type and the deadline of `key`, if the key is alive. Does not fetch a large value.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub fn meta(&mut self, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        let found = self.record_meta(&internal_key(self.home(key), key))?;
+        let is_alive = self.note_read(found.map(|meta| meta.deadline_ms));
+        found.filter(|_| is_alive).map(Meta::stored).transpose()
+    }
+
+    /// The type of `key` and the length of its record, if the key is alive. Does not fetch a large value.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Halt> {
+        let key = internal_key(self.home(key), key);
+        let found = match self.changes.written(&key) {
+            Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
+            None => self.below.value_len(&key)?,
+        };
+        let is_alive = self.note_read(found.map(|(_, meta)| meta.deadline_ms));
+        let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
+        found.filter(|_| is_alive).map(typed).transpose()
+    }
+
+    /// Counts the look-up of a key, given its deadline if it has a record. Returns whether it is alive.
+    fn note_read(&mut self, deadline_ms: Option<u64>) -> bool {
+        let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.scope.now_ms));
+        let reads = &mut self.reads;
+        reads.has_expired |= alive != deadline_ms;
+        match alive {
+            Some(_) => reads.hits += 1,
+            None => reads.misses += 1,
+        }
+        if let Some(deadline_ms @ 1..) = alive {
+            let first_ms = reads.first_deadline_ms.unwrap_or(u64::MAX);
+            reads.first_deadline_ms = Some(first_ms.min(deadline_ms));
+        }
+        alive.is_some()
+    }
+
+    #[inline]
+    pub(super) fn home(&self, key: &[u8]) -> Home {
+        home_of(self.database, key)
+    }
+
+    fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {
+        match self.changes.written(place) {
+            Some(Some((value, meta))) => {
+                self.meter.touch(value)?;
+                Ok(Some((value.clone(), meta)))
+            }
+            Some(None) => Ok(None),
+            None => self.meter.read(self.below, place),
+        }
+    }
+
+    #[inline]
+    fn record_meta(&self, place: &[u8]) -> Result<Option<db::Meta>, Halt> {
+        match self.changes.written(place) {
+            Some(written) => Ok(written.map(|(_, meta)| meta)),
+            None => self.below.meta(place),
+        }
+    }
+
+    /// Adds a keyspace event of a key that has a value of this type now, or none.
+    pub fn notify(&mut self, key: &[u8], kind: EventKind, of: Option<Type>) {
+        self.notify_at(self.home(key), key, kind, of);
+    }
+
+    #[inline]
+    fn notify_at(&mut self, home: Home, key: &[u8], kind: EventKind, of: Option<Type>) {
+        events::put_change(&mut self.changes.events, home, key, kind, of);
+    }
+}
+
+impl Nodes for State<'_> {
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+        node_of(key, self.record(&key.internal_key())?)
+    }
+
+    fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
+        crate::collection::prefetch_nodes(self.below, keys, self.meter.limit())
+    }
+
+    fn charge(&self, bytes: u64) -> Result<(), Halt> {
+        self.meter.charge(bytes)
+    }
+}
+
+/// The string at `key`.
+///
+/// # Errors
+/// It has a value of another type: WRONGTYPE.
+pub(super) fn string(key: &[u8], state: &mut State<'_>) -> Result<Option<Value>, Stop> {
+    match state.get(key)? {
+        Some(value) if value.of != Type::String => Err(Reply::WRONG_TYPE.into()),
+        value => Ok(value),
+    }
+}

@@ -1,0 +1,84 @@
+//! What a range's leader logs by itself: the removal of expired keys, and of the nodes of collections that are gone.
+
+use bytes::Bytes;
+
+use super::write::Replaced;
+use super::{State, is_alive};
+use crate::collection::{Home, NodeKey};
+use crate::command::keyspace::{deadline_key, garbage_key, internal_key};
+use crate::command::payload::Sweep;
+use trilith_store::halt::Halt;
+use trilith_store::ranges::Action;
+
+impl State<'_> {
+    /// Removes a key if it still has this deadline, and that has passed. Returns whether it did.
+    pub(in crate::command) fn expire(
+        &mut self,
+        key: &[u8],
+        deadline_ms: u64,
+    ) -> Result<bool, Halt> {
+        let home = self.home(key);
+        let present = self.record_meta(&internal_key(home, key))?;
+        if present.map(|meta| meta.deadline_ms) != Some(deadline_ms) {
+            // A blind write has left it there.
+            self.changes
+                .write(&deadline_key(home, key, deadline_ms), Action::Delete);
+            return Ok(false);
+        }
+        if is_alive(deadline_ms, self.scope.now_ms) {
+            return Ok(false);
+        }
+        self.remove(home, key)?;
+        Ok(true)
+    }
+
+    /// Notes that the nodes of a record that was replaced are garbage, if it had any.
+    #[inline]
+    pub(super) fn discard(&mut self, home: Home, replaced: Option<Replaced>) -> Result<(), Halt> {
+        if let Some(collection) = replaced.and_then(|replaced| replaced.collection) {
+            self.note_garbage(home, collection, 0);
+            self.change_census(home.range, |census| census.garbage += 1)?;
+        }
+        Ok(())
+    }
+
+    fn note_garbage(&mut self, home: Home, collection: u64, next_node: u64) {
+        let next = Bytes::copy_from_slice(&next_node.to_be_bytes());
+        self.put_plain(&garbage_key(home, collection), next);
+        self.tally.note_due(0);
+    }
+
+    /// Removes nodes of a collection, if that is garbage.
+    pub(in crate::command) fn sweep(&mut self, range: u16, sweep: &Sweep) -> Result<(), Halt> {
+        let (home, collection) = (
+            Home {
+                range,
+                database: sweep.database,
+            },
+            sweep.collection,
+        );
+        let note = garbage_key(home, collection);
+        if self.record_meta(&note)?.is_none() {
+            return Ok(());
+        }
+        for &node in &sweep.nodes {
+            let place = NodeKey {
+                home,
+                collection,
+                node,
+            }
+            .internal_key();
+            self.changes.write(&place, Action::Delete);
+        }
+        match sweep.next_node {
+            Some(next_node) => self.note_garbage(home, collection, next_node),
+            None => {
+                self.changes.write(&note, Action::Delete);
+                self.change_census(range, |census| {
+                    census.garbage = census.garbage.saturating_sub(1)
+                })?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,94 @@
+//! What commands get from the state, and how they end early.
+
+use bytes::Bytes;
+
+use crate::collection::{Stored, Type};
+use crate::command::Reply;
+use trilith_store::db;
+use trilith_store::halt::Halt;
+
+/// The record of a live key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Value {
+    /// A string, a packed collection, or the header of a large one.
+    pub bytes: Bytes,
+    /// What kind of value it is.
+    pub of: Type,
+    /// Whether the bytes are a header.
+    pub is_large: bool,
+    /// When the key expires, in milliseconds since the Unix epoch; 0 for never.
+    pub deadline_ms: u64,
+}
+
+impl Value {
+    /// A string.
+    pub fn string(bytes: impl Into<Bytes>, deadline_ms: u64) -> Self {
+        Self {
+            bytes: bytes.into(),
+            of: Type::String,
+            is_large: false,
+            deadline_ms,
+        }
+    }
+
+    /// The bytes of a string that may be absent.
+    pub(in crate::command) fn bytes_of(value: Option<&Self>) -> &[u8] {
+        value.map_or(&[], |value| &value.bytes)
+    }
+
+    pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Halt> {
+        let (of, is_large) = Type::of(meta.of)?;
+        Ok(Self {
+            bytes,
+            of,
+            is_large,
+            deadline_ms: meta.deadline_ms,
+        })
+    }
+
+    pub(super) fn into_collection(self) -> Stored {
+        Stored {
+            bytes: self.bytes,
+            is_large: self.is_large,
+        }
+    }
+}
+
+/// What there is to know of a live key besides its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Meta {
+    /// What kind of value it has.
+    pub of: Type,
+    /// When it expires, in milliseconds since the Unix epoch; 0 for never.
+    pub deadline_ms: u64,
+}
+
+impl Meta {
+    pub(super) fn stored(meta: db::Meta) -> Result<Self, Halt> {
+        Ok(Self {
+            of: Type::of(meta.of)?.0,
+            deadline_ms: meta.deadline_ms,
+        })
+    }
+}
+
+/// Why a command's function ended early. What it has written is undone.
+#[derive(Debug)]
+pub enum Stop {
+    /// This is the reply: an error, mostly.
+    Reply(Reply),
+    /// It did not run to its end.
+    Halt(Halt),
+}
+
+impl From<Reply> for Stop {
+    fn from(reply: Reply) -> Self {
+        Self::Reply(reply)
+    }
+}
+
+impl From<Halt> for Stop {
+    fn from(halt: Halt) -> Self {
+        Self::Halt(halt)
+    }
+}

@@ -1,0 +1,215 @@
+//! Writes of keys' records, and what follows from them: deadlines, counts, garbage, commands for the AOF, events.
+
+use bytes::Bytes;
+
+use super::{SHORT_STRING_BYTES, State, Value, is_alive};
+use crate::archive::aof::encode;
+use crate::collection::{Home, Stored, Type};
+use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
+use crate::command::keyspace::{deadline_key, internal_key};
+use trilith_store::db;
+use trilith_store::halt::Halt;
+use trilith_store::ranges::{Action, Counts};
+
+/// What a command for the AOF takes in memory besides its arguments.
+const COMMAND_BYTES: u64 = 64;
+
+/// The record that a write has replaced. It may have expired.
+#[derive(Clone, Copy)]
+pub(super) struct Replaced {
+    pub deadline_ms: u64,
+    /// The id of its nodes, if it was a header.
+    pub collection: Option<u64>,
+}
+
+impl State<'_> {
+    /// Sets `key` to a string, whatever it was.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub fn put(&mut self, key: &[u8], value: Value) -> Result<(), Halt> {
+        let home = self.home(key);
+        self.journal(home, key.len() + value.bytes.len(), |out| {
+            encode::set(out, key, &value.bytes, value.deadline_ms)
+        });
+        self.put_unjournaled(home, key, value).map(drop)
+    }
+
+    /// Sets `key` to a string. Returns whether it had a record, alive or not.
+    #[inline]
+    pub(super) fn put_unjournaled(
+        &mut self,
+        home: Home,
+        key: &[u8],
+        value: Value,
+    ) -> Result<bool, Halt> {
+        debug_assert_eq!(value.of, Type::String, "collections are saved");
+        let replaced = self.replace(home, key, Some(value))?;
+        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
+        self.notify_at(home, key, event, Some(Type::String));
+        self.discard(home, replaced)?;
+        Ok(replaced.is_some())
+    }
+
+    /// Removes `key`; has no effect if it does not exist.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub fn delete(&mut self, key: &[u8]) -> Result<(), Halt> {
+        let home = self.home(key);
+        if self.remove(home, key)? {
+            self.notify_at(home, key, self.row.map_or(DELETED, |row| row.removal), None);
+        }
+        Ok(())
+    }
+
+    /// Removes a key's record, without the event of a removal. Returns whether the key was alive.
+    pub(super) fn remove(&mut self, home: Home, key: &[u8]) -> Result<bool, Halt> {
+        let replaced = self.replace(home, key, None)?;
+        if replaced.is_some() {
+            self.journal(home, key.len(), |out| encode::del(out, key));
+        }
+        self.discard(home, replaced)?;
+        Ok(replaced.is_some_and(|old| is_alive(old.deadline_ms, self.scope.now_ms)))
+    }
+
+    /// Gives a key another deadline, 0 for never, if it exists.
+    ///
+    /// # Errors
+    /// As [`State::get`].
+    pub fn set_deadline(&mut self, key: &[u8], deadline_ms: u64) -> Result<(), Halt> {
+        let home = self.home(key);
+        let Some(value) = self.get_at(home, key)? else {
+            return Ok(());
+        };
+        if value.of == Type::String && value.bytes.len() <= SHORT_STRING_BYTES {
+            // A SET stands by itself: it also holds where the old deadline has passed when the AOF is loaded.
+            self.journal(home, key.len() + value.bytes.len(), |out| {
+                encode::set(out, key, &value.bytes, deadline_ms)
+            });
+        } else {
+            self.journal(home, key.len(), |out| {
+                journal_deadline(out, key, deadline_ms)
+            });
+        }
+        let event = if deadline_ms == 0 { PERSIST } else { EXPIRE };
+        self.notify_at(home, key, event, Some(value.of));
+        self.replace(
+            home,
+            key,
+            Some(Value {
+                deadline_ms,
+                ..value
+            }),
+        )?;
+        Ok(())
+    }
+
+    /// Writes or removes a key's record, and keeps deadlines and counts in step. Reports an old record that has
+    /// expired, and leaves its nodes alone.
+    #[inline]
+    pub(super) fn replace(
+        &mut self,
+        home: Home,
+        key: &[u8],
+        new: Option<Value>,
+    ) -> Result<Option<Replaced>, Halt> {
+        let place = internal_key(home, key);
+        let is_blind = self.scope.writes_blindly
+            && new.is_some()
+            && self.changes.written(&place).is_none()
+            && self.below.is_unseen(&place);
+        let old = if is_blind {
+            None
+        } else {
+            self.replaced(&place)?
+        };
+        let old_ms = old.map(|old| old.deadline_ms);
+        if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
+            self.notify_at(home, key, ('x', "expired"), None);
+            self.tally.expired += 1;
+        }
+        let new_ms = new.as_ref().map(|new| new.deadline_ms);
+        if old_ms != new_ms {
+            self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
+            self.count(home, counts_of(new_ms).less(counts_of(old_ms)))?;
+        }
+        if is_blind {
+            self.changes.mark_blind();
+        }
+        match new {
+            Some(new) => {
+                let meta = db::Meta {
+                    of: new.of.stored(new.is_large),
+                    deadline_ms: new.deadline_ms,
+                };
+                self.changes.write(&place, Action::Put(new.bytes, meta));
+            }
+            None if old.is_some() => self.changes.write(&place, Action::Delete),
+            None => {}
+        }
+        Ok(old)
+    }
+
+    #[inline]
+    fn replaced(&self, place: &[u8]) -> Result<Option<Replaced>, Halt> {
+        let Some(meta) = self.record_meta(place)? else {
+            return Ok(None);
+        };
+        let (_, is_large) = Type::of(meta.of)?;
+        let header = if is_large { self.record(place)? } else { None };
+        Ok(Some(Replaced {
+            deadline_ms: meta.deadline_ms,
+            collection: header.and_then(|(bytes, _)| Stored { bytes, is_large }.id()),
+        }))
+    }
+
+    /// Moves a key in the index of deadlines; 0 is not in it.
+    fn move_deadline(&mut self, home: Home, key: &[u8], old_ms: u64, new_ms: u64) {
+        if old_ms != 0 {
+            self.changes
+                .write(&deadline_key(home, key, old_ms), Action::Delete);
+        }
+        if new_ms != 0 {
+            self.put_plain(&deadline_key(home, key, new_ms), Bytes::new());
+            self.tally.note_due(new_ms);
+        }
+    }
+
+    /// Writes a record that is not a key's.
+    pub(super) fn put_plain(&mut self, place: &[u8], value: Bytes) {
+        self.changes
+            .write(place, Action::Put(value, db::Meta::default()));
+    }
+
+    /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.
+    #[inline]
+    pub(super) fn journal(&mut self, home: Home, len: usize, commands: impl FnOnce(&mut Vec<u8>)) {
+        let copies = if self.scope.logs_effects { 3 } else { 1 };
+        self.journal_bytes += copies * len as u64 + COMMAND_BYTES;
+        if !self.scope.journals {
+            return;
+        }
+        self.changes.part(home.range, home.database);
+        // Every run of commands ends in database 0, so that the AOF can be cut, and ranges picked from it, anywhere.
+        encode::in_database(&mut self.changes.journal, home.database, commands);
+    }
+}
+
+/// The counts of one key with this deadline, or of none.
+fn counts_of(deadline_ms: Option<u64>) -> Counts {
+    Counts {
+        keys: deadline_ms.is_some().into(),
+        with_deadline: matches!(deadline_ms, Some(1..)).into(),
+    }
+}
+
+/// Appends the command that gives a key a deadline, 0 for never.
+pub(super) fn journal_deadline(out: &mut Vec<u8>, key: &[u8], deadline_ms: u64) {
+    if deadline_ms == 0 {
+        return encode::command(out, &[b"PERSIST", key]);
+    }
+    let mut digits = itoa::Buffer::new();
+    let at_ms = digits.format(i64::try_from(deadline_ms).unwrap_or(i64::MAX));
+    encode::command(out, &[b"PEXPIREAT", key, at_ms.as_bytes()]);
+}

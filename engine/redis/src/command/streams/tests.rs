@@ -1,0 +1,211 @@
+//! What a comparison with Redis cannot show: time, approximate trimming, events and the journal.
+
+use super::super::testing::Store;
+use crate::collection::Limits;
+use trilith_store::random::Random;
+
+const TINY: Limits = Limits {
+    packed_bytes: 0,
+    node_bytes: 64,
+};
+
+/// The stream `s` with the entries 1-0 to `len`-0, and the group `g` before them.
+fn stream_of(len: u64) -> Store {
+    let mut store = Store::at(1000).with_limits(TINY);
+    store.run("XGROUP CREATE s g 0 MKSTREAM");
+    for ms in 1..=len {
+        store.run(&format!("XADD s {ms} f v"));
+    }
+    store
+}
+
+#[track_caller]
+fn check(store: &mut Store, lines: &[(&str, &str)]) {
+    for (line, reply) in lines {
+        assert_eq!(store.run(line), *reply, "{line}");
+    }
+}
+
+#[test]
+fn automatic_ids_follow_the_clock_and_never_go_back() {
+    let lines = [
+        ("XADD s * f v", "$1000-0"),
+        ("XADD s * f v", "$1000-1"),
+        ("XADD s 1000-* f v", "$1000-2"),
+        ("XADD s 2000-* f v", "$2000-0"),
+        ("XADD s * f v", "$2000-1"),
+        ("XSETID s 2000-18446744073709551615", "+OK"),
+        (
+            "XADD s 2000-* f v",
+            "-ERR The ID specified in XADD is equal or smaller than the target stream top item",
+        ),
+        ("XADD s * f v", "$2001-0"),
+        ("XADD t 0-* f v", "$0-1"),
+        ("XSETID t 18446744073709551615-18446744073709551615", "+OK"),
+        (
+            "XADD t * f v",
+            "-ERR The stream has exhausted the last possible ID, unable to add more items",
+        ),
+    ];
+    check(&mut Store::at(1000), &lines);
+}
+
+#[test]
+fn approximate_trimming_removes_whole_blocks_and_an_empty_stream_keeps_its_key() {
+    let lines = [
+        ("XTRIM s MAXLEN ~ 451", ":0"),
+        ("XTRIM s MAXLEN = 520", ":30"),
+        ("XTRIM s MAXLEN ~ 400", ":70"),
+        ("XTRIM s MINID ~ 250", ":100"),
+        ("XTRIM s MAXLEN ~ 0 LIMIT 99", ":0"),
+        ("XTRIM s MAXLEN ~ 0 LIMIT 150", ":100"),
+        ("XRANGE s - + COUNT 1", "[[$301-0 [$f $v]]]"),
+        ("XTRIM s MAXLEN ~ 0 LIMIT 0", ":250"),
+        ("TYPE s", "+stream"),
+    ];
+    check(&mut stream_of(550), &lines);
+}
+
+#[test]
+fn only_idle_entries_are_claimed() {
+    let mut store = stream_of(3);
+    store.run("XREADGROUP GROUP g a COUNT 2 STREAMS s >");
+    store.now_ms += 30;
+    store.run("XREADGROUP GROUP g a STREAMS s >");
+    store.now_ms += 20;
+    let lines = [
+        ("XINFO CONSUMERS s g", "[{$name=$a $pending=:3 $idle=:20}]"),
+        ("XPENDING s g IDLE 50 (1 + 9", "[[$2-0 $a :50 :1]]"),
+        ("XCLAIM s g b 51 1 2 3", "[]"),
+        ("XCLAIM s g b 50 1 1 3 IDLE 7", "[[$1-0 [$f $v]]]"),
+        ("XAUTOCLAIM s g c 20 - COUNT 1 JUSTID", "[$3-0 [$2-0] []]"),
+        ("XPENDING s g IDLE 8 - + 1", "[[$3-0 $a :20 :1]]"),
+        ("XPENDING s g - 2 9", "[[$1-0 $b :7 :2] [$2-0 $c :0 :1]]"),
+    ];
+    check(&mut store, &lines);
+}
+
+#[test]
+fn a_deleted_entry_stays_pending_until_it_is_claimed() {
+    let mut store = stream_of(2);
+    store.run("XREADGROUP GROUP g a STREAMS s >; XDEL s 1");
+    let lines = [
+        (
+            "XREADGROUP GROUP g a STREAMS s 0",
+            "{$s=[[$1-0 $-1] [$2-0 [$f $v]]]}",
+        ),
+        ("XAUTOCLAIM s g b 99 -", "[$0-0 [] [$1-0]]"),
+        ("XCLAIM s g b 0 1 TIME 5 RETRYCOUNT 1 FORCE JUSTID", "[]"),
+        ("XPENDING s g", "[:1 $2-0 $2-0 [[$a $1]]]"),
+    ];
+    check(&mut store, &lines);
+}
+
+#[test]
+fn lag_is_unknown_while_a_deleted_entry_lies_ahead() {
+    let mut store = stream_of(4);
+    for (line, end) in [
+        ("XLEN s", "$entries-read=$-1 $lag=:4}]"),
+        ("XREADGROUP GROUP g a COUNT 1 STREAMS s >", "=:1 $lag=:3}]"),
+        ("XDEL s 3", "=:1 $lag=$-1}]"),
+        ("XREADGROUP GROUP g a STREAMS s >", "=:4 $lag=:0}]"),
+    ] {
+        store.run(line);
+        let groups = store.run("XINFO GROUPS s");
+        assert!(groups.ends_with(end), "{line}: {groups}");
+    }
+}
+
+#[test]
+fn a_read_that_finds_nothing_or_fails_writes_nothing() {
+    let mut store = stream_of(1);
+    store.run("XGROUP CREATE s late $");
+    for line in [
+        "XREADGROUP GROUP late a BLOCK 5 STREAMS s >",
+        "XREADGROUP GROUP g a STREAMS s missing > >",
+    ] {
+        let before = store.run("XINFO STREAM s FULL");
+        store.run(line);
+        assert_eq!(store.events() + &store.journal(), "");
+        assert_eq!(store.run("XINFO STREAM s FULL"), before);
+    }
+}
+
+#[test]
+fn events_have_the_names_of_redis() {
+    let mut store = stream_of(4);
+    for (line, events) in [
+        ("XADD s MAXLEN 9 5 f v", "t xadd s"),
+        ("XADD s MAXLEN 5 6 f v", "t xadd s, t xtrim s"),
+        ("XTRIM s MINID 3", "t xtrim s"),
+        ("XTRIM s MINID 3", ""),
+        ("XDEL s 3", "t xdel s"),
+        ("XSETID s 9", "t xsetid s"),
+        ("XGROUP CREATE s h $", "t xgroup-create s"),
+        ("XGROUP SETID s h 0", "t xgroup-setid s"),
+        (
+            "XREADGROUP GROUP h a STREAMS s >",
+            "t xgroup-createconsumer s",
+        ),
+        ("XCLAIM s h b 0 4", "t xgroup-createconsumer s"),
+        ("XGROUP CREATECONSUMER s h b", ""),
+        ("XGROUP DELCONSUMER s h b", "t xgroup-delconsumer s"),
+        ("XGROUP DESTROY s h", "t xgroup-destroy s"),
+    ] {
+        store.run(line);
+        assert_eq!(store.events(), events, "{line}");
+    }
+}
+
+fn random_write(random: &mut Random, step: u64) -> String {
+    let [group, consumer, count] = [2, 3, 20].map(|bound| random.below(bound));
+    let [id, other] = [(); 2].map(|()| step.saturating_sub(random.below(30)));
+    match random.below(30) {
+        0 => format!("XGROUP CREATE s {group} {id} MKSTREAM"),
+        1 => format!("XGROUP SETID s {group} {id}"),
+        2 => format!("XGROUP DELCONSUMER s {group} {consumer}"),
+        3 if count < 3 => format!("XGROUP DESTROY s {group}"),
+        4 => format!("XTRIM s MINID {id}"),
+        5 => format!("XSETID s {id}"),
+        6 => format!("XAUTOCLAIM s {group} {consumer} {count} {id} COUNT 3"),
+        7 => format!("XREADGROUP GROUP {group} {consumer} STREAMS s {id}"),
+        8 => format!("XREADGROUP GROUP {group} {consumer} NOACK STREAMS s >"),
+        9..12 => format!("XREADGROUP GROUP {group} {consumer} COUNT {count} STREAMS s >"),
+        12..14 => {
+            format!("XCLAIM s {group} {consumer} 0 {id} {other} IDLE {count} FORCE LASTID {id}")
+        }
+        14..16 => format!("XACK s {group} {id} {other}"),
+        16..18 => format!("XDEL s {id} {other}"),
+        _ => format!("XADD s {step}-* f {count}"),
+    }
+}
+
+#[test]
+fn the_journal_rebuilds_a_stream_and_its_copies() {
+    let mut random = Random::new(1);
+    let (mut store, mut replica) = (Store::at(1000).with_limits(TINY), Store::at(1000));
+    let full = |store: &mut Store, key| store.run(&format!("XINFO STREAM {key} FULL COUNT 0"));
+    for step in 0..1500 {
+        let (line, key) = match step % 25 {
+            0 => ("COPY s copy REPLACE".to_owned(), "copy"),
+            _ => (random_write(&mut random, step), "s"),
+        };
+        store.run(&line);
+        for command in store.journal().split_terminator("; ") {
+            assert!(!replica.run(command).starts_with('-'), "{command}");
+        }
+        assert_eq!(full(&mut replica, key), full(&mut store, "s"), "{line}");
+    }
+}
+
+#[test]
+fn the_journal_copies_an_empty_stream_whose_last_id_was_lowered() {
+    let (mut store, mut replica) = (stream_of(1), Store::at(1000));
+    store.run("XDEL s 1; XSETID s 0; XGROUP DESTROY s g");
+    store.run("COPY s copy");
+    replica.run(&store.journal());
+    assert_eq!(
+        replica.run("XINFO STREAM copy"),
+        store.run("XINFO STREAM s")
+    );
+}

@@ -1,0 +1,133 @@
+//! Commands on a part of a value.
+
+use bytes::Bytes;
+
+use super::args::Args;
+use super::state::{Stop, string};
+use super::strings::{TOO_LONG, length};
+use super::{Reply, State, Value};
+use trilith_store::Result;
+use trilith_store::record::VALUE_BYTES_MAX;
+
+/// Reads the key, and the first and the last position.
+pub(super) fn read_getrange(args: &mut Args<'_>) -> Result<(Bytes, i64, i64), Reply> {
+    Ok((args.take(), args.integer()?, args.integer()?))
+}
+
+/// Reads the key, the first position, and the bytes to write there.
+pub(super) fn read_setrange(args: &mut Args<'_>) -> Result<(Bytes, u64, Bytes), Reply> {
+    let key = args.take();
+    let offset = u64::try_from(args.integer()?);
+    let offset = offset.map_err(|_| Reply::error("ERR offset is out of range"))?;
+    Ok((key, offset, args.take()))
+}
+
+/// The positions from `start` to `end`, both included, in a value of length `len`. Negative ones count from the end.
+pub(super) fn stretch(start: i64, end: i64, len: u64) -> Option<(u64, u64)> {
+    let place = |at: i64| match u64::try_from(at) {
+        Ok(at) => at,
+        Err(_) => len.saturating_sub(at.unsigned_abs()),
+    };
+    let (start, end) = (place(start), place(end).min(len.checked_sub(1)?));
+    (start <= end).then_some((start, end))
+}
+
+/// Whether both are counted from the end and in the wrong order: then the part is empty, even if both are before the
+/// beginning.
+pub(super) fn is_reversed(start: i64, end: i64) -> bool {
+    start < 0 && end < 0 && start > end
+}
+
+pub(super) fn getrange(
+    (key, start, end): (Bytes, i64, i64),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let value = string(&key, state)?.filter(|_| !is_reversed(start, end));
+    let part = value.and_then(|value| {
+        let (start, end) = stretch(start, end, value.bytes.len() as u64)?;
+        Some(value.bytes.slice(start as usize..=end as usize))
+    });
+    Ok(Reply::Bulk(part.unwrap_or_default()))
+}
+
+pub(super) fn setrange(
+    (key, offset, part): (Bytes, u64, Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let old = string(&key, state)?;
+    if part.is_empty() {
+        return Ok(length(Value::bytes_of(old.as_ref()).len()));
+    }
+    let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+    let end = offset.saturating_add(part.len());
+    if end > VALUE_BYTES_MAX {
+        return Ok(TOO_LONG);
+    }
+    let mut value = state.copy_string(old.as_ref(), end)?;
+    value[offset..end].copy_from_slice(&part);
+    let len = value.len();
+    let mut digits = itoa::Buffer::new();
+    let words = [
+        b"SETRANGE",
+        &key[..],
+        digits.format(offset).as_bytes(),
+        &part,
+    ];
+    state.put_edited(&key, old.as_ref(), value, &words)?;
+    Ok(length(len))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn a_part_is_read_by_places_from_either_end() {
+        let mut store = Store::at(1_000_000);
+        store.run("SET k 0123456789");
+        for (range, part) in [
+            ("0 -1", "0123456789"),
+            ("2 4", "234"),
+            ("-3 -2", "78"),
+            ("5 100", "56789"),
+            ("-100 1", "01"),
+            ("-1 -3", ""),
+            ("7 3", ""),
+            ("20 30", ""),
+            ("-100 -50", "0"),
+            ("-50 -100", ""),
+        ] {
+            assert_eq!(
+                store.run(&format!("GETRANGE k {range}")),
+                format!("${part}"),
+                "{range}"
+            );
+            assert_eq!(
+                store.run(&format!("SUBSTR k {range}")),
+                format!("${part}"),
+                "{range}"
+            );
+        }
+        assert_eq!(store.run("GETRANGE none 0 -1"), "$");
+        assert_eq!(
+            store.run("GETRANGE k 0 x"),
+            "-ERR value is not an integer or out of range"
+        );
+    }
+
+    #[test]
+    fn a_part_is_written_over_or_behind_what_is_there() {
+        let mut store = Store::at(1_000_000);
+        assert_eq!(store.run("SETRANGE k 2 ab"), ":4");
+        assert_eq!(store.run("GET k"), "$\0\0ab");
+        store.run("PEXPIRE k 700");
+        assert_eq!(store.run("SETRANGE k 0 xyz"), ":4");
+        assert_eq!(store.run("GET k"), "$xyzb");
+        assert_eq!(store.run("PTTL k"), ":700");
+        assert_eq!(store.run("SETRANGE k -1 x"), "-ERR offset is out of range");
+        assert_eq!(
+            store.run("SETRANGE k 536870912 x"),
+            "-ERR string exceeds maximum allowed size (proto-max-bulk-len)"
+        );
+    }
+}

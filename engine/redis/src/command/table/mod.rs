@@ -1,0 +1,95 @@
+//! The one table of commands. It drives dispatch, checks of arity and keys, access control, keyspace events, the
+//! COMMAND replies and docs/commands.md; a command that has no row does not exist.
+//!
+//! Each family has its rows in a file here, and the compiler joins them. CONTRIBUTING.md says how to add a command.
+
+mod bitmaps;
+mod cluster;
+mod connection;
+mod geo;
+mod hashes;
+mod hyperloglog;
+mod keys;
+mod lists;
+mod prelude;
+mod pubsub;
+mod scripting;
+mod server;
+mod sets;
+mod sorted_sets;
+pub(super) mod streams;
+mod strings;
+mod transactions;
+
+pub use super::lookup::parse_any;
+pub use super::lookup::{Parsed, find, parse};
+pub use super::positions::{KeyWords, Movable};
+pub use super::session::Session;
+pub use super::spec::{Flag, Group, Handler, Spec};
+
+const FAMILIES: &[&[Spec]] = &[
+    bitmaps::ROWS,
+    cluster::ROWS,
+    connection::ROWS,
+    geo::ROWS,
+    hashes::ROWS,
+    hyperloglog::ROWS,
+    keys::ROWS,
+    lists::ROWS,
+    pubsub::ROWS,
+    scripting::ROWS,
+    server::ROWS,
+    sets::ROWS,
+    sorted_sets::ROWS,
+    streams::ROWS,
+    strings::ROWS,
+    transactions::ROWS,
+];
+
+/// All commands, in order of name.
+pub static TABLE: &[Spec] = &ROWS;
+
+static ROWS: [Spec; total_len(FAMILIES)] = sorted(concat(FAMILIES));
+
+/// The number of rows in all parts.
+pub(super) const fn total_len<T>(parts: &[&[T]]) -> usize {
+    match parts {
+        [] => 0,
+        [first, rest @ ..] => first.len() + total_len(rest),
+    }
+}
+
+/// The rows of all parts, which are `N` in all. The first part is not empty.
+pub(super) const fn concat<T: Copy, const N: usize>(mut parts: &[&[T]]) -> [T; N] {
+    let mut rows = [parts[0][0]; N];
+    let mut free = rows.as_mut_slice();
+    while let [part, rest @ ..] = parts {
+        let (filled, left) = free.split_at_mut(part.len());
+        filled.copy_from_slice(part);
+        (parts, free) = (rest, left);
+    }
+    rows
+}
+
+/// An insertion sort by name: the standard library's sorts do not run at compile time.
+const fn sorted<const N: usize>(mut rows: [Spec; N]) -> [Spec; N] {
+    let mut next = 1;
+    while next < N {
+        let (row, mut at) = (rows[next], next);
+        while at > 0 && precedes(row.name.as_bytes(), rows[at - 1].name.as_bytes()) {
+            rows[at] = rows[at - 1];
+            at -= 1;
+        }
+        rows[at] = row;
+        next += 1;
+    }
+    rows
+}
+
+const fn precedes(name: &[u8], other: &[u8]) -> bool {
+    match (name, other) {
+        ([a, name @ ..], [b, other @ ..]) if *a == *b => precedes(name, other),
+        ([a, ..], [b, ..]) => *a < *b,
+        _ => name.len() < other.len(),
+    }
+}

@@ -1,0 +1,214 @@
+//! A store in a map, for tests of commands in this crate and in those above it.
+
+use bytes::Bytes;
+
+use super::Quota;
+use super::{Command, Parsed, Reply, Transaction, Volatile, events, table};
+use crate::collection::Limits;
+use trilith_store::ranges::Changes;
+
+/// Every command, with every option.
+#[cfg(test)]
+pub(super) const LINES: &[&str] = &[
+    "GET k",
+    "SET k v",
+    "SET k v NX GET PX 77",
+    "SET k v XX KEEPTTL",
+    "SET k v EXAT 99999999999",
+    "SETNX k v",
+    "GETSET k v",
+    "GETDEL k",
+    "GETEX k",
+    "GETEX k PERSIST",
+    "GETEX k EX 4",
+    "APPEND k v",
+    "STRLEN k",
+    "INCRBY k -9223372036854775808",
+    "INCRBY k 9223372036854775807",
+    "DECR k",
+    "INCRBYFLOAT k -1.50",
+    "GETRANGE k 0 -1",
+    "SETRANGE k 3 v",
+    "GETBIT k 9",
+    "SETBIT k 9 1",
+    "BITCOUNT k",
+    "BITCOUNT k 0 -1",
+    "BITCOUNT k 1 -1 BIT",
+    "BITPOS k 1",
+    "BITPOS k 0 2",
+    "BITPOS k 0 -2 7 BIT",
+    "BITFIELD k",
+    "BITFIELD k GET u8 0 OVERFLOW SAT SET i64 #1 -5 OVERFLOW FAIL INCRBY u63 9 3 GET i1 0",
+    "BITFIELD_RO k GET u8 0",
+    "BITOP AND a b c",
+    "BITOP not a b",
+    "LCS a b",
+    "LCS a b LEN",
+    "LCS a b IDX MINMATCHLEN 3 WITHMATCHLEN",
+    "MGET a b c",
+    "MSET a 1 b 2",
+    "MSETNX a 1 b 2",
+    "DEL a b",
+    "EXISTS a",
+    "TOUCH a b",
+    "TYPE k",
+    "RENAME a b",
+    "RENAMENX a b",
+    "COPY a b",
+    "COPY a b REPLACE",
+    "DUMP k",
+    "OBJECT ENCODING k",
+    "OBJECT FREQ k",
+    "OBJECT IDLETIME k",
+    "OBJECT REFCOUNT k",
+    "RANDOMKEY",
+    "SCANRANGE a b",
+    "SCANRANGE a b LIMIT 3 REV",
+    "EXPIRE k -5 XX GT",
+    "PEXPIREAT k 12345 NX",
+    "PERSIST k",
+    "TTL k",
+    "PTTL k",
+    "EXPIRETIME k",
+    "PEXPIRETIME k",
+    "FLUSHALL",
+    "SCAN 5 MATCH a* COUNT 3 TYPE string",
+    "SCAN 0",
+    "KEYS *",
+    "DBSIZE",
+    "EXPLAIN SET k v EX 5",
+    "EXPLAIN FIELDS GETRANGE k 0 1",
+];
+
+/// Keys with their values and deadlines, at a fixed time.
+pub struct Store {
+    pub now_ms: u64,
+    pub keyspace: Volatile,
+    /// The database of the next commands.
+    pub database: u8,
+    /// What one line may take.
+    pub quota: Quota,
+    /// What the last line has done.
+    last: Changes,
+}
+
+pub fn words(line: &str) -> Vec<Bytes> {
+    line.split_whitespace()
+        .map(|word| Bytes::copy_from_slice(word.as_bytes()))
+        .collect()
+}
+
+pub(super) fn parse(line: &str) -> Result<Command, Reply> {
+    match table::parse(&mut words(line))? {
+        Parsed::Store(command) => Ok(command),
+        Parsed::Session(session) => panic!("{session:?} is for the connection"),
+    }
+}
+
+impl Store {
+    pub fn at(now_ms: u64) -> Self {
+        Self {
+            now_ms,
+            keyspace: Volatile::default(),
+            database: 0,
+            quota: Quota::Memory(u64::MAX),
+            last: Changes::default(),
+        }
+    }
+
+    pub fn with_limits(mut self, limits: Limits) -> Self {
+        self.keyspace.limits = limits;
+        self
+    }
+
+    /// Whether it has no keys, not even expired ones.
+    pub fn is_empty(&self) -> bool {
+        self.keyspace.keys().is_empty()
+    }
+
+    /// Runs a line, or several with `; ` between them as a transaction, and shows the reply: `+status`, `-error`,
+    /// `:1`, `$bulk`, `$-1`, `[a b]`, `{a=b}`.
+    pub fn run(&mut self, line: &str) -> String {
+        let commands = line
+            .split("; ")
+            .map(|line| Ok(parse(line)?.in_database(self.database)));
+        let command = match commands.collect::<Result<Vec<_>, Reply>>() {
+            Ok(mut commands) if commands.len() == 1 => commands.remove(0),
+            Ok(commands) => Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
+            Err(reply) => return show(&reply),
+        };
+        show(&self.apply(&command))
+    }
+
+    /// Runs a command, by way of its encoding.
+    pub fn apply(&mut self, command: &Command) -> Reply {
+        assert_encodes(command);
+        let (reply, changes) = self.keyspace.run_within(command, self.now_ms, self.quota);
+        self.last = changes;
+        reply
+    }
+
+    /// The events of the last line: `$ set k, g expire k`.
+    pub fn events(&self) -> String {
+        let events = events::decode(&self.last.events).filter_map(|(_, event)| event);
+        let events = events.map(|event| {
+            format!(
+                "{} {} {}",
+                event.class,
+                event.name,
+                event.key.escape_ascii()
+            )
+        });
+        events.collect::<Vec<_>>().join(", ")
+    }
+
+    /// What the last line has given the AOF: `DEL k; RPUSH k a`.
+    pub fn journal(&self) -> String {
+        let text = String::from_utf8_lossy(&self.last.journal);
+        let mut lines = text.lines();
+        let commands = std::iter::from_fn(|| {
+            let count: usize = lines.next()?[1..].parse().expect("the journal is RESP");
+            Some(
+                (0..count)
+                    .filter_map(|_| lines.nth(1))
+                    .collect::<Vec<_>>()
+                    .join(" "),
+            )
+        });
+        commands.collect::<Vec<_>>().join("; ")
+    }
+}
+
+/// Checks that a command's encoding loses nothing.
+pub(super) fn assert_encodes(command: &Command) {
+    let mut encoded = Vec::new();
+    command.encode(&mut encoded);
+    let decoded = Command::decode(&encoded).expect("it was just encoded");
+    assert_eq!(decoded, *command, "does not survive its encoding");
+}
+
+pub fn show(reply: &Reply) -> String {
+    match reply {
+        Reply::Simple(text) => format!("+{text}"),
+        Reply::Error(text) => format!("-{text}"),
+        Reply::Int(number) => format!(":{number}"),
+        Reply::Bulk(bytes) | Reply::Double(bytes) => format!("${}", String::from_utf8_lossy(bytes)),
+        Reply::Null | Reply::NullArray => "$-1".to_owned(),
+        Reply::Verbatim(text) => format!("${text}"),
+        Reply::Array(items) | Reply::Set(items) => {
+            format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
+        }
+        Reply::Long(_) | Reply::Bool(_) | Reply::BigNumber(_) | Reply::Formatted(_) => {
+            format!("{reply:?}")
+        }
+        Reply::Pairs(pairs) => show(&Reply::Array(
+            pairs.iter().cloned().flat_map(<[_; 2]>::from).collect(),
+        )),
+        Reply::Map(pairs) | Reply::Keyed(pairs) => {
+            let pairs = pairs
+                .iter()
+                .map(|(key, value)| format!("{}={}", show(key), show(value)));
+            format!("{{{}}}", pairs.collect::<Vec<_>>().join(" "))
+        }
+    }
+}

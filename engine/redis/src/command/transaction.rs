@@ -1,0 +1,209 @@
+//! MULTI, as it is logged: commands that take effect atomically, if the watched keys have not changed.
+
+use bytes::Bytes;
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::state::Stop;
+use super::{Command, Reply, State, Type, Value};
+use trilith_store::Result;
+use trilith_store::halt::{Cold, Halt};
+
+/// A transaction stops looking for further records to load once it has found this many.
+const MAX_COLD_KEYS: usize = 100_000;
+
+/// Commands that take effect atomically.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    watched: Vec<Watched>,
+    commands: Vec<Command>,
+    /// The keys of all of them.
+    keys: Vec<Bytes>,
+}
+
+/// A key that must not have changed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Watched {
+    /// The key's database.
+    pub database: u8,
+    /// The key.
+    pub key: Bytes,
+    /// The answer of [`Command::Watch`] for it; `None` if it did not exist.
+    pub seen: Option<Bytes>,
+}
+
+impl Transaction {
+    /// A transaction from watched keys and commands, none of which may be a transaction.
+    pub fn new(watched: Vec<Watched>, commands: Vec<Command>) -> Self {
+        let watched_keys = watched.iter().map(|watched| &watched.key);
+        let keys = watched_keys.chain(commands.iter().flat_map(Command::keys));
+        let keys = keys.cloned().collect();
+        Self {
+            watched,
+            commands,
+            keys,
+        }
+    }
+
+    /// The keys that must not have changed.
+    pub fn watched(&self) -> &[Watched] {
+        &self.watched
+    }
+
+    /// Its commands.
+    pub fn commands(&self) -> &[Command] {
+        &self.commands
+    }
+
+    /// All keys that it names.
+    pub(super) fn keys(&self) -> &[Bytes] {
+        &self.keys
+    }
+}
+
+/// A hash of a key's value and deadline. The index of its last change would do as well, but each record would have to
+/// store it. A key that was set to the same value and deadline again counts as unchanged.
+fn mark(value: &Value) -> Bytes {
+    let mut hasher = Xxh3Default::new();
+    hasher.update(&value.deadline_ms.to_le_bytes());
+    hasher.update(&value.bytes);
+    if value.of != Type::String {
+        hasher.update(value.of.name().as_bytes());
+    }
+    Bytes::copy_from_slice(&hasher.digest128().to_le_bytes())
+}
+
+pub(super) fn watch(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+    let mut marks = Vec::with_capacity(keys.len());
+    for key in keys {
+        let value = state.get(key)?;
+        marks.push(value.map_or(Reply::Null, |value| Reply::Bulk(mark(&value))));
+    }
+    Ok(Reply::Array(marks))
+}
+
+/// Whether the watched keys have not changed.
+pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> Result<bool, Halt> {
+    for Watched {
+        database,
+        key,
+        seen,
+    } in &transaction.watched
+    {
+        state.select(*database);
+        if state.get(key)?.as_ref().map(mark) != *seen {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+/// Runs one command of a transaction.
+type Step<'a> = dyn FnMut(&Command, &mut State<'_>) -> Result<Reply, Halt> + 'a;
+
+/// Runs a transaction, each of its commands by `step`.
+pub fn exec(
+    transaction: &Transaction,
+    state: &mut State<'_>,
+    step: &mut Step<'_>,
+) -> Result<Reply, Halt> {
+    if !is_unchanged(transaction, state)? {
+        return Ok(Reply::NullArray);
+    }
+    // A reply cannot be read later: the next command may change the collection.
+    state.scope.streams = false;
+    let mut replies = Vec::with_capacity(transaction.commands.len());
+    let mut cold = Cold {
+        keys: Vec::new(),
+        with_value: false,
+    };
+    for command in &transaction.commands {
+        match step(command, state) {
+            Ok(reply) => replies.push(reply),
+            // The others still run, to find what they need: a halt for each would take quadratic time.
+            Err(Halt::Cold(more)) => {
+                cold.keys.extend(more.keys);
+                cold.with_value |= more.with_value;
+                if cold.keys.len() >= MAX_COLD_KEYS {
+                    break;
+                }
+            }
+            // Commands were skipped, so only a run with their records can tell.
+            Err(Halt::OverQuota) if !cold.keys.is_empty() => break,
+            Err(halt) => return Err(halt),
+        }
+    }
+    match cold.keys.is_empty() {
+        true => Ok(Reply::Array(replies)),
+        false => Err(Halt::Cold(cold)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{Store, parse, words};
+
+    use super::*;
+
+    fn exec(store: &mut Store, watched: Vec<Watched>, lines: &[&str]) -> Reply {
+        let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
+        let command = Command::Exec(Box::new(Transaction::new(watched, commands)));
+        store.apply(&command)
+    }
+
+    fn watch(store: &mut Store, keys: &str) -> Vec<Watched> {
+        let keys = words(keys);
+        let Reply::Array(marks) = store.apply(&Command::Watch(keys.clone())) else {
+            panic!("not a list");
+        };
+        let seen = marks.into_iter().map(|mark| match mark {
+            Reply::Bulk(mark) => Some(mark),
+            _ => None,
+        });
+        let watched = keys.into_iter().zip(seen);
+        watched
+            .map(|(key, seen)| Watched {
+                database: 0,
+                key,
+                seen,
+            })
+            .collect()
+    }
+
+    #[test]
+    fn commands_of_a_transaction_see_each_other() {
+        let mut store = Store::at(1_000_000);
+        let reply = exec(
+            &mut store,
+            vec![],
+            &["SET a 1", "INCR a", "GET a", "INCR b"],
+        );
+        let two = Reply::fixed("2");
+        let expected = vec![Reply::OK, Reply::Int(2), two, Reply::Int(1)];
+        assert_eq!(reply, Reply::Array(expected));
+    }
+
+    #[test]
+    fn a_key_that_has_changed_since_it_was_watched_stops_everything() {
+        let mut store = Store::at(1_000_000);
+        store.run("SET a 1 PX 500");
+        for (change, goes_on) in [
+            ("GET a", true),
+            ("SET a 2", false),
+            ("PERSIST a", false),
+            ("SET none 1", false),
+            ("SET other 1", true),
+            ("DEL a", false),
+        ] {
+            let mut store = Store::at(1_000_000);
+            store.run("SET a 1 PX 500");
+            let watched = watch(&mut store, "a none");
+            store.run(change);
+            let reply = exec(&mut store, watched, &["SET b 1"]);
+            assert_eq!(reply != Reply::NullArray, goes_on, "{change}");
+            assert_eq!(store.run("EXISTS b") == ":1", goes_on, "{change}");
+        }
+        let watched = watch(&mut store, "a");
+        store.now_ms += 500;
+        assert_eq!(exec(&mut store, watched, &["SET b 1"]), Reply::NullArray);
+    }
+}

@@ -1,0 +1,242 @@
+//! Doubles as Redis reads and writes them: C's `strtod` and `%.17g`, without the platform's C library.
+//!
+//! No parser here returns NaN.
+
+use bytes::Bytes;
+
+/// The significant digits that are written: enough for every double to read back exactly.
+const DIGITS: u8 = 17;
+/// Whole numbers below this are written without an exponent.
+const WHOLE_MAX: f64 = 1e17;
+/// The exponent of the lowest bit of the smallest doubles.
+const EXPONENT_MIN: i64 = -1074;
+
+/// A score or a coordinate. `None` also if it is too large for a double, or so small that it rounds to zero.
+pub fn parse(text: &[u8]) -> Option<f64> {
+    let (number, is_rounded) = read(text)?;
+    let is_lost = is_rounded && (number == 0.0 || number.is_infinite());
+    (!is_lost).then_some(number)
+}
+
+/// A bound of a range. It may be empty, begin with blanks, end at a zero byte, and round to zero or infinity.
+pub fn parse_lenient(text: &[u8]) -> Option<f64> {
+    read_c_string(text).map(|(number, _)| number)
+}
+
+/// A number that SORT compares: as [`parse_lenient`], but it has to be in the range of normal doubles.
+pub fn parse_sort_key(text: &[u8]) -> Option<f64> {
+    let (number, is_rounded) = read_c_string(text)?;
+    (!is_rounded || number.is_normal()).then_some(number)
+}
+
+fn read_c_string(text: &[u8]) -> Option<(f64, bool)> {
+    let text = text.split(|&byte| byte == 0).next()?;
+    if text.is_empty() {
+        return Some((0.0, false));
+    }
+    let start = text
+        .iter()
+        .position(|byte| !matches!(byte, b' ' | b'\t'..=b'\r'))?;
+    read(&text[start..])
+}
+
+/// The nearest double, and whether it may be rounded: the text is neither zero nor infinity.
+fn read(text: &[u8]) -> Option<(f64, bool)> {
+    let (is_negative, text) = split_sign(text);
+    let (size, is_rounded) = match text {
+        [b'0', b'x' | b'X', digits @ ..] => read_hexadecimal(digits)?,
+        [b'0'..=b'9' | b'.' | b'i' | b'I', ..] => {
+            let mut digits = text.iter().take_while(|byte| !byte.is_ascii_alphabetic());
+            let is_rounded = digits.any(|digit| matches!(digit, b'1'..=b'9'));
+            (str::from_utf8(text).ok()?.parse().ok()?, is_rounded)
+        }
+        _ => return None,
+    };
+    Some((if is_negative { -size } else { size }, is_rounded))
+}
+
+fn split_sign(text: &[u8]) -> (bool, &[u8]) {
+    match text {
+        [b'-', rest @ ..] => (true, rest),
+        [b'+', rest @ ..] | rest => (false, rest),
+    }
+}
+
+/// The exponent in a text, limited to what makes a difference.
+pub(crate) fn read_exponent(text: &[u8]) -> Option<i64> {
+    let (is_negative, digits) = split_sign(text);
+    if digits.is_empty() || !digits.iter().all(u8::is_ascii_digit) {
+        return None;
+    }
+    let size = digits.iter().fold(0i64, |size, digit| {
+        (size * 10 + i64::from(digit - b'0')).min(1 << 32)
+    });
+    Some(if is_negative { -size } else { size })
+}
+
+fn read_hexadecimal(text: &[u8]) -> Option<(f64, bool)> {
+    let mut parts = text.splitn(2, |byte| byte.eq_ignore_ascii_case(&b'p'));
+    let mut halves = parts.next()?.splitn(2, |&byte| byte == b'.');
+    let (whole, fraction) = (halves.next()?, halves.next().unwrap_or_default());
+    if whole.is_empty() && fraction.is_empty() {
+        return None;
+    }
+    let mut exponent = parts.next().map_or(Some(0), read_exponent)? - 4 * fraction.len() as i64;
+    let mut bits = 0u64;
+    for &digit in whole.iter().chain(fraction) {
+        let digit = u64::from(char::from(digit).to_digit(16)?);
+        if bits >> 60 == 0 {
+            bits = bits << 4 | digit;
+        } else {
+            // Digits beyond the precision only break a tie.
+            bits |= u64::from(digit != 0);
+            exponent += 4;
+        }
+    }
+    Some((nearest(bits, exponent), bits != 0))
+}
+
+/// The double nearest to `bits` times two to the `exponent`; the even one in a tie.
+fn nearest(bits: u64, exponent: i64) -> f64 {
+    if bits == 0 {
+        return 0.0;
+    }
+    let len = i64::from(u64::BITS - bits.leading_zeros());
+    let lowest = (exponent + len - i64::from(f64::MANTISSA_DIGITS)).max(EXPONENT_MIN);
+    let (bits, shift) = (u128::from(bits), (lowest - exponent).min(127));
+    let kept = match shift {
+        ..=0 => bits << -shift,
+        _ => (bits + (1 << (shift - 1)) - 1 + (bits >> shift & 1)) >> shift,
+    };
+    // The leading bit of a normal number carries into the exponent's field.
+    let encoded = (((lowest - EXPONENT_MIN) as u128) << (f64::MANTISSA_DIGITS - 1)) + kept;
+    f64::from_bits(encoded.min(f64::INFINITY.to_bits().into()) as u64)
+}
+
+/// The text of a number, as [`format()`] writes it.
+pub fn text(number: f64) -> Bytes {
+    if let Some(whole) = whole(number) {
+        return Bytes::copy_from_slice(itoa::Buffer::new().format(whole).as_bytes());
+    }
+    with_digits(number, DIGITS).into()
+}
+
+/// Appends a number with up to 17 significant digits, or `inf` or `-inf`.
+pub fn format(out: &mut Vec<u8>, number: f64) {
+    match whole(number) {
+        Some(whole) => out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes()),
+        None => out.extend_from_slice(with_digits(number, DIGITS).as_bytes()),
+    }
+}
+
+/// The integer that has the same text. Negative zero has none.
+fn whole(number: f64) -> Option<i64> {
+    let whole = number as i64;
+    (number.abs() < WHOLE_MAX && (whole as f64).to_bits() == number.to_bits()).then_some(whole)
+}
+
+/// A number rounded to so many significant digits, as C's `%g` writes it.
+pub fn with_digits(number: f64, digits: u8) -> String {
+    let mut text = format!("{number:.*e}", usize::from(digits.max(1) - 1));
+    let Some(mark) = text.rfind('e') else {
+        return text;
+    };
+    let exponent: i32 = text[mark + 1..].parse().unwrap_or(0);
+    text.truncate(mark);
+    if digits <= 1 {
+        text.push('.');
+    }
+    let is_plain = (-4..digits.into()).contains(&exponent);
+    if is_plain {
+        let (first, places) = (
+            usize::from(number.is_sign_negative()),
+            exponent.unsigned_abs() as usize,
+        );
+        text.remove(first + 1);
+        match exponent {
+            0.. => text.insert(first + 1 + places, '.'),
+            _ => text.insert_str(first, &"0.000"[..=places]),
+        }
+    }
+    text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
+    if is_plain {
+        text
+    } else {
+        format!("{text}e{exponent:+03}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use trilith_store::random::Random;
+
+    #[test]
+    fn numbers_are_written_as_c_writes_them() {
+        for (number, expected) in [
+            (0.0, "0"),
+            (-0.0, "-0"),
+            (-17.0, "-17"),
+            (100.5, "100.5"),
+            (0.1, "0.10000000000000001"),
+            (-0.0001, "-0.0001"),
+            (0.00001, "1.0000000000000001e-05"),
+            (1e16, "10000000000000000"),
+            (1e17, "1e+17"),
+            (1e15 + 0.25, "1000000000000000.2"),
+            (1e15 + 0.75, "1000000000000000.8"),
+            (1e-320, "9.9998886718268301e-321"),
+            (f64::MAX, "1.7976931348623157e+308"),
+            (f64::NEG_INFINITY, "-inf"),
+        ] {
+            assert_eq!(text(number), expected);
+        }
+    }
+
+    #[test]
+    fn every_number_reads_back_from_its_text() {
+        let mut random = Random::new(1);
+        for _ in 0..5_000 {
+            let ordinary = random.below(1 << 40) as f64 / (1 + random.below(1 << 30)) as f64;
+            for number in [f64::from_bits(random.next()), ordinary] {
+                let mut text = Vec::new();
+                format(&mut text, number);
+                assert_eq!(parse(&text), Some(number).filter(|number| !number.is_nan()));
+            }
+        }
+    }
+
+    #[test]
+    fn hexadecimal_numbers_are_rounded_to_even() {
+        for (text, expected) in [
+            ("0x1.8p1", Some(3.0)),
+            ("-0X.8", Some(-0.5)),
+            ("0x0p99999999999999999999", Some(0.0)),
+            ("0x1.00000000000008", Some(1.0)),
+            ("0x1.000000000000080000001", Some(1.0 + f64::EPSILON)),
+            ("0x1.8p-1074", Some(f64::from_bits(2))),
+            ("0x1.fffffffffffffp1023", Some(f64::MAX)),
+            ("0x1.fffffffffffff8p1023", None),
+            ("0x1p-1075", None),
+            ("0x1p-99999999999999999999", None),
+        ] {
+            assert_eq!(parse(text.as_bytes()), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn the_parsers_differ_in_blanks_and_range() {
+        let all =
+            |text: &str| [parse, parse_lenient, parse_sort_key].map(|parse| parse(text.as_bytes()));
+        assert_eq!(all("+Infinity"), [Some(f64::INFINITY); 3]);
+        assert_eq!(all("0e5"), [Some(0.0); 3]);
+        assert_eq!(all(""), [None, Some(0.0), Some(0.0)]);
+        assert_eq!(all(" 1\0x"), [None, Some(1.0), Some(1.0)]);
+        assert_eq!(all("1e999"), [None, Some(f64::INFINITY), None]);
+        assert_eq!(all("1e-999"), [None, Some(0.0), None]);
+        assert_eq!(all("1e-320"), [Some(1e-320), Some(1e-320), None]);
+        for text in ["nan", " ", "1 ", "--1", ".", "1e", "0x", "0x1p", "in"] {
+            assert_eq!(all(text), [None; 3], "{text}");
+        }
+    }
+}

@@ -1,0 +1,376 @@
+//! What must hold at every moment, whatever clients see: one leader a term, logs that agree, and equal applied state.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::rot::Rot;
+use trilith_cluster::ring::effect::{HardState, Record};
+use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
+use trilith_cluster::ring::replica::Recovered;
+use trilith_cluster::ring::trace::Event;
+use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, Term};
+use trilith_redis::command::{Reply, is_step_back};
+use trilith_store::sorted::SortedMap;
+
+/// Entries that are kept of each range.
+const ENTRIES_MOST: usize = 20_000;
+/// Violations that are kept: more say nothing new.
+const VIOLATIONS_MOST: usize = 20;
+
+/// See the module.
+pub(super) struct Invariants {
+    promises: bool,
+    now_ms: u64,
+    violations: Vec<String>,
+    ranges: SortedMap<RangeId, Facts>,
+    /// Elections decided by votes of replicas that may have forgotten entries.
+    pub(super) by_flagged: u64,
+    pub(super) elections: u64,
+    pub(super) snapshots: u64,
+    /// Ranges that an operator recovered from one replica.
+    pub(super) recovered: u64,
+    /// Replicas that the scrubber has found to differ.
+    pub(super) mismatches: u64,
+    /// Replicas whose state was changed by a fault.
+    pub(super) rot: Rot,
+}
+
+/// What is known of a range.
+#[derive(Default)]
+struct Facts {
+    leaders: SortedMap<Term, NodeId>,
+    /// Entries that some log has held: the term of the one before, and a hash.
+    entries: BTreeMap<LogKey, (Term, u64)>,
+    /// Entries that were applied: the hash of everything up to there, and of the reply.
+    applied: BTreeMap<LogKey, (u64, u64)>,
+    committed: LogId,
+    copies: SortedMap<NodeId, Copy>,
+}
+
+/// Ordered by index first.
+type LogKey = (Index, Term);
+
+/// What is known of a replica.
+#[derive(Default)]
+struct Copy {
+    /// The last entry that was appended, if it is known.
+    last: Option<LogId>,
+    /// The time in that entry.
+    last_time_ms: u64,
+    commit: Index,
+    state: HardState,
+    /// Hard states that are not durable yet, by their append.
+    pending: Vec<(u64, HardState)>,
+    durable: HardState,
+    /// Entries that are being applied.
+    applying: VecDeque<Arc<Entry>>,
+    /// The last entry applied, and a hash of everything up to it.
+    applied: LogId,
+    chain: u64,
+}
+
+fn key(id: LogId) -> LogKey {
+    (id.index, id.term)
+}
+
+fn hash_of(entry: &Entry) -> u64 {
+    let seed = entry.time_ms ^ entry.seed.rotate_left(17);
+    match &entry.content {
+        Content::Empty => xxh3_64_with_seed(b"", seed),
+        Content::Command(payload) => xxh3_64_with_seed(payload, seed),
+        Content::Configuration(encoded) => xxh3_64_with_seed(encoded, !seed),
+    }
+}
+
+fn hash_of_reply(reply: &Reply) -> u64 {
+    let mut bytes = Vec::new();
+    reply.encode(&mut bytes);
+    // Never zero, which stands for no reply.
+    xxh3_64_with_seed(&bytes, 7) | 1
+}
+
+impl Invariants {
+    pub(super) fn new(promises: bool) -> Self {
+        Self {
+            promises,
+            now_ms: 0,
+            violations: Vec::new(),
+            ranges: SortedMap::new(),
+            by_flagged: 0,
+            elections: 0,
+            snapshots: 0,
+            recovered: 0,
+            mismatches: 0,
+            rot: Rot::default(),
+        }
+    }
+
+    pub(super) fn violate(&mut self, what: String) {
+        if self.violations.len() < VIOLATIONS_MOST {
+            self.violations
+                .push(format!("at {} ms: {what}", self.now_ms));
+        }
+    }
+
+    pub(super) fn violations(&self) -> &[String] {
+        &self.violations
+    }
+
+    pub(super) fn set_now(&mut self, now_ms: u64) {
+        self.now_ms = now_ms;
+    }
+
+    /// Records an event. `term_at` gives the term of an entry that the replica still has.
+    pub(super) fn saw(
+        &mut self,
+        node: NodeId,
+        range: RangeId,
+        event: &Event,
+        term_at: impl FnOnce(Index) -> Option<Term>,
+    ) {
+        let is_explained = self.rot.saw(node, range, event);
+        match *event {
+            Event::Recovered { .. } => self.recovered += 1,
+            Event::Mismatch { node, at } => {
+                self.mismatches += 1;
+                if !is_explained {
+                    self.violate(format!(
+                        "range {range}: the state of {node} differs at {at}"
+                    ));
+                }
+            }
+            _ => {}
+        }
+        let promises = self.promises;
+        let facts = self.ranges.entry(range).or_default();
+        match *event {
+            Event::Elected {
+                term,
+                last,
+                by_flagged,
+            } => {
+                self.elections += 1;
+                self.by_flagged += u64::from(by_flagged);
+                let first = *facts.leaders.entry(term).or_insert(node);
+                let committed = facts.committed;
+                if first != node {
+                    self.violate(format!(
+                        "range {range} has two leaders in term {term}: {first} and {node}"
+                    ));
+                }
+                let knows = committed.index <= last.index
+                    && term_at(committed.index).is_none_or(|term| term == committed.term);
+                if promises && !knows && committed.term < term {
+                    self.violate(format!(
+                        "range {range}: {node} was elected in term {term} with {last} and without what is committed, {committed}"
+                    ));
+                }
+            }
+            Event::Committed { upto } => {
+                let copy = facts.copies.entry(node).or_default();
+                let before = std::mem::replace(&mut copy.commit, upto.index);
+                if upto > facts.committed {
+                    facts.committed = upto;
+                }
+                if promises && before > upto.index {
+                    self.violate(format!("range {range}: the commit index of {node} went back from {before} to {upto}"));
+                }
+            }
+            Event::SnapshotInstalled { at } => {
+                self.snapshots += 1;
+                let chain = chain_at(&facts.applied, at);
+                let copy = facts.copies.entry(node).or_default();
+                copy.commit = at.index;
+                copy.last = Some(at);
+                copy.last_time_ms = 0;
+                (copy.applied, copy.chain) = (at, chain);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records entries that a replica is about to apply.
+    pub(super) fn applies(&mut self, node: NodeId, range: RangeId, entries: Vec<Arc<Entry>>) {
+        let facts = self.ranges.entry(range).or_default();
+        let copy = facts.copies.entry(node).or_default();
+        copy.applying.extend(entries);
+    }
+
+    /// Records what was handed to a log.
+    pub(super) fn appended(
+        &mut self,
+        node: NodeId,
+        range: RangeId,
+        append: u64,
+        records: &[Record],
+    ) {
+        let facts = self.ranges.entry(range).or_default();
+        let copy = facts.copies.entry(node).or_default();
+        let mut wrong = Vec::new();
+        for record in records {
+            match record {
+                Record::Entry(entry) => {
+                    let before = copy.last.filter(|last| last.index + 1 == entry.index);
+                    copy.last = Some(entry.id());
+                    let before_ms = std::mem::replace(&mut copy.last_time_ms, entry.time_ms);
+                    let Some(before) = before else {
+                        continue;
+                    };
+                    if entry.time_ms < before_ms && !is_step_back(entry.payload()) {
+                        wrong.push(format!(
+                            "range {range}: time goes back in the log of {node} at {}",
+                            entry.id()
+                        ));
+                    }
+                    let seen = (before.term, hash_of(entry));
+                    let known = *facts.entries.entry(key(entry.id())).or_insert(seen);
+                    if known != seen {
+                        wrong.push(format!(
+                            "range {range}: {node} has another entry {} than others",
+                            entry.id()
+                        ));
+                    }
+                }
+                Record::Truncate(from) => copy.last = copy.last.filter(|last| last.index < *from),
+                Record::HardState(state) => {
+                    let old = std::mem::replace(&mut copy.state, *state);
+                    copy.pending.push((append, *state));
+                    if goes_back(old, *state) {
+                        wrong.push(format!(
+                            "range {range}: the hard state of {node} went from {old:?} to {state:?}"
+                        ));
+                    }
+                }
+            }
+        }
+        while facts.entries.len() > ENTRIES_MOST {
+            facts.entries.pop_first();
+        }
+        wrong.into_iter().for_each(|what| self.violate(what));
+    }
+
+    /// Records that appends are durable.
+    pub(super) fn settled(&mut self, node: NodeId, range: RangeId, append: u64) {
+        let facts = self.ranges.entry(range).or_default();
+        let copy = facts.copies.entry(node).or_default();
+        while copy.pending.first().is_some_and(|&(at, _)| at <= append) {
+            copy.durable = copy.pending.remove(0).1;
+        }
+    }
+
+    /// Records a replica as its store has found it.
+    pub(super) fn restored(&mut self, recovered: &Recovered) {
+        let (node, range) = (recovered.me.node, recovered.range);
+        let facts = self.ranges.entry(range).or_default();
+        let chain = chain_at(&facts.applied, recovered.applied);
+        let copy = facts.copies.entry(node).or_default();
+        let (durable, found) = (copy.durable, recovered.state);
+        *copy = Copy {
+            last: recovered
+                .entries
+                .last()
+                .map(|entry| entry.id())
+                .or(Some(recovered.before)),
+            state: found,
+            durable: found,
+            applied: recovered.applied,
+            chain,
+            ..Copy::default()
+        };
+        if !found.amnesiac && goes_back(durable, found) {
+            self.violate(format!(
+                "range {range}: {node} had {durable:?} and came back with {found:?}"
+            ));
+        }
+    }
+
+    /// Forgets a replica that is gone, or begins anew.
+    pub(super) fn forget(&mut self, node: NodeId, range: RangeId) {
+        self.rot.undo(node, range);
+        let facts = self.ranges.entry(range).or_default();
+        facts.copies.remove(&node);
+        facts.copies.entry(node).or_default().last = Some(LogId::default());
+    }
+
+    /// Records that a replica has applied entries.
+    pub(super) fn applied(
+        &mut self,
+        node: NodeId,
+        range: RangeId,
+        upto: LogId,
+        replies: &[(Index, Reply)],
+    ) {
+        let promises = self.promises;
+        let facts = self.ranges.entry(range).or_default();
+        let copy = facts.copies.entry(node).or_default();
+        let mut replies = replies.iter().peekable();
+        let mut wrong = Vec::new();
+        while let Some(entry) = copy
+            .applying
+            .pop_front_if(|entry| entry.index <= upto.index)
+        {
+            let id = entry.id();
+            if copy.applied.index + 1 != id.index {
+                // Entries that the driver applies on the local path are not seen here.
+                copy.chain = 0;
+            }
+            let known_before = copy.chain != 0 || id.index == 1;
+            let mut chain = xxh3_64_with_seed(
+                &hash_of(&entry).to_le_bytes(),
+                copy.chain ^ id.term.rotate_left(32) ^ id.index,
+            ) | 1;
+            let reply = replies.next_if(|(index, _)| *index == id.index);
+            let seen = (chain, reply.map_or(0, |(_, reply)| hash_of_reply(reply)));
+            let known = *facts.applied.entry(key(id)).or_insert(seen);
+            if !known_before {
+                chain = known.0;
+            }
+            (copy.applied, copy.chain) = (id, chain);
+            if known != (chain, seen.1) {
+                wrong.push(format!(
+                    "range {range}: {node} has applied {id} to another state than others"
+                ));
+            }
+            let others = facts
+                .applied
+                .range((id.index, 0)..=(id.index, Term::MAX))
+                .count();
+            if promises && others > 1 {
+                wrong.push(format!(
+                    "range {range}: {node} has applied {id}, others another entry there"
+                ));
+            }
+        }
+        while facts.applied.len() > ENTRIES_MOST {
+            facts.applied.pop_first();
+        }
+        wrong.into_iter().for_each(|what| self.violate(what));
+    }
+
+    /// Records a write that was acknowledged to a client.
+    pub(super) fn acknowledged(&mut self, range: RangeId, at: LogId) {
+        let facts = self.ranges.entry(range).or_default();
+        let is_applied = facts.applied.contains_key(&key(at));
+        let is_old = facts
+            .applied
+            .first_key_value()
+            .is_some_and(|(first, _)| *first > key(at));
+        if !is_applied && !is_old {
+            self.violate(format!(
+                "range {range}: {at} was acknowledged and never applied"
+            ));
+        }
+    }
+}
+
+/// The hash of everything applied up to an entry; zero if it is not known.
+fn chain_at(applied: &BTreeMap<LogKey, (u64, u64)>, at: LogId) -> u64 {
+    applied.get(&key(at)).map_or(0, |&(chain, _)| chain)
+}
+
+fn goes_back(old: HardState, new: HardState) -> bool {
+    let changes_vote = old.term == new.term && old.vote.is_some() && old.vote != new.vote;
+    new.term < old.term || changes_vote
+}

@@ -1,0 +1,60 @@
+//! Hosts in virtual time: the same engine, with one seed that decides everything.
+//!
+//! Nothing here reads a clock, takes random numbers from the operating system or starts a thread, so it runs in a page
+//! as it runs natively, and a seed repeats a run.
+//!
+//! A [`Simulation`] is a cluster of nodes, driven as a server drives its own ([`Driver`](trilith_cluster::ring::driver::Driver)),
+//! each on a [`FaultyStorage`](trilith_store::FaultyStorage), with a network, clients and a schedule of faults. Its host steps
+//! it, and it judges what clients saw and what replicas hold. A [`live::Ring`] is such a cluster that is controlled
+//! from outside.
+//!
+//! ```no_run
+//! use trilith::sim::{FaultKind, Setup, Simulation};
+//! let setup = Setup { seed: 7, faults: FaultKind::ALL.to_vec(), ..Setup::default() };
+//! let report = Simulation::new(setup).run(|_| {});
+//! assert!(report.is_clean(), "{:?}", report.violations);
+//! ```
+#![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(
+    target_arch = "wasm32",
+    allow(
+        clippy::arc_with_non_send_sync,
+        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+    )
+)]
+
+mod apps;
+pub mod checkers;
+mod clients;
+mod clock_steps;
+mod digest;
+mod disk;
+mod faults;
+mod growth;
+mod inflict;
+mod invariants;
+mod judge;
+mod keys;
+pub mod live;
+mod machine;
+mod network;
+mod proposals;
+mod report;
+mod rot;
+mod setup;
+mod shrink;
+mod simulation;
+mod steward;
+#[cfg(test)]
+mod tests;
+mod wire;
+mod workload;
+mod world;
+
+pub use faults::{Fault, FaultKind};
+pub use growth::Phase;
+pub use report::Report;
+pub use setup::{Scenario, Setup, mutation_name, mutation_named};
+pub use shrink::shrink;
+pub use simulation::{Progress, Simulation};
+pub use trilith_store::sim::TestRuntime;

@@ -1,0 +1,115 @@
+//! Each range's leader and replicas, kept up to date from the trace, because every frame needs them.
+
+use super::action::Number;
+use trilith_cluster::ring::meta::Map;
+use trilith_cluster::ring::trace::Event;
+use trilith_cluster::ring::{Index, META, NodeId, RangeId, Term};
+use trilith_redis::slot::RANGE_COUNT;
+use trilith_store::sorted::SortedMap;
+
+/// Leader and replicas of one range.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Leadership {
+    /// The latest term with an elected leader.
+    pub(super) term: Term,
+    /// The machine that leads; 0 for none.
+    pub(super) master: Number,
+    /// Machines that vote or learn, one bit each: the first machine has the lowest.
+    pub(super) holders: u64,
+    /// The first entry of that term.
+    began_at: Index,
+    configured_at: Index,
+}
+
+/// See the module. The meta range comes last.
+pub(super) struct Leaderships {
+    all: Vec<Leadership>,
+}
+
+fn bits(nodes: impl Iterator<Item = NodeId>, number_of: impl Fn(NodeId) -> Number) -> u64 {
+    let numbers = nodes.map(number_of).filter(|&number| number > 0);
+    numbers.fold(0, |bits, number| bits | 1 << (number - 1))
+}
+
+fn place_of(range: RangeId) -> usize {
+    match range {
+        META => usize::from(RANGE_COUNT),
+        range => range as usize,
+    }
+}
+
+impl Leaderships {
+    pub(super) fn new(map: &Map, number_of: impl Fn(NodeId) -> Number) -> Self {
+        let ranges = (0..RangeId::from(RANGE_COUNT)).chain([META]);
+        let leadership = |range| Leadership {
+            holders: bits(map.wanted(range).0.iter().copied(), &number_of),
+            ..Leadership::default()
+        };
+        Self {
+            all: ranges.map(leadership).collect(),
+        }
+    }
+
+    /// Records an event of a machine's replica.
+    pub(super) fn saw(
+        &mut self,
+        node: Number,
+        range: RangeId,
+        event: &Event,
+        number_of: impl Fn(NodeId) -> Number,
+    ) {
+        let Some(leadership) = self.all.get_mut(place_of(range)) else {
+            return;
+        };
+        match event {
+            Event::Elected { term, last, .. } if *term >= leadership.term => {
+                leadership.term = *term;
+                leadership.master = node;
+                leadership.began_at = last.index + 1;
+            }
+            Event::SteppedDown { .. } if leadership.master == node => leadership.master = 0,
+            Event::Configured {
+                at,
+                voters,
+                outgoing,
+                learners,
+            } if *at >= leadership.configured_at => {
+                let all = voters.iter().chain(outgoing).chain(learners);
+                leadership.configured_at = *at;
+                leadership.holders = bits(all.copied(), number_of);
+            }
+            _ => {}
+        }
+    }
+
+    /// Records that a machine's process has ended.
+    pub(super) fn vacate(&mut self, node: Number) {
+        for leadership in &mut self.all {
+            if leadership.master == node {
+                leadership.master = 0;
+            }
+        }
+    }
+
+    /// The first entry of a term; `Index::MAX` if that is not the latest known term.
+    pub(super) fn began_at(&self, range: RangeId, term: Term) -> Index {
+        match self.all.get(place_of(range)) {
+            Some(leadership) if leadership.term == term => leadership.began_at,
+            _ => Index::MAX,
+        }
+    }
+
+    /// Every range in order, then the meta range.
+    pub(super) fn all(&self) -> &[Leadership] {
+        &self.all
+    }
+
+    /// How many ranges each machine leads.
+    pub(super) fn led(&self) -> SortedMap<Number, u32> {
+        let mut led = SortedMap::new();
+        for leadership in &self.all {
+            *led.entry(leadership.master).or_default() += 1;
+        }
+        led
+    }
+}

@@ -1,0 +1,192 @@
+//! The options of a run: together with the code, they determine it.
+
+use super::faults::{Fault, FaultKind};
+use trilith_cluster::ring::Quorum;
+use trilith_cluster::ring::replica::Mutation;
+use trilith_store::db::Sync;
+
+/// The scenario of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Scenario {
+    /// The cluster changes only by faults.
+    #[default]
+    Storm,
+    /// Nodes join, are drained and are replaced, as the meta range's map says.
+    Grow,
+}
+
+/// The options of a run.
+#[derive(Clone, Debug)]
+pub struct Setup {
+    /// The scenario.
+    pub scenario: Scenario,
+    /// The seed of all random choices.
+    pub seed: u64,
+    /// Simulated milliseconds with clients and faults; healing comes on top.
+    pub millis: u64,
+    /// Machines.
+    pub nodes: usize,
+    /// N, W and R.
+    pub quorum: Quorum,
+    /// Ranges.
+    pub arcs: u32,
+    /// Kinds of faults.
+    pub faults: Vec<FaultKind>,
+    /// Faults that the quorums do not cover are injected, too. Nothing is promised then; the checkers have to find what
+    /// is lost.
+    pub beyond: bool,
+    /// The exact schedule of faults, instead of one from the seed and `faults`.
+    pub schedule: Option<Vec<Fault>>,
+    /// When an entry counts as durable.
+    pub sync: Sync,
+    /// A rule to break.
+    pub mutation: Option<Mutation>,
+    /// Clients, each with one request open at a time.
+    pub clients: u32,
+    /// A client's mean pause between two requests, in milliseconds.
+    pub think_ms: u64,
+    /// Lists that are used as queues, each with a producer and blocking consumers besides the other clients.
+    /// With an odd seed they are stored as large collections.
+    pub queues: u8,
+    /// Locks that scripts take and release, each with clients of its own.
+    pub locks: u8,
+    /// Stores record which keys are in use, and load them after a restart.
+    pub warm: bool,
+}
+
+impl Default for Setup {
+    fn default() -> Self {
+        Self {
+            scenario: Scenario::Storm,
+            seed: 1,
+            millis: 20_000,
+            nodes: 5,
+            quorum: Quorum::new(3, 2, 2).unwrap_or(Quorum::ALONE),
+            arcs: 8,
+            faults: Vec::new(),
+            beyond: false,
+            schedule: None,
+            sync: Sync::Always,
+            mutation: None,
+            clients: 12,
+            think_ms: 40,
+            queues: 3,
+            locks: 1,
+            warm: false,
+        }
+    }
+}
+
+impl Setup {
+    /// Whether the quorums' promises hold under the faults to come: no acknowledged write is lost, and reads are
+    /// linearizable.
+    pub fn promises(&self) -> bool {
+        !self.beyond && self.quorum.reads_are_strong() && self.quorum.writes_survive()
+    }
+
+    /// The schedule of faults: as given, or from the seed without faults that the quorums do not cover.
+    pub fn faults_to_come(&self) -> Vec<Fault> {
+        match &self.schedule {
+            Some(schedule) => schedule.clone(),
+            None => {
+                let covered: Vec<FaultKind> = self
+                    .faults
+                    .iter()
+                    .copied()
+                    .filter(|&kind| self.covers(kind))
+                    .collect();
+                Fault::schedule(self.seed, &covered, self.millis)
+            }
+        }
+    }
+
+    /// Whether the quorums' promise holds under such faults. A known cost is no breach: a range whose writes are
+    /// acknowledged by one replica loses them with that replica's disk.
+    pub fn covers(&self, kind: FaultKind) -> bool {
+        let alone = self.quorum.acknowledge() < 2 && !self.beyond;
+        if self.scenario == Scenario::Grow && kind.changes_members() {
+            return false;
+        }
+        match kind {
+            FaultKind::DiskSwap | FaultKind::BitRot | FaultKind::StateRot => !alone,
+            FaultKind::Power | FaultKind::Eio | FaultKind::Enospc => {
+                !alone || self.sync == Sync::Always
+            }
+            _ => true,
+        }
+    }
+
+    /// The command line that replays it.
+    pub fn command_line(&self) -> String {
+        let sync = match self.sync {
+            Sync::Always => "always",
+            Sync::EverySecond => "everysec",
+            Sync::No => "no",
+        };
+        let mut line = format!(
+            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
+            self.seed,
+            self.millis as f64 / 1000.0,
+            self.nodes,
+            self.quorum.replicas(),
+            self.quorum.acknowledge(),
+            self.quorum.read(),
+            self.arcs,
+            self.clients,
+            self.think_ms,
+            self.queues,
+            self.locks,
+        );
+        if self.scenario == Scenario::Grow {
+            line.push_str(" --scenario grow");
+        }
+        if self.warm {
+            line.push_str(" --warm");
+        }
+        if self.beyond {
+            line.push_str(" --beyond");
+        }
+        if let Some(mutation) = self.mutation {
+            line.push_str(&format!(" --mutation {}", mutation_name(mutation)));
+        }
+        match &self.schedule {
+            Some(schedule) => {
+                let faults: Vec<String> = schedule.iter().map(Fault::to_string).collect();
+                line.push_str(&format!(
+                    " --schedule {}",
+                    if faults.is_empty() {
+                        "none".into()
+                    } else {
+                        faults.join(",")
+                    }
+                ));
+            }
+            None if self.faults.is_empty() => line.push_str(" --faults none"),
+            None if self.faults.len() == FaultKind::ALL.len() => line.push_str(" --faults all"),
+            None => {
+                let names: Vec<&str> = self.faults.iter().map(|kind| kind.name()).collect();
+                line.push_str(&format!(" --faults {}", names.join(",")));
+            }
+        }
+        line
+    }
+}
+
+/// A mutation's name on the command line: `elect-by-majority`.
+pub fn mutation_name(mutation: Mutation) -> String {
+    let mut name = String::new();
+    for letter in format!("{mutation:?}").chars() {
+        if letter.is_ascii_uppercase() && !name.is_empty() {
+            name.push('-');
+        }
+        name.push(letter.to_ascii_lowercase());
+    }
+    name
+}
+
+/// The mutation of that name.
+pub fn mutation_named(name: &str) -> Option<Mutation> {
+    Mutation::ALL
+        .into_iter()
+        .find(|&mutation| mutation_name(mutation) == name)
+}

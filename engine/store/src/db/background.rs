@@ -1,0 +1,196 @@
+//! The background tasks that flush, compact, sync the log and rotate it.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use super::context::{COMPACTION, FLUSH, Sync};
+use super::core::Core;
+use super::layer::Layer;
+use super::tree::Frozen;
+use super::wal::Ticket;
+use crate::lsm::compaction::Choice;
+use crate::lsm::levels::Edit;
+use crate::storage::Durability;
+use crate::{ErrorKind, Object, Result, Runtime, Storage, Work};
+
+/// How long to wait before a failed flush or compaction is tried again.
+const RETRY: Duration = Duration::from_secs(1);
+/// How much a loss of power can take under [`Sync::EverySecond`].
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
+    pub(super) async fn flush_forever(self: Arc<Self>) {
+        let context = &self.context;
+        while let Some(oldest) = self.tree.next_to_flush().await {
+            match self.flush_oldest(oldest).await {
+                Ok(()) => context.counters.set_background_error(FLUSH, None),
+                // What is not flushed is in the log.
+                Err(_) if context.is_stopping() => return,
+                Err(error) => {
+                    tracing::error!(%error, "a flush failed; trying again");
+                    self.run_short(&error);
+                    context.counters.set_background_error(FLUSH, Some(error));
+                    context.notify();
+                    context.sleep(RETRY).await;
+                    if !self.tree.has_frozen() {
+                        // Only removing old segments has failed. The error rejects writes, so no flush would clear it.
+                        context.counters.set_background_error(FLUSH, None);
+                    }
+                }
+            }
+        }
+    }
+
+    async fn flush_oldest(&self, oldest: Frozen) -> Result<()> {
+        L::before_flush(self).await?;
+        let mut memtables = vec![oldest];
+        loop {
+            let flushed = self.flush(&memtables).await;
+            let is_full = matches!(&flushed, Err(error) if error.kind() == ErrorKind::Full);
+            if !is_full || !self.reserve.is_short() || memtables.len() > 1 {
+                return flushed;
+            }
+            // The deletes that are to free space are in newer memtables. Flushing them all as one drops the deleted
+            // records instead of writing them first.
+            memtables = self.tree.frozen();
+            if memtables.len() < 2 {
+                return flushed;
+            }
+        }
+    }
+
+    /// Flushes the oldest frozen memtables, given oldest first, with one commit of the manifest.
+    async fn flush(&self, memtables: &[Frozen]) -> Result<()> {
+        let counters = &self.context.counters;
+        let bytes_before = counters.flush_bytes.load(Relaxed);
+        let edit = self.tree.write_level0(memtables).await?;
+        let committed = self.commit_flush(memtables, &edit).await;
+        if let Err(error) = &committed {
+            self.tree.discard_unless_committed(&edit, error).await;
+        }
+        let segments = committed?;
+        counters.flushes.fetch_add(1, Relaxed);
+        let bytes = counters.flush_bytes.load(Relaxed) - bytes_before;
+        tracing::debug!(memtable = memtables[0].memtable.id, bytes, "flushed");
+        self.tree.remove(segments).await
+    }
+
+    /// Returns the segments of the log that are no longer needed.
+    async fn commit_flush(&self, memtables: &[Frozen], edit: &Edit) -> Result<Vec<Object>> {
+        let newest = &memtables[memtables.len() - 1];
+        let prepared = L::prepare_flush(self, newest).await?;
+        let opened = self.tree.open_added(edit).await?;
+        let mut manifest = self.edit_manifest().await;
+        // Tables that were ingested since have advanced it already.
+        manifest.applied_seq = manifest.applied_seq.max(newest.seq);
+        L::record_flush(self, newest, prepared, &mut manifest);
+        let log_start = manifest.log_start;
+        let (committed, _) = manifest.commit_tables(edit, opened, memtables).await?;
+        self.layer.flushed(newest);
+        drop(committed);
+        self.tree.retire(memtables).await;
+        Ok(self.wal.drop_segments_before(log_start))
+    }
+
+    /// Freezes the active memtable and waits until all memtables are in tables. Fails with what prevents that.
+    pub(super) async fn flush_all(&self) -> Result<()> {
+        self.begin_apply().await?.freeze_unless_empty();
+        self.tree.await_flush_before(u64::MAX).await
+    }
+
+    /// Removes the segments before the current one if every entry is in tables. A flush does that too, but a segment
+    /// that was current during the last flush would otherwise stay until the next.
+    pub(super) async fn drop_flushed_segments(&self) -> Result<()> {
+        let first = {
+            let _applying = self.begin_apply().await?;
+            let is_flushed = self
+                .tree
+                .view()
+                .memtables()
+                .all(|table| table.entries() == 0);
+            let wal = self.wal.lock();
+            if !is_flushed || !wal.is_idle() || wal.segments().len() < 2 {
+                return Ok(());
+            }
+            wal.current_segment().id
+        };
+        let mut manifest = self.edit_manifest().await;
+        manifest.log_start = manifest.log_start.max(first);
+        drop(manifest.commit().await?);
+        self.tree.remove(self.wal.drop_segments_before(first)).await
+    }
+
+    pub(super) async fn compact_forever(self: Arc<Self>) {
+        let counters = &self.context.counters;
+        while let Some(choice) = self
+            .tree
+            .next_compaction(|| self.layer.oldest_ingest())
+            .await
+        {
+            let compacted = self.compact(&choice).await;
+            self.tree.tables_changed();
+            match compacted {
+                Ok(()) => counters.set_background_error(COMPACTION, None),
+                Err(error) if error.kind() == ErrorKind::Closed => return,
+                Err(error) => {
+                    tracing::error!(%error, "a compaction failed");
+                    if error.kind() == ErrorKind::Corrupt {
+                        self.tree.mark_damaged(&choice);
+                    }
+                    counters.set_background_error(COMPACTION, Some(error));
+                    self.context.notify();
+                    self.context.sleep(RETRY).await;
+                }
+            }
+        }
+    }
+
+    async fn compact(&self, choice: &Choice) -> Result<()> {
+        let edit = self.tree.compact(choice).await?;
+        let opened = self.tree.open_added(&edit).await?;
+        let manifest = self.edit_manifest().await;
+        let (committed, obsolete) = manifest.commit_tables(&edit, opened, &[]).await?;
+        drop(committed);
+        self.tree.remove(obsolete).await
+    }
+
+    pub(super) async fn sync_forever(self: Arc<Self>) {
+        if self.context.options.sync != Sync::EverySecond {
+            return;
+        }
+        loop {
+            self.context.sleep(SYNC_INTERVAL).await;
+            if self.context.is_stopping() {
+                return;
+            }
+            // A repair syncs the log itself.
+            let is_repairing = self.wal.lock().is_repairing();
+            if !is_repairing && let Err(error) = self.sync_all().await {
+                tracing::warn!(%error, "the log could not be synced");
+            }
+        }
+    }
+
+    /// Runs a rotation that has begun in this epoch.
+    pub(super) fn spawn_rotation(&self, epoch: u64) {
+        self.spawn(Work::Upkeep, move |this| async move {
+            if let Err(error) = this.rotate(epoch).await {
+                tracing::warn!(%error, "the log could not change its segment");
+                this.repair(error, epoch);
+            }
+            this.wal.end_rotation();
+        });
+    }
+
+    async fn rotate(&self, epoch: u64) -> Result<()> {
+        let position = self.wal.lock().end().position;
+        match self
+            .reach(Ticket { epoch, position }, Durability::Synced)
+            .await?
+        {
+            true => self.wal.rotate(epoch).await,
+            false => Ok(()),
+        }
+    }
+}

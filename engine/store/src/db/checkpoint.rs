@@ -1,0 +1,58 @@
+//! A copy of a live store.
+
+use super::Db;
+use super::layer::Layer;
+use crate::storage::Durability;
+use crate::{Object, Result, Runtime, Storage};
+
+impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
+    /// Makes a complete copy of the store at `to`, as it is at this moment, without stopping writers.
+    /// Tables are linked where the host can.
+    ///
+    /// # Errors
+    /// `Invalid` if something is at `to`, and those of storage.
+    pub async fn checkpoint(&self, to: S::Place) -> Result<()> {
+        let (core, tree) = (self.core(), &self.core().tree);
+        let files = tree.keep_files();
+        core.wal.await_copyable().await?;
+        let (mut manifest, segments, durable) = {
+            let manifest = tree.edit_manifest().await;
+            let wal = core.wal.lock();
+            (
+                manifest.clone(),
+                wal.segments_upto(wal.durable().position),
+                wal.durable(),
+            )
+        };
+        core.reach(durable, Durability::Written).await?;
+        let mut objects = Vec::new();
+        for (segment, end) in &segments {
+            if segment.start < durable.position || segments.len() == 1 {
+                objects.push((
+                    Object::Segment(segment.id),
+                    end.saturating_sub(segment.start),
+                ));
+            }
+        }
+        let tables = manifest.levels.all();
+        objects.extend(tables.map(|(_, meta)| (Object::Table(meta.id), meta.bytes)));
+        let view = tree.view();
+        for &id in manifest.levels.values().keys() {
+            let bytes = match view.values.get(&id) {
+                Some(values) => values.file_bytes(),
+                None => tree.open_values(id).await?.file_bytes(),
+            };
+            objects.push((Object::Table(id), bytes));
+        }
+        // The copy's log ends where this one is durable, in the middle of what may come.
+        manifest.clean = false;
+        let copied = core
+            .context
+            .storage
+            .checkpoint(to, objects, manifest.encode())
+            .await;
+        drop(files);
+        tree.remove(Vec::new()).await?;
+        copied
+    }
+}

@@ -1,0 +1,259 @@
+//! The layer of an embedded store: one sequence of batches and conditional writes, each committed once it is durable.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::applier::Applier;
+use super::batch::{Op, Ops};
+use super::conditional::Conditional;
+use super::context::{OnFull, Policy};
+use super::core::Core;
+use super::layer::{Layer, ReplayEnd};
+use super::tree::{Frozen, MemtableWriter, Meta, Tree};
+use super::wal::{Appended, Content, Entry, Pending};
+use crate::log::{Log, LogKind, Replayed};
+use crate::lsm::manifest::{Manifest, RangeRecord};
+use crate::record::ValueType;
+use crate::storage::Durability;
+use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
+
+/// The kind of store that [`Db::open`](super::Db::open) opens.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Embedded;
+
+impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
+    /// Whether the condition of a conditional write held.
+    type Reply = bool;
+    type Scratch = ();
+    /// The index and the time of the last entry.
+    type Replay = (u64, u64);
+    type Prepared = ();
+
+    const POLICY: Policy = Policy {
+        on_full: OnFull::Reject,
+        has_jitter: false,
+        ingests_tables: false,
+        drops_expired: true,
+    };
+
+    fn begin_replay(&self, manifest: &mut Manifest, _: &Contents) -> Result<(u64, u64)> {
+        if manifest
+            .ranges
+            .iter()
+            .any(|range| !range.configuration.is_empty())
+        {
+            let detail = "it is a ring's: open it with its node";
+            return Err(Error::new(ErrorKind::Newer, "opening the store", detail));
+        }
+        let flushed = manifest.ranges.first();
+        Ok(flushed.map_or((0, 0), |range| (range.applied_index, range.applied_time_ms)))
+    }
+
+    fn replay(
+        &self,
+        last: &mut (u64, u64),
+        record: Replayed,
+        start: u64,
+        committed: &mut VecDeque<Pending<bool>>,
+    ) -> Result<()> {
+        let fail = |kind, detail: String| Err(Error::new(kind, "replaying the log", detail));
+        let Replayed {
+            kind, range, index, ..
+        } = record;
+        if kind != LogKind::Entry || range != 0 {
+            return fail(
+                ErrorKind::Newer,
+                format!("a {kind:?} record of range {range}: this store is a ring's"),
+            );
+        }
+        if index > last.0 + 1 {
+            return fail(
+                ErrorKind::Corrupt,
+                format!("entry {index} follows entry {}", last.0),
+            );
+        }
+        // Older entries are in tables.
+        if index > last.0 {
+            *last = (index, record.time_ms);
+            committed.push_back(Pending {
+                start,
+                position: record.position,
+                ..Pending::new(0, Entry::of_record(&record), None)
+            });
+        }
+        Ok(())
+    }
+
+    fn end_replay(
+        _: &Core<S, R, Self>,
+        (index, time_ms): (u64, u64),
+        _: &mut Manifest,
+        _: &mut VecDeque<Pending<bool>>,
+    ) -> Result<ReplayEnd> {
+        Ok(ReplayEnd {
+            next_index: index + 1,
+            time_ms,
+            start: 0,
+            has_failed: false,
+        })
+    }
+
+    #[inline]
+    fn appended(core: &Core<S, R, Self>, appended: &Appended) {
+        if appended.ticket.position >= core.reserve.grows_at() {
+            core.grow_reserve();
+        }
+    }
+
+    /// Admission bounds the memory of new writes, and lets deletes through a stall. So only replay waits here.
+    #[inline]
+    fn check_memory(core: &Core<S, R, Self>) -> Option<Result<()>> {
+        if !core.wal.is_replaying() || !core.tree.lacks_memory() {
+            return Some(Ok(()));
+        }
+        match core.context.counters.flush_error()? {
+            // All of it was in memory before the restart too.
+            error if error.kind() == ErrorKind::Full => Some(Ok(())),
+            error => Some(Err(error)),
+        }
+    }
+
+    async fn apply(
+        core: &Core<S, R, Self>,
+        applier: &mut Applier<()>,
+        pending: &Pending<bool>,
+    ) -> Result<Option<bool>> {
+        let (entry, writer) = (&pending.entry, &mut applier.writer);
+        let mut reply = None;
+        if let Some(ops) = Ops::new(entry.payload()) {
+            for op in ops {
+                write(&core.tree, writer, entry.payload(), op?);
+            }
+        } else if let Content::Command(payload) = &entry.content {
+            let op = check_condition(core, entry, writer.seq()).await?;
+            reply = Some(op.is_some());
+            if let Some(op) = op {
+                write(&core.tree, writer, payload, op);
+            }
+        }
+        writer.publish(&core.tree);
+        Ok(reply)
+    }
+
+    async fn prepare_flush(core: &Core<S, R, Self>, frozen: &Frozen) -> Result<()> {
+        // Replayed entries are synced when the log is reopened.
+        match core.wal.is_replaying() {
+            true => Ok(()),
+            false => core.sync_upto(frozen.position).await,
+        }
+    }
+
+    fn record_flush(core: &Core<S, R, Self>, frozen: &Frozen, (): (), manifest: &mut Manifest) {
+        manifest.ranges = vec![RangeRecord {
+            term: 1,
+            applied_index: frozen.index,
+            applied_term: 1,
+            applied_time_ms: frozen.time_ms,
+            log_start_index: frozen.index + 1,
+            ..RangeRecord::default()
+        }];
+        manifest.log_start = core.wal.lock().segment_after(frozen.position);
+    }
+
+    fn is_flushed(core: &Core<S, R, Self>) -> bool {
+        core.tree.view().active.entries() == 0
+    }
+
+    /// Nothing has been acknowledged that is not in tables, so the manifest can give the old log up first.
+    async fn rewrite_log(core: &Core<S, R, Self>, segment: u64) -> Result<Vec<Object>> {
+        match write_pending(core, segment).await {
+            Ok(log) => Ok(core.wal.lock().switch_to(log)),
+            Err(error) => {
+                core.context.discard(vec![Object::Segment(segment)]).await;
+                Err(error)
+            }
+        }
+    }
+}
+
+/// Applies an operation that is a part of `payload`.
+#[inline]
+fn write<S: Storage, R>(
+    tree: &Tree<S, R>,
+    writer: &mut MemtableWriter,
+    payload: &Bytes,
+    op: Op<'_>,
+) {
+    match op {
+        Op::Put {
+            key,
+            value,
+            deadline_ms,
+        } => {
+            let meta = Meta {
+                of: ValueType::BYTES,
+                deadline_ms,
+            };
+            writer.put(tree, key, value, meta, || payload.slice_ref(value));
+        }
+        Op::Delete { key } => writer.delete(tree, key),
+        Op::DeleteRange { start, end } => writer.delete_range(tree, start, end),
+    }
+}
+
+/// The operation of a conditional write, if its condition holds at `seq`.
+async fn check_condition<'e, S: Storage, R: Runtime>(
+    core: &Core<S, R, Embedded>,
+    entry: &'e Entry,
+    seq: u64,
+) -> Result<Option<Op<'e>>> {
+    let Some(Conditional {
+        key,
+        expected,
+        value,
+        deadline_ms,
+    }) = Conditional::decode(entry.payload())
+    else {
+        let detail = format!(
+            "entry {} is not a batch: this store was written by a node",
+            entry.index
+        );
+        return Err(Error::corrupt("applying an entry", detail));
+    };
+    let found = loop {
+        match core.tree.get(key, seq, &mut ()).await {
+            Ok(found) => break found,
+            Err(error) => core.await_descriptor(error).await?,
+        }
+    };
+    let found = found.filter(|&(_, deadline_ms)| deadline_ms == 0 || deadline_ms > entry.time_ms);
+    let holds = found.as_ref().map(|(value, _)| &value[..]) == expected;
+    Ok(
+        holds.then_some(value.map_or(Op::Delete { key }, |value| Op::Put {
+            key,
+            value,
+            deadline_ms,
+        })),
+    )
+}
+
+/// Starts the log again with a segment that holds the pending entries.
+async fn write_pending<S: Storage, R: Runtime>(
+    core: &Core<S, R, Embedded>,
+    segment: u64,
+) -> Result<Log<S::Writer>> {
+    let mut manifest = core.edit_manifest().await;
+    manifest.log_start = segment;
+    drop(manifest.commit().await?);
+    let mut log = core
+        .wal
+        .begin_rewrite(segment, Object::Segment(segment))
+        .await?;
+    for pending in core.wal.lock().pending() {
+        log.append(&pending.entry.record(pending.range))?;
+    }
+    log.settle(log.end(), Durability::Synced).await?;
+    log.note_synced(log.end());
+    Ok(log)
+}

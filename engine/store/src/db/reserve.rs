@@ -1,0 +1,326 @@
+//! A reserve of storage, so that a store whose storage is full can still be deleted from, closed and opened.
+//!
+//! The reserve is a few objects that are never read. When something finds no room they are removed, and only deletes
+//! are taken: the log, flushes and compactions then have the room to free what is dead. Once the reserve could be
+//! written again there is room for every write. That is the test, and not what the host reports: browsers do not tell.
+//!
+//! A store needs as much as one flush may write, and a little for its log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::context::{COMPACTION, FLUSH, OnFull};
+use super::core::Core;
+use super::layer::Layer;
+use crate::lsm::levels::TableMeta;
+use crate::random::Random;
+use crate::storage::{Contents, Durability, Writer as _};
+use crate::turns::Lock;
+use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
+
+const PIECE_PREFIX: &str = "reserve/";
+/// How large an object of the reserve is: browsers free larger values at once, and smaller ones when they see fit.
+const PIECE_BYTES: u64 = 256 << 10;
+/// The time between two attempts to make room.
+const AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The same once there was some room, but not enough: each attempt writes a part of the reserve.
+const AGAIN_AFTER_MOST: Duration = Duration::from_secs(16);
+/// How long a delete may wait for the room that it needs itself.
+const DELETE_TIMEOUT: Duration = Duration::from_secs(10);
+const DELETE_POLL: Duration = Duration::from_millis(50);
+
+/// See the module.
+#[derive(Debug)]
+pub(super) struct Reserve {
+    /// Locked while pieces are written or removed, so that no task removes or replaces what another one writes.
+    pieces: Lock<Pieces>,
+    /// The position of the log from which on there should be more.
+    grows_at: AtomicU64,
+    is_growing: AtomicBool,
+    /// Room is being made.
+    is_short: AtomicBool,
+}
+
+/// The objects of the reserve that are in the storage, numbered from 0.
+#[derive(Debug, Default)]
+struct Pieces {
+    /// All pieces below this number are complete.
+    complete: u64,
+    /// No piece has this number or a higher one. A crash can leave pieces after a missing or incomplete one.
+    end: u64,
+}
+
+impl Default for Reserve {
+    fn default() -> Self {
+        Self {
+            pieces: Lock::new(Pieces::default()),
+            grows_at: AtomicU64::new(u64::MAX),
+            is_growing: AtomicBool::new(false),
+            is_short: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Reserve {
+    /// Whether room is being made.
+    pub(super) fn is_short(&self) -> bool {
+        self.is_short.load(SeqCst)
+    }
+
+    /// The log position at which the log outgrows the reserve.
+    pub(super) fn grows_at(&self) -> u64 {
+        self.grows_at.load(Relaxed)
+    }
+}
+
+fn piece(number: u64) -> Object {
+    Object::Archive(format!("{PIECE_PREFIX}{number}").into())
+}
+
+fn piece_number(object: &Object) -> Option<u64> {
+    let Object::Archive(name) = object else {
+        return None;
+    };
+    // The type bounds what a stray name can make `give_up_reserve` enumerate.
+    let number: u16 = name.strip_prefix(PIECE_PREFIX)?.parse().ok()?;
+    Some(number.into())
+}
+
+impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
+    pub(super) fn keeps_reserve(&self) -> bool {
+        self.context.storage.keeps_reserve() && L::POLICY.on_full == OnFull::Reject
+    }
+
+    /// Counts the pieces that an earlier run has left.
+    pub(super) async fn find_reserve(&self, contents: &Contents) {
+        let is_whole = |number: &u64| contents.objects.contains(&(piece(*number), PIECE_BYTES));
+        let objects = contents.objects.iter();
+        let last = objects.filter_map(|(object, _)| piece_number(object)).max();
+        *self.reserve.pieces.lock().await = Pieces {
+            complete: (0..).take_while(is_whole).count() as u64,
+            end: last.map_or(0, |last| last + 1),
+        };
+    }
+
+    /// How many pieces there should be, and whether there will never have to be more.
+    fn wanted_pieces(&self) -> (u64, bool) {
+        let view = self.tree.view();
+        let log_bytes = {
+            let wal = self.wal.lock();
+            let start = wal.segments().front().map_or(0, |first| first.start);
+            wal.end().position.saturating_sub(start)
+        };
+        let (stored, most) = (
+            log_bytes + view.levels.total_bytes(),
+            self.context.budget.memtable_bytes() as u64,
+        );
+        (stored.min(most).div_ceil(PIECE_BYTES) + 1, stored >= most)
+    }
+
+    /// Grows the reserve with the store, in the background.
+    #[cold]
+    pub(super) fn grow_reserve(&self) {
+        if !self.keeps_reserve() || self.reserve.is_growing.swap(true, SeqCst) {
+            return;
+        }
+        self.spawn(Work::Upkeep, |this| async move {
+            if !this.reserve.is_short()
+                && let Err(error) = this.fill_reserve().await
+                && error.kind() == ErrorKind::Full
+            {
+                this.run_short(&error);
+            }
+            this.reserve.is_growing.store(false, SeqCst);
+        });
+    }
+
+    /// Writes the missing pieces of the reserve.
+    async fn fill_reserve(&self) -> Result<()> {
+        let mut pieces = self.reserve.pieces.lock().await;
+        let end = self.wal.lock().end().position;
+        let (wanted, is_all) = self.wanted_pieces();
+        for number in pieces.complete..wanted {
+            pieces.end = pieces.end.max(number + 1);
+            self.write_piece(number).await?;
+            pieces.complete = number + 1;
+        }
+        let next = if is_all { u64::MAX } else { end + PIECE_BYTES };
+        self.reserve.grows_at.store(next, Relaxed);
+        Ok(())
+    }
+
+    async fn write_piece(&self, number: u64) -> Result<()> {
+        // Random bytes, as storages may compress.
+        let mut random = Random::new(self.context.runtime.seed());
+        let words = std::iter::repeat_with(|| random.next().to_le_bytes());
+        let bytes: Vec<u8> = words.take(PIECE_BYTES as usize / 8).flatten().collect();
+        let written = async {
+            let mut writer = self.context.storage.create(piece(number)).await?;
+            let end = writer.append(&bytes)?;
+            writer.settle(end, Durability::Written).await
+        };
+        let written = written.await;
+        if written.is_err() {
+            let _ = self.context.storage.remove(vec![piece(number)]).await;
+        }
+        written
+    }
+
+    /// Removes the reserve. Returns how many complete pieces it had.
+    async fn give_up_reserve(&self) -> u64 {
+        let mut pieces = self.reserve.pieces.lock().await;
+        match self
+            .context
+            .storage
+            .remove((0..pieces.end).map(piece).collect())
+            .await
+        {
+            Ok(()) => pieces.end = 0,
+            Err(error) => tracing::warn!(%error, "the reserve could not be removed"),
+        }
+        std::mem::take(&mut pieces.complete)
+    }
+
+    /// Commits the meta blob, using the room of the reserve if necessary. Returns the error if there is still no room.
+    pub(super) async fn commit_at_all(&self, meta: Bytes) -> Result<Option<Error>> {
+        let is_full = |error: &Error| error.kind() == ErrorKind::Full;
+        let mut committed = self.context.storage.commit(meta.clone()).await;
+        if committed.as_ref().is_err_and(is_full) && self.keeps_reserve() {
+            self.give_up_reserve().await;
+            committed = self.context.storage.commit(meta).await;
+        }
+        match committed {
+            Err(error) if is_full(&error) => Ok(Some(error)),
+            committed => committed.map(|()| None),
+        }
+    }
+
+    /// Whether there is room for as little as the meta blob.
+    pub(super) async fn has_some_room(&self) -> bool {
+        let manifest = self.tree.edit_manifest().await;
+        !matches!(self.commit_at_all(manifest.encode()).await, Ok(Some(_)))
+    }
+
+    /// Leaves as much of the reserve as there is room for to the next opening of the store.
+    pub(super) async fn leave_reserve(&self) {
+        if self.reserve.is_short()
+            && let Err(error) = self.fill_reserve().await
+        {
+            tracing::debug!(%error, "the reserve is not whole");
+        }
+    }
+
+    /// Something has found no room: from now on only deletes are taken, until there is enough again.
+    pub(super) fn run_short(&self, error: &Error) {
+        if error.kind() != ErrorKind::Full || !self.keeps_reserve() {
+            return;
+        }
+        self.context.health.take_deletes_only(error.clone());
+        if self.reserve.is_short.swap(true, SeqCst) {
+            return;
+        }
+        tracing::warn!(%error, "the storage is full; only deletes are taken until there is room");
+        self.spawn(Work::Upkeep, Self::make_room_again);
+    }
+
+    /// Frees what is dead until the reserve can be written again.
+    async fn make_room_again(self: Arc<Self>) {
+        let mut freed_at = None;
+        let mut pause = AGAIN_AFTER;
+        self.give_up_reserve().await;
+        loop {
+            self.await_log().await;
+            if self.context.is_stopping() {
+                return;
+            }
+            let applied = self.wal.applied();
+            if freed_at != Some(applied) {
+                match self.free_what_is_dead().await {
+                    Ok(()) => freed_at = Some(applied),
+                    Err(error) => tracing::debug!(%error, "could not free what is dead"),
+                }
+            }
+            if self.is_at_ease() && self.fill_reserve().await.is_ok() {
+                break;
+            }
+            pause = match self.give_up_reserve().await {
+                0 => AGAIN_AFTER,
+                _ => (pause * 2).min(AGAIN_AFTER_MOST),
+            };
+            self.context.sleep(pause).await;
+        }
+        self.reserve.is_short.store(false, SeqCst);
+        self.context.health.take_all();
+        self.context.notify();
+    }
+
+    /// Waits until the log is not being replayed or repaired.
+    async fn await_log(&self) {
+        let is_ready = || !self.wal.is_replaying() && !self.wal.lock().is_repairing();
+        self.context
+            .wait_until(|| (is_ready() || self.context.is_stopping()).then_some(()))
+            .await;
+    }
+
+    /// Whether no flush and no compaction waits for room.
+    fn is_at_ease(&self) -> bool {
+        let error = self.context.counters.background_error();
+        error.is_none_or(|error| error.kind() != ErrorKind::Full)
+    }
+
+    /// Has the log begin a new segment, which frees the old ones once their entries are in tables; then merges tables,
+    /// all of them if any holds deletes.
+    async fn free_what_is_dead(&self) -> Result<()> {
+        let epoch = {
+            let mut wal = self.wal.lock();
+            // This is repeated while there is no room, and empty segments would use up the rest.
+            (wal.has_records() && wal.begin_rotation()).then(|| wal.end().epoch)
+        };
+        if let Some(epoch) = epoch {
+            self.spawn_rotation(epoch);
+        }
+        self.wal.await_rotation().await;
+        // They failed for lack of room, and may try again.
+        self.context.counters.set_background_error(FLUSH, None);
+        self.context.counters.set_background_error(COMPACTION, None);
+        self.flush_all().await?;
+        self.drop_flushed_segments().await?;
+        self.tree.quiesce().await?;
+        let levels = Arc::clone(&self.tree.view().levels);
+        let holds_deletes = |meta: &TableMeta| meta.deletes > 0 || meta.range_deletes > 0;
+        if levels.all().any(|(_, meta)| holds_deletes(meta)) {
+            self.tree.compact_all().await?;
+        }
+        Ok(())
+    }
+
+    /// Waits and returns true if a delete that has failed is to be repeated: the reserve is there for it. `deadline` is
+    /// kept from one attempt to the next.
+    pub(super) async fn await_delete_retry(
+        &self,
+        error: &Error,
+        deadline: &mut Option<Duration>,
+    ) -> bool {
+        if error.kind() != ErrorKind::Full || !self.reserve.is_short() {
+            return false;
+        }
+        let now = self.context.runtime.monotonic();
+        let retries = now < *deadline.get_or_insert(now + DELETE_TIMEOUT);
+        if retries {
+            self.context.sleep(DELETE_POLL).await;
+        }
+        retries
+    }
+}
+
+/// Ignores a lack of room, for writes that the store can do without, such as a note that it was closed.
+pub(super) fn unless_full(done: Result<()>) -> Result<()> {
+    match done {
+        Err(error) if error.kind() == ErrorKind::Full => Ok(()),
+        done => done,
+    }
+}

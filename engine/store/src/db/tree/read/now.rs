@@ -1,0 +1,150 @@
+//! Reads that do not wait: they answer from memory and from cached blocks, or say that they cannot.
+
+use std::sync::atomic::Ordering::Acquire;
+
+use bytes::Bytes;
+
+use super::{Found, Known, Search, ValueAt, Visible, large_in_memtable};
+use crate::db::tree::writer::IN_MEMTABLE;
+use crate::db::tree::{Meta, Tree};
+use crate::record::{SEQ_MAX, hash_key};
+use crate::{Result, Runtime, Storage};
+
+impl<S: Storage, R: Runtime> Tree<S, R> {
+    /// See [`Db::get_now`](crate::Db::get_now). `is_alive` judges what is stored beside the value, or leaves that to a
+    /// caller that can wait.
+    #[inline]
+    pub(crate) fn get_now(
+        &self,
+        key: &[u8],
+        out: &mut Vec<u8>,
+        is_alive: impl Fn(Meta) -> Option<bool>,
+    ) -> Result<Option<bool>> {
+        let before = out.len();
+        let hash = hash_key(key);
+        let found = match self.known(hash, key, self.visible.load(Acquire), out)? {
+            Known::Here { of, deadline_ms } => is_alive(Meta { of, deadline_ms }),
+            Known::Absent => Some(false),
+            Known::Separated { .. } | Known::Older => None,
+            Known::Cold => return self.get_cold_now(hash, key, out, is_alive),
+        };
+        if found != Some(true) {
+            out.truncate(before);
+        }
+        Ok(found)
+    }
+
+    /// The same for a key that the hash table does not know.
+    #[inline]
+    fn get_cold_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        out: &mut Vec<u8>,
+        is_alive: impl Fn(Meta) -> Option<bool>,
+    ) -> Result<Option<bool>> {
+        let Some(found) = self.find_cold_now(hash, key) else {
+            return Ok(None);
+        };
+        let Some(found) = found? else {
+            return Ok(Some(false));
+        };
+        Ok(match is_alive(found.meta()) {
+            Some(true) => found.inline().map(|value| {
+                out.extend_from_slice(value);
+                true
+            }),
+            dead => dead,
+        })
+    }
+
+    /// The newest version of a key that the hash table does not know, unless that takes waiting for a
+    /// block: then `None`, and [`Tree::find_latest`] is to be awaited.
+    #[inline]
+    fn find_cold_now(&self, hash: u64, key: &[u8]) -> Option<Result<Option<Found>>> {
+        self.find_below_now(hash, key, SEQ_MAX, false)
+    }
+
+    /// As [`Tree::find_below`], without waiting: `None` if a block is not cached.
+    #[inline]
+    fn find_below_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+        memtables: bool,
+    ) -> Option<Result<Option<Found>>> {
+        let mut search = Search::begin(self, hash, key, seq_max);
+        let view = self.view.borrow();
+        let found = match search.ask_memtables(&view, memtables, &mut ()).transpose() {
+            Some(decided) => Some(decided),
+            None => search.tables_now(self, &view),
+        };
+        if found.is_some() {
+            self.context.counters.cold_reads.count();
+        }
+        found
+    }
+
+    /// As [`Tree::find`], without waiting: `None` if a block is not cached.
+    pub(crate) fn find_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+    ) -> Result<Option<Option<Found>>> {
+        let mut value = Vec::new();
+        match self.known(hash, key, seq_max, &mut value)? {
+            Known::Older => self.find_below_now(hash, key, seq_max, true).transpose(),
+            Known::Cold => self.find_below_now(hash, key, seq_max, false).transpose(),
+            known => Ok(Some(known.into_found(value))),
+        }
+    }
+
+    /// As [`Tree::find_now`], for callers that need no value.
+    #[inline]
+    pub(crate) fn meta_now(
+        &self,
+        hash: u64,
+        key: &[u8],
+        seq_max: u64,
+    ) -> Result<Option<Option<Meta>>> {
+        let memtables = match self.probe_visible(hash, key, seq_max, &mut ()) {
+            Visible::Hit { kind, deadline_ms } => {
+                return Ok(Some(kind.value_type().map(|of| Meta { of, deadline_ms })));
+            }
+            Visible::Hidden => return Ok(Some(None)),
+            Visible::Newer => true,
+            Visible::Missing => false,
+        };
+        let found = self.find_below_now(hash, key, seq_max, memtables);
+        let found = found.transpose()?;
+        Ok(found.map(|found| found.as_ref().map(Found::meta)))
+    }
+
+    /// Whether the hash table knows nothing of a key.
+    pub(crate) fn is_cold(&self, hash: u64, key: &[u8], seq_max: u64) -> bool {
+        matches!(
+            self.probe_visible(hash, key, seq_max, &mut ()),
+            Visible::Missing
+        )
+    }
+
+    /// The value of a version that was found, unless it has to be fetched.
+    pub(crate) fn value_now(&self, found: Found) -> Option<Bytes> {
+        match found.at {
+            ValueAt::Inline(value) => Some(value),
+            ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
+                large_in_memtable(&self.view.borrow(), &reference)
+            }
+            // An error shows again when the value is fetched.
+            ValueAt::Separated(reference) => self
+                .view
+                .borrow()
+                .values
+                .get(&reference.file)?
+                .get_now(&reference)?
+                .ok(),
+        }
+    }
+}

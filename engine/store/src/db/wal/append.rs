@@ -1,0 +1,221 @@
+//! Appends records, and queues the entries that are committed as soon as they are durable.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::{Content, Entry, Ticket, WalGuard, atomic};
+use crate::db::context::OnFull;
+use crate::log::LogRecord;
+use crate::{Error, ErrorKind, Result, Runtime, Storage};
+
+/// The position of a record that the log lacks because it has failed.
+pub(crate) const NOT_LOGGED: u64 = u64::MAX;
+
+/// The replies to entries that were appended together, as far as those are applied.
+pub struct Replies<T>(Arc<Mutex<Vec<Option<T>>>>);
+
+impl<T> Default for Replies<T> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<T> Replies<T> {
+    /// The replies so far, in the order of their entries; `None` for entries without one.
+    pub fn take(&self) -> Vec<Option<T>> {
+        std::mem::take(&mut self.0.lock())
+    }
+
+    pub(crate) fn slot(&self, index: usize) -> ReplySlot<T> {
+        ReplySlot {
+            replies: Self(Arc::clone(&self.0)),
+            index,
+        }
+    }
+}
+
+/// Where the reply to one entry goes.
+pub(crate) struct ReplySlot<T> {
+    replies: Replies<T>,
+    index: usize,
+}
+
+impl<T> ReplySlot<T> {
+    pub(crate) fn put(&self, reply: T) {
+        let mut replies = self.replies.0.lock();
+        if replies.len() <= self.index {
+            replies.resize_with(self.index + 1, || None);
+        }
+        replies[self.index] = Some(reply);
+    }
+}
+
+/// An entry that is logged and not yet applied. No other node votes on it, so it is committed once it is durable.
+pub struct Pending<T> {
+    pub(crate) range: u32,
+    pub(crate) entry: Entry,
+    pub(crate) reply: Option<ReplySlot<T>>,
+    /// Whether it takes effect atomically with the next one.
+    pub(crate) continues: bool,
+    /// The positions before and after its record.
+    pub(crate) start: u64,
+    pub(crate) position: u64,
+}
+
+impl<T> Pending<T> {
+    /// An entry that is yet to be appended.
+    pub(crate) fn new(range: u32, entry: Entry, reply: Option<ReplySlot<T>>) -> Self {
+        Self {
+            range,
+            entry,
+            reply,
+            continues: false,
+            start: 0,
+            position: 0,
+        }
+    }
+
+    pub(super) fn payload_len(&self) -> usize {
+        self.entry.payload().len()
+    }
+}
+
+/// The outcome of an append, and the background work that it has made due.
+pub struct Appended {
+    /// The end of the log.
+    pub(crate) ticket: Ticket,
+    /// The entry was not logged and has been rolled back.
+    pub(crate) rejection: Option<Error>,
+    /// The log has failed with this error, and the caller has to run the repair.
+    pub(crate) repair: Option<Error>,
+    /// The segment is full, and the caller has to run the rotation.
+    pub(crate) rotates: bool,
+    /// The segment that is appended to, and how many there are.
+    pub(crate) segment: u64,
+    pub(crate) segments: usize,
+}
+
+impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
+    /// The next entry of a store with a single sequence of entries. Its time is the host's even after a step back, as
+    /// reads use that clock too.
+    pub(crate) fn next_entry(&mut self, now_ms: u64, seed: u64, payload: Bytes) -> Entry {
+        let index = self.tail.next_index;
+        self.tail.next_index += 1;
+        Entry {
+            term: 1,
+            index,
+            time_ms: now_ms,
+            seed,
+            content: Content::Command(payload),
+        }
+    }
+
+    /// Logs entries and queues them. Entries that are atomic share one record.
+    pub(crate) fn append(&mut self, entries: impl Iterator<Item = Pending<T>>) {
+        let mut entries = entries.peekable();
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while let Some(mut pending) = entries.next() {
+            bytes += pending.payload_len();
+            pending.continues &= entries.peek().is_some();
+            if !pending.continues && batch.is_empty() {
+                pending.start = self.tail.log.end();
+                pending.position = self.log_entry(pending.range, &pending.entry);
+                self.tail.pending.push_back(pending);
+                continue;
+            }
+            let is_last = !pending.continues;
+            self.tail.last_time_ms = pending.entry.time_ms;
+            batch.push(pending);
+            if is_last {
+                self.append_atomic(&mut batch);
+            }
+        }
+        self.wal.pending_bytes.fetch_add(bytes, Relaxed);
+    }
+
+    fn append_atomic(&mut self, batch: &mut Vec<Pending<T>>) {
+        let payload = atomic::payload_of(batch);
+        let start = self.tail.log.end();
+        let position = self.log_record(&atomic::record_of(&batch[0], &payload));
+        self.tail
+            .pending
+            .extend(batch.drain(..).map(|pending| Pending {
+                start,
+                position,
+                ..pending
+            }));
+    }
+
+    /// Logs an entry without queueing it. See [`Self::log_record`].
+    #[inline]
+    pub(crate) fn log_entry(&mut self, range: u32, entry: &Entry) -> u64 {
+        self.tail.last_time_ms = entry.time_ms;
+        self.log_record(&entry.record(range))
+    }
+
+    /// Logs a record and returns the position after it, or [`NOT_LOGGED`]. [`Self::finish`] handles the failure.
+    pub(crate) fn log_record(&mut self, record: &LogRecord<'_>) -> u64 {
+        let tail = &mut *self.tail;
+        if !tail.is_repairing && tail.append_error.is_none() {
+            match tail.log.append(record) {
+                Ok(position) => return position,
+                Err(error) => tail.append_error = Some(error),
+            }
+        }
+        tail.unlogged_ranges.insert(record.range);
+        NOT_LOGGED
+    }
+
+    /// Logs a copy of an earlier record, so that the segment of the original can be removed.
+    ///
+    /// # Errors
+    /// The log has failed: call [`Self::begin_repair`] before releasing the lock.
+    pub(crate) fn log_again(&mut self, record: &LogRecord<'_>) -> Result<u64> {
+        self.tail.log.append(record)
+    }
+
+    /// Ends an append. A repair begins under the same lock, so that nothing is logged after a record that is missing.
+    #[inline]
+    pub(crate) fn finish(mut self) -> Appended {
+        let (rejection, repair) = match self.tail.append_error.take() {
+            Some(error) => self.append_failed(error),
+            None => (None, None),
+        };
+        let context = &self.wal.context;
+        let is_full = self.tail.log.bytes() >= context.options.segment_bytes;
+        let rotates = is_full && self.begin_rotation();
+        let tail = &*self.tail;
+        let logged = tail.log.end() - tail.opened_at;
+        context.counters.log_bytes.store(logged, Relaxed);
+        tail.debug_check();
+        Appended {
+            ticket: tail.end(),
+            rejection,
+            repair,
+            rotates,
+            segment: tail.log.segment(),
+            segments: tail.segments.len(),
+        }
+    }
+
+    /// Returns the error for the writer if its entry is rejected, and the error to repair the log for.
+    #[cold]
+    fn append_failed(&mut self, error: Error) -> (Option<Error>, Option<Error>) {
+        let mut rejection = None;
+        if self.wal.context.policy.on_full == OnFull::Reject
+            && let Some(last) = self.tail.pending.pop_back()
+        {
+            // Nothing of it has reached the storage.
+            self.wal.release(&last);
+            self.tail.next_index -= 1;
+            rejection = Some(match error.kind() {
+                ErrorKind::Full => error.clone(),
+                _ => error.clone().into_kind(ErrorKind::ReadOnly),
+            });
+        }
+        (rejection, self.begin_repair(&error).then_some(error))
+    }
+}

@@ -1,0 +1,53 @@
+//! Trilith's storage engine: a hash table in memory over an LSM tree over a write-ahead log. It knows nothing of Redis.
+//!
+//! Depend on the crate `trilith` instead, which re-exports the stable part of this one.
+#![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
+#![cfg_attr(
+    target_arch = "wasm32",
+    allow(
+        clippy::arc_with_non_send_sync,
+        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+    )
+)]
+
+#[doc(hidden)]
+pub mod archive;
+#[doc(hidden)]
+pub mod codec;
+#[doc(hidden)]
+pub mod db;
+mod error;
+#[doc(hidden)]
+pub mod halt;
+#[doc(hidden)]
+pub mod log;
+#[doc(hidden)]
+pub mod lsm;
+#[doc(hidden)]
+pub mod memory;
+#[doc(hidden)]
+pub mod random;
+#[doc(hidden)]
+pub mod ranges;
+#[doc(hidden)]
+pub mod record;
+pub mod runtime;
+#[doc(hidden)]
+pub mod signal;
+#[doc(hidden)]
+pub mod sim;
+#[doc(hidden)]
+pub mod sorted;
+pub mod storage;
+#[doc(hidden)]
+pub mod striped;
+#[doc(hidden)]
+pub mod turns;
+
+pub use db::{Batch, Db, Explanation, Options, Range, Scan, Snapshot, Stats, Sync};
+pub use error::{Error, ErrorKind, Result};
+pub use runtime::{Runtime, Work};
+pub use storage::{
+    Contents, Durability, FaultyStorage, MaybeSend, MaybeSync, MemoryStorage, Object, Reader,
+    Storage, Writer,
+};
