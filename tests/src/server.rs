@@ -5,17 +5,18 @@
 
 use std::fs::File;
 use std::io::{self, Read, Write};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::{Client, Reply};
 
-/// How many ports clusters choose from.
-const CLUSTER_PORTS: u32 = 5_000;
+/// The ports that clusters choose from, and how many of them a process leases at a time.
+const CLUSTER_PORTS: Range<u16> = 10_000..15_000;
+const BLOCK_PORTS: u16 = 50;
 
 /// Nodes of a cluster speak to each other on a port that is higher by this.
 pub const BUS_OFFSET: u16 = 10_000;
@@ -359,17 +360,41 @@ impl Drop for Server {
 /// A port that is free together with its bus. Both lie below those that systems give to outgoing connections, one
 /// of which might take the bus's between now and then, or while its node is down.
 pub fn cluster_port() -> io::Result<u16> {
-    static TAKEN: AtomicU32 = AtomicU32::new(0);
+    static PORTS: Mutex<Ports> = Mutex::new(Ports {
+        unused: 0..0,
+        leases: Vec::new(),
+    });
     let is_free = |port: u16| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-    for _ in 0..CLUSTER_PORTS {
-        let taken = TAKEN.fetch_add(1, Relaxed);
-        let place = std::process::id().wrapping_mul(97).wrapping_add(taken) % CLUSTER_PORTS;
-        let port = 10_000 + place as u16;
-        if is_free(port) && is_free(port + BUS_OFFSET) {
-            return Ok(port);
+    let mut ports = PORTS.lock().unwrap_or_else(PoisonError::into_inner);
+    loop {
+        match ports.unused.next() {
+            Some(port) if is_free(port) && is_free(port + BUS_OFFSET) => return Ok(port),
+            Some(_) => {}
+            None => ports.lease_block()?,
         }
     }
-    Err(io::Error::other("no port is free together with its bus"))
+}
+
+/// The ports of this process. No other test program uses them, not even while their nodes are down.
+struct Ports {
+    unused: Range<u16>,
+    /// A block is leased by binding its first port for UDP, which the system undoes when the process ends.
+    leases: Vec<(u16, UdpSocket)>,
+}
+
+impl Ports {
+    fn lease_block(&mut self) -> io::Result<()> {
+        let lease = |first| Some((first, UdpSocket::bind((Ipv4Addr::LOCALHOST, first)).ok()?));
+        match CLUSTER_PORTS.step_by(BLOCK_PORTS.into()).find_map(lease) {
+            Some(lease) => self.leases.push(lease),
+            None if self.leases.is_empty() => return Err(io::Error::other("no port is free")),
+            // All blocks are leased, so this process uses its oldest one again.
+            None => self.leases.rotate_left(1),
+        }
+        let first = self.leases[self.leases.len() - 1].0;
+        self.unused = first..first + BLOCK_PORTS;
+        Ok(())
+    }
 }
 
 /// Two ports that were free a moment ago: for clients, together with that of its bus, and for HTTP.

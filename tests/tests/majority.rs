@@ -188,6 +188,25 @@ fn an_operator_that_removes_a_node_too_early_is_told_what_comes_first() {
 }
 
 #[test]
+fn a_stranger_at_the_address_of_a_lost_node_is_not_taken_for_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 2, false);
+    cluster.kill(0).unwrap();
+    let options = ServerOptions::default().port(cluster.address(0).port());
+    let stranger = options.start(&directory.path().join("stranger")).unwrap();
+    assert_eq!(
+        stranger
+            .connect()
+            .unwrap()
+            .call(&["SET", "k", "v"])
+            .unwrap(),
+        Reply::ok()
+    );
+    let told = cluster.trilith(1, &["recover", "all"]).unwrap();
+    assert_eq!(told.status.code(), Some(2), "{}", text(&told));
+}
+
+#[test]
 fn a_cluster_of_three_goes_on_with_one_node() {
     let directory = tempfile::tempdir().unwrap();
     recovers(&mut start(directory.path(), 3, true), &[0, 1]);

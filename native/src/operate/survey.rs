@@ -58,7 +58,21 @@ impl Cluster {
 
     /// The replicas that every node has, as far as they answer.
     pub fn copies(&self, status: &Status) -> BTreeMap<Id, Result<Vec<CopyStatus>, String>> {
-        self.ask_members(status, &["RING", "RANGES"], |_, text| read(text))
+        self.ask_members(status, &["RING", "RANGES"], |member, text| {
+            match (member.id != status.me).then(|| self.id_at(&member.address)) {
+                // A dead member's address may have gone to a node of another cluster.
+                Some(Some(other)) if other != member.id => {
+                    Err(format!("another node, {other}, answers there"))
+                }
+                _ => read(text),
+            }
+        })
+    }
+
+    /// The node that answers at an address, if it says so.
+    fn id_at(&self, address: &str) -> Option<Id> {
+        let text = self.answer(address, &["RING", "STATUS"]).ok()?;
+        Some(read_status(&text).ok()??.me)
     }
 
     /// Has the node at `address` do something.
