@@ -14,7 +14,7 @@ const SLOTS_PER_RANGE: u16 = SLOTS / RANGE_COUNT;
 /// The slot of a key.
 ///
 /// ```
-/// use trilith::slot::slot_of;
+/// use trilith_redis::slot::slot_of;
 /// assert_eq!(slot_of(b"123456789"), 0x31c3);
 /// assert_eq!(slot_of(b"{user1000}.following"), slot_of(b"{user1000}.followers"));
 /// ```

@@ -10,6 +10,13 @@
 //!    [`Client::answer`], whose [`Answer`] says what is left to do.
 //!
 //! When the client's [`clients::Outbox`] wakes it, the host sends what [`Client::deliver`] writes.
+#![cfg_attr(
+    target_arch = "wasm32",
+    allow(
+        clippy::arc_with_non_send_sync,
+        reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
+    )
+)]
 
 pub mod access;
 mod attention;

@@ -9,7 +9,7 @@
 //! from outside.
 //!
 //! ```no_run
-//! use trilith::sim::{FaultKind, Setup, Simulation};
+//! use trilith_sim::{FaultKind, Setup, Simulation};
 //! let setup = Setup { seed: 7, faults: FaultKind::ALL.to_vec(), ..Setup::default() };
 //! let report = Simulation::new(setup).run(|_| {});
 //! assert!(report.is_clean(), "{:?}", report.violations);

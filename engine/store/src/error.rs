@@ -63,6 +63,7 @@ impl ErrorKind {
 /// An error of the engine or of its storage. Cheap to clone: every waiter of a failed sync gets it.
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// use trilith::{Error, ErrorKind, Object};
 /// let error = Error::new(ErrorKind::Corrupt, "reading a block", "checksum differs")
 ///     .on(Object::Table(7))

@@ -5,6 +5,7 @@
 /// Draws from one seeded sequence.
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// use trilith::random::Random;
 /// let (mut one, mut other) = (Random::new(7), Random::new(7));
 /// assert_eq!(one.next(), other.next());

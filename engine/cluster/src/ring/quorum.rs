@@ -10,13 +10,13 @@ use trilith_store::{Error, ErrorKind, Result};
 /// How many replicas hold a range, store a write before it is acknowledged, and are consulted by a read.
 ///
 /// ```
-/// use trilith::ring::Quorum;
+/// use trilith_cluster::ring::Quorum;
 /// let balanced = Quorum::new(3, 2, 2)?;
 /// assert_eq!((balanced.elect(), balanced.commit(), balanced.confirm()), (2, 2, 2));
 /// assert!(balanced.reads_are_strong() && balanced.writes_survive());
 /// let asynchronous = Quorum::new(3, 1, 1)?;
 /// assert!(!asynchronous.reads_are_strong() && !asynchronous.writes_survive());
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Quorum {

@@ -21,7 +21,7 @@ pub struct RdbPart {
     pub keys: u64,
 }
 
-/// See the [module](self).
+/// Encodes the keys of a walk as the items of an RDB file.
 pub struct RdbItems<S: Storage, R: Runtime> {
     db: RangeDb<S, R, Commands>,
     pub walk: KeyWalk<S, R>,

@@ -20,7 +20,7 @@ pub struct KeyRecord<'a> {
     pub deadline_ms: u64,
 }
 
-/// See the [module](self).
+/// Walks the clients' keys in a pinned state.
 pub struct KeyWalk<S: Storage, R: Runtime> {
     pub(super) pin: Pin<S, R>,
     /// Where the next scan begins and ends; `None` after the last key.

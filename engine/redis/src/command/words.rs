@@ -9,7 +9,7 @@ impl Command {
     /// The words that [`parse`](super::parse) parses into this command, in its database.
     ///
     /// ```
-    /// use trilith::command::{Command, Parsed, parse};
+    /// use trilith_redis::command::{Command, Parsed, parse};
     /// let mut words = ["SET", "k", "v", "EX", "5"].map(|word| word.into());
     /// let Ok(Parsed::Store(command)) = parse(&mut words) else { panic!() };
     /// assert_eq!(command.words(), ["SET", "k", "v", "PX", "5000"]);

@@ -7,15 +7,15 @@
 //! [`Ring::frame`] and the trace may be asked for at any moment.
 //!
 //! ```
-//! use trilith::sim::live::{Action, Ring, RingOptions};
+//! use trilith_sim::live::{Action, Ring, RingOptions};
 //! let mut ring = Ring::open(RingOptions::default())?;
 //! ring.advance(1_000_000);
 //! ring.act("kill 2".parse()?)?;
 //! ring.act("ask 1 0/0 SET user:001 Alex".parse()?)?;
 //! ring.advance(2_000_000);
-//! assert_eq!(ring.take_answers()[0].reply, trilith::command::Reply::OK);
+//! assert_eq!(ring.take_answers()[0].reply, trilith_redis::command::Reply::OK);
 //! assert!(ring.check().green);
-//! # Ok::<(), trilith::Error>(())
+//! # Ok::<(), trilith_store::Error>(())
 //! ```
 
 mod action;

@@ -24,11 +24,11 @@ const TEXT_BYTES_MOST: usize = 4 << 20;
 /// See the module.
 ///
 /// ```
-/// use trilith::sim::live::{Ring, Script};
+/// use trilith_sim::live::{Ring, Script};
 /// let script: Script = "trilith-ring 1; seed=7; 100000 ask 2 0/0 SET user:001 Alex; 900000 end".parse()?;
 /// let (one, other) = (Ring::replay(&script)?, Ring::replay(&script)?);
 /// assert_eq!(one.trace_hash(), other.trace_hash());
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Script {

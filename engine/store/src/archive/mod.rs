@@ -22,6 +22,7 @@ pub const AOF_MANIFEST: &str = "appendonlydir/appendonly.aof.manifest";
 /// The file of the archive that becomes `name` when it is complete.
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// assert_eq!(trilith::archive::draft_of("dump.rdb").to_string(), "archive dump.rdb.draft");
 /// ```
 pub fn draft_of(name: &str) -> Object {

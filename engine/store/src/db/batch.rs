@@ -29,6 +29,7 @@ const DELETE_RANGE: u8 = 4;
 /// others. Later operations of a batch win over earlier ones on the same key.
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// let mut batch = trilith::Batch::new();
 /// batch.put(b"user:1", b"Alex").delete(b"user:2");
 /// assert_eq!(batch.len(), 2);

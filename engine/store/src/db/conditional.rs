@@ -75,6 +75,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// `deadline_ms`, in milliseconds since the Unix epoch; 0 is never.
     ///
     /// ```
+    /// # use trilith_store as trilith;
     /// # use trilith::{Db, MemoryStorage, Options, sim::TestRuntime};
     /// # let runtime = TestRuntime::new(1);
     /// # runtime.block_on(async {

@@ -39,7 +39,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     /// What [`Self::prepare_flush`] has made durable.
     type Prepared: MaybeSend;
 
-    /// See [`Policy`].
+    /// The choices in which this kind of store differs from others.
     const POLICY: Policy;
 
     /// Checks that the manifest is of this kind of store, or completes a new one. May move the start of the log.

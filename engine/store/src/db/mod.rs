@@ -61,6 +61,7 @@ use crate::{Result, Runtime, Storage};
 /// A store. See the [module](self).
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// use trilith::{Db, MemoryStorage, Options, Range, sim::TestRuntime};
 ///
 /// let runtime = TestRuntime::new(1);
@@ -180,6 +181,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// their cache misses overlap. They are not of one moment: for that, take a [`Db::snapshot`].
     ///
     /// ```
+    /// # use trilith_store as trilith;
     /// # use trilith::{Db, MemoryStorage, Options, sim::TestRuntime};
     /// # let runtime = TestRuntime::new(1);
     /// # runtime.block_on(async {

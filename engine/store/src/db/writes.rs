@@ -15,7 +15,8 @@ use super::{Db, Embedded};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Db<S, R> {
-    /// Sets `key` to `value`. When this returns, the write is as durable as [`Options::sync`] says.
+    /// Sets `key` to `value`. When this returns, the write is as durable as
+    /// [`Options::sync`](super::Options::sync) says.
     ///
     /// # Errors
     /// `Invalid` for a key over 64 KiB or a value over 512 MiB; `Full`, `ReadOnly` and `Closed` when nothing

@@ -8,6 +8,7 @@
 //! from two threads at once.
 //!
 //! ```
+//! # use trilith_store as trilith;
 //! use std::time::Duration;
 //! use trilith::{Runtime, Work, sim::TestRuntime};
 //!

@@ -20,6 +20,7 @@ use crate::{Error, ErrorKind, Result};
 /// made of that handle since are dropped:
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// # futures_lite::future::block_on(async {
 /// use trilith::{ErrorKind, MemoryStorage, Storage};
 /// let kept = MemoryStorage::new();

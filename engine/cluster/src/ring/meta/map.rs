@@ -23,15 +23,15 @@ pub type Address = String;
 /// What every node should know of the cluster.
 ///
 /// ```
-/// use trilith::ring::meta::{Map, Proposal};
-/// use trilith::ring::{NodeId, Quorum};
+/// use trilith_cluster::ring::meta::{Map, Proposal};
+/// use trilith_cluster::ring::{NodeId, Quorum};
 /// let mut map = Map::alone(NodeId(1), "a:6379".into(), "here".into(), Quorum::new(3, 2, 2)?);
 /// for id in [2, 3] {
 ///     let join = Proposal::join(NodeId(id), format!("{id}:6379"), "here".into());
 ///     map.apply(&join).expect("nothing speaks against it");
 /// }
 /// assert_eq!(map.holders(0).len(), 3);
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Map {

@@ -14,14 +14,14 @@ use crate::ring::quorum::Quorum;
 /// become voters at once.
 ///
 /// ```
-/// use trilith::ring::effect::Change;
-/// use trilith::ring::membership::Configuration;
-/// use trilith::ring::meta::mover::next_change;
-/// use trilith::ring::{NodeId, Quorum};
+/// use trilith_cluster::ring::effect::Change;
+/// use trilith_cluster::ring::membership::Configuration;
+/// use trilith_cluster::ring::meta::mover::next_change;
+/// use trilith_cluster::ring::{NodeId, Quorum};
 /// let alone = Configuration::founding(&[NodeId(1)], Quorum::ALONE);
 /// let add = next_change(&alone, &[NodeId(1), NodeId(2)], Quorum::new(3, 2, 2)?, |_| false);
 /// assert_eq!(add, Some(Change::Learners { add: vec![NodeId(2)], remove: vec![] }));
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 pub fn next_change(
     configuration: &Configuration,

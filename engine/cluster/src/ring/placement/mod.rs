@@ -69,7 +69,7 @@ pub struct Member {
 /// With no active member there is nowhere to move to, and the old table stays.
 ///
 /// ```
-/// use trilith::ring::placement::{Member, NodeId, State, Table, moves, place};
+/// use trilith_cluster::ring::placement::{Member, NodeId, State, Table, moves, place};
 /// let member = |id| Member { id: NodeId(id), zone: format!("rack {id}"), weight: 1, state: State::Active };
 /// let four = place(&Table::new_single(NodeId(1)), &[1, 2, 3, 4].map(member), 3);
 /// let five = place(&four, &[1, 2, 3, 4, 5].map(member), 3);

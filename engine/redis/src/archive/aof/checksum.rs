@@ -27,7 +27,7 @@ pub(crate) fn end_summed(last: &mut Vec<u8>, mut sum: crc32fast::Hasher) {
 /// The checksum that an annotation holds, if it holds one. It comes without its line's end.
 ///
 /// ```
-/// use trilith::archive::aof::checksum;
+/// use trilith_redis::archive::aof::checksum;
 /// let mut out = Vec::new();
 /// checksum::end(&mut out, b"#TS:1700000000\r\n");
 /// assert_eq!(checksum::of_line(out.trim_ascii_end()), Some(0x7134_c5bc));

@@ -9,7 +9,7 @@ pub const LINE_BYTES_MAX: usize = 1000;
 ///
 /// ```
 /// let mut out = Vec::new();
-/// trilith::archive::aof::encode::set(&mut out, b"k", b"v", 1500);
+/// trilith_redis::archive::aof::encode::set(&mut out, b"k", b"v", 1500);
 /// assert_eq!(out, b"*5\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n$4\r\nPXAT\r\n$4\r\n1500\r\n");
 /// ```
 pub fn set(out: &mut Vec<u8>, key: &[u8], value: &[u8], deadline_ms: u64) {

@@ -87,7 +87,7 @@ impl File {
 /// The files of an append-only log.
 ///
 /// ```
-/// use trilith::archive::aof::{File, Kind, Manifest, names};
+/// use trilith_redis::archive::aof::{File, Kind, Manifest, names};
 /// let mut manifest = Manifest::default();
 /// manifest.base = Some(File { time: Some(1_700_000_000), incr: Some(2), ..File::new(names::base(1), 1, Kind::Base) });
 /// manifest.increments.push(File::new(names::increment(2), 2, Kind::Increment));
@@ -98,7 +98,7 @@ impl File {
 ///      file appendonly.aof.2.incr.aof seq 2 type i\n"
 /// );
 /// assert_eq!(Manifest::decode(&manifest.encode())?, manifest);
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {

@@ -13,7 +13,7 @@ const ALL: &[u8] = b"#ATALL:";
 /// Indices of ranges.
 ///
 /// ```
-/// use trilith::archive::aof::Positions;
+/// use trilith_redis::archive::aof::Positions;
 /// let mut out = Vec::new();
 /// Positions::from_iter([(0, 17), (1, 9)]).encode_all(&mut out);
 /// assert_eq!(out, b"#ATALL:2;0=17,1=9\r\n");

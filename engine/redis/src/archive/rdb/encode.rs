@@ -46,14 +46,14 @@ impl Default for EncodeOptions {
 /// [`end`](Self::end) once. All append to a buffer, which the caller may empty in between.
 ///
 /// ```
-/// use trilith::archive::rdb::{EncodeOptions, Encoder, Sizes};
+/// use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
 /// let mut encoder = Encoder::new(EncodeOptions { version: 10, compress: false })?;
 /// let mut out = Vec::new();
 /// encoder.header(&mut out, &[("redis-ver", b"7.0.15")], Sizes::default());
 /// encoder.entry(&mut out, b"key", b"value", 0);
 /// encoder.end(&mut out);
 /// assert!(out.starts_with(b"REDIS0010\xfa\x09redis-ver\x067.0.15"));
-/// # Ok::<(), trilith::Error>(())
+/// # Ok::<(), trilith_store::Error>(())
 /// ```
 pub struct Encoder {
     version: u16,

@@ -6,8 +6,8 @@
 //!
 //! ```
 //! # futures_lite::future::block_on(async {
-//! use trilith::archive::rdb::{EncodeOptions, Item, Reader, Sizes, Writer};
-//! use trilith::{MemoryStorage, Object, Storage};
+//! use trilith_redis::archive::rdb::{EncodeOptions, Item, Reader, Sizes, Writer};
+//! use trilith_store::{MemoryStorage, Object, Storage};
 //!
 //! let storage = MemoryStorage::new();
 //! let sizes = Sizes { keys: 1, keys_with_deadline: 0 };
@@ -23,7 +23,7 @@
 //!         assert_eq!((key, value), (&b"key"[..], &b"value"[..]));
 //!     }
 //! }
-//! # Ok::<(), trilith::Error>(()) }).unwrap();
+//! # Ok::<(), trilith_store::Error>(()) }).unwrap();
 //! ```
 
 mod decode;

@@ -40,7 +40,7 @@ enum Form {
 
 impl Command {
     /// Whether its client has to wait if there is nothing to answer: see
-    /// [`Driver::execute_blocking`](trilith_cluster::ring::driver::Driver::execute_blocking).
+    /// `Driver::execute_blocking`.
     #[inline]
     pub fn may_block(&self) -> bool {
         blocking_call(self).is_some() && Wait::of(self).is_some()

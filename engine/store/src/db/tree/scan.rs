@@ -58,6 +58,7 @@ impl Range {
     /// Keys that begin with `prefix`.
     ///
     /// ```
+    /// # use trilith_store as trilith;
     /// use trilith::Range;
     /// assert_eq!(Range::prefix(b"ab"), Range::between(b"ab", b"ac"));
     /// assert_eq!(Range::prefix(b"a\xff").end.unwrap(), b"b"[..]);

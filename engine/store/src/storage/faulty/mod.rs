@@ -51,6 +51,7 @@
 //! check what each mode leaves:
 //!
 //! ```
+//! # use trilith_store as trilith;
 //! use trilith::storage::faulty::{CrashMode, Plan};
 //! use trilith::{Durability, FaultyStorage, Object, Result, Storage, Writer};
 //! use futures_lite::future::block_on;

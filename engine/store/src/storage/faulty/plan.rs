@@ -207,6 +207,7 @@ impl fmt::Debug for When {
 /// counts.
 ///
 /// ```
+/// # use trilith_store as trilith;
 /// use trilith::Object;
 /// use trilith::storage::faulty::{Fault, OpKind, Plan, When};
 /// let plan = Plan::new()
