@@ -16,6 +16,8 @@ pub mod files;
 #[cfg(feature = "operate")]
 pub mod follow;
 #[cfg(feature = "server")]
+mod last_map;
+#[cfg(feature = "server")]
 mod log_limit;
 #[cfg(feature = "operate")]
 pub mod maintain;

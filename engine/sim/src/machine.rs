@@ -118,7 +118,7 @@ impl Machine {
             machine.start = Start::FoundTogether { map: map.clone() };
             let wire = Wire::new(gathered, place, machine.life);
             let options = machine.options(options, &wire);
-            let node = runtime.block_on(Driver::start(one, wire, options))?;
+            let node = runtime.block_on(Driver::start(one, Arc::new(wire), options))?;
             gathered.set_up(node.id(), true);
             machine.node = Some(node);
         }
@@ -157,7 +157,7 @@ impl Machine {
         self.process.spawn(Work::Ring, async move {
             let started = async {
                 let opened = Opened::open(disk, process, options.store.clone()).await?;
-                Driver::start(opened, wire.clone(), options).await
+                Driver::start(opened, Arc::new(wire.clone()), options).await
             };
             let started = started.await;
             wire.say(Said::Started(started));

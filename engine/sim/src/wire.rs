@@ -19,7 +19,7 @@ use trilith_store::sorted::SortedSet;
 use trilith_store::{ErrorKind, FaultyStorage, Result};
 
 /// The same node as in a server, on a simulated disk and network.
-pub(super) type Node = Driver<FaultyStorage, TestRuntime, Wire>;
+pub(super) type Node = Driver<FaultyStorage, TestRuntime>;
 
 /// One output of a process.
 pub(super) enum Said {

@@ -7,7 +7,7 @@ use super::checkers::{Key, Op, Reply as Seen, Ttl, Value};
 use super::keys::{KINDS, Keys, Kind, Named};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::{Command, Deadline, Expiry, Reply, TtlForm};
+use trilith_redis::command::{Command, Deadline, Expiry, Reply};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
@@ -81,10 +81,7 @@ impl Workload {
                 let value = format!("{element:0ELEMENT_BYTES$}").into();
                 (
                     Op::Append(key.key, element),
-                    Command::Append {
-                        key: key.name,
-                        value,
-                    },
+                    Command::call("append", [key.name, value]),
                     false,
                 )
             }
@@ -150,25 +147,11 @@ impl Workload {
                     expected: None,
                     value,
                 };
-                (
-                    op,
-                    Command::SetNx {
-                        key: key.name,
-                        value: text,
-                    },
-                    false,
-                )
+                (op, Command::call("setnx", [key.name, text]), false)
             }
             14 => {
                 let op = Op::Multi(vec![Op::Get(key.key), Op::Set(key.key, value)]);
-                (
-                    op,
-                    Command::GetSet {
-                        key: key.name,
-                        value: text,
-                    },
-                    false,
-                )
+                (op, Command::call("getset", [key.name, text]), false)
             }
             15 => (Op::Delete(key.key), Command::Del(vec![key.name]), false),
             16..=17 => self.draw_many(slot, true, random),
@@ -211,10 +194,7 @@ impl Workload {
                 )
             }
             3..=5 => {
-                let command = Command::Ttl {
-                    key: key.name,
-                    form: TtlForm::Millis,
-                };
+                let command = Command::call("pttl", [key.name]);
                 (Op::Ttl(key.key), command, true)
             }
             _ => (Op::Get(key.key), Command::Get(key.name), true),

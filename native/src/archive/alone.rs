@@ -2,16 +2,16 @@
 
 use std::path::Path;
 
+use std::sync::Arc;
 use trilith::Result;
 use trilith::archive::ArchiveOptions;
-use trilith::restore::Solitude;
-use trilith::ring::driver::{Driver, DriverOptions};
+use trilith::ring::driver::{Driver, DriverOptions, NoPeers};
 use trilith::{Options, Sync};
 
 use crate::{FileStorage, NativeRuntime};
 
 /// A node without others.
-pub type Node = Driver<FileStorage, NativeRuntime, Solitude>;
+pub type Node = Driver<FileStorage, NativeRuntime>;
 
 /// How a store is opened for loading: it is synced once, at the end, and keeps no archive meanwhile.
 pub fn to_be_loaded(options: Options) -> Options {
@@ -35,7 +35,7 @@ pub async fn open(path: &Path, options: DriverOptions) -> Result<Node> {
 /// # Errors
 /// As [`Driver::open`].
 pub async fn open_in(storage: FileStorage, options: DriverOptions) -> Result<Node> {
-    let node = Driver::open(storage, NativeRuntime::new(), Solitude, options).await?;
+    let node = Driver::open(storage, NativeRuntime::new(), Arc::new(NoPeers), options).await?;
     node.catch_up().await;
     Ok(node)
 }

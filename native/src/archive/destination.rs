@@ -7,8 +7,8 @@ use trilith::restore::{Libraries, Sink};
 
 use super::live::Live;
 use super::node::{self, Draft, Node};
+use crate::last_map;
 use crate::operate::{Problem, in_words, put_out};
-use crate::server::write_last_map;
 
 /// How it is said where something goes.
 pub struct Where {
@@ -170,7 +170,7 @@ impl Destination {
                 let loaded = loaded?;
                 // With this file the node knows its users and functions from its first moment on.
                 let write_map =
-                    |map| write_last_map(draft.path(), map).map_err(|error| in_words(&error));
+                    |map| last_map::write(draft.path(), map).map_err(|error| in_words(&error));
                 let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
                     let what = format!("{} cannot be completed: {error}.", draft.path().display());

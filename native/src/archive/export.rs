@@ -13,8 +13,9 @@ use super::folder::Folder;
 use super::node::{Draft, Node};
 use super::progress::Bar;
 use super::reading::Reading;
+use crate::last_map;
 use crate::operate::{Problem, put_out};
-use crate::server::{human, read_last_map};
+use crate::server::human;
 use crate::{NativeRuntime, block_on};
 
 /// Does what the command line asks for, and prints what came of it.
@@ -96,7 +97,7 @@ async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     let bar = Bar::unbounded("Exporting");
     let tell = |progress| bar.show(progress);
     // The store has the map only if the node held a replica of the meta range, and that may be behind.
-    let (view, last) = (node.view(), read_last_map(&args.from));
+    let (view, last) = (node.view(), last_map::read(&args.from));
     let map = view.map.iter().chain(&last).max_by_key(|map| map.version);
     let libraries: Vec<_> = map
         .iter()

@@ -7,7 +7,7 @@ use trilith::command::Reply;
 use trilith::restore::Libraries;
 
 use super::connection::Connection;
-use crate::server::read_last_map;
+use crate::last_map;
 
 /// Reported when neither an archive nor a `cluster.json` says which libraries there were.
 pub const NOT_RECORDED: &str = "Libraries of functions are NOT restored, as these files do not record them: load them again \
@@ -21,7 +21,7 @@ const ARCHIVE_DEPTH: usize = 3;
 /// A node's `cluster.json` is synced before a change is acknowledged, so it is preferred for the newest state of a whole
 /// directory. It is also the fallback for archives of older versions.
 pub fn to_restore(from: &Path, archived: &Libraries, is_newest: bool) -> Option<Libraries> {
-    let of_directory = |directory| read_last_map(directory).map(|map| Libraries::of_map(&map));
+    let of_directory = |directory| last_map::read(directory).map(|map| Libraries::of_map(&map));
     let newest = is_newest.then(|| of_directory(from)).flatten();
     let archived = || archived.is_recorded().then(|| archived.clone());
     let beside = || {

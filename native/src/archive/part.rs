@@ -7,8 +7,8 @@ use trilith::ring::meta::Map;
 use trilith::ring::{Named, NodeId};
 use trilith::slot::RANGE_COUNT;
 
+use crate::last_map;
 use crate::operate::name_ranges;
-use crate::server::read_last_map;
 
 /// Whose a directory is, as far as its files say. They are read without opening the store.
 pub struct Origin {
@@ -25,7 +25,7 @@ impl Origin {
         let named = meta.and_then(|meta| Named::by(&meta).ok());
         Self {
             node: named.map(|named| named.node),
-            map: read_last_map(directory),
+            map: last_map::read(directory),
         }
     }
 

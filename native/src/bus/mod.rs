@@ -33,6 +33,7 @@ mod version;
 use std::fmt;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -40,6 +41,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
+use trilith::command::Task;
 use trilith::ring::NodeId;
 use trilith::ring::driver::Transport;
 use trilith::ring::meta::Map;
@@ -59,6 +61,7 @@ pub use shared::Limits;
 pub use tls::Tls;
 pub use version::PROTOCOL;
 
+use crate::last_map::LastMap;
 use accept::Deliver;
 use handshake::Identity;
 use peer::Peer;
@@ -85,6 +88,8 @@ pub struct BusConfig {
     pub secret: Option<Secret>,
     /// What all nodes of the cluster can show.
     pub tls: Option<Tls>,
+    /// Where the newest map is kept, so that the members can be found after a restart.
+    pub last_map: Option<Arc<LastMap>>,
     /// Times and bounds.
     pub limits: Limits,
 }
@@ -99,6 +104,7 @@ impl BusConfig {
             is_member: false,
             secret: None,
             tls: None,
+            last_map: None,
             limits: Limits::default(),
         }
     }
@@ -128,6 +134,7 @@ pub struct Bus(Arc<Inner>);
 struct Inner {
     shared: Arc<Shared>,
     local: SocketAddr,
+    last_map: Option<Arc<LastMap>>,
     listening: Mutex<Listening>,
 }
 
@@ -186,6 +193,7 @@ impl Bus {
         Ok(Self(Arc::new(Inner {
             shared: Arc::new(shared),
             local,
+            last_map: config.last_map,
             listening: Mutex::new(Listening::Bound(listener)),
         })))
     }
@@ -359,6 +367,13 @@ impl Transport for Bus {
 
     fn learn(&self, map: &Map) {
         self.0.shared.learn(map);
+    }
+
+    fn keep(&self, map: &Map) -> Pin<Box<dyn Task>> {
+        match &self.0.last_map {
+            Some(last_map) => Box::pin(Arc::clone(last_map).keep(map.clone())),
+            None => Box::pin(async {}),
+        }
     }
 
     fn is_cut(&self, node: NodeId) -> bool {

@@ -21,7 +21,7 @@ use super::shared::Limits;
 const CLOCKS_KEPT: usize = 4;
 
 /// The way to another node, and what has passed on it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
     /// The node.
     pub node: NodeId,

@@ -15,7 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use trilith::command::{Command, Condition, Expiry, Reply, TtlForm};
+use trilith::command::{Command, Condition, Expiry, Reply};
 use trilith::restore::written_keys;
 
 use super::copier::{Key, check_accepted, now_ms};
@@ -138,13 +138,8 @@ fn deadlines_before(batch: &[Command], copier: &mut Copier<'_>) -> Outcome<HashM
         .filter(|command| depends_on_keys(command))
         .flat_map(keys)
         .collect();
-    let read = |key: &Key| {
-        Command::Ttl {
-            key: key.name.clone(),
-            form: TtlForm::Millis,
-        }
-        .in_database(key.database as u8)
-    };
+    let read =
+        |key: &Key| Command::call("pttl", [key.name.clone()]).in_database(key.database as u8);
     let asked_ms = now_ms();
     let replies = copier.ask(&keys.iter().map(read).collect::<Vec<_>>())?;
     let deadlines = replies.into_iter().map(|reply| match reply {
@@ -212,7 +207,7 @@ mod tests {
             let mut changes = Changes::default();
             let keys = in_database(0, ["k".into()]);
             changes.copied_at.extend(keys.map(|key| (key, 10..=20)));
-            changes.push(0, Command::Persist("k".into()), offset);
+            changes.push(0, Command::call("persist", ["k".into()]), offset);
             let found = (!changes.stale.is_empty(), !changes.batch.is_empty());
             assert_eq!(found, (is_stale, is_applied), "{offset}");
         }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use super::{MEMORY_BYTES, check_directory};
 use crate::archive::Reading;
 use crate::block_on;
+use crate::last_map;
 use crate::operate::{Problem, put_out};
-use crate::server::copy_last_map;
 
 /// Copy a node's store to a new directory: by links, where it is on the same disk, so that it takes no time and no
 /// room.
@@ -54,7 +54,7 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         };
         made.map_err(fail)?;
         closed.map_err(fail)?;
-        let copied = copy_last_map(&args.data, &args.to);
+        let copied = last_map::copy(&args.data, &args.to);
         copied.map_err(|error| {
             Problem::failed(
                 format!("{to} does not say who the users are, as a file cannot be copied there: {error}."),

@@ -2,8 +2,9 @@
 
 use std::io::IsTerminal;
 
-/// Between columns.
-const GAP: &str = "  ";
+use tabled::builder::Builder;
+use tabled::settings::object::Columns;
+use tabled::settings::{Alignment, Color, Padding, Style};
 
 /// Whether to colour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,18 +27,20 @@ impl Paint {
 
     /// The text in its tone.
     pub fn text(self, text: &str, tone: Tone) -> String {
+        self.color(tone)
+            .map_or_else(|| text.to_owned(), |color| color.colorize(text))
+    }
+
+    fn color(self, tone: Tone) -> Option<Color> {
         let code = match tone {
-            Tone::Plain => return text.to_owned(),
+            Tone::Plain => return None,
             Tone::Good => 32,
             Tone::Warn => 33,
             Tone::Bad => 31,
             Tone::Faint => 2,
         };
-        if self.is_on {
-            format!("\x1b[{code}m{text}\x1b[0m")
-        } else {
-            text.to_owned()
-        }
+        self.is_on
+            .then(|| Color::new(format!("\x1b[{code}m"), "\x1b[0m"))
     }
 }
 
@@ -80,62 +83,49 @@ pub fn plain(text: impl ToString) -> Cell {
 
 /// Columns, and rows of as many cells.
 pub struct Table {
-    heads: Vec<&'static str>,
     is_number: Vec<bool>,
+    /// The first is the header.
     rows: Vec<Vec<Cell>>,
 }
 
 impl Table {
-    /// A table of these columns; `#` before a head makes it one of numbers, which stand to the right.
+    /// A table of these columns. A `#` before a name marks a column of numbers, which is aligned right.
     pub fn new(columns: &[&'static str]) -> Self {
-        let head = |column: &&'static str| column.trim_start_matches('#');
+        let head = |name: &&str| Cell::new(name.trim_start_matches('#'), Tone::Faint);
         Self {
-            heads: columns.iter().map(head).collect(),
-            is_number: columns
-                .iter()
-                .map(|column| column.starts_with('#'))
-                .collect(),
-            rows: Vec::new(),
+            is_number: columns.iter().map(|name| name.starts_with('#')).collect(),
+            rows: vec![columns.iter().map(head).collect()],
         }
     }
 
     /// Adds a row.
     pub fn row(&mut self, cells: Vec<Cell>) {
-        debug_assert_eq!(cells.len(), self.heads.len());
+        debug_assert_eq!(cells.len(), self.is_number.len());
         self.rows.push(cells);
     }
 
     /// The table, line by line.
     pub fn text(&self, paint: Paint) -> String {
-        let widths: Vec<usize> = (0..self.heads.len())
-            .map(|column| {
-                let cells = self.rows.iter().map(|row| row[column].text.chars().count());
-                cells.chain([self.heads[column].len()]).max().unwrap_or(0)
-            })
-            .collect();
-        let heads = self.heads.iter().map(|head| Cell::new(head, Tone::Faint));
-        let mut text = String::new();
-        for row in [heads.collect()].iter().chain(&self.rows) {
-            self.line(row, &widths, paint, &mut text);
+        let texts = self
+            .rows
+            .iter()
+            .map(|row| row.iter().map(|cell| &cell.text));
+        let mut table = texts.collect::<Builder>().build();
+        table.with(Style::empty()).with(Padding::new(0, 2, 0, 0));
+        for (column, _) in self.is_number.iter().enumerate().filter(|(_, is)| **is) {
+            table.modify(Columns::one(column), Alignment::right());
         }
-        text
-    }
-
-    fn line(&self, row: &[Cell], widths: &[usize], paint: Paint, out: &mut String) {
-        let last = row.iter().rposition(|cell| !cell.text.is_empty());
-        for (column, cell) in row.iter().enumerate().take(last.map_or(0, |last| last + 1)) {
-            let blanks = " ".repeat(widths[column] - cell.text.chars().count());
-            let text = paint.text(&cell.text, cell.tone);
-            if column > 0 {
-                out.push_str(GAP);
-            }
-            match (self.is_number[column], Some(column) == last) {
-                (true, _) => out.extend([blanks.as_str(), &text]),
-                (false, true) => out.push_str(&text),
-                (false, false) => out.extend([text.as_str(), &blanks]),
+        for (row, cells) in self.rows.iter().enumerate() {
+            for (column, cell) in cells.iter().enumerate() {
+                if let Some(color) = paint.color(cell.tone).filter(|_| !cell.text.is_empty()) {
+                    table.modify((row, column), color);
+                }
             }
         }
-        out.push('\n');
+        let text = table.to_string();
+        text.lines()
+            .flat_map(|line| [line.trim_end(), "\n"])
+            .collect()
     }
 }
 

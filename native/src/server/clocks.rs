@@ -5,8 +5,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::backend::Backend;
-use super::cluster::Cluster;
+use super::Member;
 use super::shared::{Shared, stopped};
 
 /// As far as clocks may differ, in milliseconds: the ring gives no ranges to a node whose clock is further off.
@@ -54,14 +53,11 @@ impl Said {
 }
 
 /// Says in the log when this node's clock is off, and when it is not any more.
-pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>) {
-    let Some(cluster) = backend.cluster() else {
-        return;
-    };
+pub async fn follow(member: Member, shared: Arc<Shared>) {
     let mut stopping = shared.stopping();
     let mut said = Said::default();
     loop {
-        if let Some(text) = said.look(cluster.clock_ahead_ms(), Instant::now()) {
+        if let Some(text) = said.look(member.bus.clock_ahead_ms(), Instant::now()) {
             tracing::warn!("{text}");
         }
         tokio::select! {

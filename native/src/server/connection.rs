@@ -22,8 +22,8 @@ use trilith::ring::driver::View;
 use trilith_session::clients::{Entry, Origin, REST_AFTER_S};
 use trilith_session::{Cause, Client, CommandId, Replies, pubsub};
 
-use super::backend::Backend;
-use super::cluster::{self, Cluster, ClusterSession, Reached};
+use super::Member;
+use super::cluster::{self, ClusterSession, Reached};
 use super::live::Setting;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
@@ -40,9 +40,12 @@ const BATCH_MAX: usize = 1024;
 /// How many keys of a pipeline of reads are prefetched together.
 const PREFETCH_KEYS: usize = 32;
 
+/// Hashing a longer key twice takes more time than its prefetch saves.
+const MAX_PREFETCHED_KEY_BYTES: usize = 256;
+
 /// One client's connection.
-pub struct Connection<B> {
-    backend: B,
+pub struct Connection {
+    member: Member,
     client: Client,
     /// What the client has said about the cluster.
     cluster_session: ClusterSession,
@@ -96,21 +99,17 @@ enum Slot {
     Transaction(Pending),
 }
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// For a client that has just connected.
-    pub fn new(stream: Stream, entry: Arc<Entry>, backend: B, shared: Arc<Shared>) -> Self {
-        let mode = match backend.cluster() {
-            Some(_) => "cluster",
-            None => "standalone",
-        };
+    pub fn new(stream: Stream, entry: Arc<Entry>, member: Member, shared: Arc<Shared>) -> Self {
         let to = match &entry.origin {
             Origin::Network { to, .. } => Some(*to),
             Origin::Local(_) => None,
         };
         let reached = Reached::new(to, shared.config.membership.client_host.as_deref());
         Self {
-            backend,
-            client: Client::new(&shared.hub, Arc::clone(&entry), mode),
+            member,
+            client: Client::new(&shared.hub, Arc::clone(&entry), "cluster"),
             cluster_session: ClusterSession::new(reached),
             wire: Wire::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),
@@ -201,10 +200,13 @@ impl<B: Backend> Connection<B> {
     fn prefetch(&self, requests: &Requests) {
         if self.request.is_multiple_of(PREFETCH_KEYS) && requests.len() > 1 && self.slots.is_empty()
         {
-            self.backend.prefetch(
-                self.client.database(),
-                requests.next_arguments(PREFETCH_KEYS),
-            );
+            let database = self.client.database();
+            // The second word of a command may be anything, such as a long script.
+            let keys = requests.next_arguments(PREFETCH_KEYS);
+            let keys = keys.filter(|key| key.len() <= MAX_PREFETCHED_KEY_BYTES);
+            self.member
+                .store()
+                .prefetch(keys.map(|key| (database, key)));
         }
     }
 
@@ -333,7 +335,7 @@ impl<B: Backend> Connection<B> {
                 // Only what nothing waits for: replies keep the order of their commands.
                 if self.slots.is_empty()
                     && !command.is_write()
-                    && self.backend.execute_now(
+                    && self.member.execute_now(
                         &command,
                         self.cluster_session.consistency,
                         &mut self.wire.encoder(self.client.protocol),
@@ -374,7 +376,7 @@ impl<B: Backend> Connection<B> {
     fn redirect(&mut self, command: &Command) -> Option<Reply> {
         redirect(
             command,
-            &self.backend,
+            &self.member,
             &mut self.cluster_session,
             &mut self.view,
         )
@@ -383,9 +385,8 @@ impl<B: Backend> Connection<B> {
     /// Remembers what the client reads, if it wants to hear when that changes.
     #[cold]
     fn track(&mut self, commands: &[Command]) {
-        let cluster = self.backend.cluster();
-        let holds = |range| cluster.is_some_and(|cluster| cluster.holds(range));
-        self.client.track(commands, holds);
+        self.client
+            .track(commands, |range| self.member.holds(range));
     }
 
     /// Answers a command that is not run.
@@ -412,11 +413,11 @@ impl<B: Backend> Connection<B> {
 /// [`Connection::redirect`], for callers that have borrowed other fields of the connection.
 fn redirect(
     command: &Command,
-    backend: &impl Backend,
+    member: &Member,
     cluster_session: &mut ClusterSession,
     view: &mut Option<Arc<View>>,
 ) -> Option<Reply> {
-    let reply = cluster::redirect(command, cluster_session, backend.cluster()?, view);
+    let reply = cluster::redirect(command, cluster_session, member, view);
     if reply.is_none() && command.is_write() {
         cluster_session.writes();
     }

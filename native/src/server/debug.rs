@@ -6,13 +6,13 @@ use bytes::Bytes;
 use trilith::collection::Limits;
 use trilith::command::{Reply, parse_integer, subcommand};
 
-use super::backend::Backend;
+use super::Member;
 
 /// The least size of a collection's node that tests may ask for.
 const NODE_BYTES_MIN: usize = 64;
 
 /// The reply to DEBUG; `words` are all of it.
-pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
+pub async fn answer(words: &[Bytes], member: &Member) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
         Err(reply) => return reply,
@@ -20,7 +20,7 @@ pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
     match (row.name, &words[2..]) {
         ("collection-limits", [packed, node]) => match limits(packed, node) {
             Some(limits) => {
-                backend.set_collection_limits(limits);
+                member.store().set_limits(limits);
                 Reply::OK
             }
             None => Reply::NOT_AN_INTEGER,
@@ -31,7 +31,7 @@ pub async fn answer<B: Backend>(words: &[Bytes], backend: &B) -> Reply {
         }
         ("set-active-expire", [switch]) => match &switch[..] {
             b"0" | b"1" => {
-                backend.remove_expired(**switch == *b"1");
+                member.remove_expired(**switch == *b"1");
                 Reply::OK
             }
             _ => Reply::SYNTAX,

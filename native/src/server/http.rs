@@ -21,8 +21,7 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use trilith_session::clients::Origin;
 
-use super::backend::Backend;
-use super::cluster::Figures;
+use super::Member;
 use super::info;
 use super::shared::{Shared, stopped};
 use super::surroundings;
@@ -36,24 +35,22 @@ const CONNECTIONS_MAX: usize = 64;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until the server stops.
-pub async fn serve<B: Backend>(listener: TcpListener, backend: B, shared: Arc<Shared>) {
-    let readiness = Arc::new(Readiness::new(&backend));
+pub async fn serve(listener: TcpListener, member: Member, shared: Arc<Shared>) {
+    let readiness = Arc::new(Readiness::new(&member));
     let catching_up = async {
-        if let Some(cluster) = backend.cluster() {
-            readiness.catch_up(cluster).await;
-        }
+        readiness.catch_up(&member).await;
         std::future::pending().await
     };
     tokio::select! {
         () = catching_up => {}
-        () = accept(listener, &readiness, &backend, &shared) => {}
+        () = accept(listener, &readiness, &member, &shared) => {}
     }
 }
 
-async fn accept<B: Backend>(
+async fn accept(
     listener: TcpListener,
     readiness: &Arc<Readiness>,
-    backend: &B,
+    member: &Member,
     shared: &Arc<Shared>,
 ) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
@@ -79,11 +76,11 @@ async fn accept<B: Backend>(
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
             continue;
         };
-        let (backend, shared) = (backend.clone(), Arc::clone(shared));
+        let (member, shared) = (member.clone(), Arc::clone(shared));
         let readiness = Arc::clone(readiness);
         tokio::spawn(async move {
             let service =
-                service_fn(|request| answer(request, &origin, &readiness, &backend, &shared));
+                service_fn(|request| answer(request, &origin, &readiness, &member, &shared));
             let connection = hyper::server::conn::http1::Builder::new()
                 .timer(TokioTimer::new())
                 .header_read_timeout(HEAD_TIMEOUT)
@@ -97,11 +94,11 @@ async fn accept<B: Backend>(
     }
 }
 
-async fn answer<B: Backend>(
+async fn answer(
     request: Request<Incoming>,
     origin: &Origin,
     readiness: &Readiness,
-    backend: &B,
+    member: &Member,
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
@@ -113,17 +110,17 @@ async fn answer<B: Backend>(
     Ok(match request.uri().path() {
         "/healthz" => text(StatusCode::OK, "ok\n"),
         "/readyz" => {
-            let (status, why) = readiness.answer(backend, shared).await;
+            let (status, why) = readiness.answer(member, shared).await;
             text(status, why)
         }
         "/metrics" => {
-            let figures = backend.cluster().map(Figures::of);
-            let stats = backend.stats().await;
-            let page = info::metrics(shared, &stats, figures.as_ref());
+            let figures = member.figures();
+            let stats = member.stats().await;
+            let page = info::metrics(shared, &stats, &figures);
             let around = surroundings::metrics(shared).await;
             text(StatusCode::OK, page + &shared.calls.metrics() + &around)
         }
-        path if console::is_at(path) => console::open(request, origin, backend, shared),
+        path if console::is_at(path) => console::open(request, origin, member, shared),
         path => pages::answer(path).unwrap_or_else(|| {
             let known = "not found: try /, /healthz, /readyz or /metrics\n";
             text(StatusCode::NOT_FOUND, known)

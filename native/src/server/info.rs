@@ -9,26 +9,25 @@ use trilith::command::Databases;
 use trilith_session::pubsub::Topic;
 
 use super::archive;
-use super::backend::{Backend, Stats};
 use super::cluster::Figures;
 use super::live::Setting;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
+use super::{Member, Stats};
 use crate::resp::REDIS_VERSION;
 
 type Lines = Vec<(&'static str, String)>;
 
 /// INFO's text. Without sections: all of them.
-pub async fn text(sections: &[Bytes], shared: &Shared, backend: &impl Backend) -> String {
-    let stats = &backend.stats().await;
+pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> String {
+    let stats = &member.stats().await;
     let databases = match is_wanted(sections, "Keyspace") {
-        true => backend.databases().await,
+        true => member.databases().await,
         false => None,
     };
-    let scripts = joined(scripts(shared, backend).await);
-    let figures = backend.cluster().map(Figures::of);
-    let cluster = figures.as_ref();
+    let scripts = joined(scripts(shared, member).await);
+    let cluster = &member.figures();
     let all: [(&str, String); 14] = [
-        ("Server", joined(server(shared, cluster.is_some()))),
+        ("Server", joined(server(shared))),
         ("Clients", joined(clients(shared))),
         ("Memory", joined(memory(shared, stats)) + &scripts),
         ("Persistence", joined(persistence(shared, stats))),
@@ -82,18 +81,13 @@ fn is_wanted(sections: &[Bytes], name: &str) -> bool {
     }
 }
 
-fn server(shared: &Shared, is_clustered: bool) -> Lines {
+fn server(shared: &Shared) -> Lines {
     let uptime_s = shared.uptime().as_secs();
-    let mode = if is_clustered {
-        "cluster"
-    } else {
-        "standalone"
-    };
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("trilith_version", env!("CARGO_PKG_VERSION").into()),
         ("redis_git_sha1", "00000000".into()),
-        ("redis_mode", mode.into()),
+        ("redis_mode", "cluster".into()),
         (
             "os",
             format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
@@ -152,8 +146,8 @@ fn memory(shared: &Shared, stats: &Stats) -> Lines {
     ]
 }
 
-async fn scripts(shared: &Shared, backend: &impl Backend) -> Lines {
-    let (libraries, functions) = shared.scripts.libraries.current(backend).await.counts();
+async fn scripts(shared: &Shared, member: &Member) -> Lines {
+    let (libraries, functions) = shared.scripts.libraries.current(member).await.counts();
     let (cached, cached_bytes) = shared.scripts.cache.size();
     let lines = [
         ("used_memory_lua", crate::script::memory_bytes()),
@@ -244,14 +238,14 @@ fn totals(shared: &Shared, stats: &Stats) -> Lines {
 }
 
 /// Masters alone are announced: a client that reads this finds no replicas to turn to.
-fn replication(cluster: Option<&Figures>) -> Lines {
+fn replication(cluster: &Figures) -> Lines {
     // There is no stream of commands as Redis's replicas follow it.
     let mut lines = vec![
         ("role", "master".into()),
         ("connected_slaves", "0".into()),
         ("master_repl_offset", "0".into()),
     ];
-    lines.extend(cluster.into_iter().flat_map(Figures::replication));
+    lines.extend(cluster.replication());
     lines
 }
 
@@ -268,10 +262,9 @@ fn processor() -> Lines {
     ]
 }
 
-fn membership(cluster: Option<&Figures>) -> Lines {
-    let enabled = u8::from(cluster.is_some()).to_string();
-    let mut lines = vec![("cluster_enabled", enabled)];
-    lines.extend(cluster.into_iter().flat_map(Figures::cluster));
+fn membership(cluster: &Figures) -> Lines {
+    let mut lines = vec![("cluster_enabled", "1".into())];
+    lines.extend(cluster.cluster());
     lines
 }
 
@@ -310,7 +303,7 @@ pub fn human(bytes: u64) -> String {
 }
 
 /// All figures in Prometheus's text format.
-pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> String {
+pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
     let counters = &shared.counters;
     let mut page = String::new();
     let mut figure = |name: &str, help: &str, is_counter: bool, value: u64| {
@@ -419,7 +412,7 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: Option<&Figures>) -> Str
         false,
         stats.read_only.is_some().into(),
     );
-    let membership = cluster.map(Figures::metrics).unwrap_or_default();
+    let membership = cluster.metrics();
     let disconnections = shared.disconnections();
     for more in stats.more.iter().chain(&membership).chain(&disconnections) {
         figure(more.name, more.help, more.is_counter, more.value);

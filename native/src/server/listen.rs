@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::net::{UnixListener, UnixStream};
 use trilith_session::clients::{Entry, Origin};
 
-use super::backend::Backend;
+use super::Member;
 use super::connection::Connection;
 use super::descriptors;
 use super::live::Setting;
@@ -149,7 +149,7 @@ impl Arrival {
 }
 
 /// Takes clients, for ever.
-pub async fn accept<B: Backend>(entrance: Entrance, backend: B, shared: Arc<Shared>) {
+pub async fn accept(entrance: Entrance, member: Member, shared: Arc<Shared>) {
     loop {
         let (arrival, origin) = match entrance.next().await {
             Ok(accepted) => accepted,
@@ -159,10 +159,10 @@ pub async fn accept<B: Backend>(entrance: Entrance, backend: B, shared: Arc<Shar
                 continue;
             }
         };
-        let (backend, for_client) = (backend.clone(), Arc::clone(&shared));
+        let (member, for_client) = (member.clone(), Arc::clone(&shared));
         // A client that is rejected is told here and now: however many come at once, they hold one descriptor.
         receive(arrival, origin, Arc::clone(&shared), |stream, entry| {
-            Connection::new(stream, entry, backend, for_client).run()
+            Connection::new(stream, entry, member, for_client).run()
         })
         .await;
     }

@@ -6,34 +6,29 @@ use bytes::Bytes;
 use trilith::command::{Reply, memory_usage, parse_integer, subcommand};
 use trilith::ring::driver::Consistency;
 
-use super::backend::{Backend, Stats};
 use super::shared::{Shared, resident_bytes};
+use super::{Member, Stats};
 
 /// What a record takes besides its key and value: its head, and its place in the hash table and in the memtable.
 const RECORD_BYTES: i64 = 64;
 
 /// Answers MEMORY; `words` are all of it.
-pub async fn answer<B: Backend>(
-    words: &[Bytes],
-    database: u8,
-    shared: &Shared,
-    backend: &B,
-) -> Reply {
+pub async fn answer(words: &[Bytes], database: u8, shared: &Shared, member: &Member) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
     match (row.name, &words[2..]) {
-        ("usage", [key]) => usage(key, database, backend).await,
+        ("usage", [key]) => usage(key, database, member).await,
         ("usage", [key, word, count]) if word.eq_ignore_ascii_case(b"samples") => {
             match parse_integer(count) {
                 Some(..0) => Reply::SYNTAX,
-                Some(_) => usage(key, database, backend).await,
+                Some(_) => usage(key, database, member).await,
                 None => Reply::NOT_AN_INTEGER,
             }
         }
-        ("stats", _) => stats(&backend.stats().await, shared),
-        ("doctor", _) => Reply::Verbatim(diagnosis(&backend.stats().await, shared)),
+        ("stats", _) => stats(&member.stats().await, shared),
+        ("doctor", _) => Reply::Verbatim(diagnosis(&member.stats().await, shared)),
         ("malloc-stats", _) => Reply::fixed("Stats not supported for the current allocator"),
         ("purge", _) => Reply::OK,
         ("help", _) => row.help(),
@@ -41,9 +36,9 @@ pub async fn answer<B: Backend>(
     }
 }
 
-async fn usage<B: Backend>(key: &Bytes, database: u8, backend: &B) -> Reply {
+async fn usage(key: &Bytes, database: u8, member: &Member) -> Reply {
     let asked = vec![memory_usage(key.clone()).in_database(database)];
-    let mut replies = backend.execute(asked, Consistency::default()).await;
+    let mut replies = member.execute(asked, Consistency::default()).await;
     with_overhead(key, replies.pop().unwrap_or(Reply::Null))
 }
 
@@ -109,7 +104,7 @@ fn is_short(cold: u64, asked: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::backend::Figure;
+    use crate::server::stats::Figure;
     use crate::server::tests::config;
 
     fn said(cold: u64, hits: u64) -> String {

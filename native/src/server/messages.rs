@@ -6,19 +6,18 @@ use bytes::Bytes;
 use trilith::command::{Reply, Session};
 use trilith_session::Hub;
 
-use super::backend::Backend;
-use super::cluster::Cluster;
+use super::Member;
 use crate::bus::{Backlog, Bus, Gap, Published};
 
 /// Answers PUBLISH and SPUBLISH, once the other nodes are ready for more.
-pub async fn answer_publish<B: Backend>(
+pub async fn answer_publish(
     session: Session,
     words: &[Bytes],
     hub: &Hub,
-    backend: &B,
+    member: &Member,
 ) -> Reply {
     let (receivers, backlog) = match Published::parse(session, words) {
-        Ok(published) => publish(&published, hub, backend),
+        Ok(published) => publish(&published, hub, member),
         Err(reply) => return reply,
     };
     backlog.wait().await;
@@ -26,9 +25,9 @@ pub async fn answer_publish<B: Backend>(
 }
 
 /// Sends a message to the subscribers on all nodes. Returns how many there are on this one, and what to wait for.
-pub fn publish<B: Backend>(published: &Published, hub: &Hub, backend: &B) -> (usize, Backlog) {
-    let backlog = backend.cluster().map(|cluster| cluster.publish(published));
-    (hub.publish(published), backlog.unwrap_or_default())
+pub fn publish(published: &Published, hub: &Hub, member: &Member) -> (usize, Backlog) {
+    let backlog = member.bus.publish(published);
+    (hub.publish(published), backlog)
 }
 
 /// Delivers the messages of other nodes, and disconnects the subscribers that have missed some.

@@ -1,10 +1,9 @@
 //! The server: it accepts clients, limits them, and stops when asked to.
 //!
-//! It parses, routes and prints. What commands do is the engine's; the store behind it is a [`Backend`].
+//! It parses, routes and prints. What commands do is the engine's; the node behind it is a [`Member`].
 
 mod access;
 mod archive;
-mod backend;
 mod clocks;
 mod cluster;
 mod config;
@@ -19,7 +18,6 @@ mod hint;
 mod http;
 mod info;
 mod joining;
-mod last_map;
 mod launch;
 mod listen;
 mod live;
@@ -37,34 +35,29 @@ mod sensible;
 mod shared;
 mod signal;
 mod standing;
+mod stats;
 mod store;
 mod surroundings;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod units;
-#[cfg(test)]
-mod volatile;
 mod watch;
 
-use std::collections::BTreeMap;
 use std::net::{self, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
-use trilith_session::access::UsersStatus;
 
 pub use access::AccessSettings;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password;
 pub(crate) use access::{read_users, write_users};
 pub use archive::{ArchiveSettings, Asked};
-pub use backend::{Backend, Figure, Stats};
 #[cfg(feature = "operate")]
 pub(crate) use clocks::{APART_MS as CLOCKS_APART_MS, of_clock};
-pub use cluster::{Cluster, Link};
 #[cfg(feature = "operate")]
 pub(crate) use config::processors;
 pub use config::{Action, AppendFsync, Cli, Config, LogFormat, LogLevel, RecoverWhen};
@@ -72,17 +65,13 @@ pub use config_file::template;
 pub use failure::Failure;
 pub use hint::Hint;
 pub use info::human;
-#[cfg(feature = "operate")]
-pub(crate) use last_map::copy as copy_last_map;
-pub(crate) use last_map::read as read_last_map;
-#[cfg(feature = "operate")]
-pub(crate) use last_map::write as write_last_map;
 pub use launch::serve;
 pub(crate) use live::defaults;
 pub use manual::{completions, man};
 pub use member::Member;
 pub use membership::Membership;
 pub use signal::signalled;
+pub use stats::{Figure, Stats};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 #[cfg(feature = "operate")]
 pub(crate) use units::parse_size;
@@ -186,11 +175,7 @@ impl Server {
 
     /// Serves until `stop` is ready or a client sends SHUTDOWN; then has others take over, lets connections finish what
     /// they are at, and closes the store.
-    pub async fn run<B: Backend>(
-        self,
-        backend: B,
-        stop: impl Future<Output = ()>,
-    ) -> Result<(), Failure> {
+    pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
             entrances,
             http,
@@ -198,22 +183,17 @@ impl Server {
             users,
             ..
         } = self;
-        if backend.cluster().is_none() {
-            shared
-                .hub
-                .set_users(UsersStatus::Current, 0, BTreeMap::new());
-        }
-        backend.serve(&shared);
+        member.serve(&shared);
         shared.heed_settings();
-        let following = tokio::spawn(access::follow(backend.clone(), Arc::clone(&shared), users));
-        tokio::spawn(standing::follow(backend.clone(), Arc::clone(&shared)));
-        tokio::spawn(clocks::follow(backend.clone(), Arc::clone(&shared)));
+        let following = tokio::spawn(access::follow(member.clone(), Arc::clone(&shared), users));
+        tokio::spawn(standing::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
         let measuring = {
             let shared = Arc::clone(&shared);
             tokio::spawn(async move { shared.measure().await })
         };
         if let Some(listener) = http {
-            tokio::spawn(http::serve(listener, backend.clone(), Arc::clone(&shared)));
+            tokio::spawn(http::serve(listener, member.clone(), Arc::clone(&shared)));
         }
         let mut accepting = JoinSet::new();
         let serving = async {
@@ -222,7 +202,7 @@ impl Server {
             for entrance in entrances {
                 accepting.spawn(listen::accept(
                     entrance,
-                    backend.clone(),
+                    member.clone(),
                     Arc::clone(&shared),
                 ));
             }
@@ -236,7 +216,7 @@ impl Server {
         }
         notify(Notice::Stopping);
         // A client that asks meanwhile is told which node has taken over, and does not lose a connection for it.
-        backend.step_down().await;
+        member.step_down().await;
         shared.stop();
         accepting.shutdown().await;
         tracing::info!("stopping: no more connections are taken");
@@ -250,7 +230,7 @@ impl Server {
         }
         measuring.abort();
         following.abort();
-        backend
+        member
             .close()
             .await
             .map_err(|error| Failure::of_close(&error))

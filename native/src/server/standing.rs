@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use trilith::ErrorKind;
 use trilith::archive::ArchiveStats;
+use trilith::ring::driver::View;
 
-use super::backend::{Backend, Stats};
-use super::cluster::Cluster;
 use super::shared::{Shared, stopped};
+use super::{Member, Stats};
 
 /// How often is looked whether it was removed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Whether the newest map that a node knows says that it was removed.
-fn was_removed(cluster: &impl Cluster) -> bool {
-    let view = cluster.view();
+fn was_removed(view: &View) -> bool {
     let map = view.map.as_ref();
     map.is_some_and(|map| map.removed.contains(&view.me))
 }
@@ -30,12 +29,11 @@ pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
 }
 
 /// Why a node is not to be sent clients, if it is not.
-pub fn unfit<B: Backend>(backend: &B, stats: &Stats) -> Option<String> {
-    let cluster = backend.cluster();
-    if cluster.is_some_and(|cluster| cluster.view().map.is_none()) {
+pub fn unfit(view: &View, stats: &Stats) -> Option<String> {
+    if view.map.is_none() {
         return Some("joining".to_owned());
     }
-    if cluster.is_some_and(was_removed) {
+    if was_removed(view) {
         return Some("removed from its cluster: start it with an empty directory".to_owned());
     }
     if let Some(reason) = &stats.read_only {
@@ -45,12 +43,9 @@ pub fn unfit<B: Backend>(backend: &B, stats: &Stats) -> Option<String> {
 }
 
 /// Says in the log when the node has been removed: it goes on answering, and holds nothing.
-pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>) {
-    let Some(cluster) = backend.cluster() else {
-        return;
-    };
+pub async fn follow(member: Member, shared: Arc<Shared>) {
     let mut stopping = shared.stopping();
-    while !was_removed(cluster) {
+    while !was_removed(&member.view()) {
         tokio::select! {
             () = stopped(&mut stopping) => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}

@@ -6,9 +6,9 @@ use trilith::archive::ArchiveStats;
 use trilith::ring::driver::StoreStats;
 use trilith::{Options, Sync};
 
-use super::backend::{Figure, Stats};
 use super::cluster::Trouble;
 use super::config::{AppendFsync, Config};
+use super::stats::{Figure, Stats};
 
 /// Segments of the log follow the memory budget between these.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;

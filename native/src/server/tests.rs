@@ -1,18 +1,12 @@
 //! A server on a loopback port, spoken to over TCP.
 
-use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering};
-
 use clap::Parser;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use trilith::command::{Command, Encoder, Reply};
-use trilith::ring::driver::Consistency;
+use trilith::command::Reply;
+use trilith_session::access::UsersStatus;
 
-use super::cluster::Figures;
-use super::cluster::testing::{Puppet, interleaved};
-use super::volatile::Volatile;
 use super::*;
 use crate::resp::read_reply;
 
@@ -29,13 +23,20 @@ pub(super) struct Running {
     port: u16,
     stop: Option<oneshot::Sender<()>>,
     ended: tokio::task::JoinHandle<Result<(), Failure>>,
+    data: tempfile::TempDir,
 }
 
-pub(super) async fn start<B: Backend>(backend: B, more: &[&str]) -> Running {
-    let server = Server::bind(config(more)).await.unwrap();
-    let port = server.port();
+/// A node with these options, in a new directory.
+pub(super) async fn start(more: &[&str]) -> Running {
+    start_in(tempfile::tempdir().unwrap(), config(more)).await
+}
+
+pub(super) async fn start_in(data: tempfile::TempDir, mut config: Config) -> Running {
+    config.data = data.path().join("data");
+    let mut server = Server::bind(config).await.unwrap();
+    let (port, member) = (server.port(), server.open().await.unwrap());
     let (stop, stopped) = oneshot::channel();
-    let ended = tokio::spawn(server.run(backend, async {
+    let ended = tokio::spawn(server.run(member, async {
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -44,6 +45,7 @@ pub(super) async fn start<B: Backend>(backend: B, more: &[&str]) -> Running {
         port,
         stop: Some(stop),
         ended,
+        data,
     }
 }
 
@@ -52,11 +54,11 @@ impl Running {
         TcpStream::connect(("127.0.0.1", self.port)).await.unwrap()
     }
 
-    async fn ended(self) -> Result<(), Failure> {
-        tokio::time::timeout(PATIENCE, self.ended)
-            .await
-            .unwrap()
-            .unwrap()
+    /// Waits until the node has stopped, and starts it again.
+    async fn restart(self) -> Self {
+        let ended = tokio::time::timeout(PATIENCE, self.ended).await;
+        ended.unwrap().unwrap().unwrap();
+        start_in(self.data, config(&[])).await
     }
 }
 
@@ -72,7 +74,20 @@ pub(super) async fn expect(stream: &mut TcpStream, text: &str) {
     assert_eq!(String::from_utf8_lossy(&bytes), text);
 }
 
-async fn expect_end(stream: &mut TcpStream) {
+/// Sends one command, and reads its reply.
+pub(super) async fn ask(stream: &mut TcpStream, line: &str) -> Reply {
+    send(stream, format!("{line}\r\n").as_bytes()).await;
+    let mut input = Vec::new();
+    loop {
+        if let Some((reply, _)) = read_reply(&input).unwrap() {
+            return reply;
+        }
+        let read = tokio::time::timeout(PATIENCE, stream.read_buf(&mut input)).await;
+        assert_ne!(read.expect("a reply in time").unwrap(), 0, "{line}");
+    }
+}
+
+pub(super) async fn expect_end(stream: &mut TcpStream) {
     let mut rest = Vec::new();
     let read = tokio::time::timeout(PATIENCE, stream.read_to_end(&mut rest)).await;
     read.expect("the end in time").unwrap();
@@ -81,7 +96,7 @@ async fn expect_end(stream: &mut TcpStream) {
 
 #[tokio::test]
 async fn replies_keep_the_order_of_their_commands() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
         &mut client,
@@ -99,7 +114,7 @@ async fn replies_keep_the_order_of_their_commands() {
 
 #[tokio::test]
 async fn hello_changes_the_protocol_from_its_own_reply_on() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\nMGET none\r\nHELLO 3\r\n").await;
     expect(
@@ -125,7 +140,7 @@ async fn hello_changes_the_protocol_from_its_own_reply_on() {
 
 #[tokio::test]
 async fn a_protocol_error_is_told_after_what_came_before_it() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\n*1\r\n?\r\n").await;
     expect(
@@ -138,7 +153,7 @@ async fn a_protocol_error_is_told_after_what_came_before_it() {
 
 #[tokio::test]
 async fn a_long_pipeline_whose_replies_are_not_read_does_not_lock_up() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
         &mut client,
@@ -167,7 +182,7 @@ async fn a_long_pipeline_whose_replies_are_not_read_does_not_lock_up() {
 
 #[tokio::test]
 async fn a_large_value_comes_back_whole() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     let value = "0123456789abcdef".repeat(200_000);
     let request = format!(
@@ -186,7 +201,7 @@ async fn a_large_value_comes_back_whole() {
 
 #[tokio::test]
 async fn info_counts_the_commands_before_it() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(
         &mut client,
@@ -203,7 +218,7 @@ async fn info_counts_the_commands_before_it() {
 
 #[tokio::test]
 async fn a_client_too_many_is_told_and_places_come_back() {
-    let server = start(Volatile::default(), &["--maxclients", "1"]).await;
+    let server = start(&["--maxclients", "1"]).await;
     let mut first = server.connect().await;
     send(&mut first, b"PING\r\n").await;
     expect(&mut first, "+PONG\r\n").await;
@@ -224,74 +239,45 @@ async fn a_client_too_many_is_told_and_places_come_back() {
     panic!("the place never came back");
 }
 
-/// Notes that it was closed, and takes its time over writes.
-#[derive(Clone, Default)]
-struct Slow {
-    inner: Volatile,
-    closed: Arc<AtomicBool>,
-}
-
-impl Backend for Slow {
-    type Cluster = Infallible;
-
-    fn cluster(&self) -> Option<&Infallible> {
-        None
-    }
-
-    async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        assert!(
-            !self.closed.load(Ordering::SeqCst),
-            "executed after the close"
-        );
-        self.inner.execute(batch, how).await
-    }
-
-    fn execute_now(&self, _: &Command, _: Consistency, _: &mut Encoder<'_>) -> bool {
-        false
-    }
-
-    async fn stats(&self) -> Stats {
-        self.inner.stats().await
-    }
-
-    async fn close(&self) -> trilith::Result<()> {
-        self.closed.store(true, Ordering::SeqCst);
-        Ok(())
-    }
-}
+/// Keeps the node busy for a while, then writes a key.
+const SLOW_WRITE: &str = "EVAL \"for i = 1, 3e7 do end return redis.call('set', 'k', 'v')\" 0\r\n";
 
 #[tokio::test]
 async fn a_stop_lets_what_was_sent_finish_then_closes_the_store() {
-    let store = Slow::default();
-    let mut server = start(store.clone(), &[]).await;
+    let mut server = start(&[]).await;
     let mut client = server.connect().await;
+    let mut observer = server.connect().await;
+    send(&mut observer, b"MONITOR\r\n").await;
+    expect(&mut observer, "+OK\r\n").await;
+    send(&mut client, SLOW_WRITE.as_bytes()).await;
+    // The script has been read.
+    expect(&mut observer, "+").await;
     let mut idle = server.connect().await;
-    send(&mut client, b"SET k v\r\n").await;
-    tokio::time::sleep(Duration::from_millis(50)).await;
+    assert_eq!(ask(&mut idle, "ECHO 1").await, Reply::text("1"));
     server.stop.take().unwrap().send(()).unwrap();
     expect(&mut client, "+OK\r\n").await;
     expect_end(&mut client).await;
     expect_end(&mut idle).await;
-    server.ended().await.unwrap();
-    assert!(store.closed.load(Ordering::SeqCst));
+    let server = server.restart().await;
+    let value = ask(&mut server.connect().await, "GET k").await;
+    assert_eq!(value, Reply::text("v"));
 }
 
 #[tokio::test]
 async fn shutdown_by_a_client_stops_the_server() {
-    let store = Slow::default();
-    let server = start(store.clone(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     send(&mut client, b"SET k v\r\nSHUTDOWN NOSAVE\r\n").await;
     expect(&mut client, "+OK\r\n").await;
     expect_end(&mut client).await;
-    server.ended().await.unwrap();
-    assert!(store.closed.load(Ordering::SeqCst));
+    let server = server.restart().await;
+    let value = ask(&mut server.connect().await, "GET k").await;
+    assert_eq!(value, Reply::text("v"));
 }
 
 #[tokio::test]
 async fn a_busy_port_is_told_with_a_remedy() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let busy = Config {
         port: server.port,
         ..config(&[])
@@ -301,62 +287,6 @@ async fn a_busy_port_is_told_with_a_remedy() {
     };
     assert!(failure.what.contains("in use"), "{failure}");
     assert!(failure.remedy.contains("--port"), "{failure}");
-}
-
-#[tokio::test]
-async fn a_node_that_has_not_joined_yet_is_not_ready() {
-    let mut view = interleaved();
-    view.map = None;
-    let puppet = Puppet::new(view);
-    let shared = shared::Shared::new(config(&[]), 0);
-    let readiness = http::Readiness::new(&puppet);
-    let joining = readiness.answer(&puppet, &shared).await;
-    assert_eq!(
-        joining,
-        (hyper::StatusCode::SERVICE_UNAVAILABLE, "joining\n".into())
-    );
-    puppet.held().view = interleaved();
-    let starting = readiness.answer(&puppet, &shared).await;
-    assert_eq!(starting.0, hyper::StatusCode::SERVICE_UNAVAILABLE);
-    assert!(starting.1.contains("users"), "{}", starting.1);
-    shared
-        .hub
-        .set_users(UsersStatus::Remembered, 0, Default::default());
-    let (_, why) = readiness.answer(&puppet, &shared).await;
-    assert!(why.starts_with("catching up"), "{why}");
-    readiness.catch_up(puppet.cluster().unwrap()).await;
-    assert_eq!(
-        readiness.answer(&puppet, &shared).await.0,
-        hyper::StatusCode::OK
-    );
-}
-
-#[tokio::test]
-async fn a_node_that_was_removed_is_not_ready() {
-    let mut view = interleaved();
-    let map = view.map.as_mut().unwrap();
-    map.members.remove(&view.me);
-    map.removed.insert(view.me);
-    let shared = shared::Shared::new(config(&[]), 0);
-    let puppet = Puppet::new(view);
-    let (status, why) = http::Readiness::new(&puppet).answer(&puppet, &shared).await;
-    assert_eq!(status, hyper::StatusCode::SERVICE_UNAVAILABLE);
-    assert!(why.starts_with("removed from its cluster"), "{why}");
-}
-
-#[test]
-fn a_full_disk_is_told_before_writes_are_refused() {
-    let puppet = Puppet::new(interleaved());
-    let mut stats = Stats::default();
-    assert_eq!(standing::unfit(&puppet, &stats), None);
-    let full = trilith::Error::new(trilith::ErrorKind::Full, "appending", "no space");
-    stats.archive.aof.trouble = Some(full);
-    stats.warning = standing::of_archive(&stats.archive);
-    let why = standing::unfit(&puppet, &stats).unwrap();
-    assert!(
-        why.starts_with("disk full: ") && why.contains("no space"),
-        "{why}"
-    );
 }
 
 #[tokio::test]
@@ -391,22 +321,8 @@ async fn clients_from_elsewhere_wait_until_it_is_known_whether_there_is_a_passwo
 }
 
 #[tokio::test]
-async fn metrics_tell_of_the_cluster() {
-    let figures = Figures::of(&Puppet::new(interleaved()).cluster);
-    let shared = shared::Shared::new(config(&[]), 0);
-    let page = info::metrics(&shared, &Stats::default(), Some(&figures));
-    for line in [
-        "trilith_members 3",
-        "trilith_ranges_mastered 1",
-        "trilith_bus_out_bytes_total 0",
-    ] {
-        assert!(page.lines().any(|found| found == line), "{line}: {page}");
-    }
-}
-
-#[tokio::test]
 async fn scan_visits_every_key_once() {
-    let server = start(Volatile::default(), &[]).await;
+    let server = start(&[]).await;
     let mut client = server.connect().await;
     for key in 0..25 {
         send(&mut client, format!("SET k{key} v\r\n").as_bytes()).await;
@@ -414,18 +330,7 @@ async fn scan_visits_every_key_once() {
     }
     let (mut cursor, mut seen) = ("0".to_owned(), Vec::new());
     loop {
-        send(
-            &mut client,
-            format!("SCAN {cursor} MATCH k* COUNT 7\r\n").as_bytes(),
-        )
-        .await;
-        let mut input = Vec::new();
-        let reply = loop {
-            if let Some((reply, _)) = read_reply(&input).unwrap() {
-                break reply;
-            }
-            client.read_buf(&mut input).await.unwrap();
-        };
+        let reply = ask(&mut client, &format!("SCAN {cursor} MATCH k* COUNT 7")).await;
         let Reply::Array(parts) = reply else {
             panic!("not a list");
         };

@@ -35,7 +35,6 @@ pub use libraries::Libraries;
 pub use load::{Options, load_aof, load_rdb};
 pub use log::{Depth, Log};
 pub use mend::{Mended, mend, sound_bytes};
-pub use node::Solitude;
 pub use ranges::Ranges;
 pub use recovery::{PassedOver, Recovery};
 pub use report::{FileReport, Loaded, Progress, Report, Torn};

@@ -28,6 +28,11 @@ pub(super) fn key(args: &mut Args<'_>) -> Result<Bytes, Reply> {
     Ok(args.take())
 }
 
+/// For commands whose arguments are a key and a value.
+pub(super) fn key_and_value<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes), Reply> {
+    Ok((args.word(), args.word()))
+}
+
 /// Whether a word is this keyword, in any case.
 pub(super) fn is(word: &[u8], keyword: &str) -> bool {
     word.eq_ignore_ascii_case(keyword.as_bytes())

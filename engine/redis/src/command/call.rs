@@ -9,6 +9,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::args::Args;
+use super::lookup::find;
 use super::positions::Movable;
 use super::spec::{Flag, Handler, Spec};
 use super::state::Stop;
@@ -81,6 +82,17 @@ impl Call {
     pub(super) fn logged(spec: &'static Spec, arguments: Vec<Bytes>) -> Option<Self> {
         let fits = spec.accepts(arguments.len() + 1);
         fits.then(|| Self::unchecked(spec, arguments))
+    }
+
+    /// As [`Call::logged`], by name. `None` also if the table has no call of that name.
+    pub(super) fn named(name: &str, arguments: Vec<Bytes>) -> Option<Self> {
+        let spec = find(name.as_bytes()).filter(|spec| matches!(spec.handler, Handler::Call(_)));
+        Self::logged(spec?, arguments)
+    }
+
+    /// Its name, in lower case.
+    pub fn name(&self) -> &'static str {
+        self.spec.name
     }
 
     /// Its row of the table.

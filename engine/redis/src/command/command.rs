@@ -1,7 +1,7 @@
 //! A command as data: parsed, owned, independent of when and where it runs.
 //!
-//! Most commands are a [`Call`]. One has a variant of its own if its speed matters by the nanosecond, as that of GET
-//! and SET does, or if a module outside its family inspects it: the driver splits MSET, and a restore follows RENAME.
+//! Most commands are a [`Call`]. A command has a variant of its own only if it is hot, as GET and SET are, if the
+//! store answers it without applying it (SCAN), or if its log entry depends on its parsed arguments (COPY, RESTORE).
 
 use bytes::Bytes;
 
@@ -24,20 +24,6 @@ pub enum Command {
     Get(Bytes),
     /// SET and its relatives that answer OK.
     Set(Set),
-    /// SETNX: set unless it exists; answers 1 or 0.
-    SetNx {
-        /// The key.
-        key: Bytes,
-        /// Its value, if there is none yet.
-        value: Bytes,
-    },
-    /// GETSET: set, and answer the old value.
-    GetSet {
-        /// The key.
-        key: Bytes,
-        /// Its new value.
-        value: Bytes,
-    },
     /// GETEX: answer the value, and change when the key expires.
     GetEx {
         /// The key.
@@ -45,15 +31,6 @@ pub enum Command {
         /// The change of its deadline.
         expiry: Expiry,
     },
-    /// APPEND: add bytes at the end of a value; answers the new length.
-    Append {
-        /// The key.
-        key: Bytes,
-        /// What to add.
-        value: Bytes,
-    },
-    /// STRLEN: the length of a value.
-    StrLen(Bytes),
     /// INCR, DECR, INCRBY, DECRBY: add to a number; answers the sum.
     IncrBy {
         /// The key.
@@ -65,8 +42,6 @@ pub enum Command {
     MGet(Vec<Bytes>),
     /// MSET: set several keys at once. Keys and values alternate.
     MSet(Vec<Bytes>),
-    /// MSETNX: set several keys if none of them exists; answers 1 or 0. Keys and values alternate.
-    MSetNx(Vec<Bytes>),
     /// DEL, UNLINK, DELETE: remove keys; answers how many existed.
     Del(Vec<Bytes>),
     /// EXISTS, TOUCH: how many of the keys exist.
@@ -91,15 +66,6 @@ pub enum Command {
     Restore(Box<Restore>),
     /// EXPIRE and its relatives: set when a key expires.
     Expire(Expire),
-    /// PERSIST: let a key never expire.
-    Persist(Bytes),
-    /// TTL and its relatives: when a key expires.
-    Ttl {
-        /// The key.
-        key: Bytes,
-        /// The unit, and what it counts from.
-        form: TtlForm,
-    },
     /// FLUSHALL: remove every key.
     Clear,
     /// FLUSHDB: remove every key of the database.
@@ -210,19 +176,6 @@ pub struct ExpireCondition {
     pub earlier: bool,
 }
 
-/// The form in which TTL and its relatives answer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TtlForm {
-    /// TTL: remaining seconds.
-    Seconds,
-    /// PTTL: remaining milliseconds.
-    Millis,
-    /// EXPIRETIME: Unix time in seconds.
-    AtSeconds,
-    /// PEXPIRETIME: Unix time in milliseconds.
-    AtMillis,
-}
-
 /// The arguments of SCAN.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ScanArgs {
@@ -246,6 +199,14 @@ impl Command {
             condition: Condition::Always,
             get: false,
         })
+    }
+
+    /// The [`Call`] with this name. Its arguments are only parsed when it runs.
+    ///
+    /// # Panics
+    /// If the table has no such call, or it takes another number of arguments.
+    pub fn call(name: &str, arguments: impl Into<Vec<Bytes>>) -> Self {
+        Self::Call(Call::named(name, arguments.into()).expect("a call of the table"))
     }
 
     /// The command on a database. The commands of a transaction or a script name their own.
@@ -277,15 +238,9 @@ impl Command {
             other => other,
         };
         let (slice, step): (&[Bytes], usize) = match command {
-            Self::Get(key)
-            | Self::SetNx { key, .. }
-            | Self::GetSet { key, .. }
-            | Self::GetEx { key, .. }
-            | Self::Append { key, .. }
-            | Self::StrLen(key)
-            | Self::IncrBy { key, .. }
-            | Self::Persist(key)
-            | Self::Ttl { key, .. } => (std::slice::from_ref(key), 1),
+            Self::Get(key) | Self::GetEx { key, .. } | Self::IncrBy { key, .. } => {
+                (std::slice::from_ref(key), 1)
+            }
             Self::Script(script) => (script.0.keys(), 1),
             Self::Call(call) => call.keys(),
             Self::Set(set) => (std::slice::from_ref(&set.key), 1),
@@ -296,7 +251,7 @@ impl Command {
             Self::MGet(keys) | Self::Del(keys) | Self::Exists(keys) | Self::Watch(keys) => {
                 (keys, 1)
             }
-            Self::MSet(pairs) | Self::MSetNx(pairs) => (pairs, 2),
+            Self::MSet(pairs) => (pairs, 2),
             Self::Clear
             | Self::ClearDatabase
             | Self::In { .. }
@@ -314,32 +269,25 @@ impl Command {
     pub fn is_write(&self) -> bool {
         match self {
             Self::Set(_)
-            | Self::SetNx { .. }
-            | Self::GetSet { .. }
             | Self::GetEx { .. }
-            | Self::Append { .. }
             | Self::IncrBy { .. }
             | Self::MSet(_)
-            | Self::MSetNx(_)
             | Self::Rename { .. }
             | Self::Copy { .. }
             | Self::Restore(_)
             | Self::Del(_)
             | Self::Expire(_)
-            | Self::Persist(_)
             | Self::Clear
             | Self::ClearDatabase
             | Self::Script(_) => true,
             Self::Call(call) => call.is_write(),
             Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
             Self::Get(_)
-            | Self::StrLen(_)
             | Self::Watch(_)
             | Self::RandomKey
             | Self::ScanRange(_)
             | Self::MGet(_)
             | Self::Exists(_)
-            | Self::Ttl { .. }
             | Self::Scan(_)
             | Self::Keys(_)
             | Self::DbSize => false,
@@ -351,7 +299,7 @@ impl Command {
     pub fn writes_and_returns_values(&self) -> bool {
         match self.unwrapped().1 {
             Self::Set(set) => set.get,
-            Self::GetSet { .. } | Self::GetEx { .. } => true,
+            Self::GetEx { .. } => true,
             Self::Exec(_) => self.is_write(),
             Self::Call(call) => call.is_write() && call.spec().returns_values(),
             _ => false,
@@ -386,7 +334,7 @@ impl Command {
     pub fn needs_bounds(&self, quota: Quota) -> bool {
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
-            Self::Call(_) | Self::Append { .. } if matches!(quota, Quota::Memory(_)) => true,
+            Self::Call(_) if matches!(quota, Quota::Memory(_)) => true,
             _ => self.semantics() > 2,
         }
     }
@@ -401,13 +349,10 @@ impl Command {
                 return commands.map(Self::argument_bytes).sum();
             }
             Self::Call(call) => return sum(call.arguments()),
-            Self::MSet(pairs) | Self::MSetNx(pairs) => return sum(pairs),
+            Self::MSet(pairs) => return sum(pairs),
             Self::Script(script) => return sum(&script.0.words()),
             Self::Set(set) => set.value.len(),
             Self::Restore(restore) => restore.value.len(),
-            Self::SetNx { value, .. } | Self::GetSet { value, .. } | Self::Append { value, .. } => {
-                value.len()
-            }
             _ => 0,
         };
         values + self.keys().map(Bytes::len).sum::<usize>()

@@ -13,7 +13,7 @@ mod decode;
 use bytes::Bytes;
 
 use self::decode::{Words, decode_operation};
-use super::{Call, Command, Condition, Deadline, Expiry, Transaction, TtlForm, Watched};
+use super::{Call, Command, Condition, Deadline, Expiry, Transaction, Watched};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::{Error, ErrorKind, Result};
 
@@ -111,14 +111,10 @@ impl Command {
                 out.push(condition | u8::from(set.get) << 2);
                 put_expiry(out, set.expiry);
             }
-            Self::SetNx { key, value } => put_words(out, operation::SET_NX, &[key, value]),
-            Self::GetSet { key, value } => put_words(out, operation::GET_SET, &[key, value]),
             Self::GetEx { key, expiry } => {
                 put_words(out, operation::GET_EX, &[key]);
                 put_expiry(out, *expiry);
             }
-            Self::Append { key, value } => put_words(out, operation::APPEND, &[key, value]),
-            Self::StrLen(key) => put_words(out, operation::STR_LEN, &[key]),
             Self::IncrBy { key, by } => {
                 put_words(out, operation::INCR_BY, &[key]);
                 put_signed(out, *by);
@@ -137,16 +133,6 @@ impl Command {
                         | u8::from(condition.earlier) << 3,
                 );
                 put_deadline(out, expire.deadline);
-            }
-            Self::Persist(key) => put_words(out, operation::PERSIST, &[key]),
-            Self::Ttl { key, form } => {
-                put_words(out, operation::TTL, &[key]);
-                out.push(match form {
-                    TtlForm::Seconds => 0,
-                    TtlForm::Millis => 1,
-                    TtlForm::AtSeconds => 2,
-                    TtlForm::AtMillis => 3,
-                });
             }
             Self::Clear => out.push(operation::CLEAR),
             Self::ClearDatabase => out.push(operation::CLEAR_DATABASE),
@@ -173,8 +159,7 @@ impl Command {
             Self::Call(call) => put_call(out, call),
             Self::Watch(keys) => put_list(out, operation::WATCH, keys),
             Self::Exec(transaction) => put_transaction(out, transaction),
-            Self::MSetNx(_)
-            | Self::Rename { .. }
+            Self::Rename { .. }
             | Self::Copy { .. }
             | Self::Restore(_)
             | Self::RandomKey
@@ -240,7 +225,7 @@ fn put_call(out: &mut Vec<u8>, call: &Call) {
     out.reserve(len + 32);
     out.push(operation::WORDS);
     put_varint(out, arguments.len() as u64 + 1);
-    put_bytes(out, call.spec().name.as_bytes());
+    put_bytes(out, call.name().as_bytes());
     for word in arguments {
         put_bytes(out, word);
     }
@@ -322,6 +307,26 @@ mod tests {
             let mut bytes = Vec::new();
             parse(line).unwrap().encode(&mut bytes);
             assert_eq!(bytes[0], semantics, "{line}");
+        }
+    }
+
+    #[test]
+    fn operations_that_are_no_longer_written_are_still_read() {
+        for (bytes, line) in [
+            (&b"\x01\x03\x01k\x01v"[..], "SETNX k v"),
+            (b"\x01\x04\x01k\x01v", "GETSET k v"),
+            (b"\x01\x05\x01k", "GETDEL k"),
+            (b"\x01\x07\x01k\x01v", "APPEND k v"),
+            (b"\x01\x08\x01k", "STRLEN k"),
+            (b"\x01\x0e\x01k", "TYPE k"),
+            (b"\x01\x10\x01k", "PERSIST k"),
+            (b"\x01\x11\x01k\x00", "TTL k"),
+            (b"\x01\x11\x01k\x01", "PTTL k"),
+            (b"\x01\x11\x01k\x02", "EXPIRETIME k"),
+            (b"\x01\x11\x01k\x03", "PEXPIRETIME k"),
+            (b"\x02\x17\x03\x06MSETNX\x01k\x01v", "MSETNX k v"),
+        ] {
+            assert_eq!(Command::decode(bytes).unwrap(), parse(line).unwrap());
         }
     }
 

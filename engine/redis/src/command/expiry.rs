@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::args::Args;
 use super::state::{Meta, Stop};
-use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State, TtlForm};
+use super::{Command, Deadline, Expire, ExpireCondition, Expiry, Reply, State};
 use trilith_store::Result;
 use trilith_store::halt::Halt;
 
@@ -168,38 +168,6 @@ pub(super) fn parse_pexpireat(args: &mut Args<'_>) -> Result<Command, Reply> {
     parse_expire_in(args, Unit::Millis, false)
 }
 
-pub(super) fn parse_ttl(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Ttl {
-        key: args.take(),
-        form: TtlForm::Seconds,
-    })
-}
-
-pub(super) fn parse_pttl(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Ttl {
-        key: args.take(),
-        form: TtlForm::Millis,
-    })
-}
-
-pub(super) fn parse_expiretime(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Ttl {
-        key: args.take(),
-        form: TtlForm::AtSeconds,
-    })
-}
-
-pub(super) fn parse_pexpiretime(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Ttl {
-        key: args.take(),
-        form: TtlForm::AtMillis,
-    })
-}
-
-pub(super) fn parse_persist(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Persist(args.take()))
-}
-
 pub(super) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, Stop> {
     let Some(old) = state.meta(&expire.key)? else {
         return Ok(Reply::Int(0));
@@ -235,34 +203,48 @@ pub(super) fn set_deadline(key: &Bytes, expiry: Expiry, state: &mut State<'_>) -
     state.set_deadline(key, deadline_ms)
 }
 
-pub(super) fn persist(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let meta = state.meta(key)?;
+pub(super) fn persist(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let meta = state.meta(&key)?;
     let has_deadline = meta.is_some_and(|meta| meta.deadline_ms != 0);
     if has_deadline {
-        set_deadline(key, Expiry::Clear, state)?;
+        set_deadline(&key, Expiry::Clear, state)?;
     }
     Ok(Reply::Int(has_deadline.into()))
 }
 
-pub(super) fn ttl(key: &Bytes, form: TtlForm, state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Int(match state.meta(key)? {
-        None => -2,
-        Some(Meta { deadline_ms: 0, .. }) => -1,
-        Some(meta) => time_left(meta.deadline_ms, state.now_ms(), form),
-    }))
+pub(super) fn ttl(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    deadline_since(state.now_ms(), Unit::Seconds, &key, state)
 }
 
-/// The answer of TTL for an existing key. Never 0, which a client would take for expired.
-fn time_left(deadline_ms: u64, now_ms: u64, form: TtlForm) -> i64 {
-    let left_ms = deadline_ms.saturating_sub(now_ms).max(1);
-    let rounded = |ms: u64| (ms.saturating_add(500) / 1000).max(1);
-    let number = match form {
-        TtlForm::Seconds => rounded(left_ms),
-        TtlForm::Millis => left_ms,
-        TtlForm::AtSeconds => rounded(deadline_ms),
-        TtlForm::AtMillis => deadline_ms,
+pub(super) fn pttl(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    deadline_since(state.now_ms(), Unit::Millis, &key, state)
+}
+
+pub(super) fn expiretime(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    deadline_since(0, Unit::Seconds, &key, state)
+}
+
+pub(super) fn pexpiretime(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    deadline_since(0, Unit::Millis, &key, state)
+}
+
+/// The time from `origin_ms` to a key's deadline. Never 0, which a client would take for expired.
+fn deadline_since(
+    origin_ms: u64,
+    unit: Unit,
+    key: &Bytes,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let ms = match state.meta(key)? {
+        None => return Ok(Reply::Int(-2)),
+        Some(Meta { deadline_ms: 0, .. }) => return Ok(Reply::Int(-1)),
+        Some(meta) => meta.deadline_ms.saturating_sub(origin_ms),
     };
-    i64::try_from(number).unwrap_or(i64::MAX)
+    let number = match unit {
+        Unit::Seconds => ms.saturating_add(500) / 1000,
+        Unit::Millis => ms,
+    };
+    Ok(Reply::Int(i64::try_from(number.max(1)).unwrap_or(i64::MAX)))
 }
 
 #[cfg(test)]

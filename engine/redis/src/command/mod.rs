@@ -76,9 +76,7 @@ pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
 pub use census::Census;
 pub use census::Databases;
-pub use command::{
-    Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set, TtlForm,
-};
+pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
 pub use cursors::Cursors;
 pub use cursors::Position;
 pub use cursors::SCAN_HASHES;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::args::Args;
 use super::number::parse_integer;
 use super::state::Stop;
-use super::{Call, Command, Reply, State, Value, subcommand};
+use super::{Command, Reply, State, Value, subcommand};
 use crate::collection::{Collection, Hash, List, Set, SortedSet, Stream, Type};
 use trilith_store::Result;
 
@@ -46,9 +46,7 @@ const LISTPACK_ELEMENT_BYTES_MAX: usize = 64;
 
 /// `OBJECT BYTES key`, which answers the size of the key's value, or null.
 pub fn memory_usage(key: Bytes) -> Command {
-    let arguments = vec![Bytes::from_static(b"bytes"), key.clone()];
-    let call = super::lookup::find(b"object").and_then(|row| Call::logged(row, arguments));
-    call.map_or(Command::StrLen(key), Command::Call)
+    Command::call("object", [Bytes::from_static(b"bytes"), key])
 }
 
 pub(super) fn read_object(args: &mut Args<'_>) -> Result<(Bytes, ObjectAspect), Reply> {

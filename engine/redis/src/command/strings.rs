@@ -63,20 +63,6 @@ pub(super) fn parse_psetex(args: &mut Args<'_>) -> Result<Command, Reply> {
     parse_set_in(args, Unit::Millis)
 }
 
-pub(super) fn parse_setnx(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::SetNx {
-        key: args.take(),
-        value: args.take(),
-    })
-}
-
-pub(super) fn parse_getset(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::GetSet {
-        key: args.take(),
-        value: args.take(),
-    })
-}
-
 pub(super) fn parse_getex(args: &mut Args<'_>) -> Result<Command, Reply> {
     let key = args.take();
     let mut expiry = ExpiryOption::default();
@@ -90,33 +76,25 @@ pub(super) fn parse_getex(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::GetEx { key, expiry })
 }
 
-pub(super) fn parse_append(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::Append {
-        key: args.take(),
-        value: args.take(),
-    })
-}
-
-pub(super) fn parse_strlen(args: &mut Args<'_>) -> Result<Command, Reply> {
-    Ok(Command::StrLen(args.take()))
-}
-
 pub(super) fn parse_mget(args: &mut Args<'_>) -> Result<Command, Reply> {
     Ok(Command::MGet(args.rest()))
 }
 
 pub(super) fn parse_mset(args: &mut Args<'_>) -> Result<Command, Reply> {
-    if !args.len().is_multiple_of(2) {
-        return Err(Reply::wrong_arity(args.command()));
-    }
+    check_pairs(args)?;
     Ok(Command::MSet(args.rest()))
 }
 
-pub(super) fn parse_msetnx(args: &mut Args<'_>) -> Result<Command, Reply> {
-    if !args.len().is_multiple_of(2) {
-        return Err(Reply::wrong_arity(args.command()));
+pub(super) fn read_msetnx<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
+    check_pairs(args)?;
+    Ok(args.words())
+}
+
+fn check_pairs(args: &Args<'_>) -> Result<(), Reply> {
+    match args.len() % 2 {
+        0 => Ok(()),
+        _ => Err(Reply::wrong_arity(args.command())),
     }
-    Ok(Command::MSetNx(args.rest()))
 }
 
 pub(super) fn parse_incr(args: &mut Args<'_>) -> Result<Command, Reply> {
@@ -204,7 +182,7 @@ pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(if set.get { old_value } else { Reply::OK })
 }
 
-pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn setnx((key, value): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
     if state.meta(key)?.is_some() {
         return Ok(Reply::Int(0));
     }
@@ -212,7 +190,7 @@ pub(super) fn setnx(key: &Bytes, value: &Bytes, state: &mut State<'_>) -> Result
     Ok(Reply::Int(1))
 }
 
-pub(super) fn getset(key: &Bytes, value: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn getset((key, value): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
     let old = get(key, state)?;
     state.put(key, Value::string(value.clone(), 0))?;
     Ok(old)
@@ -254,7 +232,7 @@ pub(super) fn msetnx(pairs: &[Bytes], state: &mut State<'_>) -> Result<Reply, St
     Ok(Reply::Int(1))
 }
 
-pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+pub(super) fn append((key, tail): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
     let Some(old) = string(key, state)? else {
         state.put(key, Value::string(tail.clone(), 0))?;
         return Ok(length(tail.len()));
@@ -273,8 +251,8 @@ pub(super) fn append(key: &Bytes, tail: &Bytes, state: &mut State<'_>) -> Result
     Ok(length(len))
 }
 
-pub(super) fn strlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    match state.value_len(key)? {
+pub(super) fn strlen(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
+    match state.value_len(&key)? {
         None => Ok(Reply::Int(0)),
         Some((Type::String, len)) => Ok(length(len as usize)),
         Some(_) => Err(Reply::WRONG_TYPE.into()),

@@ -98,7 +98,11 @@ pub fn words(line: &str) -> Vec<Bytes> {
         .collect()
 }
 
-pub(super) fn parse(line: &str) -> Result<Command, Reply> {
+/// The store command in a line.
+///
+/// # Errors
+/// The reply to a line that is not one.
+pub fn parse(line: &str) -> Result<Command, Reply> {
     match table::parse(&mut words(line))? {
         Parsed::Store(command) => Ok(command),
         Parsed::Session(session) => panic!("{session:?} is for the connection"),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::table::find;
-use super::{Command, Condition, Deadline, ExpireCondition, Expiry, Set, Spec, TtlForm};
+use super::{Command, Condition, Deadline, ExpireCondition, Expiry, Set, Spec};
 
 impl Command {
     /// The words that [`parse`](super::parse) parses into this command, in its database.
@@ -32,30 +32,18 @@ impl Command {
     fn name(&self) -> &'static str {
         match self {
             Self::In { command, .. } => command.name(),
-            Self::Call(call) => call.spec().name,
+            Self::Call(call) => call.name(),
             Self::Get(_) => "GET",
             Self::Set(_) => "SET",
-            Self::SetNx { .. } => "SETNX",
-            Self::GetSet { .. } => "GETSET",
             Self::GetEx { .. } => "GETEX",
-            Self::Append { .. } => "APPEND",
-            Self::StrLen(_) => "STRLEN",
             Self::IncrBy { .. } => "INCRBY",
             Self::MGet(_) => "MGET",
             Self::MSet(_) => "MSET",
-            Self::MSetNx(_) => "MSETNX",
             Self::Del(_) => "DEL",
             Self::Exists(_) => "EXISTS",
             Self::Expire(expire) => match expire.deadline {
                 Deadline::In(_) => "PEXPIRE",
                 Deadline::At(_) => "PEXPIREAT",
-            },
-            Self::Persist(_) => "PERSIST",
-            Self::Ttl { form, .. } => match form {
-                TtlForm::Seconds => "TTL",
-                TtlForm::Millis => "PTTL",
-                TtlForm::AtSeconds => "EXPIRETIME",
-                TtlForm::AtMillis => "PEXPIRETIME",
             },
             Self::Clear => "FLUSHALL",
             Self::ClearDatabase => "FLUSHDB",
@@ -80,23 +68,18 @@ impl Command {
     fn add_words(&self, out: &mut Vec<Bytes>) {
         let (_, command) = self.unwrapped();
         out.push(match command {
-            Self::Call(call) => Bytes::from(call.spec().name.to_uppercase()),
+            Self::Call(call) => Bytes::from(call.name().to_uppercase()),
             command => fixed(command.name()),
         });
         match command {
             Self::Call(call) => out.extend_from_slice(call.arguments()),
-            Self::Get(key) | Self::StrLen(key) | Self::Persist(key) | Self::Keys(key) => {
-                out.push(key.clone());
-            }
+            Self::Get(key) | Self::Keys(key) => out.push(key.clone()),
             Self::Script(script) => {
                 // Its own words say which of the commands for scripts it is.
                 out.pop();
                 out.extend(script.0.words());
             }
             Self::Set(set) => add_set(out, set),
-            Self::SetNx { key, value }
-            | Self::GetSet { key, value }
-            | Self::Append { key, value } => out.extend([key.clone(), value.clone()]),
             Self::GetEx { key, expiry } => {
                 out.push(key.clone());
                 match expiry {
@@ -108,7 +91,6 @@ impl Command {
             Self::IncrBy { key, by } => out.extend([key.clone(), number(*by)]),
             Self::MGet(words)
             | Self::MSet(words)
-            | Self::MSetNx(words)
             | Self::Del(words)
             | Self::Exists(words)
             | Self::Watch(words) => out.extend_from_slice(words),
@@ -117,7 +99,6 @@ impl Command {
                 out.extend([expire.key.clone(), number(ms)]);
                 add_conditions(out, expire.condition);
             }
-            Self::Ttl { key, .. } => out.push(key.clone()),
             Self::Scan(scan) => {
                 out.push(Bytes::from(scan.cursor.to_string()));
                 add_option(out, "MATCH", scan.pattern.clone());

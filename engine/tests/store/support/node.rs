@@ -1,14 +1,14 @@
 //! A node that is alone: what runs commands on a store.
 
 use bytes::Bytes;
+use std::sync::Arc;
 use trilith::command::{Command, Parsed, Reply, parse};
-use trilith::restore::Solitude;
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Consistency, Driver, DriverOptions, Start};
+use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, Start};
 use trilith::sim::TestRuntime;
 use trilith::{FaultyStorage, Options, Result};
 
-pub struct Node(Driver<FaultyStorage, TestRuntime, Solitude>);
+pub struct Node(Driver<FaultyStorage, TestRuntime>);
 
 impl Node {
     pub async fn open(
@@ -23,7 +23,7 @@ impl Node {
             store,
             ..DriverOptions::new("node:1", start)
         };
-        let node = Driver::open(storage, runtime, Solitude, options).await?;
+        let node = Driver::open(storage, runtime, Arc::new(NoPeers), options).await?;
         node.catch_up().await;
         Ok(Self(node))
     }
@@ -34,7 +34,7 @@ impl Node {
 }
 
 impl std::ops::Deref for Node {
-    type Target = Driver<FaultyStorage, TestRuntime, Solitude>;
+    type Target = Driver<FaultyStorage, TestRuntime>;
 
     fn deref(&self) -> &Self::Target {
         &self.0

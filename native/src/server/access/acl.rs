@@ -11,8 +11,7 @@ use trilith_session::access::{Identity, UserEdit, UsersStatus};
 
 use super::follow::{refresh_users, take_users};
 use super::{file, upgrade};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::shared::Shared;
 
 /// How often a change is tried that others' changes get in the way of, and the pause between.
@@ -51,37 +50,27 @@ pub fn save(shared: &Shared) -> Result<Reply, Reply> {
 /// Changes the users on all nodes. `edit` is applied to the current rules, and again if another client changes
 /// the same users meanwhile, or if a node that was lost leaves open what came of the change. `identity` is of the
 /// connection that asks, which may stay whatever it has changed.
-pub async fn change<B: Backend>(
+pub async fn change(
     identity: &mut Identity,
     shared: &Shared,
-    backend: &B,
+    member: &Member,
     edit: &UserEdit,
 ) -> Result<Reply, Reply> {
-    let reply = change_all(shared, backend, edit).await?;
+    let reply = change_all(shared, member, edit).await?;
     identity.has_changed_users();
     Ok(reply)
 }
 
-async fn change_all<B: Backend>(
-    shared: &Shared,
-    backend: &B,
-    edit: &UserEdit,
-) -> Result<Reply, Reply> {
+async fn change_all(shared: &Shared, member: &Member, edit: &UserEdit) -> Result<Reply, Reply> {
     // What is said if a change that no node answered for turns out to have been made.
     let mut unsure = None;
     let mut is_confirmed = false;
     for _ in 0..ATTEMPTS {
-        if let Some(cluster) = backend.cluster() {
-            refresh_users(cluster, shared);
-        }
+        refresh_users(member, shared);
         let before = shared.hub.access.rules();
         let mut after = before.clone();
         let reply = edit.apply(&mut after)?;
-        let Some(cluster) = backend.cluster() else {
-            shared.hub.set_users(UsersStatus::Current, 0, after);
-            return Ok(reply);
-        };
-        let view = cluster.view();
+        let view = member.view();
         let in_map = view.map.as_ref().map(|map| &map.users);
         let changes = changes(in_map, &before, &after);
         if changes.is_empty() && (is_confirmed || unsure.is_some()) {
@@ -89,7 +78,7 @@ async fn change_all<B: Backend>(
         }
         if changes.is_empty() {
             // It may only seem to change nothing, because this node has not heard of the last change.
-            is_confirmed = cluster.confirm_map().await;
+            is_confirmed = member.confirm_map().await;
             if is_confirmed {
                 continue;
             }
@@ -102,8 +91,8 @@ async fn change_all<B: Backend>(
                 "the rule '{rule}' is unknown to older members of the cluster: upgrade all nodes first"
             )));
         }
-        let proposed = cluster.propose(Proposal::Users(changes)).await;
-        take_users(cluster, shared, UsersStatus::Remembered);
+        let proposed = member.propose(Proposal::Users(changes)).await;
+        take_users(member, shared, UsersStatus::Remembered);
         match proposed {
             Ok(()) => return Ok(reply),
             Err(error) if error.kind() == ErrorKind::Invalid => tokio::time::sleep(PAUSE).await,

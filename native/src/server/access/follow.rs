@@ -13,8 +13,7 @@ use trilith_session::access::UsersStatus;
 
 use super::startup::StartupUsers;
 use super::{reset, upgrade};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::shared::Shared;
 
 /// How long other nodes are given to say which users there are, before what this one remembers counts.
@@ -31,8 +30,8 @@ const OFFER_EVERY: Duration = Duration::from_secs(1);
 
 /// Takes the users of the newest map that is known here. It is durable: a node that is killed never comes back with
 /// users that are older than those that it has answered for.
-pub fn take_users(cluster: &impl Cluster, shared: &Shared, status: UsersStatus) {
-    if let Some(map) = &cluster.view().map {
+pub fn take_users(member: &Member, shared: &Shared, status: UsersStatus) {
+    if let Some(map) = &member.view().map {
         let users = map.users.clone().into_iter().collect();
         shared.hub.set_users(status, map.version, users);
     }
@@ -44,77 +43,75 @@ pub async fn await_users(shared: &Shared) {
 }
 
 /// Adopts a newer map's users now, instead of at the next poll.
-pub fn refresh_users(cluster: &impl Cluster, shared: &Shared) {
+pub fn refresh_users(member: &Member, shared: &Shared) {
     let is_newer = |map: &Map| map.version > shared.hub.access.version();
-    if cluster.view().map.as_ref().is_some_and(is_newer) {
-        take_users(cluster, shared, UsersStatus::Remembered);
+    if member.view().map.as_ref().is_some_and(is_newer) {
+        take_users(member, shared, UsersStatus::Remembered);
     }
 }
 
 /// See the module. For ever; also proposes the users that the node was started with.
-pub async fn follow<B: Backend>(backend: B, shared: Arc<Shared>, startup: StartupUsers) {
-    let Some(cluster) = backend.cluster() else {
-        return shared.hub.access.set_startup(None);
-    };
+pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) {
+    let member = &member;
     // Which goes before what the node is started with.
     let is_reset = reset::is_asked(&shared.config.data);
     let asking = async {
-        while !cluster.confirm_map().await {
+        while !member.confirm_map().await {
             tokio::time::sleep(ASK_EVERY).await;
         }
         let mut offering = pin!(async {
             if !is_reset {
-                offer(cluster, &startup).await;
+                offer(member, &startup).await;
             }
             shared.hub.access.set_startup(None);
         });
         // Before any client is let in by a password that the node's own replaces.
         let offered = tokio::time::timeout(HEAR_WITHIN, &mut offering).await;
-        take_users(cluster, &shared, UsersStatus::Current);
+        take_users(member, &shared, UsersStatus::Current);
         if offered.is_err() {
             offering.await;
-            take_users(cluster, &shared, UsersStatus::Current);
+            take_users(member, &shared, UsersStatus::Current);
         }
     };
     let following = async {
-        remember(cluster, &shared).await;
+        remember(member, &shared).await;
         let mut version = None;
         loop {
-            let newest = cluster.view().map.as_ref().map(|map| map.version);
+            let newest = member.view().map.as_ref().map(|map| map.version);
             if newest != version {
-                take_users(cluster, &shared, UsersStatus::Remembered);
+                take_users(member, &shared, UsersStatus::Remembered);
                 version = newest;
             }
             tokio::time::sleep(LOOK_EVERY).await;
         }
     };
-    tokio::join!(asking, following, reset::follow(cluster, &shared));
+    tokio::join!(asking, following, reset::follow(member, &shared));
 }
 
 /// Ready once the users are known: by what this node remembers, if no other node tells in time.
-async fn remember(cluster: &impl Cluster, shared: &Shared) {
+async fn remember(member: &Member, shared: &Shared) {
     let heard = tokio::time::timeout(HEAR_WITHIN, shared.hub.access.known()).await;
     if heard.is_ok() {
         return;
     }
-    if !cluster.remembers_map() {
+    if !member.remembers_map() {
         tracing::warn!(
             "no client is served yet: cluster.json, which tells who the users are, is missing or damaged, and no other \
-             node has told. Start the other nodes; if they are gone for good, see trilith cluster password --help"
+             node has told. Start the other nodes; if they are gone for good, see trilith member password --help"
         );
         return shared.hub.access.known().await;
     }
-    while cluster.view().map.is_none() && !shared.hub.access.are_known() {
+    while member.view().map.is_none() && !shared.hub.access.are_known() {
         tokio::time::sleep(LOOK_EVERY).await;
     }
     tracing::info!("the users are those that this node remembers: no other node has told yet");
 }
 
 /// Ready once the map known here has the users that the node was started with, as far as they apply.
-async fn offer(cluster: &impl Cluster, startup: &StartupUsers) {
+async fn offer(member: &Member, startup: &StartupUsers) {
     loop {
-        if let Some(map) = &cluster.view().map {
-            let is_alone = map.members.len() == 1 && cluster.leads(META);
+        if let Some(map) = &member.view().map {
+            let is_alone = map.members.len() == 1 && member.leads(META);
             let stored = map.users.clone().into_iter().collect();
             let change = |(name, after): (String, String)| UserChange {
                 before: map.users.get(&name).cloned(),
@@ -127,7 +124,7 @@ async fn offer(cluster: &impl Cluster, startup: &StartupUsers) {
                 return startup.warn(&stored);
             }
             if upgrade::too_new(&changes, map).is_none() {
-                match cluster.propose(Proposal::Users(changes)).await {
+                match member.propose(Proposal::Users(changes)).await {
                     Ok(()) => continue,
                     Err(error) => tracing::debug!(%error, "the cluster was not told of users yet"),
                 }

@@ -14,7 +14,7 @@ use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_de
 
 use super::file;
 use super::follow::take_users;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::shared::{Shared, SystemHost};
 use crate::sys;
 
@@ -94,13 +94,13 @@ fn read(path: &Path) -> Option<Result<String, String>> {
 }
 
 /// Does what such a file asks for, whenever there is one. For ever.
-pub(super) async fn follow(cluster: &impl Cluster, shared: &Shared) {
+pub(super) async fn follow(member: &Member, shared: &Shared) {
     let path = shared.config.data.join(NAME);
     let mut mistake = None;
     loop {
         match read(&path) {
             Some(Ok(rules)) => {
-                if let Err(error) = carry_out(cluster, shared, &path, &rules).await {
+                if let Err(error) = carry_out(member, shared, &path, &rules).await {
                     tracing::error!(
                         path = %path.display(), %error,
                         "the password was replaced, and will be again when the node is started: remove this file"
@@ -119,30 +119,25 @@ pub(super) async fn follow(cluster: &impl Cluster, shared: &Shared) {
 }
 
 /// Replaces the default user's rules here, then everywhere. Fails if the file cannot be removed in the end.
-async fn carry_out(
-    cluster: &impl Cluster,
-    shared: &Shared,
-    path: &Path,
-    rules: &str,
-) -> io::Result<()> {
+async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -> io::Result<()> {
     tracing::warn!(
         path = %path.display(),
         "the password of the user default is replaced, as a file in the node's directory asks for: here now, on all nodes \
-         as soon as the cluster takes changes"
+         as soon as the member takes changes"
     );
     shared.hub.access.set_reset(Some(rules.to_owned()));
     match shared.hub.access.are_known() {
-        true => take_users(cluster, shared, UsersStatus::Remembered),
+        true => take_users(member, shared, UsersStatus::Remembered),
         // Of the others nothing is known yet.
         false => shared
             .hub
             .set_users(UsersStatus::Remembered, 0, Default::default()),
     }
-    while !is_taken(cluster, rules).await {
+    while !is_taken(member, rules).await {
         tokio::time::sleep(EVERY).await;
     }
     shared.hub.access.set_reset(None);
-    take_users(cluster, shared, UsersStatus::Remembered);
+    take_users(member, shared, UsersStatus::Remembered);
     tracing::warn!("the password of the user default was replaced on all nodes");
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -151,8 +146,8 @@ async fn carry_out(
 }
 
 /// Proposes these rules for the default user to the cluster. Returns whether it has taken them.
-async fn is_taken(cluster: &impl Cluster, rules: &str) -> bool {
-    let Some(map) = cluster.view().map.clone() else {
+async fn is_taken(member: &Member, rules: &str) -> bool {
+    let Some(map) = member.view().map.clone() else {
         return false;
     };
     let change = UserChange {
@@ -160,7 +155,7 @@ async fn is_taken(cluster: &impl Cluster, rules: &str) -> bool {
         before: map.users.get(DEFAULT).cloned(),
         after: Some(rules.to_owned()),
     };
-    let proposed = cluster.propose(Proposal::Users(vec![change])).await;
+    let proposed = member.propose(Proposal::Users(vec![change])).await;
     if let Err(error) = &proposed {
         tracing::info!(%error, "the cluster has not taken the new password yet");
     }

@@ -9,8 +9,9 @@ use trilith::ring::driver::Consistency;
 use trilith::slot::{SLOTS, slot_of};
 
 use super::topology::Run;
-use super::{Cluster, ClusterSession, Topology, long_id, operate, parse_id, words};
-use crate::server::Backend;
+use super::{ClusterSession, Topology, long_id, operate, parse_id, words};
+use crate::bus::{Link, LinkState};
+use crate::server::Member;
 use crate::server::shared::unix_time_us;
 
 /// The bus of a node listens this far above its port for clients.
@@ -19,92 +20,78 @@ const BUS_PORT_ABOVE: u32 = 10_000;
 /// How many keys are looked at in one step of a walk through all of them.
 const WALK_STEP: u64 = 1000;
 
-const DISABLED: Reply = Reply::error("ERR This instance has cluster support disabled");
-
 /// Answers one of the commands about the cluster; `words` are all of it, their number checked.
-pub async fn answer<B: Backend>(
+pub async fn answer(
     session: Session,
     words: &[Bytes],
     cluster_session: &mut ClusterSession,
-    backend: &B,
+    member: &Member,
 ) -> Reply {
-    let cluster = backend.cluster();
-    match (session, cluster) {
-        (Session::Consistency, _) => words::consistency(&words[1..], cluster_session, cluster),
-        (Session::Wait, _) => words::wait(&words[1..], cluster_session, cluster),
-        (_, None) => DISABLED,
-        (Session::Ring, Some(cluster)) => operate::answer(words, cluster_session, cluster).await,
-        (Session::Asking, Some(_)) => Reply::error(
+    let (view, arguments) = (member.view(), &words[1..]);
+    match session {
+        Session::Consistency => words::consistency(arguments, cluster_session, &view),
+        Session::Wait => words::wait(arguments, cluster_session, &view, &member.ranges()),
+        Session::Ring => operate::answer(words, cluster_session, member).await,
+        Session::Asking => Reply::error(
             "ERR slots move whole and nobody is redirected by ASK: send the command without ASKING",
         ),
-        (Session::ReadOnly, Some(_)) => {
-            cluster_session.reads_copies = true;
+        Session::ReadOnly | Session::ReadWrite => {
+            cluster_session.reads_copies = session == Session::ReadOnly;
             Reply::OK
         }
-        (Session::ReadWrite, Some(_)) => {
-            cluster_session.reads_copies = false;
-            Reply::OK
+        _ => {
+            let reached = cluster_session.reached.clone();
+            let topology = Topology::new(&view, member.address(), &reached);
+            let answered = answer_cluster(words, cluster_session, &topology, member).await;
+            answered.unwrap_or_else(|error| error)
         }
-        (_, Some(cluster)) => answer_cluster(words, cluster_session, cluster, backend).await,
     }
 }
 
-async fn answer_cluster<B: Backend>(
+async fn answer_cluster(
     words: &[Bytes],
     cluster_session: &mut ClusterSession,
-    cluster: &B::Cluster,
-    backend: &B,
-) -> Reply {
+    topology: &Topology<'_>,
+    member: &Member,
+) -> Result<Reply, Reply> {
     if let Some(refusal) = refusal(&words[1]) {
-        return refusal;
+        return Err(refusal);
     }
-    let row = match subcommand(words) {
-        Ok(row) => row,
-        Err(reply) => return reply,
-    };
-    let view = cluster.view();
-    let reached = cluster_session.reached.clone();
-    let topology = Topology::new(&view, cluster.address(), &reached);
-    match (row.name, &words[2..]) {
-        ("slots", _) => {
-            cluster_session.knows_map = true;
-            slots(&topology)
+    let row = subcommand(words)?;
+    cluster_session.knows_map |= matches!(row.name, "slots" | "shards" | "nodes");
+    Ok(match (row.name, &words[2..]) {
+        ("countkeysinslot", [slot]) => {
+            let slot = parse_slot(slot).ok_or(Reply::error("ERR Invalid slot"))?;
+            let keys = keys_in(slot, usize::MAX, topology, member).await?;
+            Reply::Int(keys.len().try_into().unwrap_or(i64::MAX))
         }
-        ("shards", _) => {
-            cluster_session.knows_map = true;
-            shards(&topology)
+        ("getkeysinslot", [slot, limit]) => {
+            let limit = parse_integer(limit).and_then(|limit| usize::try_from(limit).ok());
+            let (slot, limit) = (parse_slot(slot).zip(limit))
+                .ok_or(Reply::error("ERR Invalid slot or number of keys"))?;
+            let keys = keys_in(slot, limit, topology, member).await?;
+            Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
         }
-        ("nodes", _) => {
-            cluster_session.knows_map = true;
-            Reply::Verbatim(nodes(&topology))
-        }
-        ("info", _) => Reply::Verbatim(info(&topology)),
+        ("links", _) => links(&member.bus.links()),
+        (name, arguments) => describe(name, arguments, topology).unwrap_or_else(|| row.help()),
+    })
+}
+
+/// Answers the subcommands of CLUSTER that only need the topology.
+pub(super) fn describe(name: &str, arguments: &[Bytes], topology: &Topology<'_>) -> Option<Reply> {
+    Some(match (name, arguments) {
+        ("slots", _) => slots(topology),
+        ("shards", _) => shards(topology),
+        ("nodes", _) => Reply::Verbatim(nodes(topology)),
+        ("info", _) => Reply::Verbatim(info(topology)),
         ("myid", _) => Reply::text(long_id(topology.me())),
         ("keyslot", [key]) => Reply::Int(slot_of(key).into()),
-        ("countkeysinslot", [slot]) => match parse_slot(slot) {
-            Some(slot) => match keys_in(slot, usize::MAX, &topology, backend).await {
-                Ok(keys) => Reply::Int(keys.len().try_into().unwrap_or(i64::MAX)),
-                Err(reply) => reply,
-            },
-            None => Reply::error("ERR Invalid slot"),
-        },
-        ("getkeysinslot", [slot, most]) => {
-            let most = parse_integer(most).and_then(|most| usize::try_from(most).ok());
-            match (parse_slot(slot), most) {
-                (Some(slot), Some(most)) => match keys_in(slot, most, &topology, backend).await {
-                    Ok(keys) => Reply::Array(keys.into_iter().map(Reply::Bulk).collect()),
-                    Err(reply) => reply,
-                },
-                _ => Reply::error("ERR Invalid slot or number of keys"),
-            }
-        }
-        ("links", _) => links(cluster),
         ("replicas" | "slaves", [id]) => match parse_id(id) {
             Some(node) if topology.nodes().contains(&node) => Reply::Array(Vec::new()),
             _ => Reply::Error(format!("ERR Unknown node {}", id.escape_ascii()).into()),
         },
-        _ => row.help(),
-    }
+        _ => return None,
+    })
 }
 
 /// What Redis Cluster is operated by, and what does the same here.
@@ -252,10 +239,12 @@ fn info(topology: &Topology<'_>) -> String {
 }
 
 /// The connections that there are: each node makes one to each other.
-fn links(cluster: &impl Cluster) -> Reply {
+pub(super) fn links(links: &[Link]) -> Reply {
     let number = |number: u64| Reply::Int(i64::try_from(number).unwrap_or(i64::MAX));
     let now_ms = u64::try_from(unix_time_us() / 1000).unwrap_or(0);
-    let links = cluster.links().into_iter().filter(|link| link.is_connected);
+    let links = links
+        .iter()
+        .filter(|link| link.state == LinkState::Connected);
     let links = links.map(|link| {
         let since_ms = now_ms.saturating_sub(link.connected_for_ms);
         map([
@@ -271,11 +260,11 @@ fn links(cluster: &impl Cluster) -> Reply {
 }
 
 /// Keys of a slot that this node leads, `most` at most: found by walking through all keys here.
-async fn keys_in<B: Backend>(
+async fn keys_in(
     slot: u16,
     most: usize,
     topology: &Topology<'_>,
-    backend: &B,
+    member: &Member,
 ) -> Result<Vec<Bytes>, Reply> {
     let mut found = Vec::new();
     if topology.leader(slot) != topology.me() {
@@ -289,7 +278,7 @@ async fn keys_in<B: Backend>(
             count: WALK_STEP,
             of_type: None,
         });
-        let replies = backend.execute(vec![step], Consistency::default()).await;
+        let replies = member.execute(vec![step], Consistency::default()).await;
         let (next, keys) = read_scan(replies)?;
         found.extend(keys.into_iter().filter(|key| slot_of(key) == slot));
         match next {

@@ -20,8 +20,9 @@ use trilith::ring::RangeId;
 use trilith::ring::store::{Position, RangeBackup, StoreBackup};
 use trilith::{Error, ErrorKind, Result};
 
+use super::ClusterSession;
 use super::operate::{range, refused};
-use super::{Cluster, ClusterSession};
+use crate::server::Member;
 use crate::{FileStorage, NativeRuntime};
 
 /// Ranges that are read on a node at a time, at most.
@@ -247,17 +248,17 @@ impl OpenBackup {
 pub async fn answer(
     words: &[Bytes],
     cluster_session: &mut ClusterSession,
-    cluster: &impl Cluster,
+    member: &Member,
 ) -> Reply {
     let is = |word: &Bytes, name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     let reply = match words {
-        [word] if is(word, "pin") => pin(cluster_session, cluster).await,
-        [word, name] if is(word, "open") => open(name, cluster_session, cluster).await,
+        [word] if is(word, "pin") => pin(cluster_session, member).await,
+        [word, name] if is(word, "open") => open(name, cluster_session, member).await,
         [word, name, from] if is(word, "open") && is(from, "pinned") => {
             open_pinned(name, cluster_session)
         }
         [word] if is(word, "next") || is(word, "rdb") => {
-            next_part(is(word, "rdb"), cluster_session, cluster).await
+            next_part(is(word, "rdb"), cluster_session, member).await
         }
         [word] if is(word, "close") => {
             cluster_session.backup = None;
@@ -272,9 +273,14 @@ pub async fn answer(
 }
 
 /// Answers 1 if all ranges are pinned, and 0 if the cluster has other members.
-async fn pin(cluster_session: &mut ClusterSession, cluster: &impl Cluster) -> Reply {
+async fn pin(cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     (cluster_session.backup, cluster_session.pinned) = (None, None);
-    match cluster.backup_all().await {
+    let pinning = async {
+        let permit = member.backups.permit()?;
+        let backup = member.backup_all().await?;
+        Ok::<_, Error>(backup.map(|backup| member.backups.hold(permit, backup)))
+    };
+    match pinning.await {
         Ok(pinned) => {
             cluster_session.pinned = pinned;
             Reply::Int(cluster_session.pinned.is_some().into())
@@ -283,13 +289,18 @@ async fn pin(cluster_session: &mut ClusterSession, cluster: &impl Cluster) -> Re
     }
 }
 
-async fn open(name: &Bytes, cluster_session: &mut ClusterSession, cluster: &impl Cluster) -> Reply {
+async fn open(name: &Bytes, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
     cluster_session.backup = None;
     let range = match range(name) {
         Ok(range) => range,
         Err(reply) => return reply,
     };
-    match cluster.backup(range).await {
+    let opening = async {
+        let permit = member.backups.permit()?;
+        let backup = member.backup(range).await?;
+        Ok::<_, Error>(member.backups.open(permit, range, backup))
+    };
+    match opening.await {
         Ok(open) => cluster_session.backup.insert(open).head(),
         Err(error) => refused(format!(
             "range {range} cannot be read here ({error}): ask another node that has a copy, RING RANGES says which"
@@ -311,12 +322,8 @@ fn open_pinned(name: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
     }
 }
 
-async fn next_part(
-    as_rdb: bool,
-    cluster_session: &mut ClusterSession,
-    cluster: &impl Cluster,
-) -> Reply {
-    let view = cluster.view();
+async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &Member) -> Reply {
+    let view = member.view();
     let moving = view.map.as_ref().map(|map| map.moving);
     let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
     let Some(open) = &mut cluster_session.backup else {

@@ -1,9 +1,9 @@
 //! What INFO and the metrics say of a cluster.
 
-use trilith::ring::driver::RangeStatus;
+use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::{META, Quorum};
 
-use super::{Cluster, Link};
+use crate::bus::{Link, LinkState};
 use crate::server::Figure;
 
 /// A cluster at one moment, in numbers, from where this node stands.
@@ -29,15 +29,15 @@ pub struct Figures {
 }
 
 impl Figures {
-    /// Takes them.
-    pub fn of(cluster: &impl Cluster) -> Self {
-        let view = cluster.view();
-        let ranges = cluster.ranges();
+    /// From a view, the replicas of this node, and its connections.
+    pub fn of(view: &View, ranges: &[RangeStatus], links: &[Link]) -> Self {
         let count = |is: fn(&RangeStatus) -> bool| {
             let of_keys = ranges.iter().filter(|range| range.range != META);
             of_keys.filter(|range| is(range)).count() as u64
         };
-        let links = cluster.links();
+        let connected = links
+            .iter()
+            .filter(|link| link.state == LinkState::Connected);
         let sum = |of: fn(&Link) -> u64| -> u64 { links.iter().map(of).sum() };
         let map = view.map.as_ref();
         Self {
@@ -53,7 +53,7 @@ impl Figures {
             in_place: view.progress.in_place as u64,
             moving: view.progress.moving as u64,
             snapshot_bytes: view.progress.sent_bytes,
-            links: links.iter().filter(|link| link.is_connected).count() as u64,
+            links: connected.count() as u64,
             sent_bytes: sum(|link| link.sent_bytes),
             received_bytes: sum(|link| link.received_bytes),
             dropped: sum(|link| link.dropped),

@@ -3,59 +3,90 @@
 
 use bytes::Bytes;
 use trilith::command::{Reply, parse_integer, subcommand};
-use trilith::ring::driver::View;
+use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::meta::{Map, Moving, Proposal};
 use trilith::ring::placement::State;
 use trilith::ring::{META, NodeId, Quorum, RangeId};
 use trilith::slot::RANGE_COUNT;
 use trilith::{Error, ErrorKind};
 
-use super::{Cluster, ClusterSession, Topology, backup, parse_id, short_id, status};
+use super::{ClusterSession, Topology, backup, parse_id, short_id, status};
+use crate::server::Member;
+
+/// A change that an operator has asked for, and that has passed the checks.
+#[derive(Debug, PartialEq)]
+pub(super) enum Operation {
+    Propose(Proposal),
+    /// Hands leadership over to this node, or to the fittest.
+    Transfer(RangeId, Option<NodeId>),
+    /// Lets the replica here lead a range whose other replicas are lost.
+    Recover(RangeId),
+    /// Creates a range without keys, of which no node has a replica any more.
+    Recreate(RangeId),
+}
 
 /// Answers RING; `words` are all of it.
 pub async fn answer(
     words: &[Bytes],
     cluster_session: &mut ClusterSession,
-    cluster: &impl Cluster,
+    member: &Member,
 ) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
         Err(reply) => return reply,
     };
-    let view = cluster.view();
-    let words = &words[2..];
+    let (view, words) = (member.view(), &words[2..]);
+    let reached = cluster_session.reached.clone();
+    let topology = Topology::new(&view, member.address(), &reached);
     match row.name {
         "help" => row.help(),
         "status" => {
-            let topology = Topology::new(&view, cluster.address(), &cluster_session.reached);
-            Reply::text(status::status(&view, &topology, cluster))
+            let (trouble, warning) = (member.trouble(), member.warning());
+            Reply::text(status::status(&view, &topology, trouble, warning))
         }
-        "ranges" => Reply::text(status::ranges(&cluster.ranges())),
-        "transfer" => {
-            transfer(words, &view, cluster_session, cluster).unwrap_or_else(|reply| reply)
-        }
-        "recover" => recover(words, cluster).await,
-        "backup" => backup::answer(words, cluster_session, cluster).await,
-        name => match proposal(name, words, &view) {
-            Ok(proposal) => propose(proposal, cluster).await,
+        "ranges" => Reply::text(status::ranges(&member.ranges())),
+        "backup" => backup::answer(words, cluster_session, member).await,
+        name => match operation(name, words, &view, &topology, &member.ranges()) {
+            Ok(operation) => run(operation, member).await,
             Err(reply) => reply,
         },
     }
+}
+
+/// Checks a subcommand against the map and the replicas of this node.
+pub(super) fn operation(
+    name: &str,
+    words: &[Bytes],
+    view: &View,
+    topology: &Topology<'_>,
+    replicas: &[RangeStatus],
+) -> Result<Operation, Reply> {
+    match name {
+        "transfer" => transfer(words, view, topology, replicas),
+        "recover" => recover(words, replicas),
+        _ => proposal(name, words, view).map(Operation::Propose),
+    }
+}
+
+async fn run(operation: Operation, member: &Member) -> Reply {
+    let done = match operation {
+        Operation::Propose(proposal) => member.propose(proposal).await,
+        Operation::Transfer(range, to) => {
+            member.hand_over(range, to);
+            Ok(())
+        }
+        Operation::Recover(range) => member.recover(range).await,
+        Operation::Recreate(range) => member.begin_anew(range).await,
+    };
+    done.map_or_else(|error| failed(&error), |()| Reply::OK)
 }
 
 pub(super) fn refused(why: impl Into<String>) -> Reply {
     Reply::Error(format!("ERR {}", why.into()).into())
 }
 
-async fn propose(proposal: Proposal, cluster: &impl Cluster) -> Reply {
-    match cluster.propose(proposal).await {
-        Ok(()) => Reply::OK,
-        Err(error) => failed(&error),
-    }
-}
-
 /// What an operator is told of a change that was not made, or not for certain.
-fn failed(error: &Error) -> Reply {
+pub(super) fn failed(error: &Error) -> Reply {
     let text = match error.kind() {
         ErrorKind::Unknown => format!(
             "UNKNOWN the outcome is unknown: look with RING STATUS, and repeat it if nothing has changed ({error})"
@@ -77,12 +108,12 @@ fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply>
     };
     match (name, words) {
         ("drain", [node]) => {
-            let node = member(node, map)?;
+            let node = find_member(node, map)?;
             check_another_holds(node, map)?;
             Ok(Proposal::Drain(node))
         }
         ("remove", [node]) => {
-            let node = member(node, map)?;
+            let node = find_member(node, map)?;
             check_another_holds(node, map)?;
             if map.members[&node].state == State::Active && !view.silent.contains(&node) {
                 return Err(refused(format!(
@@ -133,7 +164,7 @@ fn moving(words: &[Bytes], now: Moving) -> Result<Moving, Reply> {
 }
 
 /// A member by its id, in either form, or by its address.
-fn member(word: &[u8], map: &Map) -> Result<NodeId, Reply> {
+fn find_member(word: &[u8], map: &Map) -> Result<NodeId, Reply> {
     let by_address = |&node: &NodeId| map.members[&node].address.as_bytes() == word;
     let named = parse_id(word).filter(|node| map.members.contains_key(node));
     let node = named.or_else(|| map.members.keys().copied().find(by_address));
@@ -174,17 +205,16 @@ pub(super) fn range(word: &[u8]) -> Result<RangeId, Reply> {
 fn transfer(
     words: &[Bytes],
     view: &View,
-    cluster_session: &ClusterSession,
-    cluster: &impl Cluster,
-) -> Result<Reply, Reply> {
+    topology: &Topology<'_>,
+    replicas: &[RangeStatus],
+) -> Result<Operation, Reply> {
     let (range, to) = match words {
         [word] => (range(word)?, None),
         [word, node] => (range(word)?, Some(node)),
         _ => return Err(Reply::SYNTAX),
     };
-    let known = cluster.ranges().into_iter().find(|row| row.range == range);
+    let known = replicas.iter().find(|row| row.range == range);
     let Some(copy) = known.filter(|copy| copy.role == "master") else {
-        let topology = Topology::new(view, cluster.address(), &cluster_session.reached);
         let asked = u16::try_from(range)
             .ok()
             .filter(|number| *number < RANGE_COUNT);
@@ -201,7 +231,7 @@ fn transfer(
     };
     let to = match (to, &view.map) {
         (None, _) => None,
-        (Some(word), Some(map)) => Some(member(word, map)?),
+        (Some(word), Some(map)) => Some(find_member(word, map)?),
         (Some(_), None) => return Err(refused("this node knows no map yet: leave out the node")),
     };
     if let Some(node) = to.filter(|node| !copy.voters.contains(node)) {
@@ -212,31 +242,20 @@ fn transfer(
             voters.join(", ")
         )));
     }
-    cluster.hand_over(range, to);
-    Ok(Reply::OK)
+    Ok(Operation::Transfer(range, to))
 }
 
-async fn recover(words: &[Bytes], cluster: &impl Cluster) -> Reply {
-    let (word, is_anew) = match words {
-        [word] => (word, false),
-        [word, anew] if anew.eq_ignore_ascii_case(b"anew") => (word, true),
-        _ => return Reply::SYNTAX,
-    };
-    let range = match range(word) {
-        Ok(range) => range,
-        Err(reply) => return reply,
-    };
-    if !is_anew && !cluster.ranges().iter().any(|copy| copy.range == range) {
-        return refused(
-            "this node has no copy of the range: ask one that has, RING RANGES says; if none has, ANEW begins it without keys",
-        );
-    }
-    let done = match is_anew {
-        true => cluster.begin_anew(range).await,
-        false => cluster.recover(range).await,
-    };
-    match done {
-        Ok(()) => Reply::OK,
-        Err(error) => failed(&error),
+fn recover(words: &[Bytes], replicas: &[RangeStatus]) -> Result<Operation, Reply> {
+    match words {
+        [word, anew] if anew.eq_ignore_ascii_case(b"anew") => range(word).map(Operation::Recreate),
+        [word] => match range(word)? {
+            range if replicas.iter().any(|replica| replica.range == range) => {
+                Ok(Operation::Recover(range))
+            }
+            _ => Err(refused(
+                "this node has no copy of the range: ask one that has, RING RANGES says; if none has, ANEW begins it without keys",
+            )),
+        },
+        _ => Err(Reply::SYNTAX),
     }
 }

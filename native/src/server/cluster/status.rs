@@ -7,7 +7,7 @@ use trilith::ring::placement::State;
 use trilith::ring::{NodeId, Quorum, RangeId};
 use trilith::slot::{RANGE_COUNT, SLOTS};
 
-use super::{Cluster, Topology, Trouble, short_id};
+use super::{Topology, Trouble, short_id};
 use crate::server::shared::unix_time_us;
 
 #[derive(Serialize)]
@@ -79,7 +79,12 @@ struct RangeRow<'a> {
 }
 
 /// RING STATUS.
-pub fn status(view: &View, topology: &Topology<'_>, cluster: &impl Cluster) -> String {
+pub fn status(
+    view: &View,
+    topology: &Topology<'_>,
+    trouble: Option<Trouble>,
+    warning: Option<String>,
+) -> String {
     let map = view.map.as_ref();
     json(&Status {
         me: short_id(view.me),
@@ -93,8 +98,8 @@ pub fn status(view: &View, topology: &Topology<'_>, cluster: &impl Cluster) -> S
             moving: view.progress.moving,
             sent_bytes: view.progress.sent_bytes,
         },
-        trouble: cluster.trouble(),
-        warning: cluster.warning(),
+        trouble,
+        warning,
         clock_ms: u64::try_from(unix_time_us() / 1000).unwrap_or(0),
     })
 }

@@ -3,18 +3,17 @@
 use bytes::Bytes;
 use trilith::command::{Reply, parse_integer};
 use trilith::ring::Quorum;
-use trilith::ring::driver::Consistency;
+use trilith::ring::driver::{Consistency, RangeStatus, View};
 
-use super::{Cluster, ClusterSession};
+use super::ClusterSession;
 
 /// CONSISTENCY. A request may ask for more than the cluster's W and R, never for less.
 pub fn consistency(
     mut words: &[Bytes],
     cluster_session: &mut ClusterSession,
-    cluster: Option<&impl Cluster>,
+    view: &View,
 ) -> Reply {
-    let quorum = cluster.and_then(|cluster| cluster.view().map.as_ref().map(|map| map.quorum));
-    let quorum = quorum.unwrap_or(Quorum::ALONE);
+    let quorum = view.map.as_ref().map_or(Quorum::ALONE, |map| map.quorum);
     if words.is_empty() {
         return tell(cluster_session.consistency, quorum);
     }
@@ -86,7 +85,8 @@ fn tell(consistency: Consistency, quorum: Quorum) -> Reply {
 pub fn wait(
     words: &[Bytes],
     cluster_session: &ClusterSession,
-    cluster: Option<&impl Cluster>,
+    view: &View,
+    ranges: &[RangeStatus],
 ) -> Reply {
     let numbers = (parse_integer(&words[0]), parse_integer(&words[1]));
     match numbers {
@@ -95,17 +95,13 @@ pub fn wait(
         (_, Some(timeout)) if timeout < 0 => return Reply::error("ERR timeout is negative"),
         _ => {}
     }
-    let Some(cluster) = cluster else {
-        return Reply::Int(0);
-    };
-    let configured = match &cluster.view().map {
+    let configured = match &view.map {
         // Fewer than three nodes hold one replica that counts, whatever N is.
         Some(map) if map.members.len() >= usize::from(map.quorum.replicas()) => {
             map.quorum.acknowledge()
         }
         _ => 1,
     };
-    let ranges = cluster.ranges();
     let everywhere = ranges.iter().map(|range| range.w).min();
     let everywhere = everywhere.map_or(configured, |least| least.min(configured));
     let asked = cluster_session

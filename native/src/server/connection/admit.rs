@@ -11,11 +11,10 @@ use trilith_session::clients::PauseClass;
 
 use super::{Connection, Slow};
 use crate::resp::Requests;
-use crate::server::backend::Backend;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Whether a command may go on, perhaps after a while. If not, the client has been told, or its connection ends.
     #[cold]
     pub(super) async fn admit(&mut self, words: &[Bytes]) -> io::Result<bool> {

@@ -8,13 +8,12 @@ use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
 use super::{Connection, Slot, Slow};
-use crate::server::backend::Backend;
 use crate::server::watch::Stopwatch;
 
 /// A value from this size on is sent from where it lies instead of being copied among the replies.
 const COPY_BYTES_MAX: usize = 64 * 1024;
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Runs the batch and writes all replies that waited for it.
     pub(super) async fn finish_batch(&mut self) -> io::Result<()> {
         self.view = None;
@@ -39,7 +38,7 @@ impl<B: Backend> Connection<B> {
             streams: true,
             ..self.cluster_session.consistency
         };
-        let mut replies = self.backend.execute_some(batch, how).await;
+        let mut replies = self.member.execute_some(batch, how).await;
         if let Some(limit) = limit {
             let took = watch.elapsed();
             if took >= limit {

@@ -15,8 +15,8 @@ use trilith::ring::driver::Permit;
 use trilith_session::access::{Identity, Refusal};
 
 use super::Connection;
+use crate::server::Member;
 use crate::server::access::refresh_users;
-use crate::server::backend::Backend;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
 
@@ -25,19 +25,17 @@ const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
 
 /// Checks a waiting command against its user's current permissions. The driver asks before each pop, which another
 /// client's task may run before this connection has noticed a change.
-struct Recheck<B> {
-    backend: B,
+struct Recheck {
+    member: Member,
     shared: Arc<Shared>,
     identity: Identity,
     words: Vec<Bytes>,
 }
 
-impl<B: Backend> Recheck<B> {
+impl Recheck {
     fn refusal(&self) -> Option<Refusal> {
         // A change through another node is acknowledged once the map is here, which is before the next poll.
-        if let Some(cluster) = self.backend.cluster() {
-            refresh_users(cluster, &self.shared);
-        }
+        refresh_users(&self.member, &self.shared);
         self.shared
             .hub
             .access
@@ -45,7 +43,7 @@ impl<B: Backend> Recheck<B> {
     }
 }
 
-impl<B: Backend> Permit for Recheck<B> {
+impl Permit for Recheck {
     fn denial(&self) -> Option<Reply> {
         self.refusal().map(|refusal| match refusal {
             Refusal::Denied { reply, .. } => reply,
@@ -54,13 +52,13 @@ impl<B: Backend> Permit for Recheck<B> {
     }
 }
 
-impl<B> fmt::Debug for Recheck<B> {
+impl fmt::Debug for Recheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Recheck({})", self.identity.name())
     }
 }
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Runs a command that may block, after those before it. Those behind it wait.
     pub(super) async fn take_blocking(&mut self, command: Command) -> io::Result<()> {
         self.finish_batch().await?;
@@ -68,7 +66,7 @@ impl<B: Backend> Connection<B> {
         self.client.record_activity(self.last, 0, 0);
         let began = Instant::now();
         let permit = Arc::new(Recheck {
-            backend: self.backend.clone(),
+            member: self.member.clone(),
             shared: Arc::clone(&self.shared),
             identity: self.client.identity.clone(),
             words: command.words(),
@@ -92,12 +90,8 @@ impl<B: Backend> Connection<B> {
 
     /// Runs the command and attends to the socket side by side, so that a client which does not read holds up none of
     /// those that wait behind it.
-    async fn block(
-        &mut self,
-        command: Command,
-        permit: &Arc<Recheck<B>>,
-    ) -> (Reply, io::Result<()>) {
-        let (backend, shared) = (self.backend.clone(), Arc::clone(&self.shared));
+    async fn block(&mut self, command: Command, permit: &Arc<Recheck>) -> (Reply, io::Result<()>) {
+        let (member, shared) = (self.member.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
         let how = self.cluster_session.consistency;
         // Each side learns of the other's end by a sender that is dropped, unless it has sent a denial.
@@ -110,8 +104,8 @@ impl<B: Backend> Connection<B> {
             }
         };
         let running = async {
-            let permit = Arc::<Recheck<B>>::clone(permit);
-            let reply = backend
+            let permit = Arc::<Recheck>::clone(permit);
+            let reply = member
                 .execute_blocking_with(command, how, permit, cancel)
                 .await;
             entry.unblock(shared.hub.clients.now_s());
@@ -129,7 +123,7 @@ impl<B: Backend> Connection<B> {
     async fn attend(
         &mut self,
         mut answered: oneshot::Receiver<()>,
-        permit: &Recheck<B>,
+        permit: &Recheck,
         deny: oneshot::Sender<Reply>,
     ) -> io::Result<()> {
         loop {

@@ -10,8 +10,6 @@ use trilith_session::transaction::{self, Exec, NO_REPLY, NOT_WITHIN, Outcome, Pl
 use trilith_session::{Answer, waits_for_replies};
 
 use super::{Connection, Slot};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
 use crate::server::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.
@@ -22,14 +20,13 @@ pub(super) struct Pending {
     consistency: Consistency,
 }
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Runs a transaction, unless a watched key has changed.
     pub(super) async fn exec(&mut self, exec: Exec) -> io::Result<()> {
         if exec.has_watches() {
             // The connection's own writes are changes too.
             self.finish_batch().await?;
-            let cluster = self.backend.cluster();
-            if exec.is_dirty(|range| cluster.is_none_or(|cluster| cluster.leads(range))) {
+            if exec.is_dirty(|range| self.member.leads(range)) {
                 self.reply(Reply::NullArray);
                 return Ok(());
             }
@@ -85,8 +82,8 @@ impl<B: Backend> Connection<B> {
                     plan.add_reply(reply);
                 }
                 Step::Stage(session, words) => {
-                    let (scripts, backend) = (&self.shared.scripts, &self.backend);
-                    scripting::stage(session, words, &mut staged, scripts, backend).await;
+                    let (scripts, member) = (&self.shared.scripts, &self.member);
+                    scripting::stage(session, words, &mut staged, scripts, member).await;
                 }
             }
         }
@@ -102,7 +99,7 @@ impl<B: Backend> Connection<B> {
             .filter(|slot| !matches!(slot, Slot::Known(_)));
         for (slot, reply) in answered.zip(replies) {
             match slot {
-                Slot::Script(_, invocation) => invocation.finish(reply, &self.backend).wait().await,
+                Slot::Script(_, invocation) => invocation.finish(reply, &self.member).wait().await,
                 Slot::Transaction(pending) => {
                     let of_store = std::mem::replace(reply, NO_REPLY);
                     *reply = self.conclude(std::mem::take(pending), of_store).await;
@@ -130,7 +127,7 @@ impl<B: Backend> Connection<B> {
             let reply = match outcome {
                 Outcome::Reply(reply) => reply,
                 Outcome::Script(invocation, reply) => {
-                    invocation.finish(&reply, &self.backend).wait().await;
+                    invocation.finish(&reply, &self.member).wait().await;
                     reply
                 }
                 Outcome::Deferred(session, mut words) => {

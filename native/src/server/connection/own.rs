@@ -7,14 +7,13 @@ use trilith::command::{Reply, Session, subcommand};
 use trilith_session::{Answer, waits_for_replies};
 
 use super::{Connection, Slow};
-use crate::server::archive::Asked;
-use crate::server::backend::Backend;
+use crate::server::archive::{self, Asked};
 use crate::server::cluster::{self, ClusterSession};
 use crate::server::live::{self, Setting};
 use crate::server::watch::Stopwatch;
 use crate::server::{access, debug, info, lolwut, memory, messages, scripting};
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Answers a command about the connection or the server.
     pub(super) async fn take_own(
         &mut self,
@@ -93,7 +92,7 @@ impl<B: Backend> Connection<B> {
         session: Session,
         words: &[Bytes],
     ) -> Option<Reply> {
-        let (shared, backend) = (&self.shared, &self.backend);
+        let (shared, member) = (&self.shared, &self.member);
         let edit = match asked {
             Answer::Reply(reply) => return Some(reply),
             Answer::Host => return self.answer_as_host(session, words).await,
@@ -103,7 +102,7 @@ impl<B: Backend> Connection<B> {
             _ => return None,
         };
         let changed = match edit {
-            Ok(edit) => access::change(&mut self.client.identity, shared, backend, &edit).await,
+            Ok(edit) => access::change(&mut self.client.identity, shared, member, &edit).await,
             Err(error) => Err(error),
         };
         Some(changed.unwrap_or_else(|error| error))
@@ -111,28 +110,32 @@ impl<B: Backend> Connection<B> {
 
     /// Answers a command that the session leaves to its host.
     async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
-        let (shared, backend) = (&self.shared, &self.backend);
+        let (shared, member) = (&self.shared, &self.member);
         Some(match session {
-            Session::Config => {
-                live::answer(words, &mut self.client.identity, shared, backend).await
-            }
-            Session::Memory => memory::answer(words, self.client.database(), shared, backend).await,
-            Session::Function => scripting::answer_function(words, &shared.scripts, backend)
+            Session::Config => live::answer(words, &mut self.client.identity, shared, member).await,
+            Session::Memory => memory::answer(words, self.client.database(), shared, member).await,
+            Session::Function => scripting::answer_function(words, &shared.scripts, member)
                 .await
                 .unwrap_or_else(|refusal| refusal),
             Session::Script => scripting::answer_script(words, &shared.scripts)
                 .await
                 .unwrap_or_else(|refusal| refusal),
-            Session::Debug => debug::answer(words, backend).await,
-            Session::Info => Reply::Verbatim(info::text(&words[1..], shared, backend).await),
-            Session::Save => backend.archive(Asked::Save).await,
+            Session::Debug => debug::answer(words, member).await,
+            Session::Info => Reply::Verbatim(info::text(&words[1..], shared, member).await),
+            Session::Save => archive::answer(member.store().archiver(), Asked::Save).await,
             Session::BgSave if has_only(words, &["schedule"]) => {
                 let scheduled = words.len() > 1;
-                backend.archive(Asked::SaveInBackground { scheduled }).await
+                archive::answer(
+                    member.store().archiver(),
+                    Asked::SaveInBackground { scheduled },
+                )
+                .await
             }
             Session::BgSave | Session::Shutdown => Reply::SYNTAX,
-            Session::BgRewriteAof => backend.archive(Asked::Rewrite).await,
-            Session::LastSave => backend.archive(Asked::LastSave).await,
+            Session::BgRewriteAof => {
+                archive::answer(member.store().archiver(), Asked::Rewrite).await
+            }
+            Session::LastSave => archive::answer(member.store().archiver(), Asked::LastSave).await,
             Session::Asking
             | Session::Cluster
             | Session::Consistency
@@ -140,10 +143,10 @@ impl<B: Backend> Connection<B> {
             | Session::ReadWrite
             | Session::Ring
             | Session::Wait => {
-                cluster::answer(session, words, &mut self.cluster_session, backend).await
+                cluster::answer(session, words, &mut self.cluster_session, member).await
             }
             Session::Publish | Session::SPublish => {
-                messages::answer_publish(session, words, &shared.hub, backend).await
+                messages::answer_publish(session, words, &shared.hub, member).await
             }
             Session::Latency if subcommand(words).is_ok_and(|row| row.name == "histogram") => {
                 shared.calls.histograms(&words[2..])

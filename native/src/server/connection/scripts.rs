@@ -7,11 +7,9 @@ use trilith::command::{Command, Reply};
 use trilith::slot::{range_of_slot, slot_of};
 
 use super::{Connection, Slot};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
 use crate::server::scripting::{Caller, Invocation, Loaded};
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Takes a script outside of a transaction.
     pub(super) async fn take_script(&mut self, words: &mut [Bytes]) {
         match self.invoke(words, None).await {
@@ -36,13 +34,12 @@ impl<B: Backend> Connection<B> {
             Arc::new(Caller::new(
                 &self.shared,
                 &self.client.entry,
-                self.backend.clone(),
+                self.member.clone(),
             ))
         };
         let caller = Arc::clone(self.caller.get_or_insert_with(new));
-        let invocation = Arc::new(
-            Invocation::new(words, staged, &mut self.client, caller, &self.backend).await?,
-        );
+        let invocation =
+            Arc::new(Invocation::new(words, staged, &mut self.client, caller, &self.member).await?);
         Ok((Command::script(invocation.clone()), invocation))
     }
 
@@ -50,7 +47,7 @@ impl<B: Backend> Connection<B> {
     pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
         self.redirect(command).or_else(|| {
             let range = range_of_slot(slot_of(command.keys().next()?));
-            match self.backend.cluster()?.holds(range.into()) {
+            match self.member.holds(range.into()) {
                 true => None,
                 false => self.move_to_leader(command),
             }

@@ -7,16 +7,15 @@ use trilith::command::{Command, Reply, Session};
 use trilith_session::transaction::{Action, Enqueued};
 
 use super::{Connection, redirect};
-use crate::server::backend::Backend;
 use crate::server::cluster::{self, ClusterSession};
 
-impl<B: Backend> Connection<B> {
+impl Connection {
     /// Handles a request within MULTI.
     pub(super) async fn enqueue(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         let redirect = |command: &Command| {
             redirect(
                 command,
-                &self.backend,
+                &self.member,
                 &mut self.cluster_session,
                 &mut self.view,
             )
@@ -62,7 +61,7 @@ impl<B: Backend> Connection<B> {
             return Ok(reply);
         }
         let how = self.cluster_session.consistency;
-        let marks = self.backend.execute(reads, how).await;
+        let marks = self.member.execute(reads, how).await;
         Ok(self.client.confirm_watches(watches, marks))
     }
 
@@ -71,11 +70,6 @@ impl<B: Backend> Connection<B> {
     pub(super) fn move_to_leader(&mut self, command: &Command) -> Option<Reply> {
         let mut cluster_session = ClusterSession::new(self.cluster_session.reached.clone());
         cluster_session.knows_map = true;
-        cluster::redirect(
-            command,
-            &cluster_session,
-            self.backend.cluster()?,
-            &mut self.view,
-        )
+        cluster::redirect(command, &cluster_session, &self.member, &mut self.view)
     }
 }

@@ -28,8 +28,7 @@ use trilith::ring::NodeId;
 use trilith_session::clients::{Entry, Origin};
 
 use super::text;
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::connection::Connection;
 use crate::server::listen::{self, Arrival};
 use crate::server::shared::{Shared, stopped};
@@ -56,13 +55,13 @@ struct Handshake {
 }
 
 /// Takes a page in as a client, or says why not.
-pub fn open<B: Backend>(
+pub fn open(
     request: Request<Incoming>,
     origin: &Origin,
-    backend: &B,
+    member: &Member,
     shared: &Arc<Shared>,
 ) -> Response<Full<Bytes>> {
-    let Handshake { key, other } = match admit(&request, backend, shared) {
+    let Handshake { key, other } = match admit(&request, member, shared) {
         Ok(handshake) => handshake,
         Err((status, why)) => {
             tracing::debug!(from = %origin, why, "a page was refused");
@@ -70,12 +69,12 @@ pub fn open<B: Backend>(
         }
     };
     let arrival = Arrival::Page(hyper::upgrade::on(request));
-    let (backend, for_client) = (backend.clone(), Arc::clone(shared));
+    let (member, for_client) = (member.clone(), Arc::clone(shared));
     let serve = |stream, entry: Arc<Entry>| async move {
         match other {
             Some(address) => pass_on(stream, &entry, &address, &for_client).await,
             None => {
-                let connection = Connection::new(stream, entry, backend, for_client);
+                let connection = Connection::new(stream, entry, member, for_client);
                 connection.run().await
             }
         }
@@ -93,9 +92,9 @@ pub fn open<B: Backend>(
     response
 }
 
-fn admit<B: Backend>(
+fn admit(
     request: &Request<Incoming>,
-    backend: &B,
+    member: &Member,
     shared: &Shared,
 ) -> Result<Handshake, (StatusCode, &'static str)> {
     if shared.config.tls.tls_port == Some(shared.config.port) {
@@ -114,7 +113,7 @@ fn admit<B: Backend>(
     check_page(headers, shared.hub.access.is_open()).map_err(|why| (StatusCode::FORBIDDEN, why))?;
     let rest = request.uri().path().strip_prefix(PATH);
     let other = match rest.and_then(|rest| rest.strip_prefix('/')) {
-        Some(id) => Some(address_of(id, backend).ok_or((
+        Some(id) => Some(address_of(id, member).ok_or((
             StatusCode::NOT_FOUND,
             "no node of this cluster has that id: RING STATUS lists them",
         ))?),
@@ -128,9 +127,9 @@ fn admit<B: Backend>(
 }
 
 /// Where clients reach another node of the cluster.
-fn address_of<B: Backend>(id: &str, backend: &B) -> Option<String> {
+fn address_of(id: &str, member: &Member) -> Option<String> {
     let id = u64::from_str_radix(id, 16).ok()?;
-    let view = backend.cluster()?.view();
+    let view = member.view();
     let member = view.map.as_ref()?.members.get(&NodeId(id))?;
     Some(member.address.clone())
 }

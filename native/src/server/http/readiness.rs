@@ -8,10 +8,9 @@ use std::time::Duration;
 use hyper::StatusCode;
 use trilith::ring::driver::View;
 
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::shared::Shared;
-use crate::server::standing;
+use crate::server::{Stats, standing};
 
 /// The pause before leaders are asked again.
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -25,27 +24,24 @@ pub struct Readiness {
 
 impl Readiness {
     /// For a node that has just started. One that is the whole cluster has applied its log by now.
-    pub fn new<B: Backend>(backend: &B) -> Self {
-        let is_alone = |cluster: &B::Cluster| {
-            (cluster.view().map.as_ref()).is_some_and(|map| map.members.len() == 1)
-                && cluster.leads(trilith::ring::META)
-        };
+    pub fn new(member: &Member) -> Self {
+        let is_alone = (member.view().map.as_ref()).is_some_and(|map| map.members.len() == 1);
         Self {
-            has_caught_up: backend.cluster().is_none_or(is_alone).into(),
+            has_caught_up: (is_alone && member.leads(trilith::ring::META)).into(),
         }
     }
 
     /// Ready once the node knows the current map, and the replicas that it started with have caught up.
-    pub async fn catch_up(&self, cluster: &impl Cluster) {
+    pub async fn catch_up(&self, member: &Member) {
         if self.has_caught_up.load(SeqCst) {
             return;
         }
-        let mut ranges = cluster.ranges().iter().map(|status| status.range).collect();
-        while !cluster.confirm_map().await {
+        let mut ranges = member.ranges().iter().map(|status| status.range).collect();
+        while !member.confirm_map().await {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         loop {
-            ranges = cluster.lagging(ranges).await;
+            ranges = member.lagging(ranges).await;
             if ranges.is_empty() {
                 return self.has_caught_up.store(true, SeqCst);
             }
@@ -54,19 +50,19 @@ impl Readiness {
     }
 
     /// The status and the body of the response.
-    pub async fn answer<B: Backend>(&self, backend: &B, shared: &Shared) -> (StatusCode, String) {
-        match self.obstacle(backend, shared).await {
+    pub async fn answer(&self, member: &Member, shared: &Shared) -> (StatusCode, String) {
+        let stats = member.stats().await;
+        match self.obstacle(&member.view(), &stats, shared) {
             Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
             None => (StatusCode::OK, "ready\n".to_owned()),
         }
     }
 
-    async fn obstacle<B: Backend>(&self, backend: &B, shared: &Shared) -> Option<String> {
+    fn obstacle(&self, view: &View, stats: &Stats, shared: &Shared) -> Option<String> {
         if shared.is_leaving() {
             return Some("stopping".to_owned());
         }
-        let why = standing::unfit(backend, &backend.stats().await)
-            .or_else(|| without_majority(&backend.cluster()?.view()));
+        let why = standing::unfit(view, stats).or_else(|| without_majority(view));
         if why.is_some() {
             return why;
         }
@@ -89,4 +85,57 @@ fn without_majority(view: &View) -> Option<String> {
     let (reachable, all) = (reachable.count(), members.len());
     (reachable <= all / 2)
         .then(|| format!("no majority: {reachable} of {all} members are reachable"))
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith::{Error, ErrorKind};
+    use trilith_session::access::UsersStatus;
+
+    use super::*;
+    use crate::server::cluster::testing::interleaved;
+    use crate::server::tests::config;
+
+    fn obstacle(view: &View, stats: &Stats, knows_users: bool, has_caught_up: bool) -> String {
+        let shared = Shared::new(config(&[]), 0);
+        if knows_users {
+            (shared.hub).set_users(UsersStatus::Remembered, 0, Default::default());
+        }
+        let has_caught_up = has_caught_up.into();
+        let why = Readiness { has_caught_up }.obstacle(view, stats, &shared);
+        why.unwrap_or_default()
+    }
+
+    #[test]
+    fn a_node_is_ready_once_it_has_joined_knows_the_users_and_has_caught_up() {
+        let (view, stats) = (interleaved(), Stats::default());
+        let without_map = View {
+            map: None,
+            ..interleaved()
+        };
+        assert_eq!(obstacle(&without_map, &stats, false, false), "joining");
+        assert!(obstacle(&view, &stats, false, false).contains("users"));
+        assert!(obstacle(&view, &stats, true, false).starts_with("catching up"));
+        assert_eq!(obstacle(&view, &stats, true, true), "");
+    }
+
+    #[test]
+    fn a_node_that_was_removed_is_not_ready() {
+        let mut view = interleaved();
+        let map = view.map.as_mut().unwrap();
+        map.members.remove(&view.me);
+        map.removed.insert(view.me);
+        let why = obstacle(&view, &Stats::default(), true, true);
+        assert!(why.starts_with("removed from its cluster"), "{why}");
+    }
+
+    #[test]
+    fn a_full_disk_is_reported_before_writes_are_rejected() {
+        let mut stats = Stats::default();
+        stats.archive.aof.trouble = Some(Error::new(ErrorKind::Full, "appending", "no space"));
+        stats.warning = standing::of_archive(&stats.archive);
+        let why = obstacle(&interleaved(), &stats, true, true);
+        assert!(why.starts_with("disk full: "), "{why}");
+        assert!(why.contains("no space"), "{why}");
+    }
 }

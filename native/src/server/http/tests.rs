@@ -8,12 +8,11 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::*;
-use crate::server::tests::{config, send};
-use crate::server::volatile::Volatile;
-use crate::server::{Config, Server};
+use crate::server::Config;
+use crate::server::tests::{Running, ask, config, send, start_in};
 
 /// A server with an HTTP port, until the runtime ends.
-async fn start(options: &[&str]) -> u16 {
+async fn start(options: &[&str]) -> (Running, u16) {
     // The port is chosen by the system and free again at once: no other test here takes it
     // meanwhile.
     let free = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -23,18 +22,19 @@ async fn start(options: &[&str]) -> u16 {
         http_port,
         ..config(options)
     };
-    let server = Server::bind(config).await.unwrap();
-    tokio::spawn(server.run(Volatile::default(), std::future::pending()));
-    http_port
+    let data = tempfile::tempdir().unwrap();
+    (start_in(data, config).await, http_port)
 }
 
 #[tokio::test]
 async fn the_pages_answer() {
-    let port = start(&[]).await;
+    let (server, port) = start(&[]).await;
+    // Clients are served once the users are known, which readiness waits for too.
+    ask(&mut server.connect().await, "PING").await;
     for (path, wanted) in [
         ("/healthz", "200 OK"),
         ("/readyz", "ready"),
-        ("/metrics", "trilith_commands_total 0"),
+        ("/metrics", "trilith_commands_total "),
         (
             "/metrics",
             "# TYPE trilith_command_duration_seconds histogram",
@@ -77,7 +77,7 @@ async fn expect(socket: &mut WebSocketStream<TcpStream>, commands: &str, wanted:
 
 #[tokio::test]
 async fn the_console_is_a_client_like_others() {
-    let port = start(&["--requirepass", "pw"]).await;
+    let (_server, port) = start(&["--requirepass", "pw"]).await;
     let own = format!("http://127.0.0.1:{port}");
     let mut socket = visit(port, &own).await.unwrap();
     expect(
@@ -99,7 +99,7 @@ async fn the_console_is_a_client_like_others() {
 
 #[tokio::test]
 async fn a_page_of_another_site_is_refused() {
-    let port = start(&[]).await;
+    let (_server, port) = start(&[]).await;
     let refused = visit(port, "https://example.com").await;
     let Err(Error::Http(response)) = refused else {
         panic!("it was let in");

@@ -8,10 +8,9 @@ use trilith_session::Cause;
 use trilith_session::access::{Identity, UserEdit};
 
 use super::{ALIASES, Kind, Password, SAVE, Setting, TABLE, canonical, rewrite};
+use crate::server::Member;
 use crate::server::access;
-use crate::server::archive::{Asked, SavePoints};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::archive::{self, Asked, SavePoints};
 use crate::server::descriptors::make_room;
 use crate::server::shared::Shared;
 
@@ -22,11 +21,11 @@ pub(super) const PASSWORD: &str = "requirepass";
 const HIDDEN: &str = "(hidden)";
 
 /// Answers CONFIG; `words` are all of it, and `identity` is of the connection that asks.
-pub async fn answer<B: Backend>(
+pub async fn answer(
     words: &[Bytes],
     identity: &mut Identity,
     shared: &Shared,
-    backend: &B,
+    member: &Member,
 ) -> Reply {
     let row = match subcommand(words) {
         Ok(row) => row,
@@ -34,7 +33,7 @@ pub async fn answer<B: Backend>(
     };
     match row.name {
         "get" => get(&words[2..], shared),
-        "set" => set(&words[2..], identity, shared, backend)
+        "set" => set(&words[2..], identity, shared, member)
             .await
             .unwrap_or_else(|refusal| refusal),
         "resetstat" => {
@@ -42,8 +41,8 @@ pub async fn answer<B: Backend>(
             Reply::OK
         }
         "rewrite" => {
-            let view = backend.cluster().map(Cluster::view);
-            let map = view.as_ref().and_then(|view| view.map.as_ref());
+            let view = member.view();
+            let map = view.map.as_ref();
             let is_alone = map.is_none_or(|map| map.members.len() == 1);
             rewrite::rewrite(shared, is_alone).unwrap_or_else(|refusal| refusal)
         }
@@ -106,11 +105,11 @@ fn keep(name: &str, value: &Bytes, shared: &Shared) -> Result<(), Reply> {
 }
 
 /// Changes all that is named, or nothing.
-async fn set<B: Backend>(
+async fn set(
     words: &[Bytes],
     identity: &mut Identity,
     shared: &Shared,
-    backend: &B,
+    member: &Member,
 ) -> Result<Reply, Reply> {
     if !words.len().is_multiple_of(2) {
         return Err(Reply::SYNTAX);
@@ -151,7 +150,7 @@ async fn set<B: Backend>(
     }
     // The only ones that can fail.
     if let Some(save) = save {
-        let reply = backend.archive(Asked::SaveAt(save.clone())).await;
+        let reply = archive::answer(member.store().archiver(), Asked::SaveAt(save.clone())).await;
         if reply.is_error() {
             return Err(reply);
         }
@@ -159,7 +158,7 @@ async fn set<B: Backend>(
     }
     if let Some(password) = password {
         let edit = UserEdit::DefaultPassword(password.clone());
-        access::change(identity, shared, backend, &edit).await?;
+        access::change(identity, shared, member, &edit).await?;
         *shared.live.password.lock() = Some(Password::of_bytes(password));
     }
     for (setting, mut value) in changes {
@@ -170,7 +169,7 @@ async fn set<B: Backend>(
                 bytes => bytes,
             };
             value = i64::try_from(bytes).unwrap_or(i64::MAX);
-            backend.set_memory(bytes);
+            member.set_memory(bytes);
         }
         shared.live.set(setting, value);
     }

@@ -12,7 +12,7 @@ use trilith::ring::meta::Map;
 
 use super::super::config::Config;
 use super::super::failure::Failure;
-use super::super::last_map;
+use crate::last_map;
 
 /// Why a node is not taken to be alone.
 #[derive(Debug, PartialEq, Eq)]

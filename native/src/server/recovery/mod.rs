@@ -15,11 +15,11 @@ use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage a
 
 use super::config::{Config, RecoverWhen};
 use super::failure::Failure;
-use super::last_map;
 use crate::archive::alone::{self as node, to_be_loaded};
 use crate::archive::folder::Folder;
 use crate::archive::time;
 use crate::files::{Exchange, go_on};
+use crate::last_map;
 use crate::{FileStorage, NativeRuntime};
 
 /// Where a store's archive lies in its directory.

@@ -11,7 +11,7 @@ use super::libraries::{self, Loaded, Removes};
 use super::running::Kind;
 use super::{Scripts, failed};
 use crate::script::{Function, Library};
-use crate::server::backend::Backend;
+use crate::server::Member;
 
 const ENGINE: &str = "LUA";
 
@@ -62,12 +62,12 @@ pub async fn answer_script(words: &[Bytes], scripts: &Scripts) -> Result<Reply, 
 pub async fn answer_function(
     words: &[Bytes],
     scripts: &Scripts,
-    backend: &impl Backend,
+    member: &Member,
 ) -> Result<Reply, Reply> {
     let row = subcommand(words)?;
     let libraries = &scripts.libraries;
     if let Some((removes, added)) = change_of(row.name, &words[2..]).await? {
-        let changed = libraries.change(removes, &added, backend).await;
+        let changed = libraries.change(removes, &added, member).await;
         return match row.name {
             "load" => changed.map(|()| Reply::text(added[0].name())),
             "restore" => changed.map(|()| Reply::OK).map_err(unquoted),
@@ -77,10 +77,10 @@ pub async fn answer_function(
     Ok(match (row.name, &words[2..]) {
         ("flush", [_]) => failed("FUNCTION FLUSH only supports SYNC|ASYNC option"),
         ("dump", _) => {
-            Reply::Bulk(dump_libraries(libraries.current(backend).await.codes.values()).into())
+            Reply::Bulk(dump_libraries(libraries.current(member).await.codes.values()).into())
         }
-        ("list", options) => list(options, &*libraries.current(backend).await)?,
-        ("stats", _) => stats(scripts, &*libraries.current(backend).await),
+        ("list", options) => list(options, &*libraries.current(member).await)?,
+        ("stats", _) => stats(scripts, &*libraries.current(member).await),
         ("kill", _) => scripts.running.kill(Kind::Function),
         ("help", _) => row.help(),
         (name, _) => failed(format!(
@@ -124,7 +124,7 @@ pub async fn stage(
     words: &[Bytes],
     staged: &mut Option<Arc<Loaded>>,
     scripts: &Scripts,
-    backend: &impl Backend,
+    member: &Member,
 ) {
     let Ok(row) = subcommand(words) else {
         return;
@@ -137,7 +137,7 @@ pub async fn stage(
     {
         let before = match staged {
             Some(staged) => Arc::clone(staged),
-            None => scripts.libraries.current(backend).await,
+            None => scripts.libraries.current(member).await,
         };
         if let Ok(after) = before.preview(removes, &added).await {
             *staged = Some(Arc::new(after));

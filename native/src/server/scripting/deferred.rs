@@ -5,7 +5,7 @@ use trilith::command::Reply;
 use super::Caller;
 use crate::bus::{Backlog, Published};
 use crate::script::Stopped;
-use crate::server::backend::Backend;
+use crate::server::Member;
 use crate::server::messages;
 
 #[derive(Debug)]
@@ -49,7 +49,7 @@ impl Deferred {
     }
 
     /// Carries the effects out, if the script's reply shows that the run counts.
-    pub(super) fn release(self, reply: &Reply, caller: &Caller, backend: &impl Backend) -> Backlog {
+    pub(super) fn release(self, reply: &Reply, caller: &Caller, member: &Member) -> Backlog {
         let mut backlog = Backlog::default();
         if reply.is_error() && self.own_error.as_ref() != Some(reply) {
             return backlog;
@@ -58,7 +58,7 @@ impl Deferred {
         for effect in self.effects {
             match effect {
                 Effect::Publish(published) => {
-                    (_, backlog) = messages::publish(&published, &shared.hub, backend);
+                    (_, backlog) = messages::publish(&published, &shared.hub, member);
                 }
                 Effect::Log(0 | 1, text) => tracing::debug!(text, "a script logs"),
                 Effect::Log(2, text) => tracing::info!(text, "a script logs"),

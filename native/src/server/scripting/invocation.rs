@@ -24,8 +24,7 @@ use super::running::{Kind, Listed, Run, duration};
 use crate::block_on;
 use crate::bus::Backlog;
 use crate::script::{Flags, Library, Limits, Program, Stopped};
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 use crate::server::info;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
@@ -57,12 +56,12 @@ pub struct Caller {
 
 impl Caller {
     /// Must run within tokio.
-    pub fn new(shared: &Arc<Shared>, entry: &Arc<Entry>, backend: impl Backend) -> Self {
+    pub fn new(shared: &Arc<Shared>, entry: &Arc<Entry>, member: Member) -> Self {
         let server = Arc::clone(shared);
         Self {
             shared: Arc::clone(shared),
             entry: Arc::clone(entry),
-            info: Box::new(move |sections| block_on(info::text(sections, &server, &backend))),
+            info: Box::new(move |sections| block_on(info::text(sections, &server, &member))),
             runtime: Handle::current(),
         }
     }
@@ -87,7 +86,7 @@ impl Code {
         words: &[Bytes],
         staged: Option<&Arc<Loaded>>,
         shared: &Shared,
-        backend: &impl Backend,
+        member: &Member,
     ) -> Result<(Self, usize), Reply> {
         let is = |name: &[u8]| {
             words[0]
@@ -98,7 +97,7 @@ impl Code {
         if is(b"fcall") {
             let function = match staged {
                 Some(staged) => staged.function(&words[1]),
-                None => scripts.libraries.current(backend).await.function(&words[1]),
+                None => scripts.libraries.current(member).await.function(&words[1]),
             };
             let (library, index) = function.ok_or(Reply::error("ERR Function not found"))?;
             let keys = key_count(words, Reply::error("ERR Bad number of keys provided"))?;
@@ -142,9 +141,8 @@ fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {
     }
 }
 
-fn has_other_nodes(backend: &impl Backend) -> bool {
-    let view = backend.cluster().map(Cluster::view);
-    view.is_some_and(|view| view.map.as_ref().is_some_and(|map| map.members.len() > 1))
+fn has_other_nodes(member: &Member) -> bool {
+    (member.view().map.as_ref()).is_some_and(|map| map.members.len() > 1)
 }
 
 /// See the module.
@@ -170,9 +168,9 @@ impl Invocation {
         staged: Option<&Arc<Loaded>>,
         client: &mut Client,
         caller: Arc<Caller>,
-        backend: &impl Backend,
+        member: &Member,
     ) -> Result<Self, Reply> {
-        let (code, key_count) = Code::of(words, staged, &caller.shared, backend).await?;
+        let (code, key_count) = Code::of(words, staged, &caller.shared, member).await?;
         let flags = code.flags();
         let asks_read_only = words[0]
             .last_chunk::<3>()
@@ -183,7 +181,7 @@ impl Invocation {
                 "Can not execute a script with write flag using *_ro command.",
             ));
         }
-        if flags.is_some_and(|flags| flags.no_cluster) && has_other_nodes(backend) {
+        if flags.is_some_and(|flags| flags.no_cluster) && has_other_nodes(member) {
             return Err(failed(
                 "Can not run script on cluster, 'no-cluster' flag is set.",
             ));
@@ -207,9 +205,9 @@ impl Invocation {
     }
 
     /// Does what the script has left to do outside the store, now that it has this reply.
-    pub fn finish(&self, reply: &Reply, backend: &impl Backend) -> Backlog {
+    pub fn finish(&self, reply: &Reply, member: &Member) -> Backlog {
         let deferred = std::mem::take(&mut *self.deferred.lock());
-        deferred.release(reply, &self.caller, backend)
+        deferred.release(reply, &self.caller, member)
     }
 
     fn run_within(

@@ -13,8 +13,7 @@ use trilith::ring::meta::{LibraryChange, Proposal};
 
 use super::{failed, off_thread};
 use crate::script::Library;
-use crate::server::backend::Backend;
-use crate::server::cluster::Cluster;
+use crate::server::Member;
 
 /// The code of all libraries, at most: the map is written and sent whole with each change.
 const CODE_BYTES_MAX: usize = 1 << 20;
@@ -57,10 +56,10 @@ pub(super) enum Removes<'a> {
 
 impl Libraries {
     /// Those of the newest map that is known here.
-    pub async fn current(&self, backend: &impl Backend) -> Arc<Loaded> {
+    pub async fn current(&self, member: &Member) -> Arc<Loaded> {
         let last = || Arc::clone(&self.loaded.read());
-        let view = backend.cluster().map(Cluster::view);
-        let map = view.as_ref().and_then(|view| view.map.as_ref());
+        let view = member.view();
+        let map = view.map.as_ref();
         let Some(map) = map.filter(|map| !last().is_current(map.version)) else {
             return last();
         };
@@ -80,18 +79,15 @@ impl Libraries {
         &self,
         removes: Removes<'_>,
         added: &[Library],
-        backend: &impl Backend,
+        member: &Member,
     ) -> Result<(), Reply> {
         for _ in 0..ATTEMPTS {
-            let present = self.current(backend).await;
+            let present = self.current(member).await;
             let changes = differences(&present.codes, &present.edited(removes, added)?);
             if changes.is_empty() {
                 return Ok(());
             }
-            let cluster = backend
-                .cluster()
-                .ok_or_else(|| failed("this store keeps no functions"))?;
-            match cluster.propose(Proposal::Libraries(changes)).await {
+            match member.propose(Proposal::Libraries(changes)).await {
                 Err(error) if error.kind() == ErrorKind::Invalid => tokio::time::sleep(PAUSE).await,
                 proposed => return proposed.map_err(|error| Reply::from(&error)),
             }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::output::BATCH_COMMANDS;
 use super::{Interpreter, Key, Sink};
-use trilith_redis::command::{Command, Deadline, Expire, ExpireCondition, Reply, TtlForm};
+use trilith_redis::command::{Command, Deadline, Expire, ExpireCondition, Reply};
 use trilith_store::Result;
 
 /// A deadline that is further off than this does not pass while files are loaded.
@@ -65,10 +65,7 @@ impl<K: Sink> Interpreter<'_, K> {
 
     /// When a key expires: 0 for never, `None` if there is no such key.
     pub(super) async fn deadline(&mut self, key: &Key) -> Result<Option<u64>> {
-        let read = Command::Ttl {
-            key: key.name.clone(),
-            form: TtlForm::AtMillis,
-        };
+        let read = Command::call("pexpiretime", [key.name.clone()]);
         Ok(match self.ask(key.database, read).await? {
             Reply::Int(-1) => Some(0),
             Reply::Int(ms @ 0..) => Some(self.held.get(key).copied().unwrap_or(ms.unsigned_abs())),
@@ -130,10 +127,7 @@ impl<K: Sink> Interpreter<'_, K> {
 }
 
 fn time_to_live(key: &Key) -> Command {
-    let read = Command::Ttl {
-        key: key.name.clone(),
-        form: TtlForm::Millis,
-    };
+    let read = Command::call("pttl", [key.name.clone()]);
     read.in_database(key.database as u8)
 }
 

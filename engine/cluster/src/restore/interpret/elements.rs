@@ -239,13 +239,13 @@ impl<K: Sink> Interpreter<'_, K> {
             name: name.clone(),
         };
         let call = match command {
-            Command::Call(call) => (call.spec().name, call.arguments()),
+            Command::Call(call) => (call.name(), call.arguments()),
             _ => ("", &[][..]),
         };
         match (command, call) {
             (Command::Clear, _) => self.expiring.clear(),
             (Command::ClearDatabase, _) => self.expiring.retain(|key, _| key.database != database),
-            (Command::Expire(_) | Command::Persist(_), _) | (_, ("sadd", _)) => {}
+            (Command::Expire(_), _) | (_, ("persist" | "sadd", _)) => {}
             (_, ("hset" | "hmset" | "hsetnx", [name, pairs @ ..])) => {
                 self.forget(&key(name), pairs.iter().step_by(2));
             }

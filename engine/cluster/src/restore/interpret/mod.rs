@@ -181,7 +181,9 @@ impl<'a, K: Sink> Interpreter<'a, K> {
                 }
                 Command::Del(keys)
             }
-            Command::MSetNx(pairs) => return self.set_all_if_absent(pairs).await,
+            Command::Call(call) if call.name() == "msetnx" => {
+                return self.set_all_if_absent(call.arguments().to_vec()).await;
+            }
             other => other,
         };
         self.send(self.databases.selected(), command).await

@@ -80,9 +80,6 @@ fn size_of(command: &Command) -> usize {
         Command::Set(set) => set.key.len() + set.value.len(),
         Command::Call(call) => call.arguments().iter().map(Bytes::len).sum(),
         Command::MSet(words) | Command::Del(words) => words.iter().map(Bytes::len).sum(),
-        Command::Append { key, value }
-        | Command::SetNx { key, value }
-        | Command::GetSet { key, value } => key.len() + value.len(),
         _ => 0,
     }
 }

@@ -103,21 +103,20 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => true,
         };
         // A log only lists writes that were done, so their conditions were met.
+        let set_all = |pairs: &[Bytes]| {
+            let pairs = pairs.chunks(2).filter(|pair| is_short(&pair[0]));
+            Command::MSet(pairs.flatten().cloned().collect())
+        };
         let replacement = match command {
             Command::Del(names) => Command::Del(names.into_iter().filter(is_short).collect()),
-            Command::MSet(pairs) | Command::MSetNx(pairs) => Command::MSet(
-                pairs
-                    .chunks(2)
-                    .filter(|pair| is_short(&pair[0]))
-                    .flatten()
-                    .cloned()
-                    .collect(),
-            ),
+            Command::MSet(pairs) => set_all(&pairs),
+            Command::Call(call) if call.name() == "msetnx" => set_all(call.arguments()),
             Command::Set(set) if fits => Command::Set(Set {
                 condition: Condition::Always,
                 ..set
             }),
-            Command::SetNx { .. } | Command::GetSet { .. } | Command::Restore(_) if fits => command,
+            Command::Call(ref call) if fits && matches!(call.name(), "setnx" | "getset") => command,
+            Command::Restore(_) if fits => command,
             _ => {
                 if fits {
                     self.pass_over("command on a key that was skipped");
@@ -137,7 +136,7 @@ pub fn written_keys(command: &Command) -> Vec<Bytes> {
     let Command::Call(call) = command else {
         return keys.collect();
     };
-    match call.spec().name {
+    match call.name() {
         "bitop" | "pfmerge" => keys.take(1).collect(),
         "sort" | "georadius" | "georadiusbymember" => keys.skip(1).collect(),
         name if name.ends_with("store") => keys.take(1).collect(),

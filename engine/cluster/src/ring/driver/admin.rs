@@ -6,7 +6,6 @@ use parking_lot::Mutex;
 
 use super::clients::PATIENCE_MS;
 use super::inner::Inner;
-use super::options::Transport;
 use super::shard::Shard;
 use super::view::RangeStatus;
 use crate::ring::effect::{Input, Outcome, Refusal};
@@ -31,7 +30,7 @@ fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "changing the cluster", detail)
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn meet(self: &Arc<Self>, contacts: Vec<NodeId>) {
         self.step(0, |shard, _| shard.node.meet(contacts));
     }

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use super::inner::Inner;
-use super::options::Transport;
 use crate::ring::ids::{META, RangeId};
 use crate::ring::membership::Member;
 use crate::ring::meta::{Map, encode_map};
@@ -22,7 +21,7 @@ fn failed<T>(kind: ErrorKind, detail: impl Into<String>) -> Result<T> {
     Err(Error::new(kind, "beginning a range anew", detail))
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn begin_anew(self: &Arc<Self>, range: RangeId) -> Result<()> {
         let Some(map) = self.map() else {
             return failed(ErrorKind::Invalid, "this node knows no map of the cluster");

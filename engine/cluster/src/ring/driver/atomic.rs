@@ -9,16 +9,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::execute::{CROSSSLOT, NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
-use super::options::Transport;
+use super::route::{CROSSSLOT, range_of_key};
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
     Command, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
 };
-use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
@@ -27,9 +27,6 @@ use trilith_store::{MaybeSend, Result, Runtime, Storage};
 const TRIES: u32 = 4;
 /// How long to wait until the ranges are under exclusive ownership.
 pub(super) const REST_MS: u64 = 5;
-
-/// No part of an MSET or DEL of up to this many words can exceed its quota.
-const MAX_SCATTERED_WORDS: usize = 10_000;
 
 /// The most bytes that are logged atomically.
 const BYTES_MAX: usize = 512 << 20;
@@ -54,35 +51,7 @@ pub(super) fn is_too_large(bytes: usize) -> bool {
     bytes > BYTES_MAX
 }
 
-/// Whether a command names keys of several slots, or may touch keys that it does not name.
-fn spans(command: &Command) -> bool {
-    let mut keys = command.keys();
-    let first = keys.next().map(|key| (key, keys.next()));
-    if let Some((first, Some(second))) = first {
-        let slot = slot_of(first);
-        if slot_of(second) != slot || keys.any(|key| slot_of(key) != slot) {
-            return true;
-        }
-    }
-    command.touches_any_range()
-}
-
-/// Whether a command has to run as an atomic cross-range batch. Commands that can be split are, except reads where this
-/// node is the whole cluster: those see all of their keys at one moment.
-pub(super) fn is_atomic(command: &Command, is_all: bool) -> bool {
-    let (database, unwrapped) = command.unwrapped();
-    spans(command)
-        && match unwrapped {
-            // Outside database 0 each part has a quota of its own, and a large part could be refused alone.
-            Command::MSet(words) | Command::Del(words) => {
-                is_all && database != 0 && words.len() > MAX_SCATTERED_WORDS
-            }
-            Command::MGet(_) | Command::Exists(_) => is_all,
-            _ => true,
-        }
-}
-
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Whether this node is its cluster's only member.
     pub(super) fn is_all(&self) -> bool {
         let view = self.view.load();
@@ -94,9 +63,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         command: &Command,
         how: Consistency,
     ) -> Reply {
-        let keys = command
-            .keys()
-            .map(|key| RangeId::from(range_of_slot(slot_of(key))));
+        let keys = command.keys().map(|key| range_of_key(key));
         let ranges: SortedSet<RangeId> = match command.touches_any_range() {
             true => (0..RANGE_COUNT.into()).collect(),
             false => keys.collect(),

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use super::inner::Inner;
-use super::options::Transport;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
@@ -18,7 +17,7 @@ fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "backing a range up", detail)
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn backup(self: &Arc<Self>, range: RangeId) -> Result<RangeBackup<S, R>> {
         if let Some(error) = self.failure() {
             return Err(error);

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use super::inner::Inner;
-use super::options::Transport;
 use super::requests::{Round, Waiter};
 use super::shard::Shard;
 use super::view::Consistency;
@@ -131,7 +130,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Runs commands, and returns the outcome of each. Those of one range take effect in their order.
     pub(super) async fn ask(
         self: &Arc<Self>,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use super::clients::{Kind, Op};
 use super::execute::PATIENCE_MS;
 use super::inner::Inner;
-use super::options::Transport;
 use crate::ring::effect::{Hold, Input};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
@@ -14,7 +13,7 @@ use crate::ring::store::SweepCursor;
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::{Result, Runtime, Storage};
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// The time by a range's clock, as far as this node knows it.
     pub(super) fn time_of(&self, range: RangeId) -> u64 {
         let mut shard = self.shards[self.shard_of(range)].lock();

@@ -3,7 +3,6 @@
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::inner::Inner;
-use super::options::Transport;
 use trilith_store::{Runtime, Stats, Storage};
 
 /// A counter.
@@ -81,7 +80,7 @@ pub struct DriverStats {
     pub lost_writes: u64,
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn stats(&self) -> DriverStats {
         let counters = &self.counters;
         let (db, commands) = (self.store.db(), self.store.commands());

@@ -1,25 +1,22 @@
-//! Routes clients' commands: to their ranges as operations, or to the overlay, the scripts' queue or all ranges.
+//! Executes a batch of a client's commands in order, each by its [`Route`].
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::atomic::{TOO_LARGE, is_atomic, is_too_large};
+use super::atomic::{TOO_LARGE, is_too_large};
 use super::backlog::Backlog;
 use super::clients::{Kind, Op};
 use super::inner::Inner;
-use super::options::Transport;
+use super::route::{Route, range_of_key};
 use super::scatter::Scattered;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Bounds, Command, Reply, bounded_payload};
-use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// How long to wait until a range has a leader.
 pub(super) const PATIENCE_MS: u64 = 5_000;
-pub(super) const CROSSSLOT: Reply =
-    Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
 pub(super) const UNKNOWN: Reply =
     Reply::error("UNKNOWN the outcome of this write is unknown: it may or may not take effect");
 pub(super) const NO_LEADER: Reply = Reply::error(
@@ -28,31 +25,7 @@ pub(super) const NO_LEADER: Reply = Reply::error(
 pub(super) const NOT_UPGRADED: Reply = Reply::error(
     "ERR this command needs every member of the cluster to run this version or a later one, and nothing was written: upgrade the other nodes first",
 );
-
-/// How a command is run.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
-    /// As an operation on its range, or one for each of its slots.
-    ByRange,
-    /// On all ranges that are led here.
-    Whole,
-    /// As an atomic cross-range batch.
-    Atomic,
-    Script,
-}
-
-impl Way {
-    #[inline]
-    fn of(command: &Command, is_all: bool) -> Self {
-        match command {
-            Command::Get(_) | Command::Set(_) => Self::ByRange,
-            _ if command.first_script().is_some() => Self::Script,
-            _ if command.is_about_all() => Self::Whole,
-            _ if is_atomic(command, is_all) => Self::Atomic,
-            _ => Self::ByRange,
-        }
-    }
-}
+const NO_KEY: Reply = Reply::error("ERR this command names no key");
 
 /// The reply of a node that has stopped; clients of a cluster then look for another one.
 fn has_stopped(error: &Error) -> Reply {
@@ -62,19 +35,7 @@ fn has_stopped(error: &Error) -> Reply {
     Reply::Error(text.into())
 }
 
-/// The range of a command's keys, all of which have to be in one slot; `None` if it has none.
-pub(super) fn range_of(command: &Command) -> Result<Option<RangeId>, Reply> {
-    let mut slots = command.keys().map(|key| slot_of(key));
-    let Some(slot) = slots.next() else {
-        return Ok(None);
-    };
-    if slots.any(|other| other != slot) {
-        return Err(CROSSSLOT);
-    }
-    Ok(Some(RangeId::from(range_of_slot(slot))))
-}
-
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn execute(
         self: &Arc<Self>,
         batch: Vec<Command>,
@@ -94,34 +55,31 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
             return vec![has_stopped(&error); batch.len()];
         }
         let is_all = self.is_all();
-        let way = |command: &Command| Way::of(command, is_all);
+        let routes = batch.iter().map(|command| Route::of(command, is_all));
+        let routes: Vec<Route> = routes.collect();
         let mut replies = Vec::with_capacity(batch.len());
-        // A run of commands that go one way finishes before the next one starts.
-        while let rest @ [first, ..] = &batch[replies.len()..]
+        // A run of commands that can be submitted together finishes before the next one starts.
+        while let [route, others @ ..] = &routes[replies.len()..]
             && !backlog.is_full()
         {
-            let first_way = way(first);
-            let alike = || {
-                &rest[..=rest[1..]
-                    .iter()
-                    .take_while(|next| way(next) == first_way)
-                    .count()]
-            };
-            let reply = match first_way {
-                Way::ByRange => {
+            let done = replies.len();
+            let alike = others.iter().take_while(|next| route.batches_with(**next));
+            let run = &batch[done..=done + alike.count()];
+            let reply = match route {
+                Route::Range(_) | Route::Scatter | Route::NoKey => {
                     let run =
-                        backlog.window(alike(), |command| self.has_unknown_reply(command, is_all));
-                    self.execute_by_range(run, how, is_all, &mut backlog, &mut replies)
+                        backlog.window(run, |command| self.has_unknown_reply(command, is_all));
+                    let routes = &routes[done..];
+                    self.execute_by_range(run, routes, how, is_all, &mut backlog, &mut replies)
                         .await;
                     continue;
                 }
-                Way::Script => {
-                    replies
-                        .extend(Box::pin(self.execute_scripts(alike(), how, &mut backlog)).await);
+                Route::Script => {
+                    replies.extend(Box::pin(self.execute_scripts(run, how, &mut backlog)).await);
                     continue;
                 }
-                Way::Whole => Box::pin(self.execute_whole(first, how)).await,
-                Way::Atomic => Box::pin(self.execute_atomic(first, how)).await,
+                Route::Whole => Box::pin(self.execute_whole(&run[0], how)).await,
+                Route::Atomic => Box::pin(self.execute_atomic(&run[0], how)).await,
             };
             backlog.add(&reply);
             replies.push(reply);
@@ -134,7 +92,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         if command.is_write() {
             return command.writes_and_returns_values();
         }
-        let is_forwarded = |key: &Bytes| !self.is_here(range_of_slot(slot_of(key)).into());
+        let is_forwarded = |key: &Bytes| !self.is_here(range_of_key(key));
         !is_all && command.keys().any(is_forwarded)
     }
 
@@ -142,50 +100,36 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     async fn execute_by_range(
         self: &Arc<Self>,
         commands: &[Command],
+        routes: &[Route],
         how: Consistency,
         is_all: bool,
         backlog: &mut Backlog,
         out: &mut Vec<Reply>,
     ) {
         let bounds = self.bounds();
-        let numbered = || commands.iter().enumerate();
-        let all_scattered: Vec<Scattered> = numbered()
-            .filter_map(|(place, command)| Scattered::of(place, command))
+        let routed = || commands.iter().zip(routes).enumerate();
+        let all_scattered: Vec<Scattered> = routed()
+            .filter(|(_, (_, route))| **route == Route::Scatter)
+            .map(|(place, (command, _))| Scattered::of(place, command))
             .collect();
         let mut scattered = all_scattered.iter().peekable();
         // The replies of parts follow those of whole commands.
         let mut replies: Vec<Option<Reply>> = vec![None; commands.len()];
         let mut ops = Vec::with_capacity(commands.len());
-        for (place, command) in numbered() {
-            let Some(scattered) = scattered.next_if(|scattered| scattered.place == place) else {
-                self.open(place, command, bounds, &mut ops, &mut replies);
-                continue;
-            };
-            let first = ops.len();
-            for part in &scattered.parts {
-                replies.push(None);
-                self.open(
-                    replies.len() - 1,
-                    &part.command,
-                    bounds,
-                    &mut ops,
-                    &mut replies,
-                );
+        for (place, (command, route)) in routed() {
+            if let Route::Range(range) = *route {
+                match self.operation_on(range, place, command, bounds) {
+                    Ok(op) => ops.push(op),
+                    Err(reply) => replies[place] = Some(reply),
+                }
+            } else if let Some(scattered) = scattered.next_if(|next| next.place == place) {
+                let first = replies.len();
+                let parts = self.operations_of(scattered, first, bounds, is_all);
+                replies.resize(first + scattered.parts.len(), parts.as_ref().err().cloned());
+                ops.extend(parts.into_iter().flatten());
+            } else {
+                replies[place] = Some(NO_KEY);
             }
-            // If one part is refused, none is run.
-            let mut refusal = replies.iter().rev().take(scattered.parts.len()).flatten();
-            let bytes = ops[first..].iter().map(|op| op.payload.len()).sum();
-            let too_large = (is_all && is_too_large(bytes)).then_some(TOO_LARGE);
-            if let Some(refusal) = refusal.next().cloned().or(too_large) {
-                ops.drain(first..)
-                    .for_each(|op| replies[op.place] = Some(refusal.clone()));
-            }
-            // Each part but the last is linked to the next one.
-            ops[first..]
-                .iter_mut()
-                .rev()
-                .skip(1)
-                .for_each(|op| op.continues = is_all);
         }
         if is_all && !all_scattered.is_empty() {
             self.await_clocks(&ops).await;
@@ -203,21 +147,26 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         out.truncate(first + backlog.end().unwrap_or(commands.len()));
     }
 
-    /// Adds a command to the operations, or answers at once why it cannot run.
-    fn open<'a>(
+    /// The operations of a command's parts, numbered from `first`. If one part is rejected, none is run.
+    fn operations_of<'a>(
         &self,
-        place: usize,
-        command: &'a Command,
+        scattered: &'a Scattered,
+        first: usize,
         bounds: Option<Bounds>,
-        ops: &mut Vec<Op<'a>>,
-        replies: &mut [Option<Reply>],
-    ) {
-        let range = range_of(command)
-            .and_then(|range| range.ok_or(Reply::error("ERR this command names no key")));
-        match range.and_then(|range| self.operation_on(range, place, command, bounds)) {
-            Ok(op) => ops.push(op),
-            Err(reply) => replies[place] = Some(reply),
+        is_all: bool,
+    ) -> Result<Vec<Op<'a>>, Reply> {
+        let parts = scattered.parts.iter().zip(first..);
+        let mut ops = parts
+            .map(|(part, place)| self.operation_on(part.range, place, &part.command, bounds))
+            .collect::<Result<Vec<_>, _>>()?;
+        if is_all && is_too_large(ops.iter().map(|op| op.payload.len()).sum()) {
+            return Err(TOO_LARGE);
         }
+        // Each part but the last is linked to the next one.
+        for op in ops.iter_mut().rev().skip(1) {
+            op.continues = is_all;
+        }
+        Ok(ops)
     }
 
     /// A command as an operation on a range.

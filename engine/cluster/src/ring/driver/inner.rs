@@ -35,11 +35,11 @@ const DESTROYED_AFTER: Duration = Duration::from_millis(1_000);
 const LOOKS_APART_MS: u64 = 10;
 
 /// See the module.
-pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
+pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) id: NodeId,
     pub(super) runtime: R,
     pub(super) store: RangeStore<S, R>,
-    pub(super) transport: T,
+    pub(super) transport: Arc<dyn Transport>,
     pub(super) options: DriverOptions,
     pub(super) shards: Vec<Mutex<Shard<S, R>>>,
     pub(super) counters: Arc<Counters>,
@@ -82,11 +82,11 @@ pub(super) struct Inner<S: Storage, R: Runtime, T: Transport> {
     is_closed: AtomicBool,
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn new(
         runtime: R,
         store: RangeStore<S, R>,
-        transport: T,
+        transport: Arc<dyn Transport>,
         options: DriverOptions,
         counters: Arc<Counters>,
         shards: Vec<Shard<S, R>>,

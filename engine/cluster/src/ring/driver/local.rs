@@ -20,9 +20,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::clients::{Kind, Op};
-use super::execute::range_of;
 use super::inner::Inner;
-use super::options::Transport;
+use super::route::Route;
 use super::shard::Shard;
 use super::view::Consistency;
 use crate::ring::effect::{Now, Outcome, Refusal};
@@ -218,7 +217,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Returns a range to its replica, once everything that was logged is applied.
     pub(super) fn reclaim(self: &Arc<Self>, range: RangeId) {
         let Some(Owned { ownership, ticket }) = self.local.give_up(range, self.now()) else {
@@ -439,7 +438,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         how: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        let Ok(Some(range)) = range_of(command) else {
+        let Route::Range(range) = Route::of(command, false) else {
             return false;
         };
         let slot = &self.local.slots[range as usize];
@@ -473,9 +472,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
                 }
                 (u64::from(found), u64::from(!found))
             }
-            _ if command.is_write() || command.is_for_store() || command.touches_any_range() => {
-                return false;
-            }
+            _ if command.is_write() => return false,
             _ => {
                 let Some((reply, reads)) = self
                     .store

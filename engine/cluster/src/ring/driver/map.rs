@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use super::inner::Inner;
-use super::options::Transport;
 use super::view::View;
 use crate::ring::ids::{META, NodeId, RangeId, Term};
 use crate::ring::meta::{Map, MemberInfo, Proposal};
@@ -84,7 +83,7 @@ impl Looked {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// The newest map.
     pub(super) fn map(&self) -> Option<Arc<Map>> {
         self.known.lock().map.clone()

@@ -34,6 +34,7 @@ mod read;
 mod readiness;
 mod requests;
 mod rounds;
+mod route;
 mod scan;
 mod scatter;
 mod scripts;
@@ -62,15 +63,15 @@ use inner::Inner;
 pub use blocking::Permit;
 pub use counters::{DriverStats, StoreStats};
 pub use open::Opened;
-pub use options::{DriverOptions, Exchange, Observer, Start, Transport};
+pub use options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
 pub use view::{Consistency, RangeStatus, View};
 
 /// A running node. Clones share it.
-pub struct Driver<S: Storage, R: Runtime, T: Transport> {
-    inner: Arc<Inner<S, R, T>>,
+pub struct Driver<S: Storage, R: Runtime> {
+    inner: Arc<Inner<S, R>>,
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Clone for Driver<S, R, T> {
+impl<S: Storage, R: Runtime> Clone for Driver<S, R> {
     fn clone(&self) -> Self {
         Self {
             inner: Arc::clone(&self.inner),
@@ -78,7 +79,7 @@ impl<S: Storage, R: Runtime, T: Transport> Clone for Driver<S, R, T> {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
+impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Opens the store in `storage`, or makes one there, and starts its node. Where the transport needs the node's id
     /// first, see [`Opened`].
     ///
@@ -87,7 +88,7 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
     pub async fn open(
         storage: S,
         runtime: R,
-        transport: T,
+        transport: Arc<dyn Transport>,
         options: DriverOptions,
     ) -> Result<Self> {
         let opened = Opened::open(storage, runtime, options.store.clone()).await?;
@@ -98,7 +99,11 @@ impl<S: Storage, R: Runtime, T: Transport> Driver<S, R, T> {
     ///
     /// # Errors
     /// Those of storage.
-    pub async fn start(opened: Opened<S, R>, transport: T, options: DriverOptions) -> Result<Self> {
+    pub async fn start(
+        opened: Opened<S, R>,
+        transport: Arc<dyn Transport>,
+        options: DriverOptions,
+    ) -> Result<Self> {
         let inner = open::start(opened, transport, options).await?;
         Ok(Self { inner })
     }

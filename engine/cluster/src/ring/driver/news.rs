@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::inner::{Inner, poll_once};
 use super::job::{Done, Job, perform};
-use super::options::Transport;
 use crate::ring::meta::{Map, Proposal};
 use trilith_store::{Runtime, Storage, Work};
 
@@ -14,7 +13,7 @@ const NEWS_MS: u64 = 2_000;
 /// absent nodes know are older then.
 const VERSIONS_PASSED: u64 = 1 << 20;
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Has the host keep a map that another node has sent. True if that has to be waited for: the map is learned
     /// afterwards.
     pub(super) fn must_keep(self: &Arc<Self>, map: &Map) -> bool {

@@ -137,11 +137,11 @@ fn begin(range: RangeId, me: Member, configuration: &Configuration) -> Recovered
 }
 
 /// Starts the node of a store.
-pub(super) async fn start<S: Storage, R: Runtime, T: Transport>(
+pub(super) async fn start<S: Storage, R: Runtime>(
     opened: Opened<S, R>,
-    transport: T,
+    transport: Arc<dyn Transport>,
     options: DriverOptions,
-) -> Result<Arc<Inner<S, R, T>>> {
+) -> Result<Arc<Inner<S, R>>> {
     let Opened {
         runtime,
         store,

@@ -1,6 +1,7 @@
 //! The options of a driver, and the interface to its network.
 
 use std::fmt;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,11 +13,11 @@ use crate::ring::node::Packet;
 use crate::ring::quorum::Quorum;
 use crate::ring::replica::{self, Recovered};
 use crate::ring::trace::Event;
-use trilith_redis::command::SEMANTICS;
+use trilith_redis::command::{SEMANTICS, Task};
 use trilith_store::{MaybeSend, MaybeSync, db};
 
 /// Carries packets to other nodes. May lose, delay and duplicate them; must neither block nor call the driver.
-pub trait Transport: Clone + MaybeSend + MaybeSync + 'static {
+pub trait Transport: MaybeSend + MaybeSync + 'static {
     /// Sends a packet to the node that it names.
     fn send(&self, packet: Packet);
 
@@ -26,8 +27,8 @@ pub trait Transport: Clone + MaybeSend + MaybeSync + 'static {
     /// Has the host remember a map, so that the node knows it when it is started again
     /// ([`Driver::remind`](super::Driver::remind)). Ready when it is durable: only then does the node go by it, and
     /// tell other nodes of it.
-    fn keep(&self, _map: &Map) -> impl Future<Output = ()> + MaybeSend {
-        async {}
+    fn keep(&self, _map: &Map) -> Pin<Box<dyn Task>> {
+        Box::pin(async {})
     }
 
     /// Whether the connection to a node has broken and there is no new one yet: what is sent to it now does not arrive.
@@ -50,6 +51,20 @@ pub trait Transport: Clone + MaybeSend + MaybeSync + 'static {
     /// The oldest semantics of nodes that the transport admits.
     fn oldest_semantics(&self) -> u8 {
         SEMANTICS
+    }
+}
+
+/// The transport of a node that is only restored or read from.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct NoPeers;
+
+impl Transport for NoPeers {
+    fn send(&self, _packet: Packet) {}
+
+    fn learn(&self, _map: &Map) {}
+
+    fn is_cut(&self, _node: NodeId) -> bool {
+        true
     }
 }
 

@@ -6,7 +6,6 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::inner::Inner;
-use super::options::Transport;
 use crate::ring::ids::NodeId;
 use crate::ring::node::Said;
 use trilith_redis::command::{Bounds, Quota};
@@ -15,7 +14,7 @@ use trilith_store::{Runtime, Storage};
 /// The semantics from which entries have a memory quota.
 pub(super) const METERED_SINCE: u8 = 4;
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     fn cluster_quota(&self) -> Quota {
         let others = self.smallest_quota.load(Relaxed);
         Quota::Memory(self.store.command_bytes().min(others))

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::clients::Op;
 use super::inner::Inner;
-use super::options::Transport;
 use super::requests::{Round, Waiter, Waiting};
 use crate::ring::effect::{Input, Outcome, ReadLevel, Refusal};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, RequestId};
@@ -39,7 +38,7 @@ pub(super) enum Read {
     Again,
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Other nodes that may be asked about a range, the likeliest first.
     pub(super) fn holders_elsewhere(&self, range: RangeId) -> Vec<NodeId> {
         let view = self.view.load();

@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use super::clients::PATIENCE_MS;
 use super::inner::Inner;
-use super::options::Transport;
 use super::requests::{Round, Waiter};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use trilith_store::{Runtime, Storage};
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// A strong read is the test: it is granted once the replica has applied the commit index of a confirmed leader.
     pub(super) async fn lagging(self: &Arc<Self>, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
         // A range under exclusive ownership has no other voter, and every acknowledged write is applied.

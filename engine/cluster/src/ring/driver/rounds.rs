@@ -8,7 +8,6 @@ use super::backlog::Backlog;
 use super::clients::{Kind, Op};
 use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
-use super::options::Transport;
 use super::read::Read;
 use super::view::Consistency;
 use crate::ring::effect::{Invalid, Outcome, Refusal};
@@ -53,7 +52,7 @@ impl Drop for Held<'_> {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Runs operations, those of one range in order.
     pub(super) async fn run_ops(
         self: &Arc<Self>,

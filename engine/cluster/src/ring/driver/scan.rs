@@ -5,7 +5,6 @@ use std::convert::Infallible;
 use bytes::Bytes;
 
 use super::inner::Inner;
-use super::options::Transport;
 use super::whole::KEYS_AT_ONCE;
 use trilith_redis::command::{Position, Reply, SCAN_HASHES, ScanArgs, Type, pattern, scan_hash};
 use trilith_store::{Result, Runtime, Storage};
@@ -56,7 +55,7 @@ fn is_wanted(scan: &ScanArgs, key: &[u8], of: Type) -> bool {
         && glob.is_none_or(|glob| pattern::matches(glob, key))
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Some keys, and a cursor after them.
     pub(super) async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
         let (range, position) = self.cursors.lock().resolve(scan.cursor);

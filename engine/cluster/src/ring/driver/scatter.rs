@@ -6,8 +6,9 @@
 
 use bytes::Bytes;
 
+use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply};
-use trilith_redis::slot::slot_of;
+use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::sorted::SortedMap;
 
 const HALF_DONE: Reply = Reply::error(
@@ -23,33 +24,29 @@ pub(super) struct Scattered {
 
 /// The part of a command that is about one slot.
 pub(super) struct Part {
+    pub(super) range: RangeId,
     pub(super) command: Command,
     /// Indexes of those of the command's keys that it has.
     keys: Vec<usize>,
 }
 
 impl Scattered {
-    /// The parts of a command, if its keys are in several slots and it can be split.
-    pub(super) fn of(place: usize, command: &Command) -> Option<Self> {
+    /// The parts of a command whose route is [`Scatter`](super::route::Route::Scatter).
+    pub(super) fn of(place: usize, command: &Command) -> Self {
         let (database, command) = command.unwrapped();
-        match command {
-            Command::MGet(keys) | Command::Del(keys) | Command::Exists(keys) if keys.len() > 1 => {}
-            Command::MSet(pairs) if pairs.len() > 2 => {}
-            _ => return None,
-        }
         let mut slots: SortedMap<u16, Vec<usize>> = SortedMap::new();
         for (number, key) in command.keys().enumerate() {
             slots.entry(slot_of(key)).or_default().push(number);
         }
-        if slots.len() < 2 {
-            return None;
-        }
-        let part = |keys: Vec<usize>| {
-            let command = part_of(command, &keys)?.in_database(database);
-            Some(Part { command, keys })
+        let part = |(slot, keys): (u16, Vec<usize>)| {
+            Some(Part {
+                range: range_of_slot(slot).into(),
+                command: part_of(command, &keys)?.in_database(database),
+                keys,
+            })
         };
-        let parts = slots.into_values().map(part).collect::<Option<_>>()?;
-        Some(Self { place, parts })
+        let parts = slots.into_iter().filter_map(part).collect();
+        Self { place, parts }
     }
 
     /// For each part, the command's index in its batch.
@@ -119,7 +116,7 @@ mod tests {
     fn keys_of_one_slot_stay_together_and_in_order() {
         // foo is in slot 12182, bar in 5061.
         let command = Command::MSet(words("foo 1 bar 2 {foo}x 3"));
-        let spread = Scattered::of(0, &command).unwrap();
+        let spread = Scattered::of(0, &command);
         let parts: Vec<_> = spread
             .parts
             .iter()
@@ -127,13 +124,12 @@ mod tests {
             .collect();
         let wanted = [words("bar 2"), words("foo 1 {foo}x 3")].map(Command::MSet);
         assert_eq!(parts, wanted);
-        assert!(Scattered::of(0, &Command::Del(words("foo {foo}y"))).is_none());
     }
 
     #[test]
     fn values_come_back_in_the_order_of_the_keys() {
         let command = Command::MGet(words("foo bar {foo}x"));
-        let spread = Scattered::of(0, &command).unwrap();
+        let spread = Scattered::of(0, &command);
         let array =
             |values: &[i64]| Reply::Array(values.iter().map(|&of| Reply::Int(of)).collect());
         let joined = spread.gather(&command, vec![array(&[2]), array(&[1, 3])]);
@@ -144,7 +140,7 @@ mod tests {
     fn a_write_that_is_half_done_is_not_called_undone() {
         let refused = Reply::error("NOREPLICAS not enough replicas to write");
         let command = Command::Del(words("foo bar"));
-        let spread = Scattered::of(0, &command).unwrap();
+        let spread = Scattered::of(0, &command);
         assert_eq!(
             spread.gather(&command, vec![Reply::Int(1), Reply::Int(1)]),
             Reply::Int(2)

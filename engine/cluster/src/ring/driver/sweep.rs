@@ -7,14 +7,13 @@ use bytes::Bytes;
 
 use super::clients::Op;
 use super::inner::Inner;
-use super::options::Transport;
 use super::view::Consistency;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use crate::ring::store::SweepCursor;
 use trilith_store::{Runtime, Storage};
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Begins a sweep, if something may be due and none is in progress.
     pub(super) fn sweep(self: &Arc<Self>) {
         if self.keeps_expired.load(SeqCst) || self.store.trouble().is_some() {

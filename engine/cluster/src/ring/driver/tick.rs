@@ -5,7 +5,6 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use super::inner::Inner;
-use super::options::Transport;
 use crate::ring::effect::Input;
 use crate::ring::node::NodeInput;
 use trilith_store::{Runtime, Storage};
@@ -25,10 +24,7 @@ const UPKEEP: u64 = 10;
 const JOIN: u64 = 40;
 
 /// Ticks until the driver is closed or dropped. One that has failed only keeps redirecting clients to other nodes.
-pub(super) async fn tick_forever<S: Storage, R: Runtime, T: Transport>(
-    inner: Weak<Inner<S, R, T>>,
-    runtime: R,
-) {
+pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>>, runtime: R) {
     let flushes_seen = AtomicU64::new(u64::MAX);
     for tick in 1_u64.. {
         runtime.sleep(TICK).await;
@@ -48,7 +44,7 @@ pub(super) async fn tick_forever<S: Storage, R: Runtime, T: Transport>(
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     fn tick(self: &Arc<Self>, tick: u64, flushes_seen: &AtomicU64) {
         self.look_at_store();
         if tick.is_multiple_of(RANGES) {

@@ -7,7 +7,6 @@ use bytes::Bytes;
 
 use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
-use super::options::Transport;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
@@ -16,7 +15,7 @@ use trilith_store::{Result, Runtime, Storage};
 /// Keys that are read at a time, so that other tasks get their turn.
 pub(super) const KEYS_AT_ONCE: usize = 1_000;
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn execute_whole(
         self: &Arc<Self>,
         command: &Command,

@@ -148,8 +148,10 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 /// Whether the reply has a duration in it, which changes even where the log stands still.
 fn tells_time(command: &Command) -> bool {
     match command.unwrapped().1 {
-        Command::Ttl { .. } => true,
-        Command::Call(call) => matches!(call.spec().name, "xinfo" | "xpending"),
+        Command::Call(call) => matches!(
+            call.name(),
+            "ttl" | "pttl" | "expiretime" | "pexpiretime" | "xinfo" | "xpending"
+        ),
         Command::Exec(transaction) => transaction.commands().iter().any(tells_time),
         _ => false,
     }

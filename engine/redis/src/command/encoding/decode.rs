@@ -9,7 +9,7 @@ use crate::command::payload::read_database;
 use crate::command::table::{Handler, find};
 use crate::command::{
     Call, Command, Condition, DATABASES, Deadline, Expire, ExpireCondition, Expiry, Parsed,
-    ScanArgs, Set, Transaction, TtlForm, Watched, parse,
+    ScanArgs, Set, Transaction, Watched, parse,
 };
 use trilith_store::codec::Decoder;
 
@@ -61,24 +61,15 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
                 get,
             })
         }
-        operation::SET_NX => Command::SetNx {
-            key: word(from)?,
-            value: word(from)?,
-        },
-        operation::GET_SET => Command::GetSet {
-            key: word(from)?,
-            value: word(from)?,
-        },
-        operation::GET_DEL => of_one_key(b"getdel", from)?,
+        operation::SET_NX => call("setnx", [word(from)?, word(from)?])?,
+        operation::GET_SET => call("getset", [word(from)?, word(from)?])?,
+        operation::GET_DEL => call("getdel", [word(from)?])?,
         operation::GET_EX => Command::GetEx {
             key: word(from)?,
             expiry: expiry(from)?,
         },
-        operation::APPEND => Command::Append {
-            key: word(from)?,
-            value: word(from)?,
-        },
-        operation::STR_LEN => Command::StrLen(word(from)?),
+        operation::APPEND => call("append", [word(from)?, word(from)?])?,
+        operation::STR_LEN => call("strlen", [word(from)?])?,
         operation::INCR_BY => Command::IncrBy {
             key: word(from)?,
             by: from.signed()?,
@@ -93,7 +84,7 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
         }
         operation::DEL => Command::Del(list(from)?),
         operation::EXISTS => Command::Exists(list(from)?),
-        operation::TYPE => of_one_key(b"type", from)?,
+        operation::TYPE => call("type", [word(from)?])?,
         operation::EXPIRE => {
             let (key, flags) = (word(from)?, from.u8()?);
             if flags > 15 {
@@ -111,17 +102,11 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
                 condition,
             })
         }
-        operation::PERSIST => Command::Persist(word(from)?),
+        operation::PERSIST => call("persist", [word(from)?])?,
         operation::TTL => {
             let key = word(from)?;
-            let form = match from.u8()? {
-                0 => TtlForm::Seconds,
-                1 => TtlForm::Millis,
-                2 => TtlForm::AtSeconds,
-                3 => TtlForm::AtMillis,
-                _ => return None,
-            };
-            Command::Ttl { key, form }
+            let names = ["ttl", "pttl", "expiretime", "pexpiretime"];
+            call(names.get(usize::from(from.u8()?))?, [key])?
         }
         operation::CLEAR => Command::Clear,
         operation::CLEAR_DATABASE => Command::ClearDatabase,
@@ -181,8 +166,8 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
 }
 
 /// A [`Call`] that once had a number of its own, which is still read, but no longer written.
-fn of_one_key(name: &[u8], from: &mut Words<'_>) -> Option<Command> {
-    Call::logged(find(name)?, vec![word(from)?]).map(Command::Call)
+fn call(name: &str, arguments: impl Into<Vec<Bytes>>) -> Option<Command> {
+    Call::named(name, arguments.into()).map(Command::Call)
 }
 
 fn word(from: &mut Words<'_>) -> Option<Bytes> {

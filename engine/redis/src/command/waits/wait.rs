@@ -59,7 +59,7 @@ impl Wait {
     /// `None` if the command never waits.
     pub fn of(command: &Command) -> Option<Self> {
         let (database, call) = blocking_call(command)?;
-        let (form, source) = match call.spec().name {
+        let (form, source) = match call.name() {
             "blpop" | "brpop" => (Form::Pop, Source::List),
             "bzpopmin" | "bzpopmax" => (Form::Pop, Source::SortedSet),
             "blmpop" => (Form::MultiPop, Source::List),

@@ -1,11 +1,12 @@
 //! The limits of RING BACKUP, and its errors.
 
-use trilith::restore::Solitude;
+use std::sync::Arc;
 use trilith::ring::Quorum;
-use trilith::ring::driver::{Driver, DriverOptions, Start};
+use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Start};
 
-use super::super::testing::{Puppet, interleaved};
+use super::super::testing::error;
 use super::*;
+use crate::server::tests::{ask, start};
 
 #[tokio::test]
 async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
@@ -13,7 +14,7 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
     let storage = FileStorage::new(root.path().join("data"));
     let quorum = Quorum::new(3, 2, 2).unwrap();
     let options = DriverOptions::new("127.0.0.1:6379", Start::Found { quorum });
-    let driver = Driver::open(storage, NativeRuntime::new(), Solitude, options);
+    let driver = Driver::open(storage, NativeRuntime::new(), Arc::new(NoPeers), options);
     let driver = driver.await.unwrap();
     driver.catch_up().await;
     let backups = Backups {
@@ -42,18 +43,17 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
 
 #[tokio::test]
 async fn what_is_asked_wrongly_is_refused_with_what_to_do() {
-    let puppet = Puppet::new(interleaved());
-    let next = puppet.refused("RING BACKUP NEXT").await;
+    let server = start(&[]).await;
+    let client = &mut server.connect().await;
+    let next = error(ask(client, "RING BACKUP NEXT").await);
     assert!(next.contains("RING BACKUP OPEN range"), "{next}");
-    let elsewhere = puppet.refused("RING BACKUP OPEN 1").await;
-    assert!(elsewhere.contains("ask another node"), "{elsewhere}");
-    assert_eq!(puppet.ask("RING BACKUP PIN").await, Reply::Int(0));
-    let unpinned = puppet.refused("RING BACKUP OPEN 1 PINNED").await;
+    let unpinned = error(ask(client, "RING BACKUP OPEN 1 PINNED").await);
     assert!(unpinned.contains("RING BACKUP PIN"), "{unpinned}");
-    let wrong = puppet.refused("RING BACKUP OPEN 256").await;
+    assert_eq!(ask(client, "RING BACKUP PIN").await, Reply::Int(1));
+    let wrong = error(ask(client, "RING BACKUP OPEN 256").await);
     assert!(wrong.contains("a range is a number"), "{wrong}");
     for line in ["RING BACKUP OPEN", "RING BACKUP NEXT 1", "RING BACKUP all"] {
-        assert_eq!(puppet.ask(line).await, Reply::SYNTAX, "{line}");
+        assert_eq!(ask(client, line).await, Reply::SYNTAX, "{line}");
     }
-    assert_eq!(puppet.ask("RING BACKUP CLOSE").await, Reply::OK);
+    assert_eq!(ask(client, "RING BACKUP CLOSE").await, Reply::OK);
 }

@@ -1,21 +1,34 @@
 //! What operators are told, and what is done for them.
 
-use trilith::ErrorKind;
-use trilith::command::Reply;
 use trilith::ring::Quorum;
-use trilith::ring::driver::View;
+use trilith::ring::driver::RangeStatus;
 use trilith::ring::meta::{Moving, Proposal};
+use trilith::{Error, ErrorKind};
 
-use super::super::testing::{A, B, C, Puppet, in_blocks, interleaved};
-use super::C_ID;
+use super::*;
+use crate::server::cluster::operate::{Operation, failed, operation};
+use crate::server::cluster::status;
 
-#[tokio::test]
-async fn ring_status_is_one_object() {
+/// What A makes of a subcommand of RING.
+fn ring(view: &View, line: &str) -> Result<Operation, String> {
+    ring_with(view, &replicas(), line)
+}
+
+fn ring_with(view: &View, replicas: &[RangeStatus], line: &str) -> Result<Operation, String> {
+    let name = line.split(' ').next().unwrap().to_lowercase();
+    let reached = Reached::default();
+    let topology = Topology::new(view, ADDRESS, &reached);
+    operation(&name, &split(line)[1..], view, &topology, replicas).map_err(error)
+}
+
+#[test]
+fn ring_status_is_one_object() {
     let view = View {
         silent: [C].into(),
         ..in_blocks()
     };
-    let status = Puppet::new(view).text("RING STATUS").await;
+    let reached = Reached::default();
+    let status = status::status(&view, &Topology::new(&view, ADDRESS, &reached), None, None);
     let status: serde_json::Value = serde_json::from_str(&status).unwrap();
     assert_eq!(status["me"], "00000000000000a1");
     assert_eq!(status["version"], 3);
@@ -40,9 +53,9 @@ async fn ring_status_is_one_object() {
     );
 }
 
-#[tokio::test]
-async fn ring_ranges_are_rows_with_ids_as_texts() {
-    let ranges = Puppet::new(interleaved()).text("RING RANGES").await;
+#[test]
+fn ring_ranges_are_rows_with_ids_as_texts() {
+    let ranges = status::ranges(&replicas());
     let ranges: serde_json::Value = serde_json::from_str(&ranges).unwrap();
     assert_eq!(
         ranges[1],
@@ -54,25 +67,23 @@ async fn ring_ranges_are_rows_with_ids_as_texts() {
     );
 }
 
-#[tokio::test]
-async fn ring_proposes_what_it_is_asked_to() {
-    let puppet = Puppet::new(View {
+#[test]
+fn ring_proposes_what_it_is_asked_to() {
+    let view = View {
         silent: [C].into(),
         ..interleaved()
-    });
-    for line in [
-        "RING DRAIN 00000000000000b2",
-        "RING DRAIN 127.0.0.1:7001",
-        &format!("RING REMOVE {C_ID}"),
-        "RING QUORUM 3 3 1",
-        "RING MOVING PAUSE",
-        "RING MOVING RATE 1000 2",
-    ] {
-        assert_eq!(puppet.ask(line).await, Reply::OK, "{line}");
-    }
+    };
+    let lines = [
+        "DRAIN 00000000000000b2",
+        "DRAIN 127.0.0.1:7001",
+        &format!("REMOVE {C_ID}"),
+        "QUORUM 3 3 1",
+        "MOVING PAUSE",
+        "MOVING RATE 1000 2",
+    ];
     let now = Moving::default();
     assert_eq!(
-        puppet.held().proposed,
+        lines.map(|line| ring(&view, line).unwrap()),
         [
             Proposal::Drain(B),
             Proposal::Drain(B),
@@ -88,71 +99,64 @@ async fn ring_proposes_what_it_is_asked_to() {
                 ..now
             }),
         ]
+        .map(Operation::Propose)
     );
 }
 
-#[tokio::test]
-async fn ring_refuses_with_what_to_do_and_proposes_nothing() {
-    let puppet = Puppet::new(interleaved());
+#[test]
+fn ring_refuses_with_what_to_do() {
     for (line, hint) in [
-        ("RING DRAIN 00000000000000dd", "RING STATUS"),
-        ("RING DRAIN b2", "RING STATUS"),
-        ("RING REMOVE 00000000000000b2", "RING DRAIN it first"),
-        ("RING QUORUM 3 4 1", "from 1 to N"),
-        ("RING MOVING RATE 0 1", "PAUSE"),
-        ("RING MOVING FASTER", "syntax"),
-        ("RING TRANSFER 256", "0 to 255"),
-        ("RING TRANSFER 2", "ask 00000000000000c3 at 127.0.0.1:7002"),
-        ("RING RECOVER 9", "RING RANGES"),
+        ("DRAIN 00000000000000dd", "RING STATUS"),
+        ("DRAIN b2", "RING STATUS"),
+        ("REMOVE 00000000000000b2", "RING DRAIN it first"),
+        ("QUORUM 3 4 1", "from 1 to N"),
+        ("MOVING RATE 0 1", "PAUSE"),
+        ("MOVING FASTER", "syntax"),
+        ("TRANSFER 256", "0 to 255"),
+        ("TRANSFER 2", "ask 00000000000000c3 at 127.0.0.1:7002"),
+        ("RECOVER 9", "RING RANGES"),
     ] {
-        let text = puppet.refused(line).await;
+        let text = ring(&interleaved(), line).unwrap_err();
         assert!(text.contains(hint), "{line}: {text}");
     }
-    let held = puppet.held();
-    assert!(held.proposed.is_empty() && held.handed_over.is_empty() && held.recovered.is_empty());
 }
 
-#[tokio::test]
-async fn the_last_node_that_holds_anything_stays() {
+#[test]
+fn the_last_node_that_holds_anything_stays() {
     let mut view = interleaved();
     let map = view.map.as_mut().unwrap();
     map.apply(&Proposal::Drain(B)).unwrap();
     map.apply(&Proposal::Drain(C)).unwrap();
-    let text = Puppet::new(view)
-        .refused("RING DRAIN 00000000000000a1")
-        .await;
+    let text = ring(&view, "DRAIN 00000000000000a1").unwrap_err();
     assert!(text.contains("--join"), "{text}");
 }
 
-#[tokio::test]
-async fn ranges_are_handed_over_and_recovered_here() {
-    let puppet = Puppet::new(interleaved());
-    for line in [
-        "RING TRANSFER 0",
-        "RING TRANSFER 0 00000000000000c3",
-        "RING RECOVER 2",
-        "RING RECOVER 9 ANEW",
+#[test]
+fn ranges_are_handed_over_and_recovered_here() {
+    let view = interleaved();
+    let to_c = "TRANSFER 0 00000000000000c3";
+    for (line, expected) in [
+        ("TRANSFER 0", Operation::Transfer(0, None)),
+        (to_c, Operation::Transfer(0, Some(C))),
+        ("RECOVER 2", Operation::Recover(2)),
+        ("RECOVER 9 ANEW", Operation::Recreate(9)),
     ] {
-        assert_eq!(puppet.ask(line).await, Reply::OK, "{line}");
+        assert_eq!(ring(&view, line), Ok(expected), "{line}");
     }
-    assert_eq!(puppet.held().handed_over, [(0, None), (0, Some(C))]);
-    assert_eq!(puppet.held().recovered, [2]);
-    assert_eq!(puppet.held().begun_anew, [9]);
-    puppet.held().ranges[0].voters = vec![A, B];
-    let text = puppet.refused("RING TRANSFER 0 00000000000000c3").await;
+    let mut replicas = replicas();
+    replicas[0].voters = vec![A, B];
+    let text = ring_with(&view, &replicas, to_c).unwrap_err();
     assert!(text.contains("choose one of"), "{text}");
 }
 
-#[tokio::test]
-async fn a_change_that_may_yet_be_made_is_called_unknown() {
-    let puppet = Puppet::new(interleaved());
+#[test]
+fn a_change_that_may_yet_be_made_is_called_unknown() {
     for (kind, code) in [
         (ErrorKind::Unknown, "UNKNOWN "),
         (ErrorKind::Invalid, "ERR "),
         (ErrorKind::Failed, "ERR nothing was changed"),
     ] {
-        puppet.fail(kind);
-        let text = puppet.refused("RING DRAIN 00000000000000b2").await;
+        let text = error(failed(&Error::new(kind, "changing the map", "no quorum")));
         assert!(text.starts_with(code), "{text}");
     }
 }

@@ -15,10 +15,9 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::atomic::is_atomic;
-use super::execute::{CROSSSLOT, UNKNOWN};
+use super::execute::UNKNOWN;
 use super::inner::Inner;
-use super::options::Transport;
+use super::route::{CROSSSLOT, Route};
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply, Source, Wait};
@@ -37,7 +36,7 @@ pub trait Permit: Debug + Send + Sync {
     fn denial(&self) -> Option<Reply>;
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn execute_blocking(
         self: &Arc<Self>,
         command: Command,
@@ -50,7 +49,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
         };
         let began = self.runtime.monotonic();
         // Probes and rounds name one key at a time, and would not notice.
-        if !self.is_all() && is_atomic(&command, false) {
+        if !self.is_all() && Route::of(&command, false) == Route::Atomic {
             return CROSSSLOT;
         }
         let id_reads = wait.id_reads();

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::inner::Inner;
-use super::options::Transport;
+use super::route::range_of_key;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::membership::Configuration;
 use crate::ring::node::NodeInput;
 use trilith_redis::command::{Command, Reply, Scope, State, Type, home_of, internal_key};
-use trilith_redis::slot::{position_of, range_of_slot, slot_of};
+use trilith_redis::slot::{position_of, slot_of};
 use trilith_store::db::{BlockKind, BlockSource, Explanation, Step};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -40,7 +40,7 @@ struct ReplicaStatus {
     configuration: Configuration,
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// The path that a command's keys take. A read is in fact carried out, as far as a replica on this node goes.
     pub(super) async fn explain(
         self: &Arc<Self>,
@@ -61,7 +61,7 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
 
     async fn path_of(self: &Arc<Self>, key: &Bytes, command: &Command) -> Result<Path> {
         let (database, _) = command.unwrapped();
-        let range = range_of(key);
+        let range = range_of_key(key);
         let (leader, replica) = self.replica_of(range);
         let mut path = Path {
             key: key.clone(),
@@ -111,10 +111,6 @@ impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
     }
 }
 
-fn range_of(key: &[u8]) -> RangeId {
-    RangeId::from(range_of_slot(slot_of(key)))
-}
-
 fn id(node: NodeId) -> String {
     format!("{node:016x}")
 }
@@ -139,7 +135,7 @@ impl Path {
             "key {}: slot {slot}, ring position {}, arc {}",
             String::from_utf8_lossy(&self.key),
             position_of(slot),
-            range_of(&self.key),
+            range_of_key(&self.key),
         )];
         if self.database != 0 {
             lines.push(format!("in database {}", self.database));
@@ -205,7 +201,7 @@ impl Path {
             ("key", Reply::Bulk(self.key.clone())),
             ("slot", number(u64::from(slot))),
             ("position", number(u64::from(position_of(slot)))),
-            ("range", number(u64::from(range_of(&self.key)))),
+            ("range", number(u64::from(range_of_key(&self.key)))),
             ("leader", or_null(self.leader, |node| Reply::text(id(node)))),
             (
                 "term",

@@ -14,7 +14,6 @@ use super::super::atomic::{Logged, REST_MS, TOO_LARGE, is_too_large};
 use super::super::clients::Op;
 use super::super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::super::inner::Inner;
-use super::super::options::Transport;
 use super::super::quota::METERED_SINCE;
 use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
@@ -64,7 +63,7 @@ impl Drop for Hold<'_> {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Runs jobs, and leaves each its progress.
     pub(super) async fn run_jobs(self: &Arc<Self>, reach: Reach, jobs: &[Arc<Job>], is_slow: bool) {
         let batch = Batch {

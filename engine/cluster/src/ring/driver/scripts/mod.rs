@@ -11,9 +11,9 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use super::backlog::Backlog;
-use super::execute::{NOT_UPGRADED, UNKNOWN, range_of};
+use super::execute::{NOT_UPGRADED, UNKNOWN};
 use super::inner::Inner;
-use super::options::Transport;
+use super::route::range_of;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply};
@@ -123,7 +123,7 @@ impl Drop for Ends {
     }
 }
 
-impl<S: Storage, R: Runtime, T: Transport> Inner<S, R, T> {
+impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Answers scripts, and transactions with scripts, in their order, until the backlog is full.
     pub(super) async fn execute_scripts(
         self: &Arc<Self>,

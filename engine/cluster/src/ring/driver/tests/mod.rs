@@ -29,7 +29,7 @@ use trilith_redis::command::{Command, Parsed, Reply, parse};
 use trilith_store::sim::TestRuntime;
 use trilith_store::{FaultyStorage, Runtime, Work, db};
 
-type Node = Driver<FaultyStorage, TestRuntime, Wire>;
+type Node = Driver<FaultyStorage, TestRuntime>;
 
 /// Packets in transit, by receiver. Those to nodes without a queue are lost.
 #[derive(Clone, Default)]
@@ -175,7 +175,7 @@ impl Cluster {
         let opening = async {
             let opened = Opened::open(storage, process.clone(), options.store.clone()).await?;
             wire.queues.lock().insert(opened.id(), Vec::new());
-            Driver::start(opened, wire.clone(), options).await
+            Driver::start(opened, Arc::new(wire.clone()), options).await
         };
         let node = self.runtime.block_on(opening).unwrap();
         let (pumped, clock) = (node.clone(), process.clone());

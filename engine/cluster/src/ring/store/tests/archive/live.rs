@@ -82,10 +82,7 @@ fn commands_that_compute_are_archived_as_what_they_came_to() {
             },
         );
     }
-    let appended = Command::Append {
-        key: counter.clone(),
-        value: "!".into(),
-    };
+    let appended = Command::call("append", [counter.clone(), "!".into()]);
     store.run(0, &appended);
     store.model.insert(counter.to_vec(), (b"3!".to_vec(), 0));
     store.run(0, &Command::Get(counter));

@@ -14,11 +14,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use trilith::ring::NodeId;
-use trilith::ring::driver::{Transport, View};
+use trilith::ring::driver::View;
 use trilith::ring::meta::Map;
-use trilith::ring::node::Packet;
 
-use crate::bus::Bus;
 use crate::sys;
 
 /// Its name, which no object of a store has.
@@ -81,12 +79,12 @@ impl LastMap {
 
     /// Ready when a map is durable, or one that is as new. A disk that takes nothing keeps no node from going by the
     /// map: that is logged, and [`follow`](Self::follow) tries again.
-    async fn keep(self: &Arc<Self>, map: &Map) {
+    pub async fn keep(self: Arc<Self>, map: Map) {
         if map.version <= self.kept.load(SeqCst) {
             return;
         }
-        let (this, map) = (Arc::clone(self), map.clone());
-        let written = self.handle.spawn_blocking(move || this.write(&map)).await;
+        let handle = self.handle.clone();
+        let written = handle.spawn_blocking(move || self.write(&map)).await;
         if let Ok(Err(error)) = written {
             tracing::warn!(%error, "the map of the cluster cannot be written");
         }
@@ -95,48 +93,13 @@ impl LastMap {
     /// Keeps the file up to date, for ever. `view` tells what is known.
     pub async fn follow(self: Arc<Self>, view: impl Fn() -> Arc<View>) {
         loop {
-            if let Some(map) = &view().map {
-                self.keep(map).await;
+            if let Some(map) = &view().map
+                && map.version > self.kept.load(SeqCst)
+            {
+                Arc::clone(&self).keep(map.clone()).await;
             }
             tokio::time::sleep(EVERY).await;
         }
-    }
-}
-
-/// The bus of a node that remembers what it hears of the map.
-#[derive(Clone)]
-pub struct Wire {
-    pub bus: Bus,
-    pub last_map: Arc<LastMap>,
-}
-
-impl Transport for Wire {
-    fn send(&self, packet: Packet) {
-        self.bus.send(packet);
-    }
-
-    fn learn(&self, map: &Map) {
-        self.bus.learn(map);
-    }
-
-    async fn keep(&self, map: &Map) {
-        self.last_map.keep(map).await;
-    }
-
-    fn is_cut(&self, node: NodeId) -> bool {
-        self.bus.is_cut(node)
-    }
-
-    fn own_address(&self) -> Option<String> {
-        self.bus.own_address()
-    }
-
-    fn semantics_of(&self, node: NodeId) -> u8 {
-        self.bus.semantics_of(node)
-    }
-
-    fn oldest_semantics(&self) -> u8 {
-        self.bus.oldest_semantics()
     }
 }
 
@@ -160,13 +123,10 @@ pub fn write(data: &Path, map: &Map) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-
     use trilith::ring::Quorum;
     use trilith::ring::meta::Proposal;
 
     use super::*;
-    use crate::bus::BusConfig;
 
     const ME: NodeId = NodeId(7);
 
@@ -213,21 +173,5 @@ mod tests {
         assert_eq!(before, None);
         file.write(&map(2)).unwrap();
         assert_eq!(read(directory.path()), Some(map(2)));
-    }
-
-    #[tokio::test]
-    async fn the_ring_is_told_what_the_bus_finds_out_of_its_own_address() {
-        let directory = tempfile::tempdir().unwrap();
-        let clients = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = clients.local_addr().unwrap().to_string();
-        let bus = Bus::bind(BusConfig {
-            announce: Some(address.clone()),
-            ..BusConfig::new(ME, "127.0.0.1:0".parse().unwrap())
-        });
-        let wire = Wire {
-            bus: bus.unwrap(),
-            last_map: Arc::new(LastMap::open(directory.path(), ME).0),
-        };
-        assert_eq!(wire.own_address(), Some(address));
     }
 }

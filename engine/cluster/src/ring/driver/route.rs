@@ -1,0 +1,109 @@
+//! Decides how a client's command is executed.
+
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{Command, Reply};
+use trilith_redis::slot::{range_of_slot, slot_of};
+
+pub(super) const CROSSSLOT: Reply =
+    Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
+
+/// No part of an MSET or DEL of up to this many words can exceed its quota.
+const MAX_SCATTERED_WORDS: usize = 10_000;
+
+/// How a command is executed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// As one operation on this range: from memory, at the leader here, or forwarded to it.
+    Range(RangeId),
+    /// As one operation for each of its slots: see [`scatter`](super::scatter).
+    Scatter,
+    /// On an overlay over several ranges: see [`atomic`](super::atomic).
+    Atomic,
+    /// Through the queue of [`scripts`](super::scripts).
+    Script,
+    /// On every range that is led here: see [`whole`](super::whole).
+    Whole,
+    /// Not at all: it needs a key, and names none.
+    NoKey,
+}
+
+impl Route {
+    /// The route of a command. `is_only_member` says whether this node is the whole cluster; it never decides between
+    /// [`Route::Range`] and another route.
+    #[inline]
+    pub(super) fn of(command: &Command, is_only_member: bool) -> Self {
+        match command {
+            Command::Get(key) => return Self::Range(range_of_key(key)),
+            Command::Set(set) => return Self::Range(range_of_key(&set.key)),
+            _ if command.first_script().is_some() => return Self::Script,
+            _ if command.is_about_all() => return Self::Whole,
+            _ if command.touches_any_range() => return Self::Atomic,
+            _ => {}
+        }
+        match (range_of(command), command.unwrapped()) {
+            (Ok(Some(range)), _) => Self::Range(range),
+            (Ok(None), _) => Self::NoKey,
+            // Outside database 0 each part has a quota of its own, and a large part could be rejected alone.
+            (_, (1.., Command::MSet(words) | Command::Del(words)))
+                if is_only_member && words.len() > MAX_SCATTERED_WORDS =>
+            {
+                Self::Atomic
+            }
+            (_, (_, Command::MSet(_) | Command::Del(_))) => Self::Scatter,
+            // The only member reads all keys at one moment.
+            (_, (_, Command::MGet(_) | Command::Exists(_))) if !is_only_member => Self::Scatter,
+            _ => Self::Atomic,
+        }
+    }
+
+    /// Whether consecutive commands with these two routes can be submitted together.
+    pub(super) fn batches_with(self, next: Self) -> bool {
+        let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter | Self::NoKey);
+        (self == Self::Script && next == Self::Script) || (is_operation(self) && is_operation(next))
+    }
+}
+
+#[inline]
+pub(super) fn range_of_key(key: &[u8]) -> RangeId {
+    range_of_slot(slot_of(key)).into()
+}
+
+/// The range of a command's keys, all of which have to be in one slot; `None` if it has none.
+pub(super) fn range_of(command: &Command) -> Result<Option<RangeId>, Reply> {
+    let mut slots = command.keys().map(|key| slot_of(key));
+    let Some(slot) = slots.next() else {
+        return Ok(None);
+    };
+    if slots.any(|other| other != slot) {
+        return Err(CROSSSLOT);
+    }
+    Ok(Some(range_of_slot(slot).into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use trilith_redis::command::testing::parse;
+
+    #[test]
+    fn the_route_depends_on_the_slots_and_on_the_size_of_the_cluster() {
+        let one = Route::Range(range_of_key(b"a"));
+        for (line, as_only_member, among_others) in [
+            ("GET a", one, one),
+            ("MSET a 1 {a}b 2", one, one),
+            ("SORT a", one, one),
+            ("DEL a b", Route::Scatter, Route::Scatter),
+            ("MGET a b", Route::Atomic, Route::Scatter),
+            ("MSETNX a 1 b 2", Route::Atomic, Route::Atomic),
+            ("SORT a BY weight:*", Route::Atomic, Route::Atomic),
+            ("FLUSHDB", Route::Whole, Route::Whole),
+            ("EXPLAIN GET a", Route::Whole, Route::Whole),
+        ] {
+            for database in [0, 1] {
+                let command = parse(line).unwrap().in_database(database);
+                assert_eq!(Route::of(&command, true), as_only_member, "{line}");
+                assert_eq!(Route::of(&command, false), among_others, "{line}");
+            }
+        }
+    }
+}

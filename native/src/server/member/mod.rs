@@ -1,0 +1,307 @@
+//! A node of a cluster behind a server: the ring's driver over files and the bus.
+
+mod stats;
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::ops::Deref;
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use trilith::Result;
+use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
+use trilith::ring::{META, Quorum, RangeId};
+use trilith_session::pubsub::KeyEvents;
+
+use super::cluster::Backups;
+use super::config::Config;
+use super::failure::Failure;
+use super::info::human;
+use super::joining;
+use super::recovery::{self, Ready};
+use super::room::Room;
+use super::shared::Shared;
+use super::store::store_options;
+use crate::archive::alone::Node;
+use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
+use crate::last_map::LastMap;
+use crate::{FileStorage, NativeRuntime};
+
+/// A node of a cluster. Cloning shares it.
+#[derive(Clone)]
+pub struct Member {
+    driver: Node,
+    pub(super) bus: Bus,
+    address: Arc<str>,
+    data: Arc<Path>,
+    recovered: Option<Arc<str>>,
+    pub(super) backups: Backups,
+    last_map: Arc<LastMap>,
+    remembers_map: bool,
+    room: Arc<Room>,
+}
+
+/// Commands and operations on ranges are the driver's.
+impl Deref for Member {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.driver
+    }
+}
+
+impl Member {
+    /// Opens the store that `config` names, takes the bus's port, and founds, joins or goes on in a cluster. Must
+    /// run within tokio. `port` is the one for clients; `bus` listens on the one that goes with it, if that is taken
+    /// already.
+    ///
+    /// # Errors
+    /// The store cannot be opened, the port or the secret cannot be had, or no node lets it join.
+    pub async fn open(
+        config: &Config,
+        port: u16,
+        bus: Option<TcpListener>,
+    ) -> Result<Self, Failure> {
+        let membership = &config.membership;
+        let quorum = Quorum::new(membership.n, membership.w, membership.r).map_err(|error| {
+            Failure::new(
+                format!("{error}."),
+                "Give --n, --w and --r that fit together: 3 2 2, 3 3 1, 3 1 3 or 3 1 1",
+            )
+        })?;
+        let address = match &membership.announce {
+            Some(address) => address.clone(),
+            None => SocketAddr::new(config.bind, port).to_string(),
+        };
+        let address = without_any(&address);
+        let founding = DriverOptions {
+            store: store_options(config),
+            zone: membership.zone.clone(),
+            weight: membership.weight,
+            shards: config.thread_count(),
+            ..DriverOptions::new(address, Start::Found { quorum })
+        };
+        let ready = recovery::open(config, &founding).await?;
+        let mut this = Self::start(config, port, bus, &founding, ready).await?;
+        // What the log holds has been applied by now, which reads from tables.
+        if let Some(error) = this.driver.failure()
+            && recovery::is_due(config, &error).await
+        {
+            if let Err(error) = this.close().await {
+                tracing::debug!(%error, "the damaged store did not close cleanly");
+            }
+            drop(this);
+            let ready = recovery::instead(config, &founding, error).await?;
+            this = Self::start(config, port, None, &founding, ready).await?;
+        }
+        let db = this.driver.store().db();
+        // A store without an archive has none to write.
+        this.driver
+            .store()
+            .archiver()
+            .set_save_points(config.archive.save.points());
+        let unwritten = db.clone();
+        let unwritten = move || unwritten.unflushed_bytes() as u64;
+        tokio::spawn(Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten));
+        let known = this.driver.clone();
+        tokio::spawn(Arc::clone(&this.last_map).follow(move || known.view()));
+        Ok(this)
+    }
+
+    /// Starts the node of a store that is open.
+    async fn start(
+        config: &Config,
+        port: u16,
+        bus: Option<TcpListener>,
+        founding: &DriverOptions,
+        ready: Ready,
+    ) -> Result<Self, Failure> {
+        let Ready { store, recovered } = ready;
+        let address = founding.address.clone();
+        let (last_map, remembered) = LastMap::open(&config.data, store.id());
+        let last_map = Arc::new(last_map);
+        let bus = open_bus(config, port, bus, &store, &address, &last_map)?;
+        if let Some(map) = &remembered {
+            bus.learn(map);
+        }
+        // What the store has of the map may be older than what this node has heard.
+        let remembers_map = remembered.is_some() || !store.is_member();
+        // Nodes that look for a cluster, or for its members, are answered before this one has found its own.
+        let hearing = Arc::new(OnceLock::<Node>::new());
+        bus.start({
+            let hearing = Arc::clone(&hearing);
+            move |packets| {
+                let driver = hearing.get().cloned();
+                async move {
+                    if let Some(driver) = driver {
+                        driver.receive(packets).await;
+                    }
+                }
+            }
+        });
+        let start = match store.is_member() {
+            true => founding.start.clone(),
+            false => joining::begin(&bus, &config.membership, &founding.start).await?,
+        };
+        let options = DriverOptions {
+            start,
+            ..founding.clone()
+        };
+        let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
+        let driver = driver.map_err(|error| Failure::of_open(&error, &config.data))?;
+        if let Some(map) = &remembered {
+            driver.remind(map);
+        }
+        let _first = hearing.set(driver.clone());
+        bus.seek(config.membership.contacts());
+        driver.catch_up().await;
+        Ok(Self {
+            driver,
+            bus,
+            address: address.into(),
+            data: config.data.as_path().into(),
+            recovered: recovered.map(Into::into),
+            backups: Backups::default(),
+            last_map,
+            remembers_map,
+            room: Arc::default(),
+        })
+    }
+
+    /// What is to be said if its store was recovered from its archive.
+    pub fn recovered(&self) -> Option<&str> {
+        self.recovered.as_deref()
+    }
+
+    /// Where clients reach this node, `host:port`. The host is missing where it listens on every address.
+    pub fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Whether the map in use is the newest that this node has ever seen, and so counts without confirmation.
+    pub fn remembers_map(&self) -> bool {
+        self.remembers_map
+    }
+
+    /// Asks the other nodes for the newest map. False if it is not known here yet.
+    pub async fn confirm_map(&self) -> bool {
+        let view = self.driver.view();
+        let is_alone = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
+        // There is no other node to ask.
+        (is_alone && self.driver.leads(META)) || self.driver.confirm_map().await
+    }
+
+    /// Whether this node has a replica of a range, and so sees all changes of its keys.
+    pub fn holds(&self, range: RangeId) -> bool {
+        self.driver.store().holds(range)
+    }
+
+    /// Changes the store's memory budget, as far as that is possible without reopening it.
+    pub fn set_memory(&self, bytes: u64) {
+        let wanted = usize::try_from(bytes).unwrap_or(usize::MAX);
+        let present = self.driver.store().db().set_memory_bytes(wanted);
+        let (wanted, present) = (human(bytes), human(present as u64));
+        if wanted != present {
+            tracing::warn!(
+                "maxmemory {wanted}: the hash table and the least of the rest take {present} until the node is started again"
+            );
+        } else {
+            tracing::info!(
+                "maxmemory {wanted}: caches follow at once; the hash table, and memtables beyond what the node was started with, when it is started again"
+            );
+        }
+    }
+
+    /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish.
+    pub(super) fn serve(&self, shared: &Arc<Shared>) {
+        let driver = self.driver.clone();
+        let (events, notifier) = KeyEvents::new(&shared.hub, move |range| driver.leads(range));
+        self.driver.watch(notifier);
+        if shared.key_events.set(events).is_err() {
+            tracing::error!("a server was given two nodes: changes of keys are told of the first");
+        }
+        super::messages::receive_from(&self.bus, &shared.hub);
+    }
+
+    /// Syncs and closes the store and the bus.
+    ///
+    /// # Errors
+    /// As [`Driver::close`].
+    pub async fn close(&self) -> Result<()> {
+        let closed = self.driver.close().await;
+        self.bus.close().await;
+        closed
+    }
+}
+
+/// Where the bus of a node listens whose clients' port is `port`. A node without credentials that founds a cluster
+/// keeps it to loopback, wherever clients reach it: no node from elsewhere could be known to be of the cluster.
+pub(super) fn bus_address(config: &Config, port: u16) -> Result<SocketAddr, Failure> {
+    let Some(bus_port) = port.checked_add(PORT_OFFSET) else {
+        return Err(Failure::new(
+            format!("There is no port for the bus, which is {PORT_OFFSET} above --port {port}."),
+            format!("Give a --port of at most {}", u16::MAX - PORT_OFFSET),
+        ));
+    };
+    let membership = &config.membership;
+    let is_alone = membership.has_no_credentials() && membership.contacts().is_empty();
+    let ip = match config.bind {
+        IpAddr::V4(ip) if is_alone && !ip.is_loopback() => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(ip) if is_alone && !ip.to_canonical().is_loopback() => {
+            Ipv6Addr::LOCALHOST.into()
+        }
+        ip => ip,
+    };
+    Ok(SocketAddr::new(ip, bus_port))
+}
+
+fn open_bus(
+    config: &Config,
+    port: u16,
+    listener: Option<TcpListener>,
+    store: &Opened<FileStorage, NativeRuntime>,
+    address: &str,
+    last_map: &Arc<LastMap>,
+) -> Result<Bus, Failure> {
+    let listen = bus_address(config, port)?;
+    let secret = config.membership.secret_file.as_deref();
+    let tls = config.membership.bus_tls();
+    let bus = BusConfig {
+        announce: Some(address.into()),
+        is_member: store.is_member(),
+        last_map: Some(Arc::clone(last_map)),
+        secret: secret.map(Secret::read).transpose()?,
+        tls: tls
+            .map(|[certificate, key, authority]| Tls::read(certificate, key, authority))
+            .transpose()?,
+        ..BusConfig::new(store.id(), listen)
+    };
+    match listener {
+        Some(listener) => Bus::on(listener, bus),
+        None => Bus::bind(bus),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::server::Cli;
+
+    fn bus_of(options: &str) -> String {
+        let words = ["trilith"].into_iter().chain(options.split_whitespace());
+        let config = Cli::try_parse_from(words).unwrap().serve;
+        bus_address(&config, 7000).unwrap().to_string()
+    }
+
+    #[test]
+    fn nobody_from_elsewhere_reaches_the_bus_of_a_node_that_knows_nobody() {
+        assert_eq!(bus_of(""), "127.0.0.1:17000");
+        assert_eq!(bus_of("--bind 0.0.0.0"), "127.0.0.1:17000");
+        assert_eq!(bus_of("--bind ::"), "[::1]:17000");
+        assert_eq!(bus_of("--bind 127.0.0.7"), "127.0.0.7:17000");
+        assert_eq!(bus_of("--bind 10.0.0.1 --secret-file s"), "10.0.0.1:17000");
+        // Which the bus refuses, and says why.
+        assert_eq!(bus_of("--bind 10.0.0.1 --join a:1"), "10.0.0.1:17000");
+    }
+}
