@@ -112,9 +112,14 @@ impl Hub {
     }
 
     pub(crate) fn stop_monitoring(&self, entry: &Entry) {
-        if self.attention.is_for(Cause::Monitor) && !self.clients.stop_monitoring(entry) {
-            self.attention.set(Cause::Monitor, false);
+        if self.attention.is_for(Cause::Monitor) {
+            self.clients.stop_monitoring(entry, &self.attention);
         }
+    }
+
+    /// Invalidates all tracked keys of a range.
+    pub fn invalidate_range(&self, range: u32) {
+        (self.tracked_keys).invalidate_all(range, self.max_push_bytes());
     }
 
     /// The reply to TIME.

@@ -262,7 +262,7 @@ impl Connection {
     async fn take(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         match self.client.replies {
             Replies::On => self.take_command(words).await,
-            Replies::Off | Replies::SkipNext => self.take_unanswered(words).await,
+            _ => self.take_unanswered(words).await,
         }
     }
 
@@ -270,23 +270,19 @@ impl Connection {
     async fn take_unanswered(&mut self, words: &mut [Bytes]) -> io::Result<()> {
         self.finish_batch().await?;
         self.wire.send().await?;
-        if pubsub::confirms(words) {
-            self.take_command(words).await?;
-            if self.client.replies == Replies::SkipNext {
-                self.client.replies = Replies::On;
-            }
-            return Ok(());
+        if self.client.replies == Replies::SkipNext {
+            self.client.replies = Replies::Skip;
         }
-        self.wire.is_mute = true;
+        let is_mute = !pubsub::confirms(words);
+        self.wire.is_mute = is_mute;
         self.take_command(words).await?;
         self.finish_batch().await?;
         self.wire.is_mute = false;
-        if self.client.replies == Replies::On {
-            // CLIENT REPLY ON is answered.
-            return Ok(());
+        // CLIENT REPLY ON is answered.
+        if is_mute && self.client.replies != Replies::On {
+            self.wire.out.clear();
         }
-        self.wire.out.clear();
-        if self.client.replies == Replies::SkipNext {
+        if self.client.replies == Replies::Skip {
             self.client.replies = Replies::On;
         }
         Ok(())
@@ -385,8 +381,12 @@ impl Connection {
     /// Remembers what the client reads, if it wants to hear when that changes.
     #[cold]
     fn track(&mut self, commands: &[Command]) {
-        self.client
-            .track(commands, |range| self.member.holds(range));
+        let sees = |range| {
+            self.shared
+                .stale_ranges
+                .is_current(range, &self.member, &self.shared.hub)
+        };
+        self.client.track(commands, sees);
     }
 
     /// Answers a command that is not run.

@@ -34,6 +34,7 @@ mod scripting;
 mod sensible;
 mod shared;
 mod signal;
+mod stale_ranges;
 mod standing;
 mod stats;
 mod store;
@@ -187,6 +188,7 @@ impl Server {
         shared.heed_settings();
         let following = tokio::spawn(access::follow(member.clone(), Arc::clone(&shared), users));
         tokio::spawn(standing::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(stale_ranges::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
         let measuring = {
             let shared = Arc::clone(&shared);

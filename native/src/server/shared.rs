@@ -16,6 +16,7 @@ use super::access::{DENIED, STARTING};
 use super::config::Config;
 use super::live::{Live, Setting};
 use super::scripting::Scripts;
+use super::stale_ranges::StaleRanges;
 use super::watch::{Calls, Errors, ForeignConnections, Latency, SlowLog};
 
 /// Shared by all connections.
@@ -31,6 +32,8 @@ pub struct Shared {
     pub live: Live,
     /// What the store tells of changes of keys.
     pub key_events: OnceLock<KeyEvents>,
+    /// The ranges whose keys cannot be tracked at present.
+    pub stale_ranges: StaleRanges,
     /// Scripts and functions.
     pub scripts: Scripts,
     /// SLOWLOG.
@@ -88,6 +91,7 @@ impl Shared {
             hub: Hub::new(host, config.access.of_default(), live.for_sessions()),
             live,
             key_events: OnceLock::new(),
+            stale_ranges: StaleRanges::default(),
             scripts: Scripts::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),

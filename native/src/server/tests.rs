@@ -347,3 +347,76 @@ async fn scan_visits_every_key_once() {
     seen.dedup();
     assert_eq!(seen.len(), 25);
 }
+
+#[tokio::test]
+async fn a_paused_write_does_not_run_once_its_client_is_gone() {
+    let server = start(&[]).await;
+    let operator = &mut server.connect().await;
+    assert_eq!(ask(operator, "CLIENT PAUSE 600000 WRITE").await, Reply::OK);
+    for is_killed in [true, false] {
+        let mut client = server.connect().await;
+        // Replies to earlier commands are sent when the wait begins.
+        send(&mut client, b"ECHO 1\r\nSET k v\r\n").await;
+        expect(&mut client, "$1\r\n1\r\n").await;
+        match is_killed {
+            true => assert_eq!(
+                ask(operator, "CLIENT KILL TYPE normal").await,
+                Reply::Int(1)
+            ),
+            false => client.shutdown().await.unwrap(),
+        }
+        expect_end(&mut client).await;
+        assert_eq!(ask(operator, "GET k").await, Reply::Null);
+    }
+}
+
+#[tokio::test]
+async fn a_paused_client_receives_its_messages() {
+    let server = start(&[]).await;
+    let (operator, client) = (&mut server.connect().await, &mut server.connect().await);
+    assert_eq!(ask(operator, "CLIENT PAUSE 600000 WRITE").await, Reply::OK);
+    send(client, b"MONITOR\r\nSET k v\r\n").await;
+    expect(client, "+OK\r\n").await;
+    assert_eq!(ask(operator, "GET k").await, Reply::Null);
+    expect(client, "+").await;
+}
+
+#[tokio::test]
+async fn a_transaction_that_kills_its_own_client_is_answered_first() {
+    let server = start(&[]).await;
+    let mut client = server.connect().await;
+    send(
+        &mut client,
+        b"MULTI\r\nCLIENT KILL TYPE normal SKIPME no\r\nEXEC\r\n",
+    )
+    .await;
+    expect(&mut client, "+OK\r\n+QUEUED\r\n*1\r\n:1\r\n").await;
+    expect_end(&mut client).await;
+}
+
+#[tokio::test]
+async fn each_reply_skip_skips_the_next_reply() {
+    let server = start(&[]).await;
+    let mut client = server.connect().await;
+    send(
+        &mut client,
+        b"CLIENT REPLY SKIP\r\nCLIENT REPLY SKIP\r\nECHO a\r\nECHO b\r\n",
+    )
+    .await;
+    expect(&mut client, "$1\r\nb\r\n").await;
+}
+
+#[tokio::test]
+async fn client_caching_applies_to_the_next_command_even_if_that_reads_no_key() {
+    let server = start(&[]).await;
+    let client = &mut server.connect().await;
+    ask(client, "HELLO 3").await;
+    send(
+        client,
+        b"CLIENT TRACKING ON OPTOUT\r\nCLIENT CACHING NO\r\nPING\r\nGET k\r\n",
+    )
+    .await;
+    expect(client, "+OK\r\n+OK\r\n+PONG\r\n_\r\n").await;
+    assert_eq!(ask(&mut server.connect().await, "SET k v").await, Reply::OK);
+    expect(client, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n").await;
+}

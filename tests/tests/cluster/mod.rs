@@ -6,6 +6,7 @@ mod collections;
 #[cfg(unix)]
 mod local;
 mod readiness;
+mod redirects;
 mod scripts;
 
 use std::path::Path;

@@ -210,3 +210,24 @@ fn changes_at_other_nodes_are_told() {
         expect_silence(&mut reader);
     }
 }
+
+#[test]
+fn a_follower_without_a_leader_invalidates_what_it_tracks() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = ServerOptions::default().arguments(["--memory", "64mb"]);
+    let options = ClusterOptions::default().server(server).moves_at_once(64);
+    let mut cluster = options.start(directory.path()).unwrap();
+    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    let stream = TcpStream::connect(cluster.address(0)).unwrap();
+    stream
+        .set_read_timeout(Some(Duration::from_secs(60)))
+        .unwrap();
+    let mut reader = Raw(stream);
+    reader.speak_resp3();
+    reader.send("CLIENT TRACKING ON\r\nGET k\r\n");
+    reader.expect("+OK\r\n_\r\n");
+    // For all that this node knows, the other two go on changing the key.
+    cluster.kill(1).unwrap();
+    cluster.kill(2).unwrap();
+    reader.expect(&changed(&["k"]));
+}

@@ -13,8 +13,8 @@ pub enum Answer {
     Reply(Reply),
     /// Send a reply, and close the connection.
     Last(Reply),
-    /// Reset its own state for the connection, and send a reply.
-    Reset(Reply),
+    /// Reset its own state for the connection, and call [`Client::reset`].
+    Reset,
     /// Send nothing.
     Nothing,
     /// Call [`Client::transact`].
@@ -95,10 +95,7 @@ impl Client {
             | Session::Multi
             | Session::Unwatch
             | Session::Watch => return Answer::Transaction,
-            Session::Reset => {
-                self.reset();
-                return Answer::Reset(Reply::Simple("RESET".into()));
-            }
+            Session::Reset => return Answer::Reset,
             Session::Quit => return Answer::Last(Reply::OK),
             Session::Command => answer_command(words),
             Session::Hello => self.hello(words),

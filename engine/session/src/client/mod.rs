@@ -13,7 +13,7 @@ use crate::clients::{Activity, Attributes, Entry};
 use crate::pubsub::{self, Subscriptions};
 use crate::tracking::Tracking;
 use crate::transaction::Multi;
-use crate::{Cause, CommandId, Hub};
+use crate::{CommandId, Hub};
 
 pub use commands::{Answer, waits_for_replies};
 
@@ -44,6 +44,8 @@ pub enum Replies {
     Off,
     /// Not the next one.
     SkipNext,
+    /// Not that of the current command.
+    Skip,
 }
 
 impl Client {
@@ -79,13 +81,18 @@ impl Client {
         Reply::Int(i64::try_from(self.entry.id).unwrap_or(i64::MAX))
     }
 
-    fn reset(&mut self) {
+    /// Runs RESET, and returns its reply. Messages that are still pending are appended to `out`, to precede it.
+    pub fn reset(&mut self, out: &mut Vec<u8>) -> Reply {
+        let was_subscribed = self.subscriptions.count() > 0;
+        self.subscriptions.clear();
+        self.tracking = None;
+        self.hub.stop_monitoring(&self.entry);
+        let out = &mut Encoder::new(out, self.protocol);
+        flush(&self.entry, self.protocol, was_subscribed, out);
         self.identity = self.hub.access.anonymous();
         self.protocol = Protocol::Resp2;
         self.database = 0;
         self.multi = Multi::default();
-        self.subscriptions.clear();
-        self.tracking = None;
         self.replies = Replies::On;
         let user = self.identity.name().to_owned();
         self.entry.change(|attributes| {
@@ -94,7 +101,7 @@ impl Client {
                 ..Attributes::default()
             };
         });
-        self.hub.stop_monitoring(&self.entry);
+        Reply::Simple("RESET".into())
     }
 
     /// Records activity for CLIENT LIST and the idle timeout: the last command, the size of the requests in progress,
@@ -131,23 +138,27 @@ impl Client {
     /// Runs a command that was answered with [`Answer::Subscriptions`], and appends its confirmations to `out`.
     pub fn change_subscriptions(&mut self, session: Session, words: &[Bytes], out: &mut Vec<u8>) {
         let out = &mut Encoder::new(out, self.protocol);
-        pubsub::change_subscriptions(session, words, &mut self.subscriptions, out);
+        let was_subscribed = self.subscriptions.count() > 0;
+        let flush = |out: &mut Encoder<'_>| flush(&self.entry, self.protocol, was_subscribed, out);
+        pubsub::change_subscriptions(session, words, &mut self.subscriptions, out, flush);
     }
 
     /// Runs MONITOR.
     pub fn start_monitoring(&mut self) {
         self.entry.change(|attributes| attributes.is_monitor = true);
-        self.hub.clients.monitor(&self.entry);
-        self.hub.attention.set(Cause::Monitor, true);
+        self.hub.clients.monitor(&self.entry, &self.hub.attention);
     }
 
     /// Appends the pending messages, invalidations and MONITOR lines to `out`.
     #[inline]
     pub fn deliver(&mut self, out: &mut Vec<u8>) {
-        for push in self.entry.outbox.take() {
-            let out = &mut Encoder::new(out, self.protocol);
-            push.write(self.protocol, self.subscriptions.count() > 0, out);
-        }
+        let out = &mut Encoder::new(out, self.protocol);
+        flush(
+            &self.entry,
+            self.protocol,
+            self.subscriptions.count() > 0,
+            out,
+        );
     }
 
     /// Whether CLIENT TRACKING is on.
@@ -161,5 +172,20 @@ impl Client {
         if let Some(tracking) = &mut self.tracking {
             tracking.reads(commands, holds, self.hub.max_push_bytes());
         }
+    }
+
+    /// Ends a command that has read no key. CLIENT CACHING applies to the next command other than CLIENT, whatever
+    /// that is.
+    pub fn track_nothing(&mut self, session: Session) {
+        if session != Session::Client {
+            self.track(&[], |_| true);
+        }
+    }
+}
+
+#[inline]
+fn flush(entry: &Entry, protocol: Protocol, is_subscribed: bool, out: &mut Encoder<'_>) {
+    for push in entry.outbox.take() {
+        push.write(protocol, is_subscribed, out);
     }
 }

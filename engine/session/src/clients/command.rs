@@ -58,7 +58,7 @@ pub fn answer(words: &[Bytes], client: &mut Client) -> Answer {
             return Answer::Nothing;
         }
         ("reply", [word]) if is(word, "skip") => {
-            if client.replies == Replies::On {
+            if client.replies != Replies::Off {
                 client.replies = Replies::SkipNext;
             }
             return Answer::Nothing;

@@ -4,7 +4,7 @@ use core::net::{IpAddr, SocketAddr};
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::atomic::{
-    AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst,
+    AtomicBool, AtomicI64, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::SeqCst,
 };
 
 use bytes::Bytes;
@@ -141,6 +141,7 @@ pub struct Entry {
     blocked: Mutex<Option<oneshot::Sender<Reply>>>,
     began_s: u64,
     seen_s: AtomicU64,
+    is_paused: AtomicBool,
     /// Since when nothing of what it is sent has been taken, plus one; 0 for not at all.
     stuck_s: AtomicU64,
     /// What its buffers take, where that is much; 0 else.
@@ -172,6 +173,7 @@ impl Entry {
             blocked: Mutex::default(),
             began_s: now_s,
             seen_s: AtomicU64::new(now_s),
+            is_paused: AtomicBool::new(false),
             stuck_s: AtomicU64::new(0),
             buffered: AtomicUsize::new(0),
             buffers: Buffers::default(),
@@ -239,6 +241,16 @@ impl Entry {
         blocked
             .take()
             .inspect(|_| self.seen_s.store(now_s, Relaxed))
+    }
+
+    /// Marks it as waiting for the end of a pause, or takes the mark off. That time does not count as idle.
+    pub fn set_paused(&self, is_paused: bool, now_s: u64) {
+        self.seen_s.store(now_s, Relaxed);
+        self.is_paused.store(is_paused, SeqCst);
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        self.is_paused.load(SeqCst)
     }
 
     /// Whether it waits in a blocking command.

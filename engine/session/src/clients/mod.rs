@@ -13,6 +13,8 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed, Ordering::Seq
 
 use parking_lot::Mutex;
 
+use crate::{Attention, Cause};
+
 pub(crate) use command::{BAD_NAME, answer, is_name};
 pub(crate) use entry::Activity;
 pub use entry::{Attributes, Buffers, Entry, Origin, Tracks};
@@ -54,7 +56,6 @@ impl Clients {
     pub(crate) fn remove(&self, entry: &Entry) {
         self.entries.lock().remove(&entry.id);
         self.buffered.fetch_sub(entry.buffered(), SeqCst);
-        self.stop_monitoring(entry);
         if let Some(loss) = entry.outbox.loss() {
             self.losses[loss as usize].fetch_add(1, Relaxed);
         }
@@ -109,6 +110,7 @@ impl Clients {
             let is_idle = idle_s > 0
                 && !entry.is_listener()
                 && !entry.is_blocked()
+                && !entry.is_paused()
                 && entry.idle_s(now_s) > idle_s;
             if is_idle || (stuck_s > 0 && entry.stuck_for_s(now_s) > stuck_s) {
                 entry.outbox.cut();
@@ -143,18 +145,19 @@ impl Clients {
     }
 
     /// Sends a connection all commands from now on.
-    pub(crate) fn monitor(&self, entry: &Arc<Entry>) {
+    pub(crate) fn monitor(&self, entry: &Arc<Entry>, attention: &Attention) {
         let mut monitors = self.monitors.lock();
         if !monitors.iter().any(|known| known.id == entry.id) {
             monitors.push(Arc::clone(entry));
         }
+        attention.set(Cause::Monitor, true);
     }
 
-    /// Takes MONITOR back. Returns whether any client is left that has sent it.
-    pub(crate) fn stop_monitoring(&self, entry: &Entry) -> bool {
+    /// Takes MONITOR back. The flag changes under the lock, so that a new monitor cannot lose it.
+    pub(crate) fn stop_monitoring(&self, entry: &Entry, attention: &Attention) {
         let mut monitors = self.monitors.lock();
         monitors.retain(|known| known.id != entry.id);
-        !monitors.is_empty()
+        attention.set(Cause::Monitor, !monitors.is_empty());
     }
 
     /// Tells the clients that have sent MONITOR of a command.

@@ -5,9 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use event_listener::Event;
 use parking_lot::Mutex;
+use trilith_redis::command::subcommand;
 use trilith_redis::command::table::{Flag, find};
 
-use crate::{Cause, Hub};
+use crate::{Cause, Client, Hub};
 
 /// Which pauses delay a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,14 +20,27 @@ pub enum PauseClass {
 }
 
 impl PauseClass {
-    /// Classifies a request. `None` for an unknown command, and for CLIENT, which can end the pause.
-    pub fn of(words: &[Bytes]) -> Option<Self> {
+    pub(crate) fn of(words: &[Bytes]) -> Option<Self> {
         let spec = find(words.first()?)?;
+        let flags = subcommand(words).map_or(spec.flags, |row| row.flags);
         match spec.name {
             "client" => None,
-            "exec" | "publish" | "spublish" | "eval" | "evalsha" | "fcall" => Some(Self::Write),
-            _ if spec.is(Flag::Write) => Some(Self::Write),
+            "publish" | "spublish" | "eval" | "evalsha" | "fcall" => Some(Self::Write),
+            _ if flags.contains(&Flag::Write) => Some(Self::Write),
             _ => Some(Self::Read),
+        }
+    }
+}
+
+impl Client {
+    /// Which pauses delay a request of this client. `None` for an unknown command, and for CLIENT, which can end the
+    /// pause.
+    pub fn pause_class(&self, words: &[Bytes]) -> Option<PauseClass> {
+        match words {
+            [name] if name.eq_ignore_ascii_case(b"exec") && self.multi.has_writes() => {
+                Some(PauseClass::Write)
+            }
+            _ => PauseClass::of(words),
         }
     }
 }
@@ -51,16 +65,30 @@ impl Hub {
         let mut pause = self.pauses.current.lock();
         pause.writes_only = writes_only && (pause.until <= now || pause.writes_only);
         pause.until = pause.until.max(now + time);
+        self.attention.set(Cause::Pause, true);
         drop(pause);
         self.pauses.changed.notify(usize::MAX);
-        self.attention.set(Cause::Pause, true);
     }
 
     /// Ends the pause.
     pub fn unpause(&self) {
-        *self.pauses.current.lock() = Pause::default();
-        self.pauses.changed.notify(usize::MAX);
+        let mut pause = self.pauses.current.lock();
+        *pause = Pause::default();
         self.attention.set(Cause::Pause, false);
+        drop(pause);
+        self.pauses.changed.notify(usize::MAX);
+    }
+
+    /// How much longer the pause delays a class of commands; `None` if it does not.
+    pub fn pause_left(&self, class: PauseClass) -> Option<Duration> {
+        let pause = self.pauses.current.lock();
+        let left = pause.until.saturating_sub(self.host.monotonic());
+        if left.is_zero() {
+            // Under the lock, so that a new pause cannot lose the flag.
+            self.attention.set(Cause::Pause, false);
+            return None;
+        }
+        (class == PauseClass::Write || !pause.writes_only).then_some(left)
     }
 
     /// Waits until no pause applies to `class`. `sleep` is the host's timer.
@@ -71,14 +99,9 @@ impl Hub {
     ) {
         loop {
             let changed = self.pauses.changed.listen();
-            let pause = *self.pauses.current.lock();
-            let left = pause.until.saturating_sub(self.host.monotonic());
-            if left.is_zero() {
-                return self.attention.set(Cause::Pause, false);
-            }
-            if pause.writes_only && class == PauseClass::Read {
+            let Some(left) = self.pause_left(class) else {
                 return;
-            }
+            };
             futures_lite::future::or(changed, sleep(left)).await;
         }
     }

@@ -38,11 +38,15 @@ pub fn confirms(words: &[Bytes]) -> bool {
 }
 
 /// Answers a command that changes subscriptions, with one confirmation for each; `words` are all of it.
+///
+/// `flush` writes the pending messages. They must precede the confirmation of a removal, after which a RESP2 client
+/// would take them for replies.
 pub fn change_subscriptions(
     session: Session,
     words: &[Bytes],
     subscriptions: &mut Subscriptions,
     out: &mut Encoder<'_>,
+    flush: impl Fn(&mut Encoder<'_>),
 ) {
     let Some(&(_, what, topic, adds)) = CHANGES.iter().find(|(known, ..)| *known == session) else {
         return;
@@ -51,16 +55,21 @@ pub fn change_subscriptions(
         [] => subscriptions.all(topic),
         names => names.to_vec(),
     };
-    let mut confirm = |name, count| out.push(&[Reply::fixed(what), name, number(count)]);
+    let confirmation = |name, count| [Reply::fixed(what), name, number(count)];
     if names.is_empty() {
-        confirm(Reply::Null, subscriptions.count_with(topic));
+        out.push(&confirmation(Reply::Null, subscriptions.count_with(topic)));
     }
     for name in names {
-        match adds {
-            true => subscriptions.add(Bytes::copy_from_slice(&name), topic),
-            false => subscriptions.remove(&name, topic),
+        if adds {
+            subscriptions.add(Bytes::copy_from_slice(&name), topic);
+        } else {
+            subscriptions.remove(&name, topic);
+            flush(out);
         }
-        confirm(Reply::Bulk(name), subscriptions.count_with(topic));
+        out.push(&confirmation(
+            Reply::Bulk(name),
+            subscriptions.count_with(topic),
+        ));
     }
 }
 

@@ -54,8 +54,7 @@ impl Watcher for Notifier {
     }
 
     fn saw_all(&self, range: u32) {
-        let hub = &self.hub;
-        hub.tracked_keys.invalidate_all(range, hub.max_push_bytes());
+        self.hub.invalidate_range(range);
     }
 
     fn saw(&self, range: u32, event: Event<'_>) {

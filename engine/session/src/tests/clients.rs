@@ -63,3 +63,47 @@ fn monitor_hides_passwords_and_ends_with_reset() {
     a.send("RESET");
     assert!(!hub.attention.is_needed());
 }
+
+#[test]
+fn a_write_pause_delays_functions_and_only_transactions_that_write() {
+    let server = Server::new();
+    let mut a = server.connect();
+    for (before, request, class) in [
+        ("PING", "FUNCTION FLUSH", PauseClass::Write),
+        ("PING", "FUNCTION LIST", PauseClass::Read),
+        ("MULTI; GET k; PING", "EXEC", PauseClass::Read),
+        ("DISCARD; MULTI; SET k v", "EXEC", PauseClass::Write),
+        ("DISCARD; MULTI; PUBLISH c m", "EXEC", PauseClass::Write),
+    ] {
+        a.send(before);
+        assert_eq!(
+            a.client.pause_class(&words(request)),
+            Some(class),
+            "{before}; {request}"
+        );
+    }
+}
+
+#[test]
+fn a_paused_client_is_not_idle() {
+    let server = Server::new();
+    let mut a = server.connect();
+    a.client.entry.set_paused(true, 0);
+    server.hub.clients.tick(10, 1, 0);
+    a.client.entry.set_paused(false, 10);
+    server.hub.clients.tick(11, 1, 0);
+    assert!(!a.is_closed());
+    server.hub.clients.tick(12, 1, 0);
+    assert!(a.is_closed());
+}
+
+#[test]
+fn replies_cannot_be_turned_off_in_a_transaction() {
+    let server = Server::new();
+    let mut a = server.connect();
+    for mode in ["OFF", "SKIP"] {
+        let reply = a.send(&format!("MULTI; CLIENT REPLY {mode}; EXEC"));
+        assert_starts(reply, "*1 -ERR Command not allowed");
+        assert_eq!(a.client.replies, crate::Replies::On);
+    }
+}

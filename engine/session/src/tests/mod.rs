@@ -196,7 +196,8 @@ impl Connection<'_> {
     fn answer(&mut self, session: Session, words: &mut [Bytes]) -> Option<Reply> {
         let (server, client) = (self.server, &mut self.client);
         Some(match client.answer(session, words) {
-            Answer::Reply(reply) | Answer::Last(reply) | Answer::Reset(reply) => reply,
+            Answer::Reply(reply) | Answer::Last(reply) => reply,
+            Answer::Reset => client.reset(&mut self.out),
             Answer::Nothing => return None,
             Answer::Subscriptions => {
                 client.change_subscriptions(session, words, &mut self.out);

@@ -83,3 +83,27 @@ fn only_the_leader_publishes_the_configured_keyspace_events() {
         assert_eq!(a.receive(), messages, "{classes}");
     }
 }
+
+#[test]
+fn pending_messages_precede_the_end_of_their_subscription() {
+    let server = Server::new();
+    let (mut a, mut b) = (server.connect(), server.connect());
+    for (subscribe, end, expected) in [
+        (
+            "SUBSCRIBE c",
+            "UNSUBSCRIBE",
+            "*3 message c m *3 unsubscribe c :0",
+        ),
+        (
+            "PSUBSCRIBE *",
+            "PUNSUBSCRIBE *",
+            "*4 pmessage * c m *3 punsubscribe * :0",
+        ),
+        ("SUBSCRIBE c", "RESET", "*3 message c m +RESET"),
+        ("HELLO 3; SUBSCRIBE c", "RESET", ">3 message c m +RESET"),
+    ] {
+        a.send(subscribe);
+        assert_eq!(b.send("PUBLISH c m"), ":1");
+        assert_eq!(a.send(end), expected);
+    }
+}

@@ -13,6 +13,7 @@ use trilith_redis::command::table::find;
 use trilith_redis::command::{Command, Parsed, Reply, Session, parse, subcommand};
 
 use crate::access::Refusal;
+use crate::clients::PauseClass;
 use crate::{Client, CommandId};
 
 pub use exec::{Exec, Outcome, Pending, Plan, Step};
@@ -104,6 +105,16 @@ impl Multi {
         let queue = self.queue.as_ref()?;
         Some((queue.commands.len(), queue.bytes))
     }
+
+    /// Whether CLIENT PAUSE WRITE would delay any queued command.
+    pub(crate) fn has_writes(&self) -> bool {
+        let mut commands = self.queue.iter().flat_map(|queue| &queue.commands);
+        commands.any(|(_, queued)| match queued {
+            Queued::Store(command) => command.is_write(),
+            Queued::Session(_, words) => PauseClass::of(words) == Some(PauseClass::Write),
+            Queued::Known(_) => false,
+        })
+    }
 }
 
 /// Whether a command exists and has the right arity. Other errors are reported by EXEC.
@@ -113,6 +124,11 @@ fn is_known(words: &[Bytes]) -> bool {
     };
     let is_whole = spec.subcommands().next().is_none() || subcommand(words).is_ok();
     spec.accepts(words.len()) && is_whole
+}
+
+/// Whether a CLIENT command is REPLY OFF or REPLY SKIP.
+fn turns_replies_off(words: &[Bytes]) -> bool {
+    matches!(words, [_, name, mode] if name.eq_ignore_ascii_case(b"reply") && !mode.eq_ignore_ascii_case(b"on"))
 }
 
 impl Client {
@@ -165,6 +181,8 @@ impl Client {
                 | Session::Reset
                 | Session::Watch => return Enqueued::Immediate(session),
                 Session::Save | Session::Shutdown => Err(NOT_WITHIN),
+                // It would leave a hole in EXEC's reply.
+                Session::Client if turns_replies_off(words) => Ok(Queued::Known(NOT_WITHIN)),
                 session => {
                     let words = words.iter_mut().map(std::mem::take);
                     Ok(Queued::Session(session, words.collect()))

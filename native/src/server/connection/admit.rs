@@ -1,13 +1,14 @@
 //! What is checked before a command is run, where anything has to be; and what is recorded after it.
 
 use std::io;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use trilith::command::subcommand;
 use trilith::command::table::{Flag, find};
 use trilith_session::Cause;
-use trilith_session::clients::PauseClass;
 
 use super::{Connection, Slow};
 use crate::resp::Requests;
@@ -26,7 +27,10 @@ impl Connection {
             return Ok(false);
         }
         if self.shared.hub.attention.is_for(Cause::Pause) {
-            self.await_pause(words).await?;
+            if !self.await_pause(words).await? {
+                self.closing = true;
+                return Ok(false);
+            }
             // Permissions may have been revoked during the pause.
             if self.shared.hub.attention.is_for(Cause::Access) && !self.is_allowed(words) {
                 return Ok(false);
@@ -65,19 +69,27 @@ impl Connection {
         false
     }
 
-    /// Waits while CLIENT PAUSE holds the command up. CLIENT itself goes on: it ends the pause.
-    async fn await_pause(&mut self, words: &[Bytes]) -> io::Result<()> {
-        let Some(class) = PauseClass::of(words) else {
-            return Ok(());
+    /// Waits while CLIENT PAUSE delays a command. False if the connection has ended meanwhile: the command must not
+    /// run, as its client may have retried it elsewhere.
+    async fn await_pause(&mut self, words: &[Bytes]) -> io::Result<bool> {
+        let hub = Arc::clone(&self.shared.hub);
+        let class = self.client.pause_class(words);
+        let Some(class) = class.filter(|&class| hub.pause_left(class).is_some()) else {
+            return Ok(true);
         };
-        // What came before it is not held up.
+        // Earlier commands are not delayed.
         self.finish_batch().await?;
-        self.wire.send().await?;
-        tokio::select! {
-            () = self.shared.hub.wait_unpaused(class, tokio::time::sleep) => {}
-            () = self.client.entry.outbox.ended() => self.closing = true,
+        self.client.entry.set_paused(true, hub.clients.now_s());
+        let mut unpaused = pin!(hub.wait_unpaused(class, tokio::time::sleep));
+        let mut is_over = false;
+        while self.keep_waiting().await? {
+            if is_over {
+                self.client.entry.set_paused(false, hub.clients.now_s());
+                return Ok(true);
+            }
+            is_over = self.await_activity(&mut unpaused).await?;
         }
-        Ok(())
+        Ok(false)
     }
 
     /// Takes a command by itself, to be noted however short it takes.

@@ -126,35 +126,42 @@ impl Connection {
         permit: &Recheck,
         deny: oneshot::Sender<Reply>,
     ) -> io::Result<()> {
-        loop {
-            if !self.wire.is_mute {
-                self.client.deliver(&mut self.wire.out);
-            }
-            self.wire.send().await?;
-            if !self.may_wait() {
-                return Ok(());
-            }
+        while self.keep_waiting().await? && !self.client.needs_authentication() {
             if let Some(denial) = permit.denial() {
                 // Fails only if the command has been answered.
                 let _answered = deny.send(denial);
-                return Ok(());
+                break;
             }
-            tokio::select! {
-                biased;
-                _ = &mut answered => return Ok(()),
-                () = self.client.entry.outbox.woken() => {}
-                received = self.wire.receive(0) => {
-                    received?;
-                    self.wire.unread = true;
-                }
+            if self.await_activity(&mut answered).await? {
+                break;
             }
         }
+        Ok(())
     }
 
-    fn may_wait(&mut self) -> bool {
+    /// Sends earlier replies and messages while a command waits. False if the connection has to end.
+    pub(super) async fn keep_waiting(&mut self) -> io::Result<bool> {
+        if !self.wire.is_mute {
+            self.client.deliver(&mut self.wire.out);
+        }
+        self.wire.send().await?;
         let ends =
             self.wire.ended || self.client.entry.outbox.is_cut() || self.shared.is_stopping();
         let has_room = self.wire.input.len() <= self.shared.live.size(Setting::QueryBufferLimit);
-        !ends && has_room && self.client.may_stay() && !self.client.needs_authentication()
+        Ok(!ends && has_room && self.client.may_stay())
+    }
+
+    /// Waits for input, for a message, or for `done`. True in the last case.
+    pub(super) async fn await_activity(&mut self, done: impl Future) -> io::Result<bool> {
+        tokio::select! {
+            biased;
+            _ = done => return Ok(true),
+            () = self.client.entry.outbox.woken() => {}
+            received = self.wire.receive(0) => {
+                received?;
+                self.wire.unread = true;
+            }
+        }
+        Ok(false)
     }
 }

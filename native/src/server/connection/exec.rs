@@ -149,6 +149,10 @@ impl Connection {
         match self.client.answer(session, words) {
             // UNWATCH: what was watched is forgotten by then.
             Answer::Transaction => Reply::OK,
+            Answer::Last(reply) => {
+                self.closing = true;
+                reply
+            }
             asked => {
                 // Boxed, so that transactions without such commands do not pay for the size of this future.
                 let reply = Box::pin(self.reply_to(asked, session, words)).await;

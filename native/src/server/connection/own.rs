@@ -56,9 +56,9 @@ impl Connection {
                 self.closing = true;
                 reply
             }
-            Answer::Reset(reply) => {
+            Answer::Reset => {
                 self.cluster_session = ClusterSession::new(self.cluster_session.reached.clone());
-                reply
+                self.client.reset(&mut self.wire.out)
             }
             Answer::Host
                 if session == Session::Shutdown && has_only(words, &["nosave", "save"]) =>
@@ -73,6 +73,7 @@ impl Connection {
                 None => return Ok(()),
             },
         };
+        self.client.track_nothing(session);
         let took = watch.elapsed();
         if limit.is_some_and(|limit| took >= limit) {
             self.slow.push(Slow {
