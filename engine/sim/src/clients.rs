@@ -2,23 +2,56 @@
 //! and records all of them.
 
 use super::checkers::{History, OpId, Outcome as Ended};
+use super::cluster::Cluster;
+use super::digest::hash_reply;
 use super::keys::Keys;
-use super::machine::Machine;
-use super::wire::{Node, Said, Wire};
+use super::setup::Setup;
+use super::simulation::{Event, Simulation};
+use super::wire::{Node, Output};
 use super::workload::{Ask, Intent, Workload};
-use super::world::{Answer, Event, World};
 use trilith_cluster::ring::{NodeId, RangeId, RequestId};
 use trilith_redis::archive::rdb;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{MemoryStorage, Writer};
-use trilith_store::{Durability, Object, Result, Runtime, Storage, Work};
+use trilith_store::{Durability, Object, Result, Storage};
 
 /// How long a client waits for an answer.
 const PATIENCE_US: u64 = 1_200_000;
 /// How long it waits before it tries again.
 const AGAIN_US: u64 = 30_000;
+
+/// A scheduled event of one client.
+pub(super) enum ClientEvent {
+    /// The client starts a new operation, or retries the current one.
+    Send,
+    Timeout,
+    Answer(Box<Answer>),
+}
+
+/// The result of one attempt, as the client sees it.
+#[derive(Clone, Debug)]
+pub(super) enum Answer {
+    Reply(Reply),
+    /// This machine's node leads the range.
+    Moved(usize),
+    /// No process accepted the connection: the request had no effect.
+    Refused,
+    /// The connection broke.
+    Gone,
+}
+
+fn tell(
+    cluster: &mut Cluster<Simulation>,
+    client: usize,
+    serial: u64,
+    delay_us: u64,
+    answer: Answer,
+) {
+    let answer = ClientEvent::Answer(Box::new(answer));
+    cluster.schedule_after(delay_us, Event::Client(client, serial, answer));
+}
 
 struct Client {
     random: Random,
@@ -33,7 +66,7 @@ struct Asking {
     op: Option<OpId>,
     /// The open request and its machine; none while the client looks for another.
     request: Option<RequestId>,
-    place: usize,
+    index: usize,
     /// The machine to ask next.
     hint: Option<usize>,
     /// The last answer.
@@ -59,24 +92,24 @@ pub(super) struct Clients {
     pub(super) failures: Vec<String>,
     /// Answers that sent a client to another node, or made it ask again.
     pub(super) redirected: u64,
+    think_ms: u64,
     ended: bool,
 }
 
 impl Clients {
-    pub(super) fn new(world: &mut World) -> Self {
-        let setup = &world.setup;
+    pub(super) fn new(setup: &Setup, cluster: &mut Cluster<Simulation>) -> Self {
         let (keys, quorum, count) = (Keys::new(setup.arcs), setup.quorum, setup.clients);
         // A range that has fewer replicas than a request asks for is right to refuse it.
         let has_all = setup.nodes >= usize::from(quorum.replicas());
         let workload = Workload::new(keys, quorum.replicas(), setup.promises() && has_all);
         let clients = (0..count).map(|_| Client {
-            random: world.random.fork(),
+            random: cluster.random.fork(),
             serial: 0,
             asking: None,
         });
         let clients: Vec<Client> = clients.collect();
         for client in 0..clients.len() {
-            world.after(200_000, Event::Client { client, serial: 0 });
+            cluster.schedule_after(200_000, Event::Client(client, 0, ClientEvent::Send));
         }
         Self {
             clients,
@@ -91,6 +124,7 @@ impl Clients {
             failed: 0,
             failures: Vec::new(),
             redirected: 0,
+            think_ms: setup.think_ms,
             ended: false,
         }
     }
@@ -105,14 +139,21 @@ impl Clients {
         self.clients.iter().all(|client| client.asking.is_none())
     }
 
-    /// A client's next step: a new request, or the same again.
-    pub(super) fn act(
+    pub(super) fn handle(
         &mut self,
         client: usize,
         serial: u64,
-        machines: &[Machine],
-        world: &mut World,
+        event: ClientEvent,
+        cluster: &mut Cluster<Simulation>,
     ) {
+        match event {
+            ClientEvent::Send => self.act(client, serial, cluster),
+            ClientEvent::Timeout => self.time_out(client, serial, cluster),
+            ClientEvent::Answer(answer) => self.take(client, serial, *answer, cluster),
+        }
+    }
+
+    fn act(&mut self, client: usize, serial: u64, cluster: &mut Cluster<Simulation>) {
         let this = &mut self.clients[client];
         if this.serial != serial {
             return;
@@ -124,8 +165,12 @@ impl Clients {
             let intent = self.workload.draw(&mut this.random);
             let is_judged = !intent.how.weak;
             let op = is_judged.then(|| {
-                self.history
-                    .invoke(client as u32, intent.slot, intent.op.clone(), world.now_us)
+                self.history.invoke(
+                    client as u32,
+                    intent.slot,
+                    intent.op.clone(),
+                    cluster.now_us,
+                )
             });
             this.serial += 1;
             self.operations += 1;
@@ -134,16 +179,19 @@ impl Clients {
                 intent,
                 op,
                 request: None,
-                place: 0,
+                index: 0,
                 hint: None,
                 heard: None,
             });
-            world.after(PATIENCE_US, Event::TimeOut { client, serial });
+            cluster.schedule_after(
+                PATIENCE_US,
+                Event::Client(client, serial, ClientEvent::Timeout),
+            );
         }
-        self.ask(client, machines, world);
+        self.ask(client, cluster);
     }
 
-    fn ask(&mut self, client: usize, machines: &[Machine], world: &mut World) {
+    fn ask(&mut self, client: usize, cluster: &mut Cluster<Simulation>) {
         let this = &mut self.clients[client];
         let serial = this.serial;
         let Some(asking) = &mut this.asking else {
@@ -151,74 +199,82 @@ impl Clients {
         };
         assert!(asking.request.is_none(), "a client has one open request");
         let Intent { range, how, .. } = asking.intent;
-        let anywhere = this.random.index(machines.len());
+        let anywhere = this.random.index(cluster.machines.len());
         // Some requests leave it to the node to find the leader.
         let is_plain = match asking.intent.is_write {
             false => this.random.coin(),
             true => this.random.below(5) == 0,
         };
         let leader = self.leaders.get(&range).copied();
-        let place = match asking.hint.take().or(leader.filter(|_| !is_plain)) {
-            Some(place) => place,
+        let index = match asking.hint.take().or(leader.filter(|_| !is_plain)) {
+            Some(index) => index,
             None => anywhere,
         };
-        asking.place = place;
-        let machine = &machines[place];
+        asking.index = index;
+        let machine = &cluster.machines[index];
         let Some(node) = machine.node.clone().filter(|_| !machine.is_draining) else {
-            return world.tell(client, serial, 500, Answer::Refused);
+            return tell(cluster, client, serial, 500, Answer::Refused);
         };
         let named = named(&node, range).filter(|_| !is_plain && !machine.is_paused);
-        if let Some(&elsewhere) = named.and_then(|node| world.places.get(&node)) {
-            return world.tell(client, serial, 500, Answer::Moved(elsewhere));
+        if let Some(elsewhere) = named.and_then(|node| cluster.index_of(node)) {
+            return tell(cluster, client, serial, 500, Answer::Moved(elsewhere));
         }
         let request = self.next_request;
         self.next_request += 1;
         asking.request = Some(request);
         self.requests.insert(request, client);
-        world
+        cluster
             .digest
-            .add_all([world.now_us, client as u64, request, place as u64]);
-        let wire = Wire::new(&world.gathered, place, machine.life);
+            .add_all([cluster.now_us, client as u64, request, index as u64]);
         let ask = asking.intent.ask.clone();
-        machine.process.spawn(Work::Ring, async move {
+        cluster.call(index, |node| async move {
             let reply = match ask {
                 Ask::Command(command) => node.execute(vec![command], how).await.pop(),
                 Ask::Scan => Some(scan(&node, range).await.unwrap_or(NOT_HERE)),
             };
-            wire.say(Said::Answered(request, reply.unwrap_or(Reply::Null)));
+            Output::Answered(request, reply.unwrap_or(Reply::Null))
         });
     }
 
     /// Takes a node's answer and sends it to the client.
-    pub(super) fn hear(&mut self, request: RequestId, reply: Reply, world: &mut World) {
+    pub(super) fn receive(
+        &mut self,
+        request: RequestId,
+        reply: Reply,
+        cluster: &mut Cluster<Simulation>,
+    ) {
         let Some(client) = self.requests.remove(&request) else {
             return;
         };
-        let mut bytes = Vec::new();
-        reply.encode(&mut bytes);
-        let hash = xxhash_rust::xxh3::xxh3_64(&bytes);
-        world.digest.add_all([world.now_us, request, hash]);
+        let hash = hash_reply(&reply);
+        cluster.digest.add_all([cluster.now_us, request, hash]);
         let this = &mut self.clients[client];
         let takes_us = 100 + this.random.below(600);
-        world.tell(client, this.serial, takes_us, Answer::Reply(reply));
+        tell(cluster, client, this.serial, takes_us, Answer::Reply(reply));
     }
 
     /// Breaks the connections to a machine.
-    pub(super) fn disconnect(&mut self, place: usize, world: &mut World) {
+    pub(super) fn disconnect(&mut self, index: usize, cluster: &mut Cluster<Simulation>) {
         for (client, this) in self.clients.iter_mut().enumerate() {
             if let Some(asking) = &mut this.asking
-                && asking.place == place
+                && asking.index == index
                 && let Some(request) = asking.request
                 // A reply that is on its way still arrives. With both answers the client would retry twice.
                 && self.requests.remove(&request).is_some()
             {
-                world.tell(client, this.serial, 1_000, Answer::Gone);
+                tell(cluster, client, this.serial, 1_000, Answer::Gone);
             }
         }
     }
 
     /// An answer reaches its client.
-    pub(super) fn take(&mut self, client: usize, serial: u64, answer: Answer, world: &mut World) {
+    pub(super) fn take(
+        &mut self,
+        client: usize,
+        serial: u64,
+        answer: Answer,
+        cluster: &mut Cluster<Simulation>,
+    ) {
         let this = &mut self.clients[client];
         if this.serial != serial {
             return;
@@ -237,29 +293,34 @@ impl Clients {
                     self.written
                         .insert(op, (asking.intent.range, command.clone()));
                 }
-                self.done(client, &reply, world);
+                self.done(client, &reply, cluster);
             }
             Answer::Reply(reply) if is_write && is_unknown(&reply) => {
-                self.finish(client, Ended::Unknown, world);
+                self.finish(client, Ended::Unknown, cluster);
             }
-            Answer::Gone if is_write => self.finish(client, Ended::Unknown, world),
-            Answer::Moved(place) => {
+            Answer::Gone if is_write => self.finish(client, Ended::Unknown, cluster),
+            Answer::Moved(index) => {
                 self.redirected += 1;
-                asking.hint = Some(place);
-                self.leaders.insert(asking.intent.range, place);
-                world.after(1_000, Event::Client { client, serial });
+                asking.hint = Some(index);
+                self.leaders.insert(asking.intent.range, index);
+                cluster.schedule_after(1_000, Event::Client(client, serial, ClientEvent::Send));
             }
             _ => {
                 self.redirected += 1;
                 self.leaders.remove(&asking.intent.range);
                 let delay_us = 1_000 + this.random.below(AGAIN_US);
-                world.after(delay_us, Event::Client { client, serial });
+                cluster.schedule_after(delay_us, Event::Client(client, serial, ClientEvent::Send));
             }
         }
     }
 
     /// A client gives up waiting.
-    pub(super) fn time_out(&mut self, client: usize, serial: u64, world: &mut World) {
+    pub(super) fn time_out(
+        &mut self,
+        client: usize,
+        serial: u64,
+        cluster: &mut Cluster<Simulation>,
+    ) {
         let this = &mut self.clients[client];
         if this.serial != serial {
             return;
@@ -276,10 +337,10 @@ impl Clients {
         } else {
             Ended::Failed
         };
-        self.finish(client, outcome, world);
+        self.finish(client, outcome, cluster);
     }
 
-    fn done(&mut self, client: usize, reply: &Reply, world: &mut World) {
+    fn done(&mut self, client: usize, reply: &Reply, cluster: &mut Cluster<Simulation>) {
         let Some(asking) = &self.clients[client].asking else {
             return;
         };
@@ -287,17 +348,17 @@ impl Clients {
         match self.workload.seen(op, reply) {
             Some(seen) => {
                 self.acknowledged += 1;
-                self.finish(client, Ended::Ok(seen), world);
+                self.finish(client, Ended::Ok(seen), cluster);
             }
             None => {
                 let what = format!("{op:?} was answered with {reply:?}");
-                world.invariants.violate(what);
-                self.finish(client, Ended::Unknown, world);
+                cluster.invariants.violate(what);
+                self.finish(client, Ended::Unknown, cluster);
             }
         }
     }
 
-    fn finish(&mut self, client: usize, outcome: Ended, world: &mut World) {
+    fn finish(&mut self, client: usize, outcome: Ended, cluster: &mut Cluster<Simulation>) {
         let this = &mut self.clients[client];
         if let Some(asking) = &this.asking
             && !matches!(outcome, Ended::Ok(_))
@@ -306,9 +367,9 @@ impl Clients {
             let (intent, waits) = (&asking.intent, asking.request.is_some());
             self.failures.push(format!(
                 "at {} ms: range {} at machine {}, {:?}: {outcome:?}, waiting {waits}, last heard {:?}",
-                world.now_ms(),
+                cluster.now_ms(),
                 intent.range,
-                asking.place,
+                asking.index,
                 intent.how,
                 asking.heard
             ));
@@ -316,12 +377,12 @@ impl Clients {
         if let Some(asking) = this.asking.take()
             && let Some(op) = asking.op
         {
-            self.history.finish(op, outcome, world.now_us);
+            self.history.finish(op, outcome, cluster.now_us);
         }
         this.serial += 1;
-        let think_us = this.random.below(2_000 * world.setup.think_ms.max(1));
+        let think_us = this.random.below(2_000 * self.think_ms.max(1));
         let serial = this.serial;
-        world.after(think_us, Event::Client { client, serial });
+        cluster.schedule_after(think_us, Event::Client(client, serial, ClientEvent::Send));
     }
 }
 
@@ -333,9 +394,9 @@ pub(super) fn is_unknown(reply: &Reply) -> bool {
 
 /// The node to which another one sends the clients of a range.
 fn named(node: &Node, range: RangeId) -> Option<NodeId> {
-    let (view, place) = (node.view(), range as usize);
-    let is_known = view.led.get(place).copied().unwrap_or(false);
-    let route = view.routes.get(place).copied();
+    let (view, index) = (node.view(), range as usize);
+    let is_known = view.led.get(index).copied().unwrap_or(false);
+    let route = view.routes.get(index).copied();
     route.filter(|&node| is_known && node != view.me)
 }
 

@@ -48,8 +48,11 @@ impl Simulation {
         let offset_ms = [size_ms, -size_ms][random.index(2)];
         let by_ms = offset_ms - self.clock_steps.offset_ms();
         // So few that they are a minority in every range.
-        let few = usize::from(self.world.setup.quorum.replicas() - 1) / 2;
-        let (first, machines) = (random.index(self.machines.len()), self.machines.len());
+        let few = usize::from(self.setup.quorum.replicas() - 1) / 2;
+        let (first, machines) = (
+            random.index(self.cluster.machines.len()),
+            self.cluster.machines.len(),
+        );
         let mut stepped: Vec<usize> = (0..machines).map(|n| (first + n) % machines).collect();
         let dissenters = match random.below(3) {
             0 if few > 0 => {
@@ -57,13 +60,13 @@ impl Simulation {
                 (stepped.clone(), -by_ms)
             }
             kind => {
-                self.clock_steps.record(self.world.now_us, offset_ms);
+                self.clock_steps.record(self.cluster.now_us, offset_ms);
                 let late = if kind == 1 { few } else { 0 };
                 (stepped.split_off(machines.saturating_sub(late)), by_ms)
             }
         };
-        for place in stepped {
-            self.machines[place].skew(by_ms);
+        for index in stepped {
+            self.cluster.machines[index].skew(by_ms);
         }
         self.clock_steps.dissenters = Some(dissenters);
         Some(Undo::ClockStep)
@@ -74,31 +77,31 @@ impl Simulation {
         let Some((places, by_ms)) = self.clock_steps.dissenters.take() else {
             return;
         };
-        for place in places {
-            self.machines[place].skew(by_ms);
+        for index in places {
+            self.cluster.machines[index].skew(by_ms);
         }
         // With other faults, a leader may have heard too few of the clocks that were stepped until now.
         if !self.has_only_clock_steps()
             && let Some(last) = self.clock_steps.steps.last_mut()
         {
-            last.followed_us = self.world.now_us;
+            last.followed_us = self.cluster.now_us;
         }
     }
 
     /// Records that all clocks are set right.
     pub(super) fn end_clock_steps(&mut self) {
         self.align_clocks();
-        self.clock_steps.record(self.world.now_us, 0);
+        self.clock_steps.record(self.cluster.now_us, 0);
     }
 
     fn has_only_clock_steps(&self) -> bool {
         let is_step = |fault: &Fault| fault.kind == FaultKind::ClockStep;
-        !self.world.faults.is_empty() && self.world.faults.iter().all(is_step)
+        !self.faults.is_empty() && self.faults.iter().all(is_step)
     }
 
     /// The clock by which keys should have expired.
     pub(super) fn expected_clock(&self) -> Clock<'_> {
-        let has = |is: fn(FaultKind) -> bool| self.world.faults.iter().any(|fault| is(fault.kind));
+        let has = |is: fn(FaultKind) -> bool| self.faults.iter().any(|fault| is(fault.kind));
         let tampers = has(|kind| matches!(kind, FaultKind::ClockJump | FaultKind::ClockSkew));
         // Where members change, a minority of the machines may be the majority of a range.
         let regroups = has(|kind| kind == FaultKind::ClockStep)

@@ -1,5 +1,10 @@
 //! A running hash of everything that happens: equal runs have equal hashes.
 
+use trilith_cluster::ring::LogId;
+use trilith_cluster::ring::entry::EntryExt as _;
+use trilith_cluster::ring::message::{Body, Message};
+use trilith_cluster::ring::node::{Packet, Said};
+use trilith_redis::command::Reply;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Bytes gathered before they are hashed.
@@ -31,8 +36,74 @@ impl Digest {
         self.block.clear();
     }
 
-    /// The hash of what was added so far.
-    pub(super) fn value(&self) -> u64 {
-        xxh3_64_with_seed(&self.block, self.state)
+    /// Returns the hash of everything added so far, in hexadecimal.
+    pub(super) fn to_hex(&self) -> String {
+        format!("{:016x}", xxh3_64_with_seed(&self.block, self.state))
     }
+
+    pub(super) fn add_packet(&mut self, now_us: u64, packet: &Packet) {
+        self.add_all([now_us, packet.from.0, packet.to.0, packet.said.len() as u64]);
+        for said in &packet.said {
+            match said {
+                Said::Replica(message) => self.add_message(message),
+                Said::Asked(asked) => self.add_all([1, asked.request, u64::from(asked.range)]),
+                Said::Answered { request, .. } => self.add_all([2, *request]),
+                Said::Map(_) | Said::Greeting => self.add(3),
+                // These are left out of the digest.
+                Said::Led(_)
+                | Said::Quota(_)
+                | Said::AskedToRead(_)
+                | Said::AnsweredRead { .. } => {}
+                Said::Probe(range, member) => {
+                    let LogId { term, index } = member.incarnation;
+                    self.add_all([4, u64::from(*range), term, index])
+                }
+            }
+        }
+    }
+
+    fn add_message(&mut self, message: &Message) {
+        self.add_all([
+            u64::from(message.range),
+            message.term,
+            message.body.name().len() as u64,
+        ]);
+        match &message.body {
+            Body::Append(append) => {
+                let last = append
+                    .entries
+                    .last()
+                    .map_or(append.before, |entry| entry.id());
+                self.add_all([
+                    append.before.index,
+                    last.index,
+                    last.term,
+                    append.commit,
+                    append.round,
+                ]);
+            }
+            Body::Report(report) => {
+                let missing = report.missing.map_or(0, |missing| missing.behind + 1);
+                self.add_all([
+                    report.stored,
+                    report.applied,
+                    report.round,
+                    missing,
+                    report.wall_ms,
+                ]);
+            }
+            Body::Ballot { asked, granted, .. } => self.add_all([*asked, u64::from(*granted)]),
+            Body::Chunk(chunk) => {
+                self.add_all([chunk.head.at.index, chunk.number, chunk.bytes.len() as u64])
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Hashes the RESP encoding of a reply.
+pub(super) fn hash_reply(reply: &Reply) -> u64 {
+    let mut bytes = Vec::new();
+    reply.encode(&mut bytes);
+    xxh3_64_with_seed(&bytes, 0)
 }

@@ -6,16 +6,11 @@ use std::collections::VecDeque;
 
 use serde::Serialize;
 
-use super::machine::{Machine, contacts, newest_map};
 use super::simulation::Simulation;
-use trilith_cluster::ring::driver::Start;
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::{Table, moves};
 use trilith_cluster::ring::{NodeId, Quorum};
 use trilith_store::storage::faulty::CrashMode;
-
-/// Machines that may be added to the initial ones.
-pub(super) const SPARE_MACHINES: usize = 6;
 
 /// The cluster first grows to this many nodes: the next one that joins is a fifth.
 const NODES_BEFORE: usize = 4;
@@ -134,7 +129,7 @@ impl Simulation {
 
     /// Checks whether the present step is done, and begins the next.
     pub(super) fn grow(&mut self) {
-        let Some(map) = newest_map(&self.machines) else {
+        let Some(map) = self.cluster.newest_map() else {
             return;
         };
         let Some(mut growth) = self.growth.take() else {
@@ -150,10 +145,10 @@ impl Simulation {
             Some(mut current) => {
                 if self.is_done(&mut current, &map) {
                     growth.phases.extend(self.phase(&current, &map));
-                } else if self.world.now_ms() > current.since_ms + PHASE_MOST_MS {
+                } else if self.cluster.now_ms() > current.since_ms + PHASE_MOST_MS {
                     let why = self.is_in_place();
                     let what = format!("{:?} has not come about: {why:?}", current.step);
-                    self.world.invariants.violate(what);
+                    self.cluster.invariants.violate(what);
                     growth.steps.clear();
                 } else {
                     growth.current = Some(current);
@@ -164,17 +159,17 @@ impl Simulation {
     }
 
     fn counts(&self) -> [u64; 4] {
-        let (world, clients) = (&self.world, &self.clients);
+        let clients = &self.clients;
         [
-            world.begun,
-            world.moved_bytes,
+            self.begun,
+            self.moved_bytes,
             clients.failed,
             clients.redirected,
         ]
     }
 
     fn begin_step(&mut self, step: Step, map: &Map) -> Current {
-        let (since_ms, counts) = (self.world.now_ms(), self.counts());
+        let (since_ms, counts) = (self.cluster.now_ms(), self.counts());
         let second = |nth: usize| map.members.keys().copied().nth(nth);
         let (joins, goes) = match step {
             Step::Settle => (false, None),
@@ -183,12 +178,12 @@ impl Simulation {
             Step::Replace => (true, second(2)),
         };
         if step == Step::Replace
-            && let Some(&place) = goes.and_then(|node| self.world.places.get(&node))
+            && let Some(index) = goes.and_then(|node| self.cluster.index_of(node))
         {
             self.steward.dead.extend(goes);
-            self.retire(place);
+            self.retire(index);
             // A disk fault that is still pending on another machine would be one failure too many.
-            (0..self.machines.len()).for_each(|place| self.mend_disk(place));
+            (0..self.cluster.machines.len()).for_each(|index| self.mend_disk(index));
         }
         Current {
             step,
@@ -196,49 +191,36 @@ impl Simulation {
             table: map.table.clone(),
             nodes: map.members.len(),
             counts,
-            joins: joins.then(|| self.start_machine()),
+            joins: joins.then(|| self.cluster.add_machine()),
             goes,
             goes_at_ms: None,
         }
     }
 
-    fn start_machine(&mut self) -> usize {
-        let place = self.machines.len();
-        let contacts = contacts(&self.machines, place);
-        let start = Start::Join { contacts };
-        let machine = Machine::new(place as u32 + 1, &self.world.runtime, start);
-        self.machines.push(machine);
-        self.boot(place);
-        place
-    }
-
     /// Ends a machine for good.
-    fn retire(&mut self, place: usize) {
-        self.end(place, CrashMode::PowerLoss);
-        let machine = &mut self.machines[place];
-        machine.is_gone = true;
-        self.world.places.retain(|_, at| *at != place);
+    fn retire(&mut self, index: usize) {
+        self.end(index, CrashMode::PowerLoss);
+        let machine = &mut self.cluster.machines[index];
+        (machine.is_gone, machine.id) = (true, None);
     }
 
     /// Proposes the next change that the present step needs for a node that is drained.
     fn drain(&mut self, node: NodeId, map: &Map) {
-        let holds_something = |place: &usize| {
-            let node = self.machines[*place].node.as_ref();
+        let holds_something = |index: usize| {
+            let node = self.cluster.machines[index].node.as_ref();
             node.is_none_or(|node| !node.ranges().is_empty())
         };
         let proposal = match map.is_draining(node) {
             false => Proposal::Drain(node),
             true if self.is_in_place().is_err() => return,
-            true if self.world.places.get(&node).is_some_and(holds_something) => return,
+            true if self.cluster.index_of(node).is_some_and(holds_something) => return,
             true => Proposal::Remove(node),
         };
-        if !self.proposals.has(&proposal) {
-            self.proposals.add(proposal, self.world.now_us);
-        }
+        self.cluster.proposals.add_if_absent(proposal);
     }
 
     fn is_done(&mut self, current: &mut Current, map: &Map) -> bool {
-        let now_ms = self.world.now_ms();
+        let now_ms = self.cluster.now_ms();
         if current.step == Step::Drain
             && let Some(node) = current.goes.filter(|node| map.members.contains_key(node))
         {
@@ -248,7 +230,7 @@ impl Simulation {
             |node: Option<NodeId>| node.is_some_and(|node| map.members.contains_key(&node));
         let has_joined = current
             .joins
-            .is_none_or(|place| is_member(self.machines[place].id));
+            .is_none_or(|index| is_member(self.cluster.machines[index].id));
         let has_gone = current
             .goes
             .is_none_or(|node| !map.members.contains_key(&node));
@@ -259,15 +241,14 @@ impl Simulation {
             Step::Settle => now_ms >= SETTLE_MS,
             Step::Join | Step::Replace => true,
             Step::Drain => {
-                let Some(&place) = current.goes.and_then(|node| self.world.places.get(&node))
-                else {
+                let Some(index) = current.goes.and_then(|node| self.cluster.index_of(node)) else {
                     return true;
                 };
-                self.machines[place].is_draining = true;
+                self.cluster.machines[index].is_draining = true;
                 let goes_at_ms = *current.goes_at_ms.get_or_insert(now_ms + FAREWELL_MS);
                 let goes = now_ms >= goes_at_ms;
                 if goes {
-                    self.retire(place);
+                    self.retire(index);
                 }
                 goes
             }
@@ -288,7 +269,7 @@ impl Simulation {
             std::array::from_fn(|at| self.counts()[at] - current.counts[at]);
         let ended_ms = current
             .goes_at_ms
-            .map_or(self.world.now_ms(), |at_ms| at_ms - FAREWELL_MS);
+            .map_or(self.cluster.now_ms(), |at_ms| at_ms - FAREWELL_MS);
         Some(Phase {
             name,
             copies: copies as u64,

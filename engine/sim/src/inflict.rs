@@ -4,11 +4,9 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::faults::{Fault, FaultKind};
-use super::machine::{contacts, newest_map, poll_now};
-use super::network::Weather;
-use super::simulation::Simulation;
-use super::steward::leader_of;
-use super::world::Event;
+use super::machine::poll_now;
+use super::network::{ALL_MACHINES, LinkFault};
+use super::simulation::{Event, Simulation};
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
@@ -21,7 +19,7 @@ use trilith_store::storage::faulty::{CrashMode, Fault as DiskFault, OpKind, Plan
 /// What to undo when a fault is over.
 #[derive(Clone, Debug)]
 pub(super) enum Undo {
-    Front(u64),
+    Link(u64),
     /// Only if it is still the same process.
     Resume(usize, u64),
     Disk(usize),
@@ -35,181 +33,169 @@ pub(super) enum Undo {
 
 impl Simulation {
     /// Begins a fault.
-    pub(super) fn strike(&mut self, index: usize) {
-        let Some(&fault) = self.world.faults.get(index) else {
+    pub(super) fn strike(&mut self, position: usize) {
+        let Some(&fault) = self.faults.get(position) else {
             return;
         };
         let mut random = Random::new(fault.seed);
         let undo = self.inflict(fault, &mut random);
         if let Some(undo) = undo {
             *self.inflicted.entry(fault.kind.name()).or_default() += 1;
-            self.undo.insert(index, undo);
-            self.world.after(fault.for_ms * 1000, Event::Relent(index));
+            self.undo.insert(position, undo);
+            self.cluster
+                .schedule_after(fault.for_ms * 1000, Event::Relent(position));
         }
     }
 
     fn inflict(&mut self, fault: Fault, random: &mut Random) -> Option<Undo> {
-        let machines = self.machines.len();
-        let place = random.index(machines);
+        let index = random.index(self.cluster.machines.len());
         let some = random.next();
-        let everybody = u64::MAX;
-        let front = |weather, from, to, this: &mut Self| {
-            Some(Undo::Front(this.world.network.begin(weather, from, to)))
-        };
+        let network = &mut self.cluster.network;
+        let mut link = |fault, to| Some(Undo::Link(network.begin(fault, some, to)));
         match fault.kind {
-            FaultKind::Loss => front(Weather::Loss(20 + random.below(200)), some, everybody, self),
-            FaultKind::Delay => front(
-                Weather::Delay(2_000 + random.below(100_000)),
-                some,
+            FaultKind::Loss => link(LinkFault::Loss(20 + random.below(200)), ALL_MACHINES),
+            FaultKind::Delay => link(
+                LinkFault::Delay(2_000 + random.below(100_000)),
                 random.next(),
-                self,
             ),
-            FaultKind::Duplicate => front(
-                Weather::Duplicate(50 + random.below(400)),
-                some,
-                everybody,
-                self,
-            ),
-            FaultKind::Reorder => front(Weather::Reorder, some, everybody, self),
-            FaultKind::Clog => front(Weather::Clog, some, random.next(), self),
-            FaultKind::OneWay => front(Weather::Cut, 1 << place, !(1 << place), self),
+            FaultKind::Duplicate => {
+                link(LinkFault::Duplicate(50 + random.below(400)), ALL_MACHINES)
+            }
+            FaultKind::Reorder => link(LinkFault::Reorder, ALL_MACHINES),
+            FaultKind::Clog => link(LinkFault::Clog, random.next()),
+            FaultKind::OneWay => {
+                let id = network.begin(LinkFault::Cut, 1 << index, !(1 << index));
+                Some(Undo::Link(id))
+            }
             FaultKind::Partition => {
-                // Two faults need two undos; no single one cuts the halves off in both directions.
-                let halves = some | 1;
-                let first = self.world.network.begin(Weather::Cut, halves, !halves);
-                let second = self.world.network.begin(Weather::Cut, !halves, halves);
-                debug_assert_eq!(second, first + 1);
-                Some(Undo::Front(first))
+                let id = network.begin_between(LinkFault::Cut, some | 1, !(some | 1));
+                Some(Undo::Link(id))
             }
             FaultKind::Pause => {
-                let machine = &mut self.machines[place];
+                let machine = &mut self.cluster.machines[index];
                 (machine.node.is_some() && !machine.is_paused).then(|| {
                     machine.pause();
-                    Undo::Resume(place, machine.life)
+                    Undo::Resume(index, machine.life)
                 })
             }
-            FaultKind::Crash => self.end_process(place, false, fault, random),
+            FaultKind::Crash => self.end_process(index, false, fault, random),
             FaultKind::Power => {
                 let may = self.is_safe_to_forget();
-                may.then(|| self.end_process(place, true, fault, random))
+                may.then(|| self.end_process(index, true, fault, random))
                     .flatten()
             }
-            FaultKind::BitRot => self.rot(place, random),
+            FaultKind::BitRot => self.rot(index, random),
             FaultKind::StateRot => self.rot_state(random),
-            FaultKind::Eio | FaultKind::Enospc => self.fail_disk(place, fault.kind, random),
+            FaultKind::Eio | FaultKind::Enospc => self.fail_disk(index, fault.kind, random),
             FaultKind::SlowDisk => {
                 let slowness = 10 + random.below(200);
-                self.machines[place].slowness.store(slowness, Relaxed);
-                Some(Undo::Disk(place))
+                self.cluster.machines[index]
+                    .slowness
+                    .store(slowness, Relaxed);
+                Some(Undo::Disk(index))
             }
             FaultKind::ClockJump => {
                 let by_ms = random.below(120_000) as i64 - 60_000;
-                self.machines[place].skew(by_ms);
+                self.cluster.machines[index].skew(by_ms);
                 Some(Undo::Nothing)
             }
             FaultKind::ClockSkew => {
                 let drift_ms = random.below(400) as i64 - 200;
-                self.drifts_ms.insert(place, drift_ms);
-                Some(Undo::Drift(place))
+                self.drifts_ms.insert(index, drift_ms);
+                Some(Undo::Drift(index))
             }
             FaultKind::ClockStep => self.step_clocks(random),
             FaultKind::DiskSwap => {
                 let is_whole = self.is_whole();
                 is_whole.then(|| {
-                    self.swap_disk(place, fault.for_ms);
+                    self.swap_disk(index, fault.for_ms);
                     Undo::Nothing
                 })
             }
             FaultKind::Members => self.change_members(random),
             FaultKind::Starve => {
-                let process = &self.machines[place].process;
+                let process = &self.cluster.machines[index].process;
                 process.starve(Work::Flush);
                 if random.coin() {
                     process.starve(Work::Compaction);
                 }
-                Some(Undo::Starve(place))
+                Some(Undo::Starve(index))
             }
         }
     }
 
     /// Ends a fault.
-    pub(super) fn relent(&mut self, index: usize) {
-        match self.undo.remove(&index) {
-            Some(Undo::Front(front)) => {
-                self.world.clear(front);
-                let is_partition = (self.world.faults.get(index))
-                    .is_some_and(|fault| fault.kind == FaultKind::Partition);
-                if is_partition {
-                    self.world.clear(front + 1);
-                }
+    pub(super) fn relent(&mut self, position: usize) {
+        match self.undo.remove(&position) {
+            Some(Undo::Link(id)) => {
+                let released = self.cluster.network.end(id, self.cluster.now_us);
+                self.deliver(released);
             }
-            Some(Undo::Resume(place, life)) => {
-                let machine = &mut self.machines[place];
+            Some(Undo::Resume(index, life)) => {
+                let machine = &mut self.cluster.machines[index];
                 if machine.life == life && machine.is_paused {
                     machine.resume();
                 }
             }
-            Some(Undo::Disk(place)) => self.mend_disk(place),
-            Some(Undo::Starve(place)) => self.machines[place].unstarve(),
-            Some(Undo::Drift(place)) => {
-                self.drifts_ms.remove(&place);
+            Some(Undo::Disk(index)) => self.mend_disk(index),
+            Some(Undo::Starve(index)) => self.cluster.machines[index].unstarve(),
+            Some(Undo::Drift(index)) => {
+                self.drifts_ms.remove(&index);
             }
             Some(Undo::ClockStep) => self.align_clocks(),
-            Some(Undo::Reread(place)) => {
-                if self.machines[place].node.is_some() {
-                    self.kill(place, CrashMode::ProcessKilled, 100);
+            Some(Undo::Reread(index)) => {
+                if self.cluster.machines[index].node.is_some() {
+                    self.kill(index, CrashMode::ProcessKilled, 100);
                 }
             }
             Some(Undo::Nothing) | None => {}
         }
     }
 
-    pub(super) fn mend_disk(&mut self, place: usize) {
-        let machine = &self.machines[place];
+    pub(super) fn mend_disk(&mut self, index: usize) {
+        let machine = &self.cluster.machines[index];
         machine.slowness.store(1, Relaxed);
         machine.disk.set_full(false);
         machine.disk.set_plan(Plan::new());
-        self.steward.failing.remove(&place);
+        self.steward.failing.remove(&index);
     }
 
     /// Whether a machine may lose writes that were not synced: every other one is up and has lost nothing.
     fn is_safe_to_forget(&self) -> bool {
-        let setup = &self.world.setup;
-        setup.sync == Sync::Always || self.is_whole()
+        self.setup.sync == Sync::Always || self.is_whole()
     }
 
     /// Ends a process and restarts it after a delay.
-    pub(super) fn kill(&mut self, place: usize, mode: CrashMode, for_ms: u64) {
-        self.end(place, mode);
-        let life = self.machines[place].life;
-        self.world.after(for_ms * 1000, Event::Boot { place, life });
+    pub(super) fn kill(&mut self, index: usize, mode: CrashMode, for_ms: u64) {
+        self.end(index, mode);
+        let life = self.cluster.machines[index].life;
+        self.cluster
+            .schedule_after(for_ms * 1000, Event::Boot { index, life });
     }
 
     /// Ends a process.
-    pub(super) fn end(&mut self, place: usize, mode: CrashMode) {
-        let world = &mut self.world;
-        self.clients.disconnect(place, world);
-        let machine = &mut self.machines[place];
-        if let Some(node) = machine.id {
-            world.gathered.set_up(node, false);
-        }
-        machine.crash(mode);
-        world.digest.add_all([world.now_us, place as u64, 0xdead]);
+    pub(super) fn end(&mut self, index: usize, mode: CrashMode) {
+        let cluster = &mut self.cluster;
+        self.clients.disconnect(index, cluster);
+        cluster.crash(index, mode);
+        cluster
+            .digest
+            .add_all([cluster.now_us, index as u64, 0xdead]);
     }
 
     fn end_process(
         &mut self,
-        place: usize,
+        index: usize,
         power: bool,
         fault: Fault,
         random: &mut Random,
     ) -> Option<Undo> {
-        self.machines[place].node.as_ref()?;
+        self.cluster.machines[index].node.as_ref()?;
         let seed = random.next();
         // The cut tail had nothing that was acknowledged, but the node cannot know that: its replicas count as having
         // forgotten entries, and with another one away that is more than the quorums cover.
         let may_tear = (self.growth.is_none() || self.steward.dead.is_empty())
-            && (!self.world.setup.promises() || self.is_whole());
+            && (!self.setup.promises() || self.is_whole());
         let is_torn = random.coin() && may_tear;
         let mode = match (power, is_torn) {
             (false, false) => CrashMode::ProcessKilled,
@@ -217,34 +203,33 @@ impl Simulation {
             (true, false) => CrashMode::PowerLoss,
             (true, true) => CrashMode::PowerLossTorn { seed },
         };
-        self.kill(place, mode, fault.for_ms);
+        self.kill(index, mode, fault.for_ms);
         Some(Undo::Nothing)
     }
 
     /// Replaces a machine's disk: it comes back as a new node with an empty disk.
-    pub(super) fn swap_disk(&mut self, place: usize, for_ms: u64) {
-        self.kill(place, CrashMode::PowerLoss, for_ms);
-        let contacts = contacts(&self.machines, place);
-        if let Some(old) = self.machines[place].wipe(contacts) {
-            self.world.places.remove(&old);
-            self.world.invariants.rot.is_gone(old);
+    pub(super) fn swap_disk(&mut self, index: usize, for_ms: u64) {
+        self.kill(index, CrashMode::PowerLoss, for_ms);
+        let contacts = self.cluster.contacts(index);
+        if let Some(old) = self.cluster.machines[index].wipe(contacts) {
+            self.cluster.invariants.rot.is_gone(old);
             self.steward.dead.push(old);
         }
-        self.steward.rotten.take_if(|rotten| *rotten == place);
+        self.steward.rotten.take_if(|rotten| *rotten == index);
     }
 
-    fn rot(&mut self, place: usize, random: &mut Random) -> Option<Undo> {
+    fn rot(&mut self, index: usize, random: &mut Random) -> Option<Undo> {
         if !self.is_whole() {
             return None;
         }
-        let disk = &self.machines[place].disk;
+        let disk = &self.cluster.machines[index].disk;
         let objects = disk.objects();
         let (object, len) = objects.get(random.index(objects.len()))?;
         if *len == 0 || !disk.flip(object, random.below(*len), random.below(8) as u8) {
             return None;
         }
-        self.steward.rotten = Some(place);
-        Some(Undo::Reread(place))
+        self.steward.rotten = Some(index);
+        Some(Undo::Reread(index))
     }
 
     /// Changes a value in one replica only; the scrubber has to find it.
@@ -256,31 +241,32 @@ impl Simulation {
         let ranges: Vec<RangeId> = keys.ranges().collect();
         let &range = ranges.get(random.index(ranges.len()))?;
         let key = keys.unused(range)?;
-        let running = (self.machines.iter()).filter_map(|machine| machine.node.as_ref());
-        let holders: Vec<_> = running
-            .filter(|node| node.inspect(range, |_| ()).is_some())
+        let machines = self.cluster.machines.iter();
+        let holders: Vec<_> = machines
+            .filter(|machine| machine.has_replica(range))
             .collect();
-        let node = holders.get(random.index(holders.len().max(1)))?;
+        let holder = holders.get(random.index(holders.len().max(1)))?;
+        let node = holder.node.as_ref()?;
         let store = node.store().ranges();
         let (applied, _) = store.applied(range).ok()?;
         let value = random.next().to_string();
         let mut applying = poll_now(store.begin_apply())?.ok()?;
         applying.tamper(&internal_key(home_of(0, &key), &key), value.as_bytes());
-        let rot = &mut self.world.invariants.rot;
+        let rot = &mut self.cluster.invariants.rot;
         rot.begin(node.id(), range, applied.index, key);
         Some(Undo::Nothing)
     }
 
-    fn fail_disk(&mut self, place: usize, kind: FaultKind, random: &mut Random) -> Option<Undo> {
-        if self.machines[place].node.is_none() || !self.is_whole() {
+    fn fail_disk(&mut self, index: usize, kind: FaultKind, random: &mut Random) -> Option<Undo> {
+        if self.cluster.machines[index].node.is_none() || !self.is_whole() {
             return None;
         }
-        let disk = &self.machines[place].disk;
-        self.steward.failed.insert(place);
-        self.steward.failing.insert(place);
+        let disk = &self.cluster.machines[index].disk;
+        self.steward.failed.insert(index);
+        self.steward.failing.insert(index);
         if kind == FaultKind::Enospc {
             disk.set_full(true);
-            return Some(Undo::Disk(place));
+            return Some(Undo::Disk(index));
         }
         let settles = match random.below(3) {
             0 => When::kind(OpKind::SettleSynced),
@@ -290,11 +276,11 @@ impl Simulation {
                 .or_kind(OpKind::Create),
         };
         disk.set_plan(Plan::new().once(settles.after(random.below(20)), DiskFault::Fail));
-        Some(Undo::Disk(place))
+        Some(Undo::Disk(index))
     }
 
     fn change_members(&mut self, random: &mut Random) -> Option<Undo> {
-        let map = newest_map(&self.machines)?;
+        let map = self.cluster.newest_map()?;
         let rows = map.table.rows().len();
         let (one, other) = (random.index(rows), random.index(rows));
         let mut changed: Vec<Vec<NodeId>> = map.table.clone().into();
@@ -311,36 +297,36 @@ impl Simulation {
             _ => {
                 let range = one as RangeId;
                 let to = random.coin().then(|| changed[one][0]);
-                let leader = leader_of(&self.machines, range)?;
-                self.machines[leader.place]
+                let leader = self.cluster.leader_of(range)?;
+                self.cluster.machines[leader.machine]
                     .node
                     .as_ref()?
                     .hand_over(range, to);
                 return Some(Undo::Nothing);
             }
         };
-        self.proposals.add(proposal, self.world.now_us);
-        self.propose_due();
+        self.cluster.propose(proposal);
         Some(Undo::Nothing)
     }
 
     /// Ends all faults and repairs their effects.
     pub(super) fn heal(&mut self) {
         self.undo.clear();
-        self.world.clear_up();
+        let released = self.cluster.network.heal(self.cluster.now_us);
+        self.deliver(released);
         self.drifts_ms.clear();
         self.end_clock_steps();
-        for place in 0..self.machines.len() {
-            self.mend_disk(place);
-            let machine = &mut self.machines[place];
+        for index in 0..self.cluster.machines.len() {
+            self.mend_disk(index);
+            let machine = &mut self.cluster.machines[index];
             machine.unstarve();
             machine.skew(-machine.skew_ms);
             if machine.is_paused {
                 machine.resume();
             }
-            if self.steward.rotten == Some(place) {
+            if self.steward.rotten == Some(index) {
                 // The operator replaces the disk that the scrubber has reported.
-                self.swap_disk(place, 50);
+                self.swap_disk(index, 50);
             }
         }
     }

@@ -5,12 +5,14 @@ use std::sync::Arc;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use super::digest::hash_reply;
 use super::rot::Rot;
-use trilith_cluster::ring::effect::{HardState, Record};
+use trilith_cluster::ring::effect::{HardState, Outcome, Record};
 use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
+use trilith_cluster::ring::node::{Packet, Said};
 use trilith_cluster::ring::replica::Recovered;
 use trilith_cluster::ring::trace::Event;
-use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, Term};
+use trilith_cluster::ring::{Index, LogId, NodeId, RangeId, RequestId, Term};
 use trilith_redis::command::{Reply, is_step_back};
 use trilith_store::sorted::SortedMap;
 
@@ -20,11 +22,14 @@ const ENTRIES_MOST: usize = 20_000;
 const VIOLATIONS_MOST: usize = 20;
 
 /// See the module.
+#[derive(Default)]
 pub(super) struct Invariants {
     promises: bool,
     now_ms: u64,
     violations: Vec<String>,
     ranges: SortedMap<RangeId, Facts>,
+    /// The range of each forwarded write, by forwarding node and request.
+    forwarded: SortedMap<(NodeId, RequestId), RangeId>,
     /// Elections decided by votes of replicas that may have forgotten entries.
     pub(super) by_flagged: u64,
     pub(super) elections: u64,
@@ -84,26 +89,11 @@ fn hash_of(entry: &Entry) -> u64 {
     }
 }
 
-fn hash_of_reply(reply: &Reply) -> u64 {
-    let mut bytes = Vec::new();
-    reply.encode(&mut bytes);
-    // Never zero, which stands for no reply.
-    xxh3_64_with_seed(&bytes, 7) | 1
-}
-
 impl Invariants {
     pub(super) fn new(promises: bool) -> Self {
         Self {
             promises,
-            now_ms: 0,
-            violations: Vec::new(),
-            ranges: SortedMap::new(),
-            by_flagged: 0,
-            elections: 0,
-            snapshots: 0,
-            recovered: 0,
-            mismatches: 0,
-            rot: Rot::default(),
+            ..Self::default()
         }
     }
 
@@ -322,7 +312,8 @@ impl Invariants {
                 copy.chain ^ id.term.rotate_left(32) ^ id.index,
             ) | 1;
             let reply = replies.next_if(|(index, _)| *index == id.index);
-            let seen = (chain, reply.map_or(0, |(_, reply)| hash_of_reply(reply)));
+            // Zero stands for no reply.
+            let seen = (chain, reply.map_or(0, |(_, reply)| hash_reply(reply) | 1));
             let known = *facts.applied.entry(key(id)).or_insert(seen);
             if !known_before {
                 chain = known.0;
@@ -349,8 +340,26 @@ impl Invariants {
         wrong.into_iter().for_each(|what| self.violate(what));
     }
 
-    /// Records a write that was acknowledged to a client.
-    pub(super) fn acknowledged(&mut self, range: RangeId, at: LogId) {
+    /// Checks that a forwarded write has been applied before the leader acknowledges it.
+    pub(super) fn sent(&mut self, packet: &Packet) {
+        for message in &packet.said {
+            match message {
+                Said::Asked(asked) => {
+                    let sender = (packet.from, asked.request);
+                    self.forwarded.insert(sender, asked.range);
+                }
+                Said::Answered { request, outcome } => {
+                    let range = self.forwarded.remove(&(packet.to, *request));
+                    if let (Some(range), Outcome::Done { at, .. }) = (range, outcome) {
+                        self.acknowledged(range, *at);
+                    }
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn acknowledged(&mut self, range: RangeId, at: LogId) {
         let facts = self.ranges.entry(range).or_default();
         let is_applied = facts.applied.contains_key(&key(at));
         let is_old = facts

@@ -3,12 +3,11 @@
 use super::checkers::{
     Key, Op, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry, linearizable,
 };
-use super::invariants::Invariants;
+use super::cluster::Cluster;
 use super::keys::Kind;
-use super::machine::{Machine, poll_now};
+use super::machine::poll_now;
 use super::report::Report;
 use super::simulation::Simulation;
-use super::steward::leader_of;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -21,8 +20,8 @@ const LAST_CLIENT: u32 = u32::MAX;
 impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
-        let done = self.apps.judge(&self.machines, &mut self.world);
-        let promises = self.world.setup.promises();
+        let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
+        let promises = self.setup.promises();
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
         let mut stale = durability::stale_reads(history);
@@ -75,12 +74,12 @@ impl Simulation {
         wrong
             .into_iter()
             .take(10)
-            .for_each(|what| self.world.invariants.violate(what));
-        let invariants = &self.world.invariants;
+            .for_each(|what| self.cluster.invariants.violate(what));
+        let invariants = &self.cluster.invariants;
         Report {
-            seed: self.world.setup.seed,
-            quorum: self.world.setup.quorum.to_string(),
-            simulated_seconds: self.world.now_us as f64 / 1e6,
+            seed: self.setup.seed,
+            quorum: self.setup.quorum.to_string(),
+            simulated_seconds: self.cluster.now_us as f64 / 1e6,
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
@@ -106,7 +105,7 @@ impl Simulation {
                 .growth
                 .take()
                 .map_or(Vec::new(), |growth| growth.phases),
-            trace_hash: format!("{:016x}", self.world.digest.value()),
+            trace_hash: self.cluster.digest.to_hex(),
         }
     }
 
@@ -123,17 +122,16 @@ impl Simulation {
                 (slot.range, slot.slot)
             };
             let get = Command::Get(self.clients.workload.keys().name(key as Key).name);
-            let invariants = &mut self.world.invariants;
-            let Some(reply) = read_replicas(&self.machines, range, &get, invariants) else {
+            let Some(reply) = read_replicas(&mut self.cluster, range, &get) else {
                 continue;
             };
             let Some(value) = self.clients.workload.value_of(key as Key, &reply) else {
-                self.world
+                self.cluster
                     .invariants
                     .violate(format!("key {key} holds {reply:?}"));
                 continue;
             };
-            let now_us = self.world.now_us;
+            let now_us = self.cluster.now_us;
             let history = &mut self.clients.history;
             let op = history.invoke(LAST_CLIENT, slot, Op::Get(key as Key), now_us);
             history.finish(op, Ended::Ok(Seen::Value(value.clone())), now_us);
@@ -149,10 +147,7 @@ impl Simulation {
         if self.inflicted.keys().any(|kind| takes_files(kind)) {
             return Vec::new();
         }
-        let running = self
-            .machines
-            .iter()
-            .filter_map(|machine| machine.node.as_ref());
+        let running = self.cluster.nodes();
         let files = running.filter_map(|node| poll_now(node.store().lost())?.ok());
         let mut lines: Vec<String> = files.flatten().collect();
         let (mut unnamed, mut named) = (Vec::new(), SortedSet::new());
@@ -168,8 +163,8 @@ impl Simulation {
             let names = |line: &String| line.starts_with(&start) && line.ends_with(&end);
             // Each line lists one write.
             match lines.iter().position(names) {
-                Some(place) => {
-                    lines.swap_remove(place);
+                Some(position) => {
+                    lines.swap_remove(position);
                     named.insert(lost.op);
                 }
                 None => unnamed.push(format!(
@@ -183,33 +178,24 @@ impl Simulation {
 
 /// The leader's reply to a read, if there is a leader; a replica with another reply is a violation.
 pub(super) fn read_replicas(
-    machines: &[Machine],
+    cluster: &mut Cluster<Simulation>,
     range: RangeId,
     command: &Command,
-    invariants: &mut Invariants,
 ) -> Option<Reply> {
-    let leader = leader_of(machines, range)?.place;
-    let first = read(&machines[leader], command)?;
-    for machine in machines {
-        let node = machine.node.as_ref();
+    let leader = cluster.leader_of(range)?.machine;
+    let first = cluster.machines[leader].read(command)?;
+    for (index, machine) in cluster.machines.iter().enumerate() {
         // A removed replica's keys stay in the store for a moment.
-        let holds = node.is_some_and(|node| node.inspect(range, |_| ()).is_some());
-        if !holds || machine.number as usize == leader + 1 {
+        if index == leader || !machine.has_replica(range) {
             continue;
         }
-        let other = read(machine, command);
+        let other = machine.read(command);
         if other.as_ref() != Some(&first) {
-            invariants.violate(format!(
+            cluster.invariants.violate(format!(
                 "range {range}: machine {} answers {command:?} with {other:?}, the leader with {first:?}",
                 machine.number
             ));
         }
     }
     Some(first)
-}
-
-/// Reads a machine's store as it is.
-pub(super) fn read(machine: &Machine, command: &Command) -> Option<Reply> {
-    let node = machine.node.as_ref()?;
-    poll_now(node.store().read(command, 0))?.ok()
 }

@@ -7,18 +7,16 @@ use std::task::{Context, Poll, Waker};
 
 use super::TestRuntime;
 use super::disk::paced;
-use super::wire::{Gathered, Node, Said, Wire};
-use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start};
-use trilith_cluster::ring::meta::{Map, Proposal};
+use super::wire::Node;
+use trilith_cluster::ring::driver::Start;
 use trilith_cluster::ring::node::Packet;
-use trilith_cluster::ring::placement::Table;
-use trilith_cluster::ring::{NodeId, Quorum};
-use trilith_store::random::Random;
+use trilith_cluster::ring::{NodeId, RangeId};
+use trilith_redis::command::{Command, Reply};
 use trilith_store::storage::faulty::CrashMode;
-use trilith_store::{FaultyStorage, Result, Runtime, Work};
+use trilith_store::{FaultyStorage, MaybeSend, Runtime, Work};
 
 /// Polls of a future that pends only to yield.
-const POLLS_MOST: usize = 1_000;
+const MAX_POLLS: usize = 1_000;
 
 /// See the module.
 pub(super) struct Machine {
@@ -46,29 +44,11 @@ pub(super) struct Machine {
     pub(super) start: Start,
 }
 
-/// The initial state of a cluster.
-pub(super) struct Founding {
-    pub(super) nodes: u32,
-    pub(super) quorum: Quorum,
-    /// Ranges that the ring is cut into.
-    pub(super) arcs: u16,
-}
-
 /// An empty disk.
 fn blank_disk() -> FaultyStorage {
     let disk = FaultyStorage::new();
     disk.keep_no_log();
     disk
-}
-
-fn address_of(number: u32) -> String {
-    format!("node-{number}:6379")
-}
-
-fn nobody() -> Start {
-    Start::Join {
-        contacts: Vec::new(),
-    }
 }
 
 impl Machine {
@@ -92,76 +72,39 @@ impl Machine {
         }
     }
 
-    /// Machines whose nodes have founded a cluster, and its map. `options` are those of every node, except for what
-    /// differs from one to the next.
-    pub(super) fn found(
-        founding: &Founding,
-        options: &DriverOptions,
-        runtime: &TestRuntime,
-        gathered: &Arc<Gathered>,
-        random: &mut Random,
-    ) -> Result<(Vec<Self>, Map)> {
-        let mut machines = Vec::new();
-        let mut opened = Vec::new();
-        for number in 1..=founding.nodes {
-            let mut machine = Self::new(number, runtime, nobody());
-            let disk = machine.paced_disk(random.next());
-            let opening = Opened::open(disk, machine.process.clone(), options.store.clone());
-            let one = runtime.block_on(opening)?;
-            machine.id = Some(one.id());
-            opened.push(one);
-            machines.push(machine);
-        }
-        let map = first_map(founding, &machines)?;
-        for (place, one) in opened.into_iter().enumerate() {
-            let machine = &mut machines[place];
-            machine.start = Start::FoundTogether { map: map.clone() };
-            let wire = Wire::new(gathered, place, machine.life);
-            let options = machine.options(options, &wire);
-            let node = runtime.block_on(Driver::start(one, wire, options))?;
-            gathered.set_up(node.id(), true);
-            machine.node = Some(node);
-        }
-        Ok((machines, map))
+    pub(super) fn address(&self) -> String {
+        format!("node-{}:6379", self.number)
     }
 
-    fn options(&self, common: &DriverOptions, wire: &Wire) -> DriverOptions {
-        DriverOptions {
-            address: address_of(self.number),
-            start: self.start.clone(),
-            observer: Some(Arc::new(wire.clone())),
-            ..common.clone()
-        }
-    }
-
-    fn paced_disk(&self, seed: u64) -> FaultyStorage {
+    /// Returns the disk with latencies drawn from `seed`, on the clock of the current process.
+    pub(super) fn paced_disk(&self, seed: u64) -> FaultyStorage {
         paced(&self.disk, &self.process, &self.slowness, seed)
     }
 
-    /// Starts a process on the disk as it is. The outcome is reported on the wire.
-    pub(super) fn boot(
-        &mut self,
-        options: &DriverOptions,
-        runtime: &TestRuntime,
-        gathered: &Arc<Gathered>,
-        seed: u64,
-    ) {
-        self.life += 1;
-        self.is_starting = true;
-        self.process = runtime.process();
-        self.process.skew_wall(self.skew_ms);
-        let wire = Wire::new(gathered, self.number as usize - 1, self.life);
-        let options = self.options(options, &wire);
-        let disk = self.paced_disk(seed);
-        let process = self.process.clone();
-        self.process.spawn(Work::Ring, async move {
-            let started = async {
-                let opened = Opened::open(disk, process, options.store.clone()).await?;
-                Driver::start(opened, wire.clone(), options).await
-            };
-            let started = started.await;
-            wire.say(Said::Started(started));
-        });
+    /// Runs a task in the machine's process. Does nothing if no node is running.
+    pub(super) fn spawn<F>(&self, task: impl FnOnce(Node) -> F)
+    where
+        F: Future<Output = ()> + MaybeSend + 'static,
+    {
+        if let Some(node) = self.node.clone() {
+            self.process.spawn(Work::Ring, task(node));
+        }
+    }
+
+    /// Whether the node is running and accepts new client connections.
+    pub(super) fn accepts_clients(&self) -> bool {
+        self.node.is_some() && !self.is_draining
+    }
+
+    /// Whether the node is running and has a replica of the range.
+    pub(super) fn has_replica(&self, range: RangeId) -> bool {
+        let node = self.node.as_ref();
+        node.is_some_and(|node| node.inspect(range, |_| ()).is_some())
+    }
+
+    /// Reads the applied state directly, without replication and without affecting the run.
+    pub(super) fn read(&self, command: &Command) -> Option<Reply> {
+        poll_now(self.node.as_ref()?.store().read(command, 0))?.ok()
     }
 
     /// Passes packets to its node, in order; a paused one gets them when it resumes.
@@ -169,10 +112,7 @@ impl Machine {
         if self.is_paused {
             return self.backlog.extend(packets);
         }
-        if let Some(node) = self.node.clone() {
-            self.process
-                .spawn(Work::Ring, async move { node.receive(packets).await });
-        }
+        self.spawn(|node| async move { node.receive(packets).await });
     }
 
     /// Stops running the process's tasks.
@@ -276,42 +216,12 @@ impl State {
     }
 }
 
-fn first_map(founding: &Founding, machines: &[Machine]) -> Result<Map> {
-    let zone = String::new;
-    let mut nodes = machines
-        .iter()
-        .filter_map(|machine| Some((machine.id?, address_of(machine.number))));
-    let (first, address) = nodes.next().unwrap_or_default();
-    let mut map = Map::alone(first, address, zone(), founding.quorum);
-    map.table = Table::with_ranges(first, founding.arcs)?;
-    for (node, address) in nodes {
-        // A node that joins for the first time is never refused.
-        let _ = map.apply(&Proposal::join(node, address, zone()));
-    }
-    Ok(map)
-}
-
-/// Nodes that can be connected to, except for one machine's.
-pub(super) fn contacts(machines: &[Machine], but: usize) -> Vec<NodeId> {
-    let others = machines.iter().enumerate();
-    let running = others.filter(|(place, machine)| *place != but && machine.node.is_some());
-    running.filter_map(|(_, machine)| machine.id).collect()
-}
-
-/// The newest map that a running node knows.
-pub(super) fn newest_map(machines: &[Machine]) -> Option<Map> {
-    let running = machines.iter().filter_map(|machine| machine.node.as_ref());
-    let views = running.map(|node| node.view());
-    let newest = views.max_by_key(|view| view.map.as_ref().map_or(0, |map| map.version))?;
-    newest.map.clone()
-}
-
 /// The output of a future that waits for no other task, polled without the cluster's scheduler so that observing
 /// changes nothing.
 pub(super) fn poll_now<F: Future>(work: F) -> Option<F::Output> {
     let mut work = pin!(work);
     let mut context = Context::from_waker(Waker::noop());
-    (0..POLLS_MOST).find_map(|_| match work.as_mut().poll(&mut context) {
+    (0..MAX_POLLS).find_map(|_| match work.as_mut().poll(&mut context) {
         Poll::Ready(output) => Some(output),
         Poll::Pending => None,
     })

@@ -6,7 +6,7 @@ use trilith_store::random::Random;
 
 /// A fault of some links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Weather {
+pub(super) enum LinkFault {
     /// Lost packets of a thousand.
     Loss(u64),
     /// The longest extra delay in microseconds.
@@ -21,134 +21,141 @@ pub(super) enum Weather {
     Cut,
 }
 
-struct Front {
+/// A fault in effect. `from` and `to` are bit masks of machine indexes.
+struct Rule {
     id: u64,
-    weather: Weather,
-    /// The senders concerned, one bit for each machine.
+    fault: LinkFault,
     from: u64,
-    /// The receivers, likewise.
     to: u64,
+}
+
+/// A packet with its destination machine and arrival time.
+pub(super) struct Arrival {
+    pub(super) at_us: u64,
+    pub(super) to: usize,
+    pub(super) packet: Packet,
 }
 
 /// See the module.
 pub(super) struct Network {
     random: Random,
-    fronts: Vec<Front>,
-    next_front: u64,
-    /// By link, when the last packet arrives: the next one comes no sooner.
-    last_at: Vec<u64>,
-    machines: usize,
-    /// Packets that are held back, and the fault that holds them.
-    waiting: Vec<(u64, usize, usize, Packet)>,
+    rules: Vec<Rule>,
+    last_id: u64,
+    /// The latest arrival time on each link. It keeps packets in order.
+    last_at_us: Vec<u64>,
+    /// Held packets: the id of the fault that holds them, sender, receiver and packet.
+    held: Vec<(u64, usize, usize, Packet)>,
 }
 
-/// The shortest delay of a packet without faults, in microseconds.
-const CALM_US: u64 = 300;
-const CALM_SPREAD_US: u64 = 1_200;
+/// The bit mask of all machines.
+pub(super) const ALL_MACHINES: u64 = u64::MAX;
+/// Limited by the width of a bit mask.
+const MAX_MACHINES: usize = u64::BITS as usize;
+/// Packet latency without faults is the minimum plus a random part of the jitter.
+const MIN_LATENCY_US: u64 = 300;
+const JITTER_US: u64 = 1_200;
 
 impl Network {
-    pub(super) fn new(machines: usize, random: Random) -> Self {
+    pub(super) fn new(random: Random) -> Self {
         Self {
             random,
-            fronts: Vec::new(),
-            next_front: 0,
-            last_at: vec![0; machines * machines],
-            machines,
-            waiting: Vec::new(),
+            rules: Vec::new(),
+            last_id: 0,
+            last_at_us: vec![0; MAX_MACHINES * MAX_MACHINES],
+            held: Vec::new(),
         }
     }
 
-    /// Begins a fault of the links from some machines to others. Returns its number.
-    pub(super) fn begin(&mut self, weather: Weather, from: u64, to: u64) -> u64 {
-        self.next_front += 1;
-        let id = self.next_front;
-        self.fronts.push(Front {
+    /// Starts a fault on the links from one set of machines to another. Returns its id.
+    pub(super) fn begin(&mut self, fault: LinkFault, from: u64, to: u64) -> u64 {
+        self.last_id += 1;
+        self.add_rule(fault, from, to)
+    }
+
+    /// Like [`begin`](Self::begin), but the fault applies in both directions.
+    pub(super) fn begin_between(&mut self, fault: LinkFault, one: u64, other: u64) -> u64 {
+        self.begin(fault, one, other);
+        self.add_rule(fault, other, one)
+    }
+
+    fn add_rule(&mut self, fault: LinkFault, from: u64, to: u64) -> u64 {
+        let id = self.last_id;
+        self.rules.push(Rule {
             id,
-            weather,
+            fault,
             from,
             to,
         });
         id
     }
 
-    /// Ends a fault; packets that it held back are sent on.
-    pub(super) fn end(
-        &mut self,
-        id: u64,
-        now_us: u64,
-        arrive: &mut impl FnMut(u64, usize, Packet),
-    ) {
-        self.fronts.retain(|front| front.id != id);
-        let waiting = std::mem::take(&mut self.waiting);
-        let (free, still): (Vec<_>, Vec<_>) =
-            waiting.into_iter().partition(|&(front, ..)| front == id);
-        self.waiting = still;
-        for (_, from, to, packet) in free {
-            self.send(now_us, from, to, packet, arrive);
+    /// Ends a fault and sends the packets that it held.
+    pub(super) fn end(&mut self, id: u64, now_us: u64) -> Vec<Arrival> {
+        self.rules.retain(|rule| rule.id != id);
+        let released: Vec<_> = self.held.extract_if(.., |held| held.0 == id).collect();
+        let mut arrivals = Vec::new();
+        for (_, from, to, packet) in released {
+            arrivals.extend(self.send(now_us, from, to, packet));
         }
+        arrivals
     }
 
-    /// Ends every fault.
-    pub(super) fn heal(&mut self, now_us: u64, arrive: &mut impl FnMut(u64, usize, Packet)) {
-        let ids: Vec<u64> = self.fronts.iter().map(|front| front.id).collect();
-        for id in ids {
-            self.end(id, now_us, arrive);
+    /// Ends all faults and sends the packets that they held.
+    pub(super) fn heal(&mut self, now_us: u64) -> Vec<Arrival> {
+        let mut arrivals = Vec::new();
+        while let Some(rule) = self.rules.first() {
+            arrivals.extend(self.end(rule.id, now_us));
         }
+        arrivals
     }
 
-    /// Sends a packet; calls `arrive` for each time that it arrives, which may be never, once or twice.
+    /// Ends all faults and discards the packets that they held.
+    pub(super) fn clear(&mut self) {
+        self.rules.clear();
+        self.held.clear();
+    }
+
+    /// Sends a packet. It arrives once, twice or not at all.
     pub(super) fn send(
         &mut self,
         now_us: u64,
         from: usize,
         to: usize,
         packet: Packet,
-        arrive: &mut impl FnMut(u64, usize, Packet),
-    ) {
-        let (mut loss, mut more_us, mut twice, mut overtakes) = (0, 0, 0, false);
+    ) -> Vec<Arrival> {
+        let (mut loss, mut delay_us, mut duplication, mut reorders) = (0, 0, 0, false);
         let mut clog = None;
-        for front in &self.fronts {
-            if (front.from >> from) & 1 == 0 || (front.to >> to) & 1 == 0 {
+        for rule in &self.rules {
+            if (rule.from >> from) & 1 == 0 || (rule.to >> to) & 1 == 0 {
                 continue;
             }
-            match front.weather {
-                Weather::Loss(permille) => loss = loss.max(permille),
-                Weather::Delay(us) => more_us = more_us.max(us),
-                Weather::Duplicate(permille) => twice = twice.max(permille),
-                Weather::Reorder => overtakes = true,
-                Weather::Clog => clog = Some(front.id),
-                Weather::Cut => return,
+            match rule.fault {
+                LinkFault::Loss(permille) => loss = loss.max(permille),
+                LinkFault::Delay(us) => delay_us = delay_us.max(us),
+                LinkFault::Duplicate(permille) => duplication = duplication.max(permille),
+                LinkFault::Reorder => reorders = true,
+                LinkFault::Clog => clog = Some(rule.id),
+                LinkFault::Cut => return Vec::new(),
             }
         }
-        if let Some(front) = clog {
-            return self.waiting.push((front, from, to, packet));
+        if let Some(id) = clog {
+            self.held.push((id, from, to, packet));
+            return Vec::new();
         }
-        if loss > 0 && self.random.below(1000) < loss {
-            return;
+        let mut happens = |permille| permille > 0 && self.random.below(1000) < permille;
+        if happens(loss) {
+            return Vec::new();
         }
-        let copies = if twice > 0 && self.random.below(1000) < twice {
-            2
-        } else {
-            1
+        let copies = 1 + usize::from(happens(duplication));
+        let jitter_us = JITTER_US + delay_us + if reorders { 30_000 } else { 0 };
+        let last_us = &mut self.last_at_us[from * MAX_MACHINES + to];
+        let arrival = |packet| {
+            let at_us = now_us + MIN_LATENCY_US + self.random.below(jitter_us);
+            *last_us = at_us.max(*last_us);
+            let at_us = if reorders { at_us } else { *last_us };
+            Arrival { at_us, to, packet }
         };
-        let mut packet = Some(packet);
-        for copy in (0..copies).rev() {
-            let spread_us = CALM_SPREAD_US + more_us + if overtakes { 30_000 } else { 0 };
-            let mut at_us = now_us + CALM_US + self.random.below(spread_us);
-            let last = &mut self.last_at[from * self.machines + to];
-            if !overtakes {
-                at_us = at_us.max(*last);
-            }
-            *last = at_us.max(*last);
-            let sent = if copy == 0 {
-                packet.take()
-            } else {
-                packet.clone()
-            };
-            if let Some(sent) = sent {
-                arrive(at_us, to, sent);
-            }
-        }
+        std::iter::repeat_n(packet, copies).map(arrival).collect()
     }
 }
 
@@ -167,49 +174,55 @@ mod tests {
     }
 
     fn sent(network: &mut Network, times: u32) -> Vec<u64> {
-        let mut arrivals = Vec::new();
-        for _ in 0..times {
-            network.send(0, 0, 1, packet(), &mut |at, _, _| arrivals.push(at));
-        }
-        arrivals
+        let arrivals = (0..times).flat_map(|_| network.send(0, 0, 1, packet()));
+        arrivals.map(|arrival| arrival.at_us).collect()
     }
 
     #[test]
     fn a_calm_link_delivers_everything_in_order() {
-        let arrivals = sent(&mut Network::new(2, Random::new(1)), 50);
+        let arrivals = sent(&mut Network::new(Random::new(1)), 50);
         assert_eq!(arrivals.len(), 50);
         assert!(arrivals.is_sorted());
     }
 
     #[test]
     fn a_cut_link_loses_in_one_direction_only() {
-        let mut network = Network::new(2, Random::new(1));
-        network.begin(Weather::Cut, 1, 2);
+        let mut network = Network::new(Random::new(1));
+        network.begin(LinkFault::Cut, 1, 2);
         assert!(sent(&mut network, 9).is_empty());
-        let mut back = 0;
-        network.send(0, 1, 0, packet(), &mut |_, _, _| back += 1);
-        assert_eq!(back, 1);
+        assert_eq!(network.send(0, 1, 0, packet()).len(), 1);
+    }
+
+    #[test]
+    fn a_two_way_fault_ends_in_both_directions() {
+        let mut network = Network::new(Random::new(1));
+        let fault = network.begin_between(LinkFault::Cut, 1, 2);
+        let delivered = |network: &mut Network| {
+            [(0, 1), (1, 0)].map(|(from, to)| network.send(0, from, to, packet()).len())
+        };
+        assert_eq!(delivered(&mut network), [0, 0]);
+        network.end(fault, 0);
+        assert_eq!(delivered(&mut network), [1, 1]);
     }
 
     #[test]
     fn a_clogged_link_delivers_afterwards() {
-        let mut network = Network::new(2, Random::new(1));
-        let front = network.begin(Weather::Clog, 1, 2);
+        let mut network = Network::new(Random::new(1));
+        let fault = network.begin(LinkFault::Clog, 1, 2);
         assert!(sent(&mut network, 3).is_empty());
-        let mut late = Vec::new();
-        network.end(front, 7_000, &mut |at, _, _| late.push(at));
-        assert!(late.len() == 3 && late.iter().all(|&at| at > 7_000));
+        let late = network.end(fault, 7_000);
+        assert!(late.len() == 3 && late.iter().all(|arrival| arrival.at_us > 7_000));
     }
 
     #[test]
     fn packets_are_lost_doubled_and_reordered() {
-        let mut network = Network::new(2, Random::new(1));
-        let front = network.begin(Weather::Loss(500), 1, 2);
+        let mut network = Network::new(Random::new(1));
+        let fault = network.begin(LinkFault::Loss(500), 1, 2);
         let kept = sent(&mut network, 1000).len();
         assert!((400..600).contains(&kept), "{kept}");
-        network.end(front, 0, &mut |_, _, _| {});
-        network.begin(Weather::Duplicate(500), 1, 2);
-        network.begin(Weather::Reorder, 1, 2);
+        network.end(fault, 0);
+        network.begin(LinkFault::Duplicate(500), 1, 2);
+        network.begin(LinkFault::Reorder, 1, 2);
         let arrivals = sent(&mut network, 1000);
         assert!(arrivals.len() > 1400 && !arrivals.is_sorted());
     }

@@ -1,98 +1,88 @@
-//! Pending changes of a simulated cluster's map: each is proposed until a node reports its outcome.
+//! Pending changes to a simulated cluster's map. Each is proposed at random nodes until one reports a definite result.
 
-use std::sync::Arc;
-
-use super::machine::Machine;
-use super::wire::{Gathered, Said, Wire};
+use super::cluster::{Cluster, Controller};
+use super::wire::Output;
 use trilith_cluster::ring::meta::Proposal;
-use trilith_store::random::Random;
-use trilith_store::{ErrorKind, Result, Runtime, Work};
+use trilith_store::{ErrorKind, Result};
 
-/// Time until a proposal is repeated at another node.
-const AGAIN_US: u64 = 3_000_000;
+/// The time after which a proposal without a definite result is retried.
+const RETRY_US: u64 = 3_000_000;
 
 struct Pending {
-    serial: u64,
+    id: u64,
     proposal: Proposal,
-    /// When it is proposed again.
-    next_us: u64,
+    retry_at_us: u64,
 }
 
 /// See the module.
 #[derive(Default)]
 pub(super) struct Proposals {
     pending: Vec<Pending>,
-    count: u64,
+    last_id: u64,
 }
 
 impl Proposals {
-    pub(super) fn add(&mut self, proposal: Proposal, now_us: u64) {
-        // A new proposal replaces an equal one, and a new quorum the last.
-        let is_same = |pending: &Pending| match (&pending.proposal, &proposal) {
-            (Proposal::Quorum(_), Proposal::Quorum(_)) => true,
-            (one, other) => one == other,
-        };
-        self.pending.retain(|pending| !is_same(pending));
-        self.count += 1;
+    /// Queues a proposal. It replaces an equal one, and a quorum change replaces any earlier quorum change.
+    pub(super) fn add(&mut self, proposal: Proposal) {
+        self.pending
+            .retain(|pending| match (&pending.proposal, &proposal) {
+                (Proposal::Quorum(_), Proposal::Quorum(_)) => false,
+                (old, new) => old != new,
+            });
+        self.last_id += 1;
         self.pending.push(Pending {
-            serial: self.count,
+            id: self.last_id,
             proposal,
-            next_us: now_us,
+            retry_at_us: 0,
         });
+    }
+
+    /// Queues a proposal unless an equal one is pending.
+    pub(super) fn add_if_absent(&mut self, proposal: Proposal) {
+        if self.pending.iter().all(|old| old.proposal != proposal) {
+            self.add(proposal);
+        }
     }
 
     pub(super) fn len(&self) -> usize {
         self.pending.len()
     }
 
-    pub(super) fn has(&self, proposal: &Proposal) -> bool {
-        self.pending
-            .iter()
-            .any(|pending| pending.proposal == *proposal)
-    }
-
-    /// Proposes what is due, each at some running node.
-    pub(super) fn propose_due(
-        &mut self,
-        now_us: u64,
-        machines: &[Machine],
-        gathered: &Arc<Gathered>,
-        random: &mut Random,
-    ) {
-        let able: Vec<usize> = (machines.iter().enumerate())
-            .filter(|(_, machine)| machine.node.is_some() && !machine.is_paused)
-            .map(|(place, _)| place)
-            .collect();
-        if able.is_empty() {
-            return;
-        }
-        let due = |pending: &&mut Pending| pending.next_us <= now_us;
-        for pending in self.pending.iter_mut().filter(due) {
-            pending.next_us = now_us + AGAIN_US;
-            let place = able[random.index(able.len())];
-            let machine = &machines[place];
-            let Some(node) = machine.node.clone() else {
-                continue;
-            };
-            let wire = Wire::new(gathered, place, machine.life);
-            let (serial, proposal) = (pending.serial, pending.proposal.clone());
-            machine.process.spawn(Work::Ring, async move {
-                let proposed = node.propose(proposal).await;
-                let outcome = proposed.map_err(|error| error.kind());
-                wire.say(Said::Proposed(serial, outcome));
-            });
-        }
-    }
-
-    /// Takes the outcome of a proposal. Returns whether it was accepted; `None` if it has to be proposed again.
-    pub(super) fn answered(&mut self, serial: u64, outcome: Result<(), ErrorKind>) -> Option<bool> {
-        let is_taken = match outcome {
+    /// Records a node's response. Returns whether the proposal was accepted, or `None` if it will be retried.
+    pub(super) fn complete(&mut self, id: u64, result: Result<(), ErrorKind>) -> Option<bool> {
+        let is_accepted = match result {
             Ok(()) => true,
             // The change was made already, or is not possible.
             Err(ErrorKind::Invalid) => false,
             Err(_) => return None,
         };
-        self.pending.retain(|pending| pending.serial != serial);
-        Some(is_taken)
+        self.pending.retain(|pending| pending.id != id);
+        Some(is_accepted)
+    }
+}
+
+impl<C: Controller> Cluster<C> {
+    /// Queues a proposal and sends it immediately.
+    pub(super) fn propose(&mut self, proposal: Proposal) {
+        self.proposals.add(proposal);
+        self.send_proposals();
+    }
+
+    /// Sends each proposal that is new or due for a retry to a random running node.
+    pub(super) fn send_proposals(&mut self) {
+        let running = self.indexes(|machine| machine.node.is_some() && !machine.is_paused);
+        for position in 0..self.proposals.len() {
+            let pending = &mut self.proposals.pending[position];
+            if running.is_empty() || pending.retry_at_us > self.now_us {
+                continue;
+            }
+            pending.retry_at_us = self.now_us + RETRY_US;
+            let (id, proposal) = (pending.id, pending.proposal.clone());
+            let index = running[self.random.index(running.len())];
+            self.call(index, |node| async move {
+                let result = node.propose(proposal).await;
+                Output::Proposed(id, result.map_err(|error| error.kind()))
+            });
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The options of a run: together with the code, they determine it.
 
+use super::cluster::is_strong;
 use super::faults::{Fault, FaultKind};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::replica::Mutation;
@@ -81,7 +82,7 @@ impl Setup {
     /// Whether the quorums' promises hold under the faults to come: no acknowledged write is lost, and reads are
     /// linearizable.
     pub fn promises(&self) -> bool {
-        !self.beyond && self.quorum.reads_are_strong() && self.quorum.writes_survive()
+        !self.beyond && is_strong(self.quorum)
     }
 
     /// The schedule of faults: as given, or from the seed without faults that the quorums do not cover.

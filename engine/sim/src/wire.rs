@@ -22,7 +22,7 @@ use trilith_store::{ErrorKind, FaultyStorage, Result};
 pub(super) type Node = Driver<FaultyStorage, TestRuntime, Wire>;
 
 /// One output of a process.
-pub(super) enum Said {
+pub(super) enum Output {
     Packet(Packet),
     Event(RangeId, Event),
     /// The exchange between a replica and its driver, if that is observed. First: the store found it, or it begins.
@@ -45,27 +45,26 @@ pub(super) enum Said {
 }
 
 /// Shared by all processes of a cluster.
-#[derive(Default)]
-pub(super) struct Gathered {
+pub(super) struct Outputs {
     /// The exchange between replicas and their drivers is observed, too.
-    listens: bool,
+    observes_replicas: bool,
     /// Machine, process and output.
-    said: Mutex<Vec<(usize, u64, Said)>>,
+    queue: Mutex<Vec<(usize, u64, Output)>>,
     /// Nodes that can be connected to.
     up: Mutex<SortedSet<NodeId>>,
 }
 
-impl Gathered {
-    /// Also gathers the exchange between replicas and their drivers.
-    pub(super) fn listening() -> Self {
+impl Outputs {
+    pub(super) fn new(observes_replicas: bool) -> Self {
         Self {
-            listens: true,
-            ..Self::default()
+            observes_replicas,
+            queue: Mutex::default(),
+            up: Mutex::default(),
         }
     }
 
-    pub(super) fn take(&self) -> Vec<(usize, u64, Said)> {
-        std::mem::take(&mut *self.said.lock())
+    pub(super) fn take(&self) -> Vec<(usize, u64, Output)> {
+        std::mem::take(&mut *self.queue.lock())
     }
 
     pub(super) fn set_up(&self, node: NodeId, up: bool) {
@@ -79,69 +78,69 @@ impl Gathered {
 /// One process of a machine, as the sender of its output.
 #[derive(Clone)]
 pub(super) struct Wire {
-    gathered: Arc<Gathered>,
-    place: usize,
+    outputs: Arc<Outputs>,
+    index: usize,
     life: u64,
 }
 
 impl Wire {
-    pub(super) fn new(gathered: &Arc<Gathered>, place: usize, life: u64) -> Self {
+    pub(super) fn new(outputs: &Arc<Outputs>, index: usize, life: u64) -> Self {
         Self {
-            gathered: Arc::clone(gathered),
-            place,
+            outputs: Arc::clone(outputs),
+            index,
             life,
         }
     }
 
-    pub(super) fn say(&self, said: Said) {
-        let mut all = self.gathered.said.lock();
-        all.push((self.place, self.life, said));
+    pub(super) fn emit(&self, output: Output) {
+        let mut all = self.outputs.queue.lock();
+        all.push((self.index, self.life, output));
     }
 }
 
 impl fmt::Debug for Wire {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "life {} of machine {}", self.life, self.place + 1)
+        write!(f, "life {} of machine {}", self.life, self.index + 1)
     }
 }
 
 impl Transport for Wire {
     fn send(&self, packet: Packet) {
-        self.say(Said::Packet(packet));
+        self.emit(Output::Packet(packet));
     }
 
     fn learn(&self, _map: &Map) {}
 
     /// A process that has ended refuses connections; one that is out of reach does not answer.
     fn is_cut(&self, node: NodeId) -> bool {
-        !self.gathered.up.lock().contains(&node)
+        !self.outputs.up.lock().contains(&node)
     }
 }
 
 impl Observer for Wire {
     fn saw(&self, range: RangeId, event: Event) {
         // If exchanges are observed, the event was reported there, in its order.
-        if !self.gathered.listens {
-            self.say(Said::Event(range, event));
+        if !self.outputs.observes_replicas {
+            self.emit(Output::Event(range, event));
         }
     }
 
     fn exchanged(&self, range: RangeId, exchange: Exchange<'_>) {
-        if !self.gathered.listens {
+        if !self.outputs.observes_replicas {
             return;
         }
-        self.say(match exchange {
-            Exchange::Restored(recovered) => Said::Restored(Box::new(recovered.clone())),
-            Exchange::Begun(_) => Said::Begun(range),
+        self.emit(match exchange {
+            Exchange::Restored(recovered) => Output::Restored(Box::new(recovered.clone())),
+            Exchange::Begun(_) => Output::Begun(range),
             Exchange::Effect(Effect::Append {
                 append, records, ..
-            }) => Said::Logs(range, *append, records.clone()),
-            Exchange::Effect(Effect::Apply(entries)) => Said::Applies(range, entries.clone()),
-            Exchange::Input(Input::Settled { append }) => Said::Settled(range, *append),
+            }) => Output::Logs(range, *append, records.clone()),
+            Exchange::Effect(Effect::Apply(entries)) => Output::Applies(range, entries.clone()),
+            Exchange::Input(Input::Settled { append }) => Output::Settled(range, *append),
             Exchange::Input(Input::Applied { upto, replies }) => {
-                Said::Applied(range, *upto, replies.clone())
+                Output::Applied(range, *upto, replies.clone())
             }
-            Exchange::Input(Input::SnapshotRead { bytes, .. }) => Said::Copied(bytes.len()),
+            Exchange::Input(Input::SnapshotRead { bytes, .. }) => Output::Copied(bytes.len()),
             // The exchanges report these in full.
             Exchange::Effect(Effect::Trace(
                 Event::Sent { .. }
@@ -150,7 +149,7 @@ impl Observer for Wire {
                 | Event::Acked { .. }
                 | Event::Applied { .. },
             )) => return,
-            Exchange::Effect(Effect::Trace(event)) => Said::Event(range, event.clone()),
+            Exchange::Effect(Effect::Trace(event)) => Output::Event(range, event.clone()),
             Exchange::Effect(_) | Exchange::Input(_) => return,
         });
     }

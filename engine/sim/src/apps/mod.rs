@@ -13,12 +13,11 @@ use parking_lot::Mutex;
 
 use super::TestRuntime;
 use super::clients::is_unknown;
-use super::judge::{read, read_replicas};
+use super::cluster::Cluster;
+use super::judge::read_replicas;
 use super::keys::Keys;
-use super::machine::Machine;
-use super::setup::Scenario;
-use super::steward::leader_of;
-use super::world::{Event, World};
+use super::setup::{Scenario, Setup};
+use super::simulation::{Event, Simulation};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::Limits;
@@ -26,7 +25,7 @@ use trilith_redis::command::{Command, Parsed, Reply, parse, parse_integer};
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::random::Random;
 use trilith_store::signal::Signal;
-use trilith_store::{MaybeSend, MaybeSync, Runtime, Work};
+use trilith_store::{MaybeSend, MaybeSync};
 
 use lock::Lock;
 use queue::Queue;
@@ -97,7 +96,7 @@ struct Connection {
 struct Request {
     since_us: u64,
     /// The machine and its process.
-    place: usize,
+    index: usize,
     life: u64,
     connection: Arc<Connection>,
 }
@@ -114,12 +113,12 @@ struct Client {
 pub(super) struct Apps {
     apps: Vec<Box<dyn App>>,
     clients: Vec<Client>,
+    has_low_limits: bool,
     has_ended: bool,
 }
 
 impl Apps {
-    pub(super) fn new(keys: &Keys, world: &mut World) -> Self {
-        let setup = &world.setup;
+    pub(super) fn new(setup: &Setup, keys: &Keys, cluster: &mut Cluster<Simulation>) -> Self {
         let slot = |number: usize| &keys.slots[number % keys.slots.len()];
         let mut apps: Vec<Box<dyn App>> = Vec::new();
         for number in 0..usize::from(setup.queues) {
@@ -136,17 +135,18 @@ impl Apps {
             clients.extend((0..app.clients()).map(|number| Client {
                 app: index,
                 number,
-                random: world.random.fork(),
+                random: cluster.random.fork(),
                 next_us: 0,
                 request: None,
             }));
         }
         if !apps.is_empty() {
-            world.after(200_000, Event::Apps);
+            cluster.schedule_after(200_000, Event::Apps);
         }
         Self {
             apps,
             clients,
+            has_low_limits: setup.seed % 2 == 1,
             has_ended: false,
         }
     }
@@ -157,28 +157,28 @@ impl Apps {
     }
 
     /// Lets every client take a step.
-    pub(super) fn step(&mut self, machines: &[Machine], world: &mut World) {
-        if world.setup.seed % 2 == 1 {
-            let nodes = machines.iter().filter_map(|machine| machine.node.as_ref());
+    pub(super) fn step(&mut self, cluster: &mut Cluster<Simulation>) {
+        if self.has_low_limits {
+            let nodes = cluster.nodes();
             nodes.for_each(|node| node.store().set_limits(LOW_LIMITS));
         }
         for client in &mut self.clients {
             let app = self.apps[client.app].as_mut();
-            client.take_reply(app, machines, world);
+            client.take_reply(app, cluster);
             if let Some(Request { connection, .. }) = &client.request {
                 let cancels = match self.has_ended {
-                    true => app.is_drained(&mut |command| read_leader(machines, command)),
+                    true => app.is_drained(&mut |command| read_leader(cluster, command)),
                     false => app.cancels(&mut client.random),
                 };
                 if cancels {
                     connection.is_cancelled.store(true, Relaxed);
                     connection.cancelled.notify();
                 }
-            } else if !self.has_ended && world.now_us >= client.next_us {
-                client.request = client.send(app, machines, world.now_us);
+            } else if !self.has_ended && cluster.now_us >= client.next_us {
+                client.request = client.send(app, cluster);
             }
         }
-        world.after(STEP_US, Event::Apps);
+        cluster.schedule_after(STEP_US, Event::Apps);
     }
 
     /// Whether all requests have ended; if not, describes one.
@@ -194,21 +194,22 @@ impl Apps {
             true => "has no answer",
             false => "waits beside an element",
         };
-        let (name, machine) = (self.apps[app].name(), request.place + 1);
+        let (name, machine) = (self.apps[app].name(), request.index + 1);
         Err(format!("a client of {name} at machine {machine} {state}"))
     }
 
     /// Runs each application's check, and compares its keys on all replicas.
-    pub(super) fn judge(&mut self, machines: &[Machine], world: &mut World) -> Done {
-        let (promises, mut done) = (world.setup.promises(), Done::default());
+    pub(super) fn judge(&mut self, promises: bool, cluster: &mut Cluster<Simulation>) -> Done {
+        let mut done = Done::default();
         for app in &mut self.apps {
             let mut read = |command: &Command| {
-                let reply =
-                    read_replicas(machines, range_of(command)?, command, &mut world.invariants)?;
+                let reply = read_replicas(cluster, range_of(command)?, command)?;
                 Some(numbers_in(&reply))
             };
             for fault in app.judge(&mut read, promises) {
-                world.invariants.violate(format!("{}: {fault}", app.name()));
+                cluster
+                    .invariants
+                    .violate(format!("{}: {fault}", app.name()));
             }
             app.count(&mut done);
         }
@@ -217,14 +218,13 @@ impl Apps {
 }
 
 impl Client {
-    fn send(&mut self, app: &mut dyn App, machines: &[Machine], now_us: u64) -> Option<Request> {
-        let place = self.random.index(machines.len());
-        let machine = &machines[place];
-        let node = machine.node.clone().filter(|_| !machine.is_draining)?;
+    fn send(&mut self, app: &mut dyn App, cluster: &Cluster<Simulation>) -> Option<Request> {
+        let index = self.random.index(cluster.machines.len());
+        let machine = Some(&cluster.machines[index]).filter(|machine| machine.accepts_clients())?;
         let command = app.draw(self.number, &mut self.random, &machine.process)?;
         let connection = Arc::<Connection>::default();
         let shared = Arc::clone(&connection);
-        machine.process.spawn(Work::Ring, async move {
+        machine.spawn(|node| async move {
             let cancel = shared.cancelled.wait(|| {
                 shared
                     .is_cancelled
@@ -237,18 +237,18 @@ impl Client {
             *shared.reply.lock() = Some(reply);
         });
         Some(Request {
-            since_us: now_us,
-            place,
+            since_us: cluster.now_us,
+            index,
             life: machine.life,
             connection,
         })
     }
 
     /// Ends the open request, if it has a reply or its connection is broken.
-    fn take_reply(&mut self, app: &mut dyn App, machines: &[Machine], world: &mut World) {
+    fn take_reply(&mut self, app: &mut dyn App, cluster: &mut Cluster<Simulation>) {
         let has_ended = |request: &mut Request| {
             request.connection.reply.lock().is_some()
-                || machines[request.place].life != request.life
+                || cluster.machines[request.index].life != request.life
         };
         let Some(request) = self.request.take_if(has_ended) else {
             return;
@@ -259,10 +259,14 @@ impl Client {
             .lock()
             .take()
             .filter(|reply| !is_unknown(reply));
-        app.record(self.number, request.since_us..world.now_us, reply.as_ref());
-        world.digest.add_all([world.now_us, self.app as u64]);
+        app.record(
+            self.number,
+            request.since_us..cluster.now_us,
+            reply.as_ref(),
+        );
+        cluster.digest.add_all([cluster.now_us, self.app as u64]);
         let grain_us = if self.random.coin() { RACE_US } else { 1 };
-        self.next_us = (world.now_us + self.random.below(THINK_US)).next_multiple_of(grain_us);
+        self.next_us = (cluster.now_us + self.random.below(THINK_US)).next_multiple_of(grain_us);
     }
 }
 
@@ -287,7 +291,7 @@ fn range_of(command: &Command) -> Option<RangeId> {
     Some(range_of_slot(slot_of(command.keys().next()?)).into())
 }
 
-fn read_leader(machines: &[Machine], command: &Command) -> Option<Vec<u64>> {
-    let leader = leader_of(machines, range_of(command)?)?;
-    Some(numbers_in(&read(&machines[leader.place], command)?))
+fn read_leader(cluster: &Cluster<Simulation>, command: &Command) -> Option<Vec<u64>> {
+    let leader = cluster.leader_of(range_of(command)?)?;
+    Some(numbers_in(&cluster.machines[leader.machine].read(command)?))
 }

@@ -9,7 +9,8 @@ use super::options::invalid;
 use super::record::Part;
 use super::ring::{Due, Ring};
 use super::verdict::is_unknown;
-use crate::wire::Said;
+use crate::digest::hash_reply;
+use crate::wire::Output;
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::table::{Group, find};
@@ -17,7 +18,7 @@ use trilith_redis::command::{Command, Parsed, Reply, Session, check_database, pa
 use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
-use trilith_store::{Error, Result, Runtime, Work};
+use trilith_store::{Error, Result};
 
 /// Requests that may be open; a load waits while there are more.
 const OPEN_MOST: usize = 2_000;
@@ -62,7 +63,7 @@ pub(super) struct Counts {
 
 /// A request without an answer.
 pub(super) struct Open {
-    pub(super) place: usize,
+    pub(super) index: usize,
     pub(super) asked_us: u64,
     pub(super) is_write: bool,
     pub(super) range: Option<RangeId>,
@@ -121,15 +122,15 @@ fn refusal(reply: Reply) -> Error {
 
 impl Ring {
     /// Sends a client's words to a machine's node. Returns the request's number.
-    pub(super) fn ask(&mut self, place: usize, words: &[Bytes], how: Consistency) -> Result<u64> {
+    pub(super) fn ask(&mut self, index: usize, words: &[Bytes], how: Consistency) -> Result<u64> {
         match parse(&mut words.to_vec()).map_err(refusal)? {
             Parsed::Store(command) => {
                 let command = command.in_database(self.clients.database);
-                Ok(self.send_request(place, command, how, true))
+                Ok(self.send_request(index, command, how, true))
             }
             Parsed::Session(Session::Select) => {
                 self.clients.database = check_database(&words[1]).map_err(refusal)?;
-                let (id, open) = self.open_request(place, false, None, true);
+                let (id, open) = self.open_request(index, false, None, true);
                 self.answer_to(id, open, &Reply::OK, None);
                 Ok(id)
             }
@@ -143,7 +144,7 @@ impl Ring {
     /// Numbers, counts and traces a new request.
     fn open_request(
         &mut self,
-        place: usize,
+        index: usize,
         is_write: bool,
         range: Option<RangeId>,
         is_wanted: bool,
@@ -151,8 +152,10 @@ impl Ring {
         let id = self.clients.next_id;
         self.clients.next_id += 1;
         self.clients.counts.asked += 1;
-        let number = self.machines[place].number;
-        self.digest.add_all([self.now_us, id, u64::from(number)]);
+        let number = self.cluster.machines[index].number;
+        self.cluster
+            .digest
+            .add_all([self.cluster.now_us, id, u64::from(number)]);
         let row = Row {
             node: number,
             range,
@@ -160,10 +163,10 @@ impl Ring {
             detail: f64::from(u8::from(is_write)),
             ..Row::default()
         };
-        self.events.add(self.now_us, Kind::Asked, row);
+        self.events.add(self.cluster.now_us, Kind::Asked, row);
         let open = Open {
-            place,
-            asked_us: self.now_us,
+            index,
+            asked_us: self.cluster.now_us,
             is_write,
             range,
             is_wanted,
@@ -175,7 +178,7 @@ impl Ring {
     /// Sends a request to a machine's node. Returns the request's number.
     fn send_request(
         &mut self,
-        place: usize,
+        index: usize,
         command: Command,
         how: Consistency,
         is_wanted: bool,
@@ -184,23 +187,24 @@ impl Ring {
             .keys()
             .next()
             .map(|key| RangeId::from(range_of_slot(slot_of(key))));
-        let (id, mut open) = self.open_request(place, command.is_write(), range, is_wanted);
-        let machine = &self.machines[place];
-        let Some(node) = machine.node.clone() else {
+        let (id, mut open) = self.open_request(index, command.is_write(), range, is_wanted);
+        let machine = &self.cluster.machines[index];
+        if machine.node.is_none() {
             self.answer_to(id, open, &REFUSED, None);
             return id;
-        };
+        }
         // A weak read may return old data, so it is not judged.
         if !how.weak {
-            open.parts = self.record.invoke(machine.number, &command, self.now_us);
+            open.parts = self
+                .record
+                .invoke(machine.number, &command, self.cluster.now_us);
         }
         self.clients.requests.insert(id, open);
-        let wire = self.wire(place);
-        self.machines[place].process.spawn(Work::Ring, async move {
+        self.cluster.call(index, |node| async move {
             let reply = node
                 .execute_blocking(command, how, std::future::pending())
                 .await;
-            wire.say(Said::Answered(id, reply));
+            Output::Answered(id, reply)
         });
         id
     }
@@ -213,9 +217,9 @@ impl Ring {
     }
 
     /// Breaks the connections to a machine.
-    pub(super) fn disconnect(&mut self, place: usize) {
+    pub(super) fn disconnect(&mut self, index: usize) {
         let requests = &mut self.clients.requests;
-        let broken = requests.extract_if(|_, open| open.place == place);
+        let broken = requests.extract_if(|_, open| open.index == index);
         for (id, open) in broken {
             let reply = match open.is_write {
                 true => &BROKEN_WRITE,
@@ -245,12 +249,10 @@ impl Ring {
                 1
             }
         };
-        self.record.finish(open.parts, heard, self.now_us);
-        let mut bytes = Vec::new();
-        told.encode(&mut bytes);
-        let hash = xxhash_rust::xxh3::xxh3_64(&bytes);
-        self.digest.add_all([self.now_us, id, hash]);
-        let node = self.machines[open.place].number;
+        self.record.finish(open.parts, heard, self.cluster.now_us);
+        let hash = hash_reply(told);
+        self.cluster.digest.add_all([self.cluster.now_us, id, hash]);
+        let node = self.cluster.machines[open.index].number;
         let row = Row {
             node,
             range: open.range,
@@ -259,13 +261,13 @@ impl Ring {
             more: open.asked_us as f64 / 1000.0,
             ..Row::default()
         };
-        self.events.add(self.now_us, Kind::Answered, row);
+        self.events.add(self.cluster.now_us, Kind::Answered, row);
         if open.is_wanted && self.clients.answers.len() < ANSWERS_MOST {
             self.clients.answers.push(Answer {
                 id,
                 node,
                 asked_us: open.asked_us,
-                answered_us: self.now_us,
+                answered_us: self.cluster.now_us,
                 reply: told.clone(),
             });
         }
@@ -310,7 +312,7 @@ impl Ring {
         clients.drawn = 0;
         if load.per_s > 0 {
             let serial = clients.load_serial;
-            self.after(1, Due::Load(serial));
+            self.cluster.schedule_after(1, Due::Load(serial));
         }
     }
 
@@ -330,17 +332,15 @@ impl Ring {
         }
         let apart_us = (1_000_000 / u64::from(per_s.max(1))).max(1);
         let next_us = apart_us / 2 + self.clients.random.below(apart_us + 1);
-        self.after(next_us.max(1), Due::Load(serial));
-        let running: Vec<usize> = (self.machines.iter().enumerate())
-            .filter(|(_, machine)| machine.node.is_some() && !machine.is_draining)
-            .map(|(place, _)| place)
-            .collect();
+        self.cluster
+            .schedule_after(next_us.max(1), Due::Load(serial));
+        let running = self.cluster.indexes(|machine| machine.accepts_clients());
         if running.is_empty() || self.clients.requests.len() >= OPEN_MOST {
             return;
         }
-        let place = running[self.clients.random.index(running.len())];
+        let index = running[self.clients.random.index(running.len())];
         let command = self.draw();
-        self.send_request(place, command, Consistency::default(), false);
+        self.send_request(index, command, Consistency::default(), false);
     }
 
     fn draw(&mut self) -> Command {

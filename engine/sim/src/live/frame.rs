@@ -22,7 +22,8 @@ impl Ring {
     pub fn frame(&self, with_heartbeats: bool) -> Vec<f64> {
         let counts = self.clients.counts;
         let shown = || {
-            self.flights
+            self.traffic
+                .flights
                 .iter()
                 .filter(|(_, flight)| with_heartbeats || flight.news.is_some())
                 .take(SHOWN_MOST)
@@ -35,8 +36,8 @@ impl Ring {
         let requests = self.clients.requests.iter().take(SHOWN_MOST);
         let mut frame = vec![
             LAYOUT,
-            self.now_us as f64 / 1e3,
-            self.machines.len() as f64,
+            self.cluster.now_us as f64 / 1e3,
+            self.cluster.machines.len() as f64,
             leaderships.len() as f64,
             shown().count() as f64,
             requests.len() as f64,
@@ -53,23 +54,23 @@ impl Ring {
         ];
         self.add_nodes(&mut frame);
         let preferred = self.preferred();
-        for (place, leadership) in leaderships.iter().enumerate() {
+        for (index, leadership) in leaderships.iter().enumerate() {
             frame.extend([
                 f64::from(leadership.master),
                 leadership.term as f64,
                 leadership.holders as f64,
-                preferred.get(place).copied().unwrap_or(0.0),
+                preferred.get(index).copied().unwrap_or(0.0),
             ]);
         }
         for (id, flight) in shown() {
             let news = flight.news;
             frame.extend([
                 *id as f64,
-                f64::from(self.machines[flight.from].number),
-                f64::from(self.machines[flight.to].number),
+                f64::from(flight.from),
+                f64::from(flight.to),
                 news.map_or(0.0, |said| said.kind as f64),
                 flight.sent_us as f64 / 1e3,
-                flight.arrives_us as f64 / 1e3,
+                flight.arrival.at_us as f64 / 1e3,
                 news.and_then(|said| said.range).map_or(-1.0, range_number),
                 news.map_or(0.0, |said| said.index as f64),
             ]);
@@ -77,7 +78,7 @@ impl Ring {
         for (id, open) in requests {
             frame.extend([
                 *id as f64,
-                f64::from(self.machines[open.place].number),
+                f64::from(self.cluster.machines[open.index].number),
                 open.asked_us as f64 / 1e3,
                 f64::from(u8::from(open.is_write)),
             ]);
@@ -87,7 +88,7 @@ impl Ring {
 
     fn add_nodes(&self, frame: &mut Vec<f64>) {
         let led = self.leaderships.led();
-        for machine in &self.machines {
+        for machine in &self.cluster.machines {
             let held = |leadership: &&super::leaderships::Leadership| {
                 leadership.holders >> (machine.number - 1) & 1 == 1
             };
@@ -112,16 +113,10 @@ impl Ring {
 
     /// The preferred leader of each range by the newest map.
     fn preferred(&self) -> Vec<f64> {
-        let nodes = self
-            .machines
-            .iter()
-            .filter_map(|machine| machine.node.as_ref());
-        let views = nodes.map(|node| node.view());
-        let newest = views.max_by_key(|view| view.map.as_ref().map_or(0, |map| map.version));
-        let map = newest.as_ref().and_then(|view| view.map.as_ref());
-        let rows = map.into_iter().flat_map(|map| map.table.rows());
+        let map = self.cluster.newest_map();
+        let rows = map.iter().flat_map(|map| map.table.rows());
         rows.map(|row| {
-            let first = row.first().map_or(0, |&node| self.number_of(node));
+            let first = row.first().map_or(0, |&node| self.cluster.number_of(node));
             f64::from(first)
         })
         .collect()

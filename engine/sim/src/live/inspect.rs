@@ -3,12 +3,13 @@
 use serde::Serialize;
 
 use super::action::Number;
+use super::options::invalid;
 use super::ring::Ring;
 use trilith_cluster::ring::driver::RangeStatus;
 use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_store::db::{MemtableAnatomy, TableAnatomy};
 use trilith_store::sorted::SortedMap;
-use trilith_store::{Error, Object, Result};
+use trilith_store::{Object, Result};
 
 /// See the module.
 #[derive(Clone, Debug, Serialize)]
@@ -205,15 +206,8 @@ impl Ring {
     /// # Errors
     /// `Invalid` if there is no such node.
     pub fn inspect(&self, number: Number) -> Result<NodeView> {
-        let place = (number as usize).checked_sub(1);
-        let machine = place.and_then(|place| self.machines.get(place));
-        let Some(machine) = machine else {
-            let detail = format!("there is no node {number}");
-            return Err(Error::new(
-                trilith_store::ErrorKind::Invalid,
-                "inspecting",
-                detail,
-            ));
+        let Some(machine) = self.cluster.machines.get((number as usize).wrapping_sub(1)) else {
+            return Err(invalid("inspecting", format!("there is no node {number}")));
         };
         let objects = machine.disk.objects();
         Ok(NodeView {
@@ -234,17 +228,10 @@ impl Ring {
     /// The ring's present settings.
     pub fn setting(&self) -> Setting {
         let load = self.clients.load;
-        let of = |fronts: &SortedMap<Number, (Vec<u64>, u32)>| {
-            let each = fronts.iter().map(|(&node, &(_, much))| (node, much));
-            each.collect()
-        };
-        let (n, w, r) = (
-            self.quorum.replicas(),
-            self.quorum.acknowledge(),
-            self.quorum.read(),
-        );
+        let (faults, quorum) = (&self.network_faults, self.quorum);
+        let pairs = |by_node: &SortedMap<Number, u32>| by_node.clone().into_iter().collect();
         Setting {
-            quorum: [n, w, r],
+            quorum: [quorum.replicas(), quorum.acknowledge(), quorum.read()],
             load: (
                 load.per_s,
                 load.keys,
@@ -252,10 +239,10 @@ impl Ring {
                 load.reads_percent,
                 load.value_bytes,
             ),
-            partition: self.weather.groups.clone(),
-            delays: of(&self.weather.delays),
-            drops: of(&self.weather.losses),
-            wishes: self.proposals.len(),
+            partition: faults.groups.clone(),
+            delays: pairs(&faults.delays_ms),
+            drops: pairs(&faults.losses_permille),
+            wishes: self.cluster.proposals.len(),
             is_whole: self.is_whole(),
         }
     }
@@ -279,7 +266,7 @@ impl Ring {
             silent: view
                 .silent
                 .iter()
-                .map(|&node| self.number_of(node))
+                .map(|&node| self.cluster.number_of(node))
                 .collect(),
             ranges: node
                 .ranges()
@@ -331,11 +318,16 @@ impl Ring {
     }
 
     fn copy_view(&self, copy: &RangeStatus) -> CopyView {
-        let numbers = |nodes: &[NodeId]| nodes.iter().map(|&node| self.number_of(node)).collect();
+        let numbers = |nodes: &[NodeId]| {
+            nodes
+                .iter()
+                .map(|&node| self.cluster.number_of(node))
+                .collect()
+        };
         CopyView {
             range: copy.range,
             role: copy.role.clone(),
-            master: copy.leader.map_or(0, |node| self.number_of(node)),
+            master: copy.leader.map_or(0, |node| self.cluster.number_of(node)),
             term: copy.term,
             last: copy.last,
             commit: copy.commit,
@@ -365,7 +357,7 @@ fn tail_of(objects: &[(Object, u64)], disk: &trilith_store::FaultyStorage) -> St
 
 fn table_view(table: TableAnatomy) -> TableView {
     // An internal key is the range, a byte for the kind of record, and the key.
-    let key = |place: &[u8]| match place {
+    let key = |internal: &[u8]| match internal {
         [high, low, _, key @ ..] => (
             u16::from_be_bytes([*high, *low]),
             String::from_utf8_lossy(key).into_owned(),

@@ -24,15 +24,16 @@ mod events;
 mod frame;
 mod inspect;
 mod leaderships;
+mod membership;
 mod operate;
 mod options;
 mod packets;
-mod proposals;
 mod record;
 mod ring;
 mod script;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod verdict;
 
 pub use action::{Action, Load, Number, Pattern};

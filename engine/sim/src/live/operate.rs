@@ -1,32 +1,58 @@
-//! Carries actions out. An action that is not possible is an error and changes nothing; the others are recorded.
+//! Executes actions. An invalid action returns an error and changes nothing; a valid one is added to the script.
 
 use super::action::{Action, Number};
-use super::events::{Kind, Row};
+use super::events::Kind;
 use super::options::{MACHINES_MOST, invalid};
-use super::ring::{Ring, promises};
-use crate::machine::{Machine, State, contacts};
-use crate::network::Weather as Front;
-use crate::wire::Node;
+use super::ring::Ring;
+use crate::cluster::{Controller, is_strong};
+use crate::machine::{Machine, State};
+use crate::network::{ALL_MACHINES, LinkFault, Network};
 use trilith_cluster::ring::Quorum;
-use trilith_cluster::ring::driver::Start;
 use trilith_cluster::ring::meta::Proposal;
 use trilith_store::Result;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::faulty::CrashMode;
 
 /// The longest delay of packets, in milliseconds.
-const DELAY_MS_MOST: u32 = 60_000;
+const MAX_DELAY_MS: u32 = 60_000;
 /// The furthest that a clock may be off: a day.
-const SKEW_MS_MOST: u64 = 86_400_000;
+const MAX_SKEW_MS: u64 = 86_400_000;
 
-/// The network faults in force.
+/// The network faults in effect.
 #[derive(Default)]
-pub(super) struct Weather {
-    partition: Vec<u64>,
+pub(super) struct NetworkFaults {
+    /// The groups of the partition.
     pub(super) groups: Vec<Vec<Number>>,
-    /// By node, 0 for all: the numbers of the network's faults, and their size.
-    pub(super) delays: SortedMap<Number, (Vec<u64>, u32)>,
-    pub(super) losses: SortedMap<Number, (Vec<u64>, u32)>,
+    /// The added delay by node. Node 0 stands for all nodes.
+    pub(super) delays_ms: SortedMap<Number, u32>,
+    /// The packet loss by node, likewise.
+    pub(super) losses_permille: SortedMap<Number, u32>,
+}
+
+impl NetworkFaults {
+    /// Replaces the faults of the network with these.
+    fn install(&self, network: &mut Network) {
+        network.clear();
+        for group in &self.groups {
+            let mask = group.iter().fold(0, |mask, &node| mask | bit(node));
+            network.begin_between(LinkFault::Cut, mask, !mask);
+        }
+        let mask = |node| if node == 0 { ALL_MACHINES } else { bit(node) };
+        for (&node, &ms) in &self.delays_ms {
+            let fault = LinkFault::Delay(u64::from(ms) * 1_000);
+            network.begin_between(fault, mask(node), ALL_MACHINES);
+        }
+        for (&node, &permille) in &self.losses_permille {
+            network.begin_between(LinkFault::Loss(permille.into()), mask(node), ALL_MACHINES);
+        }
+    }
+}
+
+fn set_or_clear(amounts: &mut SortedMap<Number, u32>, node: Number, amount: u32) {
+    match amount {
+        0 => amounts.remove(&node),
+        _ => amounts.insert(node, amount),
+    };
 }
 
 fn bit(number: Number) -> u64 {
@@ -39,12 +65,12 @@ impl Ring {
     /// # Errors
     /// `Invalid`, with the reason, if that is not possible: then nothing has changed.
     pub fn act(&mut self, action: Action) -> Result<Option<u64>> {
-        self.settle();
+        self.run_until_idle();
         let price = self.price(&action);
-        let done = self.carry_out(&action)?;
+        let done = self.execute(&action)?;
         self.paid = self.paid.take().or(price);
-        self.steps.push((self.now_us, action));
-        self.settle();
+        self.steps.push((self.cluster.now_us, action));
+        self.run_until_idle();
         Ok(done)
     }
 
@@ -54,13 +80,8 @@ impl Ring {
         let Action::Wipe(number) = *action else {
             return None;
         };
-        let machine = self.machine(number).ok()?;
-        let led = self
-            .leaderships
-            .led()
-            .get(&machine.number)
-            .copied()
-            .unwrap_or(0);
+        self.index(number).ok()?;
+        let led = self.leaderships.led().get(&number).copied().unwrap_or(0);
         if !self.is_whole() {
             return Some(
                 "another disk or node is away: where this one holds the last copies of a majority, ranges are left without a leader, and acknowledged writes may be lost".into(),
@@ -74,310 +95,199 @@ impl Ring {
         None
     }
 
-    fn machine(&self, number: Number) -> Result<&Machine> {
-        let place = (number as usize).checked_sub(1);
-        let machine = place.and_then(|place| self.machines.get(place));
-        let machine = machine.ok_or_else(|| {
-            let there = self.machines.len();
-            refuse(format!(
-                "there is no node {number}: there are nodes 1 to {there}"
-            ))
-        })?;
-        match machine.is_gone {
-            true => Err(refuse(format!("node {number} has left for good"))),
-            false => Ok(machine),
+    /// Returns the index of a machine that an action names.
+    fn index(&self, number: Number) -> Result<usize> {
+        let (index, machines) = ((number as usize).wrapping_sub(1), &self.cluster.machines);
+        match machines.get(index) {
+            Some(machine) if machine.is_gone => reject(format!("node {number} has left for good")),
+            Some(_) => Ok(index),
+            None => reject(format!(
+                "there is no node {number}: there are nodes 1 to {}",
+                machines.len()
+            )),
         }
     }
 
-    /// A machine with a running process.
-    fn running(&self, number: Number) -> Result<usize> {
-        let machine = self.machine(number)?;
-        match machine.state() {
-            State::Dead => Err(refuse(format!("node {number} is not running"))),
-            State::Starting => Err(refuse(format!("node {number} is starting"))),
-            _ => Ok(number as usize - 1),
-        }
-    }
-
-    fn carry_out(&mut self, action: &Action) -> Result<Option<u64>> {
-        match action {
-            Action::Ask { node, how, words } => {
-                let place = self.machine(*node)?.number as usize - 1;
-                return self.ask(place, words, *how).map(Some);
-            }
+    fn execute(&mut self, action: &Action) -> Result<Option<u64>> {
+        match *action {
+            Action::Ask {
+                node,
+                how,
+                ref words,
+            } => return self.ask(self.index(node)?, words, how).map(Some),
             Action::Load(load) => {
-                Self::check_load(load)?;
-                self.set_load(*load);
+                Self::check_load(&load)?;
+                self.set_load(load);
             }
             Action::Kill { node, power } => {
-                if self.machine(*node)?.state() == State::Dead {
-                    return Err(refuse(format!("node {node} is dead already")));
+                let index = self.index(node)?;
+                if self.cluster.machines[index].state() == State::Dead {
+                    return reject(format!("node {node} is dead already"));
                 }
-                self.kill(*node as usize - 1, *power);
+                self.kill(index, power);
             }
             Action::Restart(node) => {
-                let place = self.machine(*node)?.number as usize - 1;
-                self.kill(place, false);
-                self.boot(place);
+                let index = self.index(node)?;
+                self.kill(index, false);
+                self.cluster.boot(index);
             }
-            Action::Pause(node) => {
-                let place = self.running(*node)?;
-                if self.machines[place].is_paused {
-                    return Err(refuse(format!("node {node} is paused already")));
-                }
-                self.machines[place].pause();
-                self.note(Kind::Paused, *node);
-            }
-            Action::Resume(node) => {
-                let place = self.running(*node)?;
-                if !self.machines[place].is_paused {
-                    return Err(refuse(format!("node {node} is not paused")));
-                }
-                self.resume(place);
-            }
-            Action::Wipe(node) => self.wipe(*node)?,
-            Action::Partition(groups) => self.partition(groups)?,
-            Action::Heal => self.heal(),
+            Action::Pause(node) => self.set_paused(node, true)?,
+            Action::Resume(node) => self.set_paused(node, false)?,
+            Action::Wipe(node) => self.wipe(node)?,
+            Action::Partition(ref groups) => self.partition(groups)?,
+            Action::Heal => self.update_network(|faults| faults.groups.clear()),
             Action::Delay { ms, node } => {
-                if *ms > DELAY_MS_MOST {
-                    return Err(refuse(format!("{ms} ms: {DELAY_MS_MOST} at most")));
+                if ms > MAX_DELAY_MS {
+                    return reject(format!("{ms} ms: {MAX_DELAY_MS} at most"));
                 }
-                let node = self.named(*node)?;
-                let front = Front::Delay(u64::from(*ms) * 1_000);
-                let mut delays = std::mem::take(&mut self.weather.delays);
-                self.set_front(&mut delays, node, *ms, front);
-                self.weather.delays = delays;
+                let node = self.node_or_all(node)?;
+                self.update_network(|faults| set_or_clear(&mut faults.delays_ms, node, ms));
             }
             Action::Drop { permille, node } => {
-                if *permille > 1_000 {
-                    return Err(refuse(format!("{permille} of a thousand packets")));
+                if permille > 1_000 {
+                    return reject(format!("{permille} of a thousand packets"));
                 }
-                let node = self.named(*node)?;
-                let front = Front::Loss(u64::from(*permille));
-                let mut losses = std::mem::take(&mut self.weather.losses);
-                self.set_front(&mut losses, node, *permille, front);
-                self.weather.losses = losses;
+                let node = self.node_or_all(node)?;
+                self.update_network(|faults| {
+                    set_or_clear(&mut faults.losses_permille, node, permille)
+                });
             }
-            Action::Skew { node, ms } => {
-                let place = self.machine(*node)?.number as usize - 1;
-                if ms.unsigned_abs() > SKEW_MS_MOST {
-                    return Err(refuse(format!("{ms} ms: a day at most")));
-                }
-                let machine = &mut self.machines[place];
-                machine.skew(ms - machine.skew_ms);
-            }
+            Action::Skew { node, ms } => self.skew(node, ms)?,
             Action::Add => self.add()?,
-            Action::Drain(node) => self.drain(*node)?,
-            Action::Quorum(quorum) => self.set_quorum(*quorum)?,
+            Action::Drain(node) => self.drain(node)?,
+            Action::Quorum(quorum) => self.set_quorum(quorum)?,
         }
         Ok(None)
     }
 
-    pub(super) fn note(&mut self, kind: Kind, node: Number) {
-        let row = Row {
-            node,
-            ..Row::default()
-        };
-        self.digest
-            .add_all([self.now_us, kind as u64, u64::from(node)]);
-        self.events.add(self.now_us, kind, row);
+    /// Validates the optional node of an action. Returns 0 for all nodes.
+    fn node_or_all(&self, node: Option<Number>) -> Result<Number> {
+        node.map_or(Ok(0), |node| self.index(node).map(|_| node))
     }
 
-    /// Checks the node that an action names; 0 stands for all nodes.
-    fn named(&self, node: Option<Number>) -> Result<Number> {
-        match node {
-            None => Ok(0),
-            Some(node) => Ok(self.machine(node)?.number),
-        }
-    }
-
-    pub(super) fn kill(&mut self, place: usize, power: bool) {
-        self.disconnect(place);
-        let machine = &mut self.machines[place];
-        let (number, was_there) = (machine.number, machine.state() != State::Dead);
-        if let Some(id) = machine.id {
-            self.gathered.set_up(id, false);
-        }
-        machine.crash(match power {
+    pub(super) fn kill(&mut self, index: usize, power: bool) {
+        self.disconnect(index);
+        let machine = &self.cluster.machines[index];
+        let (number, was_alive) = (machine.number, machine.state() != State::Dead);
+        let mode = match power {
             true => CrashMode::PowerLoss,
             false => CrashMode::ProcessKilled,
-        });
+        };
+        self.cluster.crash(index, mode);
         self.leaderships.vacate(number);
-        if was_there {
-            self.note(Kind::Killed, number);
+        if was_alive {
+            self.trace_node(Kind::Killed, number);
         }
     }
 
-    fn boot(&mut self, place: usize) {
-        let (seed, contacts) = (self.random.next(), contacts(&self.machines, place));
-        let machine = &mut self.machines[place];
-        // The contacts of the first start may be gone by now.
-        if matches!(machine.start, Start::Join { .. }) && !contacts.is_empty() {
-            machine.start = Start::Join { contacts };
+    fn set_paused(&mut self, node: Number, pause: bool) -> Result<()> {
+        let index = self.index(node)?;
+        let machine = &mut self.cluster.machines[index];
+        match (machine.state(), pause) {
+            (State::Dead, _) => return reject(format!("node {node} is not running")),
+            (State::Starting, _) => return reject(format!("node {node} is starting")),
+            (State::Paused, true) => return reject(format!("node {node} is paused already")),
+            (State::Paused, false) => machine.resume(),
+            (_, true) => machine.pause(),
+            (_, false) => return reject(format!("node {node} is not paused")),
         }
-        let driver = self.options.driver();
-        machine.boot(&driver, &self.runtime, &self.gathered, seed);
-    }
-
-    pub(super) fn has_started(&mut self, place: usize, started: Result<Node>) {
-        let machine = &mut self.machines[place];
-        machine.is_starting = false;
-        let number = machine.number;
-        match started {
-            Ok(node) => {
-                self.gathered.set_up(node.id(), true);
-                machine.id = Some(node.id());
-                machine.node = Some(node);
-                self.note(Kind::Started, number);
-            }
-            Err(error) => {
-                self.invariants
-                    .violate(format!("node {number} does not start: {error}"));
-                self.note(Kind::Failed, number);
-            }
-        }
-    }
-
-    fn resume(&mut self, place: usize) {
-        let machine = &mut self.machines[place];
-        machine.resume();
-        let number = machine.number;
-        self.note(Kind::Resumed, number);
-    }
-
-    fn wipe(&mut self, node: Number) -> Result<()> {
-        let place = self.machine(node)?.number as usize - 1;
-        let contacts = contacts(&self.machines, place);
-        if contacts.is_empty() {
-            return Err(refuse(
-                "no other node runs that the new one could join".into(),
-            ));
-        }
-        self.kill(place, true);
-        let machine = &mut self.machines[place];
-        if let Some(old) = machine.wipe(contacts) {
-            self.pending(Proposal::Remove(old));
-        }
-        self.note(Kind::Wiped, node);
-        self.boot(place);
+        self.trace_node(if pause { Kind::Paused } else { Kind::Resumed }, node);
         Ok(())
     }
 
-    fn end_fronts(&mut self, fronts: Vec<u64>) {
-        for front in fronts {
-            // No caller waits for these faults: the packets that they stop are lost.
-            self.network.end(front, self.now_us, &mut |_, _, _| {});
+    fn skew(&mut self, node: Number, ms: i64) -> Result<()> {
+        let index = self.index(node)?;
+        if ms.unsigned_abs() > MAX_SKEW_MS {
+            return reject(format!("{ms} ms: a day at most"));
         }
+        let machine = &mut self.cluster.machines[index];
+        machine.skew(ms - machine.skew_ms);
+        Ok(())
     }
 
-    fn heal(&mut self) {
-        let partition = std::mem::take(&mut self.weather.partition);
-        self.end_fronts(partition);
-        self.weather.groups.clear();
+    fn wipe(&mut self, node: Number) -> Result<()> {
+        let index = self.index(node)?;
+        let contacts = self.cluster.contacts(index);
+        if contacts.is_empty() {
+            return reject("no other node runs that the new one could join".into());
+        }
+        self.kill(index, true);
+        if let Some(old) = self.cluster.machines[index].wipe(contacts) {
+            self.cluster.propose(Proposal::Remove(old));
+        }
+        self.trace_node(Kind::Wiped, node);
+        self.cluster.boot(index);
+        Ok(())
     }
 
     fn partition(&mut self, groups: &[Vec<Number>]) -> Result<()> {
         let mut named = 0_u64;
         for &node in groups.iter().flatten() {
-            self.machine(node)?;
+            self.index(node)?;
             if named & bit(node) != 0 {
-                return Err(refuse(format!("node {node} is named twice")));
+                return reject(format!("node {node} is named twice"));
             }
             named |= bit(node);
         }
         if named == 0 {
-            return Err(refuse("no node is named".into()));
+            return reject("no node is named".into());
         }
-        self.heal();
-        for group in groups {
-            let bits = group.iter().fold(0, |bits, &node| bits | bit(node));
-            for (from, to) in [(bits, !bits), (!bits, bits)] {
-                let front = self.network.begin(Front::Cut, from, to);
-                self.weather.partition.push(front);
-            }
-        }
-        self.weather.groups = groups.to_vec();
+        self.update_network(|faults| faults.groups = groups.to_vec());
         Ok(())
     }
 
-    /// Replaces a node's fault.
-    fn set_front(
-        &mut self,
-        fronts: &mut SortedMap<Number, (Vec<u64>, u32)>,
-        node: Number,
-        much: u32,
-        front: Front,
-    ) {
-        if let Some((old, _)) = fronts.remove(&node) {
-            self.end_fronts(old);
-        }
-        if much == 0 {
-            return;
-        }
-        let everybody = u64::MAX;
-        let new = match node {
-            0 => vec![self.network.begin(front, everybody, everybody)],
-            node => vec![
-                self.network.begin(front, bit(node), everybody),
-                self.network.begin(front, everybody, bit(node)),
-            ],
-        };
-        fronts.insert(node, (new, much));
+    fn update_network(&mut self, update: impl FnOnce(&mut NetworkFaults)) {
+        update(&mut self.network_faults);
+        self.network_faults.install(&mut self.cluster.network);
     }
 
     fn add(&mut self) -> Result<()> {
-        let place = self.machines.len();
-        if place >= MACHINES_MOST {
-            return Err(refuse(format!("there is room for {MACHINES_MOST} nodes")));
+        if self.cluster.machines.len() >= MACHINES_MOST {
+            return reject(format!("there is room for {MACHINES_MOST} nodes"));
         }
-        let contacts = contacts(&self.machines, place);
-        if contacts.is_empty() {
-            return Err(refuse("no node runs that it could join".into()));
+        if self.cluster.nodes().next().is_none() {
+            return reject("no node runs that it could join".into());
         }
-        let start = Start::Join { contacts };
-        let machine = Machine::new(place as Number + 1, &self.runtime, start);
-        self.machines.push(machine);
-        self.boot(place);
+        self.cluster.add_machine();
         Ok(())
     }
 
     /// Counts the machines that hold ranges, or will.
     pub(super) fn members(&self) -> usize {
         let counts = |machine: &&Machine| !machine.is_gone && !machine.is_draining;
-        self.machines.iter().filter(counts).count()
+        self.cluster.machines.iter().filter(counts).count()
     }
 
     fn drain(&mut self, node: Number) -> Result<()> {
-        let machine = self.machine(node)?;
+        let index = self.index(node)?;
+        let machine = &self.cluster.machines[index];
         let Some(id) = machine.id else {
-            return Err(refuse(format!("node {node} has not joined yet")));
+            return reject(format!("node {node} has not joined yet"));
         };
         if machine.is_draining {
-            return Err(refuse(format!("node {node} is being drained already")));
+            return reject(format!("node {node} is being drained already"));
         }
         let n = usize::from(self.quorum.replicas());
         if self.members() <= n {
-            return Err(refuse(format!("N is {n}: so many nodes have to stay")));
+            return reject(format!("N is {n}: so many nodes have to stay"));
         }
-        self.machines[node as usize - 1].is_draining = true;
-        self.pending(Proposal::Drain(id));
+        self.cluster.machines[index].is_draining = true;
+        self.cluster.propose(Proposal::Drain(id));
         Ok(())
     }
 
     fn set_quorum(&mut self, quorum: Quorum) -> Result<()> {
         let (n, members) = (usize::from(quorum.replicas()), self.members());
         if n > members {
-            return Err(refuse(format!(
-                "N {n} needs {n} nodes: there are {members}"
-            )));
+            return reject(format!("N {n} needs {n} nodes: there are {members}"));
         }
         self.quorum = quorum;
-        self.has_promised &= promises(quorum);
-        self.pending(Proposal::Quorum(quorum));
+        self.has_promised &= is_strong(quorum);
+        self.cluster.propose(Proposal::Quorum(quorum));
         Ok(())
     }
 }
 
-fn refuse(detail: String) -> trilith_store::Error {
-    invalid("acting on the ring", detail)
+fn reject<T>(detail: String) -> Result<T> {
+    Err(invalid("acting on the ring", detail))
 }

@@ -1,6 +1,7 @@
 //! Tests that drive a ring by actions.
 
 use super::*;
+use crate::cluster::Controller;
 
 fn ring(options: &str) -> Ring {
     Ring::open(options.parse().unwrap()).unwrap()
@@ -10,7 +11,7 @@ fn ring(options: &str) -> Ring {
 fn play(ring: &mut Ring, steps: &[(u64, &str)]) {
     let since_us = ring.now_us();
     for (at_ms, action) in steps {
-        ring.run_to(since_us + at_ms * 1_000);
+        ring.run_until(since_us + at_ms * 1_000);
         ring.act(action.parse().unwrap()).unwrap();
     }
 }
@@ -362,7 +363,7 @@ fn followers_that_stand_still_while_a_node_joins_leave_no_write_unknown() {
 
 /// A random action that quorums of 3, 2 and 2 promise to survive.
 fn anything(ring: &Ring, dice: &mut trilith_store::random::Random) -> String {
-    let node = 1 + dice.below(ring.machines.len() as u64);
+    let node = 1 + dice.below(ring.cluster.machines.len() as u64);
     match dice.below(16) {
         0 | 1 => format!("kill {node}"),
         2 => format!("kill {node} power"),
@@ -376,7 +377,7 @@ fn anything(ring: &Ring, dice: &mut trilith_store::random::Random) -> String {
         12 => format!("delay {} {node}", dice.below(100)),
         13 => format!("drop {} {node}", dice.below(300)),
         14 => format!("skew {node} {}", dice.below(120_000) as i64 - 60_000),
-        15 if ring.machines.len() < 7 => "add".into(),
+        15 if ring.cluster.machines.len() < 7 => "add".into(),
         _ if dice.coin() => format!("drain {node}"),
         _ => ["quorum 3 2 2", "quorum 3 3 1"][dice.index(2)].into(),
     }

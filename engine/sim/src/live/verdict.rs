@@ -122,7 +122,7 @@ impl Ring {
     fn sum_up(&self) -> Verdict {
         let counts = self.clients.counts;
         let mut verdict = Verdict {
-            at_ms: self.now_us as f64 / 1000.0,
+            at_ms: self.cluster.now_us as f64 / 1000.0,
             promises: self.has_promised && self.paid.is_none(),
             paid: self.paid.clone(),
             linearizable: Some(true),
@@ -132,7 +132,7 @@ impl Ring {
             refused: counts.refused,
             unknown: counts.unknown,
             open: self.clients.open() as u64,
-            violations: self.invariants.violations().to_vec(),
+            violations: self.cluster.invariants.violations().to_vec(),
             ..Verdict::default()
         };
         verdict.left_out = (self.record.slots.values())
@@ -207,7 +207,7 @@ impl Ring {
     /// The status of every replica, by range.
     fn copies(&self) -> SortedMap<RangeId, Vec<(usize, RangeStatus)>> {
         let mut copies: SortedMap<RangeId, Vec<(usize, RangeStatus)>> = SortedMap::new();
-        for (place, machine) in self.machines.iter().enumerate() {
+        for (place, machine) in self.cluster.machines.iter().enumerate() {
             for status in machine.node.iter().flat_map(|node| node.ranges()) {
                 copies
                     .entry(status.range)
@@ -227,7 +227,7 @@ impl Ring {
         };
         let follows = |copy: &RangeStatus| copy.term == master.term && copy.leader == master.leader;
         let votes = |place: usize| {
-            let node = self.machines[place].id;
+            let node = self.cluster.machines[place].id;
             node.is_some_and(|node| master.voters.contains(&node))
         };
         let voting = copies.iter().filter(|(place, _)| votes(*place)).count();
@@ -249,7 +249,7 @@ impl Ring {
 
     /// What a machine's applied state holds of a slot's keys.
     fn read_slot(&self, place: usize, slot: &mut Slot) -> SortedMap<Key, Option<Value>> {
-        let Some(node) = &self.machines[place].node else {
+        let Some(node) = &self.cluster.machines[place].node else {
             return SortedMap::new();
         };
         let mut last = SortedMap::new();

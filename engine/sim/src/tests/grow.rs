@@ -1,8 +1,6 @@
 //! Clusters that grow and shrink while clients use them.
 
 use super::super::growth::Step;
-use super::super::machine::newest_map;
-use super::super::steward::leader_of;
 use super::*;
 use trilith_cluster::ring::META;
 use trilith_cluster::ring::meta::{Moving, Proposal};
@@ -41,8 +39,7 @@ fn run_to_end(mut simulation: Simulation) -> Report {
 }
 
 fn propose(simulation: &mut Simulation, proposal: Proposal) {
-    let now_us = simulation.world.now_us;
-    simulation.proposals.add(proposal, now_us);
+    simulation.cluster.proposals.add(proposal);
 }
 
 #[test]
@@ -100,7 +97,7 @@ fn a_move_survives_the_end_of_metas_leader() {
     run_to_step(&mut simulation, Step::Join);
     let now_ms = simulation.progress().now_ms;
     simulation.run_to(now_ms + 300);
-    let place = leader_of(&simulation.machines, META).unwrap().place;
+    let place = simulation.cluster.leader_of(META).unwrap().machine;
     simulation.kill(place, CrashMode::PowerLoss, 1_500);
     let report = run_to_end(simulation);
     assert!(report.is_clean(), "{report:#?}");
@@ -122,7 +119,10 @@ fn nothing_moves_while_moving_is_paused() {
         }),
     );
     let pauses = |simulation: &Simulation| {
-        newest_map(&simulation.machines).is_some_and(|map| map.moving.paused)
+        simulation
+            .cluster
+            .newest_map()
+            .is_some_and(|map| map.moving.paused)
     };
     while !pauses(&simulation) {
         let next_ms = simulation.progress().now_ms + 50;
@@ -131,12 +131,9 @@ fn nothing_moves_while_moving_is_paused() {
     // By then every node knows the map that pauses moves.
     let paused_ms = simulation.progress().now_ms;
     simulation.run_to(paused_ms + 2_000);
-    let before = (simulation.world.begun, simulation.world.moved_bytes);
+    let before = (simulation.begun, simulation.moved_bytes);
     simulation.run_to(paused_ms + 5_000);
-    assert_eq!(
-        (simulation.world.begun, simulation.world.moved_bytes),
-        before
-    );
+    assert_eq!((simulation.begun, simulation.moved_bytes), before);
     assert!(simulation.is_in_place().is_err());
     propose(&mut simulation, Proposal::Moving(Moving::default()));
     let report = run_to_end(simulation);
@@ -161,9 +158,9 @@ fn snapshots_leave_no_faster_than_the_map_allows() {
     simulation.run_to(since_ms + 6_000);
     // Without the limit it takes two or three seconds.
     assert!(simulation.is_in_place().is_err());
-    let sent = simulation.world.moved_bytes;
+    let sent = simulation.moved_bytes;
     simulation.run_to(since_ms + 12_000);
-    let later = simulation.world.moved_bytes - sent;
+    let later = simulation.moved_bytes - sent;
     assert!(
         later <= 5 * 6 * 50 + PARTS_MOST,
         "{later} bytes in six seconds"

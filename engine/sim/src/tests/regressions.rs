@@ -1,6 +1,5 @@
 //! Runs that have failed once, each with its cause.
 
-use super::super::steward::leader_of;
 use super::*;
 use trilith_store::Work;
 use trilith_store::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
@@ -67,7 +66,7 @@ fn a_range_has_not_settled_before_its_last_write_can_be_read() {
         simulation.run_to(now_ms);
         for range in simulation.ranges() {
             if simulation.has_settled(range).is_ok() {
-                let leader = leader_of(&simulation.machines, range).unwrap();
+                let leader = simulation.cluster.leader_of(range).unwrap();
                 assert_eq!(leader.applied, leader.last, "range {range} at {now_ms} ms");
                 settled += 1;
             }
@@ -84,7 +83,9 @@ fn a_client_retries_once_when_its_connection_breaks() {
     for now_ms in (500..2_000).step_by(3) {
         simulation.run_to(now_ms);
         for place in [0, 1, 0, 1] {
-            simulation.clients.disconnect(place, &mut simulation.world);
+            simulation
+                .clients
+                .disconnect(place, &mut simulation.cluster);
         }
     }
     let report = simulation.conclude();
@@ -98,13 +99,13 @@ fn a_log_under_repair_counts_as_a_fault() {
     let mut simulation = Simulation::new(setup(1, (3, 2, 2), &[]));
     simulation.run_to(1_000);
     assert!(simulation.is_whole());
-    let machine = &simulation.machines[0];
+    let machine = &simulation.cluster.machines[0];
     machine.process.starve(Work::Flush);
     let failed_sync = Plan::new().once(When::kind(OpKind::SettleSynced), DiskFault::Fail);
     machine.disk.set_plan(failed_sync);
     simulation.run_to(2_000);
     assert!(!simulation.is_whole());
-    simulation.machines[0].unstarve();
+    simulation.cluster.machines[0].unstarve();
     simulation.run_to(5_000);
     assert!(simulation.is_whole());
 }

@@ -1,0 +1,309 @@
+//! The simulated cluster that both [`Simulation`](super::Simulation) and [`Ring`](super::live::Ring) run: machines,
+//! network, virtual time and the event loop.
+//!
+//! This module never decides which faults occur or what clients send. That is left to its [`Controller`].
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::TestRuntime;
+use super::digest::Digest;
+use super::invariants::Invariants;
+use super::machine::Machine;
+use super::network::Network;
+use super::proposals::Proposals;
+use super::wire::{Node, Output, Outputs, Wire};
+use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start};
+use trilith_cluster::ring::meta::{Map, Proposal};
+use trilith_cluster::ring::placement::Table;
+use trilith_cluster::ring::{NodeId, Quorum};
+use trilith_store::random::Random;
+use trilith_store::storage::faulty::CrashMode;
+use trilith_store::{MaybeSend, Result, Runtime, Work};
+
+/// Owns a [`Cluster`], and handles its scheduled events and the output of its nodes.
+pub(super) trait Controller: Sized {
+    type Event;
+
+    /// Event times are rounded up to a multiple of this.
+    const TICK_US: u64;
+    /// Whether nodes also report what each replica logs and applies.
+    const OBSERVES_REPLICAS: bool;
+
+    fn cluster(&mut self) -> &mut Cluster<Self>;
+
+    fn handle_event(&mut self, event: Self::Event);
+
+    fn handle_output(&mut self, index: usize, output: Output);
+
+    /// Runs all events up to the given time. Splitting a call into several does not change the run.
+    fn run_until(&mut self, until_us: u64) {
+        self.run_until_idle();
+        while let Some(at_us) = self.cluster().next_event_us().filter(|&at| at <= until_us) {
+            self.cluster().advance_to(at_us);
+            while let Some(event) = self.cluster().pop_due_event() {
+                self.handle_event(event);
+            }
+            self.run_until_idle();
+        }
+        if until_us > self.cluster().now_us {
+            self.cluster().advance_to(until_us);
+        }
+    }
+
+    /// Runs the nodes and handles their output until nothing is left to do at the current time.
+    fn run_until_idle(&mut self) {
+        loop {
+            self.cluster().runtime.run_until_idle();
+            let outputs = self.cluster().outputs.take();
+            if outputs.is_empty() {
+                return;
+            }
+            for (index, life, output) in outputs {
+                // Ignore the output of a process that has been killed since.
+                if self.cluster().machines[index].life != life {
+                    continue;
+                }
+                if let Output::Started(result) = &output {
+                    self.cluster().finish_boot(index, result);
+                }
+                self.handle_output(index, output);
+            }
+        }
+    }
+}
+
+/// See the module.
+pub(super) struct Cluster<C: Controller> {
+    pub(super) machines: Vec<Machine>,
+    pub(super) network: Network,
+    pub(super) now_us: u64,
+    pub(super) random: Random,
+    pub(super) digest: Digest,
+    pub(super) invariants: Invariants,
+    pub(super) proposals: Proposals,
+    runtime: TestRuntime,
+    /// The options that all nodes have in common.
+    options: DriverOptions,
+    outputs: Arc<Outputs>,
+    /// Sorted by time. Events with the same time stay in the order in which they were scheduled.
+    queue: VecDeque<(u64, C::Event)>,
+}
+
+impl<C: Controller> Cluster<C> {
+    /// Creates a cluster without machines; see [`bootstrap`](Self::bootstrap).
+    pub(super) fn new(seed: u64, options: DriverOptions, invariants: Invariants) -> Self {
+        let mut random = Random::new(seed);
+        Self {
+            runtime: TestRuntime::new(random.next()),
+            network: Network::new(random.fork()),
+            random,
+            options,
+            invariants,
+            machines: Vec::new(),
+            now_us: 0,
+            digest: Digest::default(),
+            proposals: Proposals::default(),
+            outputs: Arc::new(Outputs::new(C::OBSERVES_REPLICAS)),
+            queue: VecDeque::new(),
+        }
+    }
+
+    /// Starts the initial nodes with a common cluster map, and returns that map.
+    pub(super) fn bootstrap(&mut self, nodes: u32, quorum: Quorum, ranges: u16) -> Result<Map> {
+        let mut stores = Vec::new();
+        for number in 1..=nodes {
+            let mut machine = Machine::new(number, &self.runtime, self.options.start.clone());
+            let disk = machine.paced_disk(self.random.next());
+            let open = Opened::open(disk, machine.process.clone(), self.options.store.clone());
+            let store = self.runtime.block_on(open)?;
+            machine.id = Some(store.id());
+            stores.push(store);
+            self.machines.push(machine);
+        }
+        let map = initial_map(&self.machines, quorum, ranges)?;
+        for (index, store) in stores.into_iter().enumerate() {
+            self.machines[index].start = Start::FoundTogether { map: map.clone() };
+            let start = Driver::start(store, self.wire(index), self.node_options(index));
+            let result = self.runtime.block_on(start);
+            self.finish_boot(index, &result);
+            result?;
+        }
+        self.now_us = self.runtime.monotonic().as_micros() as u64 + 1;
+        Ok(map)
+    }
+
+    fn wire(&self, index: usize) -> Wire {
+        Wire::new(&self.outputs, index, self.machines[index].life)
+    }
+
+    fn node_options(&self, index: usize) -> DriverOptions {
+        DriverOptions {
+            address: self.machines[index].address(),
+            start: self.machines[index].start.clone(),
+            observer: Some(Arc::new(self.wire(index))),
+            ..self.options.clone()
+        }
+    }
+
+    /// Adds a machine whose node joins the cluster. Returns its index.
+    pub(super) fn add_machine(&mut self) -> usize {
+        let index = self.machines.len();
+        let start = self.options.start.clone();
+        let machine = Machine::new(index as u32 + 1, &self.runtime, start);
+        self.machines.push(machine);
+        self.boot(index);
+        index
+    }
+
+    /// Starts a process on a machine that has none. The result is reported as [`Output::Started`].
+    pub(super) fn boot(&mut self, index: usize) {
+        let contacts = self.contacts(index);
+        let machine = &mut self.machines[index];
+        // The contacts of the first start may be gone by now.
+        if matches!(machine.start, Start::Join { .. }) && !contacts.is_empty() {
+            machine.start = Start::Join { contacts };
+        }
+        machine.life += 1;
+        machine.is_starting = true;
+        machine.process = self.runtime.process();
+        machine.process.skew_wall(machine.skew_ms);
+        let disk = machine.paced_disk(self.random.next());
+        let process = machine.process.clone();
+        let (wire, options) = (self.wire(index), self.node_options(index));
+        self.machines[index].process.spawn(Work::Ring, async move {
+            let start = async {
+                let store = Opened::open(disk, process, options.store.clone()).await?;
+                Driver::start(store, wire.clone(), options).await
+            };
+            wire.emit(Output::Started(start.await));
+        });
+    }
+
+    fn finish_boot(&mut self, index: usize, result: &Result<Node>) {
+        let machine = &mut self.machines[index];
+        machine.is_starting = false;
+        if let Ok(node) = result {
+            self.outputs.set_up(node.id(), true);
+            (machine.id, machine.node) = (Some(node.id()), Some(node.clone()));
+        }
+    }
+
+    /// Kills a machine's process. From now on, its node refuses connections.
+    pub(super) fn crash(&mut self, index: usize, mode: CrashMode) {
+        let machine = &mut self.machines[index];
+        if let Some(node) = machine.id {
+            self.outputs.set_up(node, false);
+        }
+        machine.crash(mode);
+    }
+
+    /// Runs a task on a machine's node, and passes its result to [`Controller::handle_output`].
+    pub(super) fn call<F>(&self, index: usize, task: impl FnOnce(Node) -> F)
+    where
+        F: Future<Output = Output> + MaybeSend + 'static,
+    {
+        let wire = self.wire(index);
+        self.machines[index].spawn(|node| {
+            let task = task(node);
+            async move { wire.emit(task.await) }
+        });
+    }
+
+    /// Returns the running nodes.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &Node> {
+        self.machines.iter().flat_map(|machine| &machine.node)
+    }
+
+    /// Returns the index of a node's machine, or `None` if the node's disk is lost.
+    pub(super) fn index_of(&self, node: NodeId) -> Option<usize> {
+        let has_node = |machine: &Machine| machine.id == Some(node);
+        self.machines.iter().position(has_node)
+    }
+
+    /// Returns the indexes of the machines that satisfy a condition.
+    pub(super) fn indexes(&self, condition: fn(&Machine) -> bool) -> Vec<usize> {
+        let all = 0..self.machines.len();
+        all.filter(|&index| condition(&self.machines[index]))
+            .collect()
+    }
+
+    /// Returns the nodes through which a new node on the given machine can join.
+    pub(super) fn contacts(&self, index: usize) -> Vec<NodeId> {
+        let own = self.machines.get(index).and_then(|machine| machine.id);
+        let running = self.nodes().map(Node::id);
+        running.filter(|&node| Some(node) != own).collect()
+    }
+
+    /// Returns the newest cluster map that a running node knows.
+    pub(super) fn newest_map(&self) -> Option<Map> {
+        let views = self.nodes().map(Node::view);
+        let newest = views.max_by_key(|view| view.map.as_ref().map_or(0, |map| map.version))?;
+        newest.map.clone()
+    }
+
+    pub(super) fn now_ms(&self) -> u64 {
+        self.now_us / 1000
+    }
+
+    pub(super) fn schedule_after(&mut self, delay_us: u64, event: C::Event) {
+        self.schedule_at(self.now_us + delay_us, event);
+    }
+
+    pub(super) fn schedule_at(&mut self, at_us: u64, event: C::Event) {
+        let at_us = at_us.max(self.now_us + 1).next_multiple_of(C::TICK_US);
+        let position = self.queue.partition_point(|queued| queued.0 <= at_us);
+        self.queue.insert(position, (at_us, event));
+    }
+
+    /// Returns the time of the next scheduled event or node timer.
+    pub(super) fn next_event_us(&self) -> Option<u64> {
+        let round_up =
+            |due: Duration| (due.as_nanos().div_ceil(1_000) as u64).next_multiple_of(C::TICK_US);
+        let timer_us = self.runtime.next_timer().map(round_up);
+        let queued_us = self.queue.front().map(|queued| queued.0);
+        queued_us.into_iter().chain(timer_us).min()
+    }
+
+    fn pop_due_event(&mut self) -> Option<C::Event> {
+        let due = self.queue.pop_front_if(|queued| queued.0 <= self.now_us);
+        due.map(|(_, event)| event)
+    }
+
+    /// Advances virtual time, running the nodes' timers on the way.
+    fn advance_to(&mut self, at_us: u64) {
+        let by = Duration::from_micros(at_us).saturating_sub(self.runtime.monotonic());
+        self.runtime.advance(by);
+        self.now_us = self.now_us.max(at_us);
+        self.invariants.set_now(self.now_ms());
+    }
+}
+
+/// Breaks the reference cycles between the nodes and their tasks.
+impl<C: Controller> Drop for Cluster<C> {
+    fn drop(&mut self) {
+        self.runtime.kill_all();
+        self.machines.iter_mut().for_each(Machine::end_tasks);
+    }
+}
+
+fn initial_map(machines: &[Machine], quorum: Quorum, ranges: u16) -> Result<Map> {
+    let zone = String::new;
+    let mut nodes = machines
+        .iter()
+        .filter_map(|machine| Some((machine.id?, machine.address())));
+    let (first, address) = nodes.next().unwrap_or_default();
+    let mut map = Map::alone(first, address, zone(), quorum);
+    map.table = Table::with_ranges(first, ranges)?;
+    for (node, address) in nodes {
+        // A node that joins for the first time is never rejected.
+        let _ = map.apply(&Proposal::join(node, address, zone()));
+    }
+    Ok(map)
+}
+
+/// Whether a quorum guarantees that no acknowledged write is lost and no read is stale.
+pub(super) fn is_strong(quorum: Quorum) -> bool {
+    quorum.reads_are_strong() && quorum.writes_survive()
+}

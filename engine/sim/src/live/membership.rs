@@ -1,0 +1,70 @@
+//! Removes drained nodes from a ring, and reports whether its membership changes are complete.
+
+use super::events::Kind;
+use super::ring::{Due, Ring};
+use crate::machine::{Machine, State};
+use trilith_cluster::ring::meta::Proposal;
+
+/// How often pending membership changes are checked.
+pub(super) const CHECK_INTERVAL_US: u64 = 100_000;
+/// The number of ranges, including the meta range.
+const RANGES: usize = trilith_redis::slot::RANGE_COUNT as usize + 1;
+
+impl Ring {
+    /// Retries pending proposals, and removes each draining node once it has no replicas.
+    pub(super) fn check_membership(&mut self) {
+        let cluster = &mut self.cluster;
+        cluster.schedule_after(CHECK_INTERVAL_US, Due::Membership);
+        cluster.send_proposals();
+        let draining = cluster.indexes(|machine| machine.is_draining && !machine.is_gone);
+        if draining.is_empty() {
+            return;
+        }
+        let Some(map) = cluster.newest_map() else {
+            return;
+        };
+        let is_in_place = self.is_in_place();
+        for index in draining {
+            let machine = &self.cluster.machines[index];
+            let Some(id) = machine.id else { continue };
+            let is_empty = machine.node.iter().all(|node| node.ranges().is_empty());
+            if map.removed.contains(&id) {
+                self.kill(index, false);
+                self.cluster.machines[index].is_gone = true;
+                self.trace_node(Kind::Gone, self.cluster.machines[index].number);
+            } else if map.is_draining(id) && is_in_place && is_empty {
+                self.cluster.proposals.add_if_absent(Proposal::Remove(id));
+                self.cluster.send_proposals();
+            }
+        }
+    }
+
+    /// Whether every range has a leader and is where the map wants it, as far as running nodes know.
+    pub fn is_in_place(&self) -> bool {
+        let mut led = 0;
+        for node in self.cluster.nodes() {
+            let progress = node.view().progress;
+            if progress.in_place != progress.led {
+                return false;
+            }
+            led += progress.led;
+        }
+        led == RANGES
+    }
+
+    /// Whether every machine runs, every change has been made, and every range is in place.
+    pub fn is_whole(&self) -> bool {
+        let is_well = |machine: &Machine| {
+            machine.is_gone || matches!(machine.state(), State::Running | State::Draining)
+        };
+        let members = self.members();
+        let knows_all = self.cluster.newest_map().is_some_and(|map| {
+            let active = map.members.keys().filter(|&&node| !map.is_draining(node));
+            active.count() == members
+        });
+        self.cluster.machines.iter().all(is_well)
+            && self.cluster.proposals.len() == 0
+            && knows_all
+            && self.is_in_place()
+    }
+}

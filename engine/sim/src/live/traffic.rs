@@ -1,0 +1,128 @@
+//! Packets in flight, and the recent packets that can be inspected.
+
+use std::collections::VecDeque;
+
+use super::action::Number;
+use super::events::{Kind, Row};
+use super::packets::{Gist, MESSAGES_MOST, PacketView, Reported, gist, view};
+use super::ring::{Due, Ring};
+use crate::network::Arrival;
+use trilith_cluster::ring::node::{Packet, Said};
+use trilith_store::sorted::SortedMap;
+
+/// The number of packets kept for [`Ring::packet`].
+const MAX_RECENT_PACKETS: usize = 2_000;
+
+/// A packet in flight.
+pub(super) struct Flight {
+    pub(super) from: Number,
+    pub(super) to: Number,
+    pub(super) sent_us: u64,
+    pub(super) arrival: Arrival,
+    /// Its most important message, or `None` if it carries only heartbeats.
+    pub(super) news: Option<Gist>,
+}
+
+/// See the module.
+#[derive(Default)]
+pub(super) struct Traffic {
+    pub(super) flights: SortedMap<u64, Flight>,
+    last_id: u64,
+    /// Messages are stored apart from the view, and formatted only on demand.
+    recent: VecDeque<(PacketView, Vec<Said>)>,
+    reported: Reported,
+}
+
+impl Ring {
+    /// The contents of a recent packet that had news.
+    pub fn packet(&self, id: u64) -> Option<PacketView> {
+        let mut recent = self.traffic.recent.iter();
+        let (packet, messages) = recent.rfind(|(packet, _)| packet.id == id)?;
+        Some(PacketView {
+            messages: messages.iter().map(view).collect(),
+            ..*packet
+        })
+    }
+
+    pub(super) fn send_packet(&mut self, index: usize, packet: Packet) {
+        let (sent_us, cluster) = (self.cluster.now_us, &mut self.cluster);
+        cluster.digest.add_packet(sent_us, &packet);
+        let (from, to) = (cluster.machines[index].number, cluster.number_of(packet.to));
+        let summaries = self.traffic.reported.news(index, &packet);
+        self.traffic.last_id += 1;
+        let id = self.traffic.last_id;
+        if !summaries.is_empty() {
+            self.keep_packet(id, from, to, &packet);
+        }
+        // A ring has no fault that duplicates packets, so there is at most one arrival.
+        let (receiver, network) = (to.checked_sub(1), &mut self.cluster.network);
+        let arrival =
+            receiver.and_then(|to| network.send(sent_us, index, to as usize, packet).pop());
+        let arrives_us = arrival.as_ref().map_or(0, |arrival| arrival.at_us);
+        for summary in summaries.iter().take(MESSAGES_MOST) {
+            self.trace(Kind::Sent, packet_row(from, to, id, summary, arrives_us));
+        }
+        // The most important message is the first about a range, or else the first.
+        let about_range = summaries.iter().find(|summary| summary.range.is_some());
+        let news = about_range.or(summaries.first()).copied();
+        if let Some(arrival) = arrival {
+            let flight = Flight {
+                from,
+                to,
+                sent_us,
+                arrival,
+                news,
+            };
+            self.traffic.flights.insert(id, flight);
+            self.cluster.schedule_at(arrives_us, Due::Arrival(id));
+        } else if let Some(news) = &news {
+            self.trace(Kind::Dropped, packet_row(from, to, id, news, 0));
+        }
+    }
+
+    fn keep_packet(&mut self, id: u64, from: Number, to: Number, packet: &Packet) {
+        let header = PacketView {
+            id,
+            from,
+            to,
+            sent_ms: self.cluster.now_us as f64 / 1e3,
+            count: packet.said.len(),
+            messages: Vec::new(),
+        };
+        let messages = packet.said.iter().filter(|message| gist(message).kind > 0);
+        let recent = &mut self.traffic.recent;
+        if recent.len() >= MAX_RECENT_PACKETS {
+            recent.pop_front();
+        }
+        recent.push_back((header, messages.take(MESSAGES_MOST).cloned().collect()));
+    }
+
+    pub(super) fn deliver_packet(&mut self, id: u64) {
+        let Some(flight) = self.traffic.flights.remove(&id) else {
+            return;
+        };
+        let machine = &mut self.cluster.machines[flight.arrival.to];
+        let (kind, node, peer, time_us) = if machine.node.is_some() {
+            machine.receive(vec![flight.arrival.packet]);
+            (Kind::Delivered, flight.to, flight.from, flight.sent_us)
+        } else {
+            (Kind::Dropped, flight.from, flight.to, 0)
+        };
+        if let Some(news) = &flight.news {
+            self.trace(kind, packet_row(node, peer, id, news, time_us));
+        }
+    }
+}
+
+fn packet_row(node: Number, peer: Number, id: u64, message: &Gist, time_us: u64) -> Row {
+    Row {
+        node,
+        peer,
+        range: message.range,
+        term: message.term,
+        index: message.index,
+        id,
+        detail: message.kind as f64,
+        more: time_us as f64 / 1e3,
+    }
+}

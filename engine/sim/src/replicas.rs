@@ -1,0 +1,69 @@
+//! Inspects the replicas of a range across all machines. Inspection never affects the run.
+
+use super::cluster::{Cluster, Controller};
+use trilith_cluster::ring::effect::HardState;
+use trilith_cluster::ring::entry::Content;
+use trilith_cluster::ring::membership::{Configuration, Member};
+use trilith_cluster::ring::replica::Replica;
+use trilith_cluster::ring::{LogId, RangeId, Term};
+
+/// A replica, as it is at this moment.
+#[derive(Clone, Debug)]
+pub(super) struct ReplicaStatus {
+    /// The index of its machine.
+    pub(super) machine: usize,
+    pub(super) me: Member,
+    pub(super) is_leader: bool,
+    pub(super) term: Term,
+    pub(super) last: LogId,
+    pub(super) applied: LogId,
+    /// It is a follower, and all that it has yet to apply is one empty entry, as a scrub appends.
+    pub(super) lags_by_scrub: bool,
+    pub(super) state: HardState,
+    pub(super) has_ended: bool,
+    pub(super) configuration: Configuration,
+}
+
+impl ReplicaStatus {
+    fn of(machine: usize, replica: &Replica) -> Self {
+        let unapplied = replica.entries_from(replica.applied().index + 1);
+        Self {
+            machine,
+            me: replica.me(),
+            is_leader: replica.is_leader(),
+            term: replica.term(),
+            last: replica.last(),
+            applied: replica.applied(),
+            lags_by_scrub: !replica.is_leader()
+                && matches!(&unapplied[..], [entry] if matches!(entry.content, Content::Empty)),
+            state: replica.state(),
+            has_ended: replica.has_ended(),
+            configuration: replica.configuration().clone(),
+        }
+    }
+
+    /// Whether this replica lacks something that a promise depends on.
+    pub(super) fn forgets(&self) -> bool {
+        self.state.amnesiac || self.state.void || self.has_ended
+    }
+}
+
+impl<C: Controller> Cluster<C> {
+    /// Returns the replicas of a range on running nodes.
+    pub(super) fn replicas(&self, range: RangeId) -> Vec<ReplicaStatus> {
+        let machines = self.machines.iter().enumerate();
+        let replicas = machines.filter_map(|(index, machine)| {
+            let node = machine.node.as_ref()?;
+            node.inspect(range, |replica| ReplicaStatus::of(index, replica))
+        });
+        replicas.collect()
+    }
+
+    /// Returns the leader with the highest term, ignoring paused machines.
+    pub(super) fn leader_of(&self, range: RangeId) -> Option<ReplicaStatus> {
+        let replicas = self.replicas(range).into_iter();
+        replicas
+            .filter(|replica| replica.is_leader && !self.machines[replica.machine].is_paused)
+            .max_by_key(|replica| replica.term)
+    }
+}
