@@ -1,33 +1,34 @@
-//! Clients: each has one request open at a time, looks for the leader, repeats only requests that surely had no effect,
-//! and records all of them.
+//! The clients of a batch simulation. Each runs one operation at a time, looks for the leader, and records the operation in
+//! the history. A request is retried only if it certainly had no effect.
 
-use super::checkers::{History, OpId, Outcome as Ended};
+use super::checkers::{History, OpId, Outcome};
 use super::cluster::Cluster;
 use super::digest::hash_reply;
 use super::keys::Keys;
+use super::requests::{Requests, classify};
 use super::setup::Setup;
 use super::simulation::{Event, Simulation};
-use super::wire::{Node, Output};
+use super::wire::Node;
 use super::workload::{Ask, Intent, Workload};
-use trilith_cluster::ring::{NodeId, RangeId, RequestId};
+use trilith_cluster::ring::{NodeId, RangeId};
 use trilith_redis::archive::rdb;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::random::Random;
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::{MemoryStorage, Writer};
 use trilith_store::{Durability, Object, Result, Storage};
 
-/// How long a client waits for an answer.
-const PATIENCE_US: u64 = 1_200_000;
-/// How long it waits before it tries again.
-const AGAIN_US: u64 = 30_000;
+/// The time after which a client gives up an operation.
+const TIMEOUT_US: u64 = 1_200_000;
+/// The longest random delay before a retry.
+const MAX_BACKOFF_US: u64 = 30_000;
 
 /// A scheduled event of one client.
 pub(super) enum ClientEvent {
     /// The client starts a new operation, or retries the current one.
     Send,
     Timeout,
-    Answer(Box<Answer>),
+    Answer(Answer),
 }
 
 /// The result of one attempt, as the client sees it.
@@ -42,35 +43,31 @@ pub(super) enum Answer {
     Gone,
 }
 
-fn tell(
-    cluster: &mut Cluster<Simulation>,
-    client: usize,
-    serial: u64,
-    delay_us: u64,
-    answer: Answer,
-) {
-    let answer = ClientEvent::Answer(Box::new(answer));
-    cluster.schedule_after(delay_us, Event::Client(client, serial, answer));
-}
-
 struct Client {
+    number: usize,
     random: Random,
-    /// Counts its requests, so that late answers are recognised.
+    /// Changes when an operation starts or ends, so that events of earlier operations are ignored.
     serial: u64,
-    asking: Option<Asking>,
+    operation: Option<Operation>,
 }
 
-struct Asking {
+/// An operation in progress. It may take several requests.
+struct Operation {
     intent: Intent,
-    /// None for a request that is not judged.
+    /// Its entry in the history. Weak reads have none.
     op: Option<OpId>,
-    /// The open request and its machine; none while the client looks for another.
-    request: Option<RequestId>,
-    index: usize,
-    /// The machine to ask next.
-    hint: Option<usize>,
-    /// The last answer.
-    heard: Option<Answer>,
+    /// The request whose answer has not arrived yet, and the machine of the last attempt.
+    request: Option<u64>,
+    machine: usize,
+    /// The machine to try next.
+    redirect: Option<usize>,
+    last_answer: Option<Answer>,
+}
+
+impl Client {
+    fn schedule(&self, delay_us: u64, event: ClientEvent, cluster: &mut Cluster<Simulation>) {
+        cluster.schedule_after(delay_us, Event::Client(self.number, self.serial, event));
+    }
 }
 
 /// See the module.
@@ -78,322 +75,271 @@ pub(super) struct Clients {
     clients: Vec<Client>,
     pub(super) workload: Workload,
     pub(super) history: History,
-    requests: SortedMap<RequestId, usize>,
-    next_request: RequestId,
+    /// The context of a request is the number of its client.
+    requests: Requests<usize>,
     /// The machine where the leader of a range was last found.
     leaders: SortedMap<RangeId, usize>,
     /// The commands of acknowledged writes.
     pub(super) written: SortedMap<OpId, (RangeId, Command)>,
     pub(super) operations: u64,
     pub(super) acknowledged: u64,
-    /// Requests that were given up, or have an unknown outcome.
-    pub(super) failed: u64,
-    /// Descriptions of those.
+    /// Descriptions of the operations that timed out or have an unknown outcome.
     pub(super) failures: Vec<String>,
-    /// Answers that sent a client to another node, or made it ask again.
+    /// The number of answers that caused a redirect or a retry.
     pub(super) redirected: u64,
     think_ms: u64,
-    ended: bool,
+    has_ended: bool,
 }
 
 impl Clients {
     pub(super) fn new(setup: &Setup, cluster: &mut Cluster<Simulation>) -> Self {
-        let (keys, quorum, count) = (Keys::new(setup.arcs), setup.quorum, setup.clients);
-        // A range that has fewer replicas than a request asks for is right to refuse it.
-        let has_all = setup.nodes >= usize::from(quorum.replicas());
-        let workload = Workload::new(keys, quorum.replicas(), setup.promises() && has_all);
-        let clients = (0..count).map(|_| Client {
-            random: cluster.random.fork(),
-            serial: 0,
-            asking: None,
-        });
-        let clients: Vec<Client> = clients.collect();
-        for client in 0..clients.len() {
-            cluster.schedule_after(200_000, Event::Client(client, 0, ClientEvent::Send));
-        }
+        let replicas = setup.quorum.replicas();
+        // A range rightly rejects a request for more replicas than it has.
+        let varies_consistency = setup.promises() && setup.nodes >= usize::from(replicas);
+        let start_client = |number| {
+            let client = Client {
+                number,
+                random: cluster.random.fork(),
+                serial: 0,
+                operation: None,
+            };
+            client.schedule(200_000, ClientEvent::Send, cluster);
+            client
+        };
         Self {
-            clients,
-            workload,
+            clients: (0..setup.clients as usize).map(start_client).collect(),
+            workload: Workload::new(Keys::new(setup.arcs), replicas, varies_consistency),
             history: History::new(),
-            requests: SortedMap::new(),
-            next_request: 1,
+            requests: Requests::new(),
             leaders: SortedMap::new(),
             written: SortedMap::new(),
             operations: 0,
             acknowledged: 0,
-            failed: 0,
             failures: Vec::new(),
             redirected: 0,
             think_ms: setup.think_ms,
-            ended: false,
+            has_ended: false,
         }
     }
 
-    /// Ends new requests.
+    /// Stops clients from starting new operations.
     pub(super) fn end(&mut self) {
-        self.ended = true;
+        self.has_ended = true;
     }
 
-    /// Whether no client waits for an answer.
+    /// Whether no operation is in progress.
     pub(super) fn are_idle(&self) -> bool {
-        self.clients.iter().all(|client| client.asking.is_none())
+        self.clients.iter().all(|client| client.operation.is_none())
     }
 
     pub(super) fn handle(
         &mut self,
-        client: usize,
+        number: usize,
         serial: u64,
         event: ClientEvent,
         cluster: &mut Cluster<Simulation>,
     ) {
-        match event {
-            ClientEvent::Send => self.act(client, serial, cluster),
-            ClientEvent::Timeout => self.time_out(client, serial, cluster),
-            ClientEvent::Answer(answer) => self.take(client, serial, *answer, cluster),
-        }
-    }
-
-    fn act(&mut self, client: usize, serial: u64, cluster: &mut Cluster<Simulation>) {
-        let this = &mut self.clients[client];
-        if this.serial != serial {
+        let client = &mut self.clients[number];
+        if client.serial != serial {
             return;
         }
-        if this.asking.is_none() {
-            if self.ended {
-                return;
+        let mut operation = match client.operation.take() {
+            Some(operation) => operation,
+            None if self.has_ended => return,
+            None => self.start(number, cluster),
+        };
+        let outcome = match event {
+            ClientEvent::Send => {
+                self.send(number, &mut operation, cluster);
+                None
             }
-            let intent = self.workload.draw(&mut this.random);
-            let is_judged = !intent.how.weak;
-            let op = is_judged.then(|| {
-                self.history.invoke(
-                    client as u32,
-                    intent.slot,
-                    intent.op.clone(),
-                    cluster.now_us,
-                )
-            });
-            this.serial += 1;
-            self.operations += 1;
-            let serial = this.serial;
-            this.asking = Some(Asking {
-                intent,
-                op,
-                request: None,
-                index: 0,
-                hint: None,
-                heard: None,
-            });
-            cluster.schedule_after(
-                PATIENCE_US,
-                Event::Client(client, serial, ClientEvent::Timeout),
-            );
+            ClientEvent::Answer(answer) => {
+                self.handle_answer(number, &mut operation, answer, cluster)
+            }
+            ClientEvent::Timeout => {
+                let is_sent = operation.request.is_some();
+                operation
+                    .request
+                    .and_then(|id| self.requests.open.remove(&id));
+                classify(is_sent && operation.intent.is_write, None).err()
+            }
+        };
+        match outcome {
+            Some(outcome) => self.finish(number, operation, outcome, cluster),
+            None => self.clients[number].operation = Some(operation),
         }
-        self.ask(client, cluster);
     }
 
-    fn ask(&mut self, client: usize, cluster: &mut Cluster<Simulation>) {
-        let this = &mut self.clients[client];
-        let serial = this.serial;
-        let Some(asking) = &mut this.asking else {
-            return;
-        };
-        assert!(asking.request.is_none(), "a client has one open request");
-        let Intent { range, how, .. } = asking.intent;
-        let anywhere = this.random.index(cluster.machines.len());
-        // Some requests leave it to the node to find the leader.
-        let is_plain = match asking.intent.is_write {
-            false => this.random.coin(),
-            true => this.random.below(5) == 0,
-        };
-        let leader = self.leaders.get(&range).copied();
-        let index = match asking.hint.take().or(leader.filter(|_| !is_plain)) {
-            Some(index) => index,
-            None => anywhere,
-        };
-        asking.index = index;
-        let machine = &cluster.machines[index];
-        let Some(node) = machine.node.clone().filter(|_| !machine.is_draining) else {
-            return tell(cluster, client, serial, 500, Answer::Refused);
-        };
-        let named = named(&node, range).filter(|_| !is_plain && !machine.is_paused);
-        if let Some(elsewhere) = named.and_then(|node| cluster.index_of(node)) {
-            return tell(cluster, client, serial, 500, Answer::Moved(elsewhere));
+    fn start(&mut self, number: usize, cluster: &mut Cluster<Simulation>) -> Operation {
+        let client = &mut self.clients[number];
+        let intent = self.workload.draw(&mut client.random);
+        let op = (!intent.how.weak).then(|| {
+            let op = intent.op.clone();
+            self.history
+                .invoke(number as u32, intent.slot, op, cluster.now_us)
+        });
+        self.operations += 1;
+        client.serial += 1;
+        client.schedule(TIMEOUT_US, ClientEvent::Timeout, cluster);
+        Operation {
+            intent,
+            op,
+            request: None,
+            machine: 0,
+            redirect: None,
+            last_answer: None,
         }
-        let request = self.next_request;
-        self.next_request += 1;
-        asking.request = Some(request);
-        self.requests.insert(request, client);
-        cluster
-            .digest
-            .add_all([cluster.now_us, client as u64, request, index as u64]);
-        let ask = asking.intent.ask.clone();
-        cluster.call(index, |node| async move {
+    }
+
+    fn send(
+        &mut self,
+        number: usize,
+        operation: &mut Operation,
+        cluster: &mut Cluster<Simulation>,
+    ) {
+        assert!(operation.request.is_none(), "a client has one open request");
+        let client = &mut self.clients[number];
+        let Intent { range, how, .. } = operation.intent;
+        let any_machine = client.random.index(cluster.machines.len());
+        // Some requests leave it to the node to find the leader.
+        let is_plain = match operation.intent.is_write {
+            false => client.random.coin(),
+            true => client.random.below(5) == 0,
+        };
+        let leader = self.leaders.get(&range).copied().filter(|_| !is_plain);
+        let index = operation.redirect.take().or(leader).unwrap_or(any_machine);
+        operation.machine = index;
+        let machine = &cluster.machines[index];
+        let Some(node) = machine.node.as_ref().filter(|_| machine.accepts_clients()) else {
+            return client.schedule(500, ClientEvent::Answer(Answer::Refused), cluster);
+        };
+        let redirect = redirect(node, range).filter(|_| !is_plain && !machine.is_paused);
+        if let Some(other) = redirect.and_then(|node| cluster.index_of(node)) {
+            return client.schedule(500, ClientEvent::Answer(Answer::Moved(other)), cluster);
+        }
+        let request = self.requests.create(index, number);
+        operation.request = Some(request.id);
+        let words = [cluster.now_us, number as u64, request.id, index as u64];
+        cluster.digest.add_all(words);
+        let ask = operation.intent.ask.clone();
+        self.requests.send(cluster, request, |node| async move {
             let reply = match ask {
                 Ask::Command(command) => node.execute(vec![command], how).await.pop(),
                 Ask::Scan => Some(scan(&node, range).await.unwrap_or(NOT_HERE)),
             };
-            Output::Answered(request, reply.unwrap_or(Reply::Null))
+            reply.unwrap_or(Reply::Null)
         });
     }
 
-    /// Takes a node's answer and sends it to the client.
-    pub(super) fn receive(
-        &mut self,
-        request: RequestId,
-        reply: Reply,
-        cluster: &mut Cluster<Simulation>,
-    ) {
-        let Some(client) = self.requests.remove(&request) else {
+    /// Passes a node's reply to its client, after a network delay.
+    pub(super) fn receive(&mut self, id: u64, reply: Reply, cluster: &mut Cluster<Simulation>) {
+        let Some(request) = self.requests.open.remove(&id) else {
             return;
         };
-        let hash = hash_reply(&reply);
-        cluster.digest.add_all([cluster.now_us, request, hash]);
-        let this = &mut self.clients[client];
-        let takes_us = 100 + this.random.below(600);
-        tell(cluster, client, this.serial, takes_us, Answer::Reply(reply));
+        cluster
+            .digest
+            .add_all([cluster.now_us, id, hash_reply(&reply)]);
+        let client = &mut self.clients[request.context];
+        let delay_us = 100 + client.random.below(600);
+        client.schedule(delay_us, ClientEvent::Answer(Answer::Reply(reply)), cluster);
     }
 
-    /// Breaks the connections to a machine.
+    /// Breaks the connections to a machine. Replies that are already on their way still arrive.
     pub(super) fn disconnect(&mut self, index: usize, cluster: &mut Cluster<Simulation>) {
-        for (client, this) in self.clients.iter_mut().enumerate() {
-            if let Some(asking) = &mut this.asking
-                && asking.index == index
-                && let Some(request) = asking.request
-                // A reply that is on its way still arrives. With both answers the client would retry twice.
-                && self.requests.remove(&request).is_some()
-            {
-                tell(cluster, client, this.serial, 1_000, Answer::Gone);
-            }
+        let broken = self.requests.disconnect(index);
+        for number in SortedSet::from_iter(broken.map(|request| request.context)) {
+            self.clients[number].schedule(1_000, ClientEvent::Answer(Answer::Gone), cluster);
         }
     }
 
-    /// An answer reaches its client.
-    pub(super) fn take(
+    /// Returns the outcome of the operation, or schedules a retry and returns `None`.
+    fn handle_answer(
         &mut self,
-        client: usize,
-        serial: u64,
+        number: usize,
+        operation: &mut Operation,
         answer: Answer,
         cluster: &mut Cluster<Simulation>,
-    ) {
-        let this = &mut self.clients[client];
-        if this.serial != serial {
-            return;
-        }
-        let Some(asking) = &mut this.asking else {
-            return;
+    ) -> Option<Outcome> {
+        let Intent {
+            range, is_write, ..
+        } = operation.intent;
+        (operation.request, operation.last_answer) = (None, Some(answer.clone()));
+        let result = match &answer {
+            Answer::Reply(reply) => classify(is_write, Some(reply)),
+            Answer::Gone => classify(is_write, None),
+            Answer::Moved(_) | Answer::Refused => Err(Outcome::Failed),
         };
-        asking.request = None;
-        asking.heard = Some(answer.clone());
-        let is_write = asking.intent.is_write;
-        match answer {
-            Answer::Reply(reply) if !reply.is_error() => {
-                if let (Some(op), true, Ask::Command(command)) =
-                    (asking.op, is_write, &asking.intent.ask)
-                {
-                    self.written
-                        .insert(op, (asking.intent.range, command.clone()));
-                }
-                self.done(client, &reply, cluster);
-            }
-            Answer::Reply(reply) if is_write && is_unknown(&reply) => {
-                self.finish(client, Ended::Unknown, cluster);
-            }
-            Answer::Gone if is_write => self.finish(client, Ended::Unknown, cluster),
-            Answer::Moved(index) => {
-                self.redirected += 1;
-                asking.hint = Some(index);
-                self.leaders.insert(asking.intent.range, index);
-                cluster.schedule_after(1_000, Event::Client(client, serial, ClientEvent::Send));
-            }
-            _ => {
-                self.redirected += 1;
-                self.leaders.remove(&asking.intent.range);
-                let delay_us = 1_000 + this.random.below(AGAIN_US);
-                cluster.schedule_after(delay_us, Event::Client(client, serial, ClientEvent::Send));
-            }
+        match result {
+            Ok(reply) => return Some(self.acknowledge(operation, reply, cluster)),
+            Err(Outcome::Failed) => self.redirected += 1,
+            Err(outcome) => return Some(outcome),
         }
+        let client = &mut self.clients[number];
+        let mut delay_us = 1_000;
+        if let Answer::Moved(index) = answer {
+            operation.redirect = Some(index);
+            self.leaders.insert(range, index);
+        } else {
+            self.leaders.remove(&range);
+            delay_us += client.random.below(MAX_BACKOFF_US);
+        }
+        client.schedule(delay_us, ClientEvent::Send, cluster);
+        None
     }
 
-    /// A client gives up waiting.
-    pub(super) fn time_out(
+    fn acknowledge(
         &mut self,
-        client: usize,
-        serial: u64,
+        operation: &Operation,
+        reply: &Reply,
+        cluster: &mut Cluster<Simulation>,
+    ) -> Outcome {
+        let intent = &operation.intent;
+        if let (Some(op), true, Ask::Command(command)) =
+            (operation.op, intent.is_write, &intent.ask)
+        {
+            self.written.insert(op, (intent.range, command.clone()));
+        }
+        let Some(seen) = self.workload.decode_reply(&intent.op, reply) else {
+            let violation = format!("{:?} was answered with {reply:?}", intent.op);
+            cluster.invariants.violate(violation);
+            return Outcome::Unknown;
+        };
+        self.acknowledged += 1;
+        Outcome::Ok(seen)
+    }
+
+    fn finish(
+        &mut self,
+        number: usize,
+        operation: Operation,
+        outcome: Outcome,
         cluster: &mut Cluster<Simulation>,
     ) {
-        let this = &mut self.clients[client];
-        if this.serial != serial {
-            return;
-        }
-        let Some(asking) = &this.asking else {
-            return;
-        };
-        let is_open = asking.request.is_some() && asking.intent.is_write;
-        if let Some(request) = asking.request {
-            self.requests.remove(&request);
-        }
-        let outcome = if is_open {
-            Ended::Unknown
-        } else {
-            Ended::Failed
-        };
-        self.finish(client, outcome, cluster);
-    }
-
-    fn done(&mut self, client: usize, reply: &Reply, cluster: &mut Cluster<Simulation>) {
-        let Some(asking) = &self.clients[client].asking else {
-            return;
-        };
-        let op = &asking.intent.op;
-        match self.workload.seen(op, reply) {
-            Some(seen) => {
-                self.acknowledged += 1;
-                self.finish(client, Ended::Ok(seen), cluster);
-            }
-            None => {
-                let what = format!("{op:?} was answered with {reply:?}");
-                cluster.invariants.violate(what);
-                self.finish(client, Ended::Unknown, cluster);
-            }
-        }
-    }
-
-    fn finish(&mut self, client: usize, outcome: Ended, cluster: &mut Cluster<Simulation>) {
-        let this = &mut self.clients[client];
-        if let Some(asking) = &this.asking
-            && !matches!(outcome, Ended::Ok(_))
-        {
-            self.failed += 1;
-            let (intent, waits) = (&asking.intent, asking.request.is_some());
+        if !matches!(outcome, Outcome::Ok(_)) {
             self.failures.push(format!(
-                "at {} ms: range {} at machine {}, {:?}: {outcome:?}, waiting {waits}, last heard {:?}",
+                "at {} ms: range {} at machine {}, {:?}: {outcome:?}, waiting {}, last heard {:?}",
                 cluster.now_ms(),
-                intent.range,
-                asking.index,
-                intent.how,
-                asking.heard
+                operation.intent.range,
+                operation.machine,
+                operation.intent.how,
+                operation.request.is_some(),
+                operation.last_answer
             ));
         }
-        if let Some(asking) = this.asking.take()
-            && let Some(op) = asking.op
-        {
+        if let Some(op) = operation.op {
             self.history.finish(op, outcome, cluster.now_us);
         }
-        this.serial += 1;
-        let think_us = this.random.below(2_000 * self.think_ms.max(1));
-        let serial = this.serial;
-        cluster.schedule_after(think_us, Event::Client(client, serial, ClientEvent::Send));
+        let client = &mut self.clients[number];
+        client.serial += 1;
+        let think_us = client.random.below(2_000 * self.think_ms.max(1));
+        client.schedule(think_us, ClientEvent::Send, cluster);
     }
 }
 
 const NOT_HERE: Reply = Reply::error("TRYAGAIN no copy here is known to be up to date");
 
-pub(super) fn is_unknown(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with("UNKNOWN"))
-}
-
-/// The node to which another one sends the clients of a range.
-fn named(node: &Node, range: RangeId) -> Option<NodeId> {
+/// Returns the node to which this one redirects the clients of a range, if any.
+fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {
     let (view, index) = (node.view(), range as usize);
     let is_known = view.led.get(index).copied().unwrap_or(false);
     let route = view.routes.get(index).copied();

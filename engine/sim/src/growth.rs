@@ -163,7 +163,7 @@ impl Simulation {
         [
             self.begun,
             self.moved_bytes,
-            clients.failed,
+            clients.failures.len() as u64,
             clients.redirected,
         ]
     }

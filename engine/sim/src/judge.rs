@@ -7,6 +7,7 @@ use super::cluster::Cluster;
 use super::keys::Kind;
 use super::machine::poll_now;
 use super::report::Report;
+use super::requests::Decoder;
 use super::simulation::Simulation;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::command::{Command, Reply};
@@ -125,7 +126,7 @@ impl Simulation {
             let Some(reply) = read_replicas(&mut self.cluster, range, &get) else {
                 continue;
             };
-            let Some(value) = self.clients.workload.value_of(key as Key, &reply) else {
+            let Some(value) = self.clients.workload.decode_get(key as Key, &reply) else {
                 self.cluster
                     .invariants
                     .violate(format!("key {key} holds {reply:?}"));

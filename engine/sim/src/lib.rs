@@ -42,6 +42,7 @@ mod network;
 mod proposals;
 mod replicas;
 mod report;
+mod requests;
 mod rot;
 mod setup;
 mod shrink;

@@ -3,16 +3,14 @@
 
 use bytes::Bytes;
 
-use super::checkers::{Key, Op, Reply as Seen, Ttl, Value};
+use super::checkers::{Key, Op, Reply as Seen, Value};
 use super::keys::{KINDS, Keys, Kind, Named};
+use super::requests::{Decoder, ELEMENT_BYTES};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::{Command, Deadline, Expiry, Reply, TtlForm};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
-
-/// Digits of a list's element.
-const ELEMENT_BYTES: usize = 8;
 
 /// A request to a node.
 #[derive(Clone, Debug)]
@@ -221,20 +219,9 @@ impl Workload {
         }
     }
 
-    /// What a reply means to the checkers; none if it does not fit the operation.
-    pub(super) fn seen(&self, op: &Op, reply: &Reply) -> Option<Seen> {
+    /// Decodes the reply to any operation of this workload. Returns `None` if it does not fit the operation.
+    pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
         Some(match (op, reply) {
-            (Op::Set(..) | Op::SetWithTtl { .. }, Reply::Simple(_)) => Seen::Done,
-            (Op::Get(key), reply) => Seen::Value(self.value_of(*key, reply)?),
-            (Op::Incr(_), Reply::Int(count)) => Seen::Count(*count),
-            (Op::Append(..), Reply::Int(len)) => {
-                Seen::Length(u64::try_from(*len).ok()? / ELEMENT_BYTES as u64)
-            }
-            (Op::Cas { .. }, Reply::Int(swapped)) => Seen::Swapped(*swapped == 1),
-            (Op::Delete(_), Reply::Int(removed)) => Seen::Existed(*removed == 1),
-            (Op::Ttl(_), Reply::Int(-2)) => Seen::Ttl(Ttl::Missing),
-            (Op::Ttl(_), Reply::Int(-1)) => Seen::Ttl(Ttl::Forever),
-            (Op::Ttl(_), Reply::Int(left)) => Seen::Ttl(Ttl::LeftMs(u64::try_from(*left).ok()?)),
             (Op::Scan, Reply::Array(words)) => Seen::Scan(self.values_of(words)?),
             (Op::Multi(ops), Reply::Simple(_)) => {
                 Seen::Many(ops.iter().map(|_| Seen::Done).collect())
@@ -243,22 +230,22 @@ impl Workload {
                 let parts = ops.iter().zip(replies);
                 Seen::Many(
                     parts
-                        .map(|(op, reply)| self.seen(op, reply))
+                        .map(|(op, reply)| self.decode(op, reply))
                         .collect::<Option<_>>()?,
                 )
             }
             (Op::Multi(ops), reply) => match ops.as_slice() {
                 [get @ Op::Get(_), Op::Set(..)] => {
-                    Seen::Many(vec![self.seen(get, reply)?, Seen::Done])
+                    Seen::Many(vec![self.decode(get, reply)?, Seen::Done])
                 }
                 _ => return None,
             },
-            _ => return None,
+            _ => self.decode(op, reply)?,
         })
     }
 
     /// The keys and values in a reply, except for those that expire, which are judged separately.
-    fn values_of(&self, words: &[Reply]) -> Option<SortedMap<Key, Value>> {
+    fn values_of(&mut self, words: &[Reply]) -> Option<SortedMap<Key, Value>> {
         let mut values = SortedMap::new();
         for pair in words.chunks_exact(2) {
             let Reply::Bulk(name) = &pair[0] else {
@@ -268,19 +255,16 @@ impl Workload {
                 continue;
             };
             if self.keys.all[key as usize].1 != Kind::Fleeting {
-                values.insert(key, self.value_of(key, &pair[1])??);
+                values.insert(key, self.decode_get(key, &pair[1])??);
             }
         }
         Some(values)
     }
+}
 
-    /// The value in a reply; none inside if there is no such key.
-    pub(super) fn value_of(&self, key: u32, reply: &Reply) -> Option<Option<Value>> {
-        let text = match reply {
-            Reply::Null => return Some(None),
-            Reply::Bulk(bytes) => std::str::from_utf8(bytes).ok()?,
-            _ => return None,
-        };
+impl Decoder for Workload {
+    fn decode_value(&mut self, key: Key, bytes: &Bytes) -> Option<Value> {
+        let text = std::str::from_utf8(bytes).ok()?;
         let value = match self.keys.all[key as usize].1 {
             Kind::Register | Kind::Fleeting => Value::Register(text.trim_end().parse().ok()?),
             Kind::Counter => Value::Counter(text.parse().ok()?),
@@ -291,7 +275,7 @@ impl Workload {
                 Value::List(parsed.collect::<Option<_>>()?)
             }
         };
-        Some(Some(value))
+        Some(value)
     }
 }
 

@@ -12,17 +12,15 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::TestRuntime;
-use super::clients::is_unknown;
 use super::cluster::Cluster;
 use super::judge::read_replicas;
 use super::keys::Keys;
+use super::requests::{is_unknown, range_of};
 use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
-use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{Command, Parsed, Reply, parse, parse_integer};
-use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::random::Random;
 use trilith_store::signal::Signal;
 use trilith_store::{MaybeSend, MaybeSync};
@@ -285,10 +283,6 @@ fn numbers_in(reply: &Reply) -> Vec<u64> {
         Reply::Bulk(word) => Vec::from_iter(parse_integer(word).map(i64::cast_unsigned)),
         _ => Vec::new(),
     }
-}
-
-fn range_of(command: &Command) -> Option<RangeId> {
-    Some(range_of_slot(slot_of(command.keys().next()?)).into())
 }
 
 fn read_leader(cluster: &Cluster<Simulation>, command: &Command) -> Option<Vec<u64>> {

@@ -8,26 +8,24 @@ use super::events::{Kind, Row};
 use super::options::invalid;
 use super::record::Part;
 use super::ring::{Due, Ring};
-use super::verdict::is_unknown;
+use crate::checkers::Outcome;
 use crate::digest::hash_reply;
-use crate::wire::Output;
+use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::command::table::{Group, find};
 use trilith_redis::command::{Command, Parsed, Reply, Session, check_database, parse};
-use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::random::Random;
-use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, Result};
 
 /// Requests that may be open; a load waits while there are more.
-const OPEN_MOST: usize = 2_000;
+const MAX_OPEN_REQUESTS: usize = 2_000;
 /// Answers that are kept until they are taken.
-const ANSWERS_MOST: usize = 10_000;
+const MAX_ANSWERS: usize = 10_000;
 /// Requests a second, at most.
-const PER_S_MOST: u32 = 10_000;
+const MAX_REQUESTS_PER_S: u32 = 10_000;
 /// The longest value that a load writes.
-const VALUE_BYTES_MOST: u32 = 64 << 10;
+const MAX_VALUE_BYTES: u32 = 64 << 10;
 
 const NO_SCRIPTS: Reply =
     Reply::error("scripts and functions need a server: a ring in a page has no Lua");
@@ -61,12 +59,11 @@ pub(super) struct Counts {
     pub(super) unknown: u64,
 }
 
-/// A request without an answer.
-pub(super) struct Open {
-    pub(super) index: usize,
+/// What the ring keeps about a request until it is answered.
+pub(super) struct Context {
     pub(super) asked_us: u64,
     pub(super) is_write: bool,
-    pub(super) range: Option<RangeId>,
+    range: Option<RangeId>,
     /// The answer is to be kept for [`Ring::take_answers`].
     is_wanted: bool,
     parts: Vec<Part>,
@@ -75,8 +72,7 @@ pub(super) struct Open {
 /// See the module.
 pub(super) struct Clients {
     random: Random,
-    pub(super) requests: SortedMap<u64, Open>,
-    next_id: u64,
+    pub(super) requests: Requests<Context>,
     /// The database of the last SELECT: it holds for what is asked of any node, but not for a load.
     database: u8,
     answers: Vec<Answer>,
@@ -92,8 +88,7 @@ impl Clients {
     pub(super) fn new(random: Random) -> Self {
         Self {
             random,
-            requests: SortedMap::new(),
-            next_id: 1,
+            requests: Requests::new(),
             database: 0,
             answers: Vec::new(),
             counts: Counts::default(),
@@ -102,10 +97,6 @@ impl Clients {
             drawn: 0,
         }
     }
-
-    pub(super) fn open(&self) -> usize {
-        self.requests.len()
-    }
 }
 
 fn is_about_scripts(name: &[u8]) -> bool {
@@ -113,7 +104,7 @@ fn is_about_scripts(name: &[u8]) -> bool {
 }
 
 /// The error for words that are no command.
-fn refusal(reply: Reply) -> Error {
+fn rejection(reply: Reply) -> Error {
     match reply {
         Reply::Error(text) => invalid("asking a node", text),
         other => invalid("asking a node", format!("{other:?}")),
@@ -123,59 +114,55 @@ fn refusal(reply: Reply) -> Error {
 impl Ring {
     /// Sends a client's words to a machine's node. Returns the request's number.
     pub(super) fn ask(&mut self, index: usize, words: &[Bytes], how: Consistency) -> Result<u64> {
-        match parse(&mut words.to_vec()).map_err(refusal)? {
+        match parse(&mut words.to_vec()).map_err(rejection)? {
             Parsed::Store(command) => {
                 let command = command.in_database(self.clients.database);
                 Ok(self.send_request(index, command, how, true))
             }
             Parsed::Session(Session::Select) => {
-                self.clients.database = check_database(&words[1]).map_err(refusal)?;
-                let (id, open) = self.open_request(index, false, None, true);
-                self.answer_to(id, open, &Reply::OK, None);
-                Ok(id)
+                self.clients.database = check_database(&words[1]).map_err(rejection)?;
+                let request = self.create_request(index, false, None, true);
+                Ok(self.answer(request, Some(Reply::OK)))
             }
-            Parsed::Session(_) if is_about_scripts(&words[0]) => Err(refusal(NO_SCRIPTS)),
-            Parsed::Session(_) => Err(refusal(Reply::error(
+            Parsed::Session(_) if is_about_scripts(&words[0]) => Err(rejection(NO_SCRIPTS)),
+            Parsed::Session(_) => Err(rejection(Reply::error(
                 "this command is about a connection, and there are none",
             ))),
         }
     }
 
-    /// Numbers, counts and traces a new request.
-    fn open_request(
+    /// Creates a request, counts it and adds it to the trace.
+    fn create_request(
         &mut self,
         index: usize,
         is_write: bool,
         range: Option<RangeId>,
         is_wanted: bool,
-    ) -> (u64, Open) {
-        let id = self.clients.next_id;
-        self.clients.next_id += 1;
-        self.clients.counts.asked += 1;
-        let number = self.cluster.machines[index].number;
-        self.cluster
-            .digest
-            .add_all([self.cluster.now_us, id, u64::from(number)]);
-        let row = Row {
-            node: number,
-            range,
-            id,
-            detail: f64::from(u8::from(is_write)),
-            ..Row::default()
-        };
-        self.events.add(self.cluster.now_us, Kind::Asked, row);
-        let open = Open {
-            index,
-            asked_us: self.cluster.now_us,
+    ) -> Request<Context> {
+        let (asked_us, node) = (self.cluster.now_us, self.cluster.machines[index].number);
+        let context = Context {
+            asked_us,
             is_write,
             range,
             is_wanted,
             parts: Vec::new(),
         };
-        (id, open)
+        let request = self.clients.requests.create(index, context);
+        let id = request.id;
+        self.clients.counts.asked += 1;
+        self.cluster.digest.add_all([asked_us, id, u64::from(node)]);
+        let row = Row {
+            node,
+            range,
+            id,
+            detail: f64::from(u8::from(is_write)),
+            ..Row::default()
+        };
+        self.trace(Kind::Asked, row);
+        request
     }
 
-    /// Sends a request to a machine's node. Returns the request's number.
+    /// Sends a command to a machine's node. Returns the request id.
     fn send_request(
         &mut self,
         index: usize,
@@ -183,94 +170,83 @@ impl Ring {
         how: Consistency,
         is_wanted: bool,
     ) -> u64 {
-        let range = command
-            .keys()
-            .next()
-            .map(|key| RangeId::from(range_of_slot(slot_of(key))));
-        let (id, mut open) = self.open_request(index, command.is_write(), range, is_wanted);
-        let machine = &self.cluster.machines[index];
+        let mut request =
+            self.create_request(index, command.is_write(), range_of(&command), is_wanted);
+        let (id, cluster) = (request.id, &self.cluster);
+        let machine = &cluster.machines[index];
         if machine.node.is_none() {
-            self.answer_to(id, open, &REFUSED, None);
-            return id;
+            return self.answer(request, Some(REFUSED));
         }
-        // A weak read may return old data, so it is not judged.
+        // A weak read may return old data, so it is not checked.
         if !how.weak {
-            open.parts = self
-                .record
-                .invoke(machine.number, &command, self.cluster.now_us);
+            request.context.parts = self.record.invoke(machine.number, &command, cluster.now_us);
         }
-        self.clients.requests.insert(id, open);
-        self.cluster.call(index, |node| async move {
-            let reply = node
-                .execute_blocking(command, how, std::future::pending())
-                .await;
-            Output::Answered(id, reply)
-        });
+        self.clients
+            .requests
+            .send(cluster, request, |node| async move {
+                let never = std::future::pending();
+                node.execute_blocking(command, how, never).await
+            });
         id
     }
 
-    /// Takes the answer to a request.
-    pub(super) fn take_answer(&mut self, id: u64, reply: Reply) {
-        if let Some(open) = self.clients.requests.remove(&id) {
-            self.answer_to(id, open, &reply, Some(&reply));
+    pub(super) fn receive_reply(&mut self, id: u64, reply: Reply) {
+        if let Some(request) = self.clients.requests.open.remove(&id) {
+            self.answer(request, Some(reply));
         }
     }
 
     /// Breaks the connections to a machine.
     pub(super) fn disconnect(&mut self, index: usize) {
-        let requests = &mut self.clients.requests;
-        let broken = requests.extract_if(|_, open| open.index == index);
-        for (id, open) in broken {
-            let reply = match open.is_write {
-                true => &BROKEN_WRITE,
-                false => &BROKEN_READ,
-            };
-            self.answer_to(id, open, reply, None);
+        for request in self.clients.requests.disconnect(index) {
+            self.answer(request, None);
         }
     }
 
-    fn answer_to(&mut self, id: u64, open: Open, told: &Reply, heard: Option<&Reply>) {
+    /// Completes a request with its reply, or with `None` if its connection broke. Returns the request id.
+    fn answer(&mut self, request: Request<Context>, reply: Option<Reply>) -> u64 {
+        let Request {
+            id,
+            machine,
+            context,
+        } = request;
+        let (now_us, node) = (self.cluster.now_us, self.cluster.machines[machine].number);
+        let result = classify(context.is_write, reply.as_ref());
         let counts = &mut self.clients.counts;
-        let outcome = match (told.is_error(), open.is_write) {
-            (false, true) => {
-                counts.acknowledged += 1;
-                0
-            }
-            (false, false) => {
-                counts.answered += 1;
-                0
-            }
-            (true, true) if is_unknown(told) => {
-                counts.unknown += 1;
-                2
-            }
-            (true, _) => {
-                counts.refused += 1;
-                1
-            }
+        let (count, detail) = match result {
+            Ok(_) if context.is_write => (&mut counts.acknowledged, 0.0),
+            Ok(_) => (&mut counts.answered, 0.0),
+            Err(Outcome::Unknown) => (&mut counts.unknown, 2.0),
+            Err(_) => (&mut counts.refused, 1.0),
         };
-        self.record.finish(open.parts, heard, self.cluster.now_us);
-        let hash = hash_reply(told);
-        self.cluster.digest.add_all([self.cluster.now_us, id, hash]);
-        let node = self.cluster.machines[open.index].number;
+        *count += 1;
+        self.record.finish(&context.parts, result, now_us);
+        let reply = reply.unwrap_or(match context.is_write {
+            true => BROKEN_WRITE,
+            false => BROKEN_READ,
+        });
+        self.cluster
+            .digest
+            .add_all([now_us, id, hash_reply(&reply)]);
         let row = Row {
             node,
-            range: open.range,
+            range: context.range,
             id,
-            detail: f64::from(outcome),
-            more: open.asked_us as f64 / 1000.0,
+            detail,
+            more: context.asked_us as f64 / 1000.0,
             ..Row::default()
         };
-        self.events.add(self.cluster.now_us, Kind::Answered, row);
-        if open.is_wanted && self.clients.answers.len() < ANSWERS_MOST {
+        self.trace(Kind::Answered, row);
+        if context.is_wanted && self.clients.answers.len() < MAX_ANSWERS {
             self.clients.answers.push(Answer {
                 id,
                 node,
-                asked_us: open.asked_us,
-                answered_us: self.cluster.now_us,
-                reply: told.clone(),
+                asked_us: context.asked_us,
+                answered_us: now_us,
+                reply,
             });
         }
+        id
     }
 
     /// Answers since the last call; those to a load are counted and not kept.
@@ -284,9 +260,9 @@ impl Ring {
         if load.per_s == 0 {
             return Ok(());
         }
-        if load.per_s > PER_S_MOST {
+        if load.per_s > MAX_REQUESTS_PER_S {
             return wrong(format!(
-                "{} requests a second: {PER_S_MOST} at most",
+                "{} requests a second: {MAX_REQUESTS_PER_S} at most",
                 load.per_s
             ));
         }
@@ -296,9 +272,9 @@ impl Ring {
         if load.reads_percent > 100 {
             return wrong(format!("{} % reads", load.reads_percent));
         }
-        if load.value_bytes > VALUE_BYTES_MOST {
+        if load.value_bytes > MAX_VALUE_BYTES {
             return wrong(format!(
-                "values of {} bytes: {VALUE_BYTES_MOST} at most",
+                "values of {} bytes: {MAX_VALUE_BYTES} at most",
                 load.value_bytes
             ));
         }
@@ -317,7 +293,7 @@ impl Ring {
     }
 
     /// Sends the next request of the load.
-    pub(super) fn load_on(&mut self, serial: u64) {
+    pub(super) fn send_load_request(&mut self, serial: u64) {
         if serial != self.clients.load_serial {
             return;
         }
@@ -335,7 +311,7 @@ impl Ring {
         self.cluster
             .schedule_after(next_us.max(1), Due::Load(serial));
         let running = self.cluster.indexes(|machine| machine.accepts_clients());
-        if running.is_empty() || self.clients.requests.len() >= OPEN_MOST {
+        if running.is_empty() || self.clients.requests.open.len() >= MAX_OPEN_REQUESTS {
             return;
         }
         let index = running[self.clients.random.index(running.len())];

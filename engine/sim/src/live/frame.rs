@@ -33,7 +33,7 @@ impl Ring {
             .iter()
             .filter(|leadership| leadership.master == 0)
             .count();
-        let requests = self.clients.requests.iter().take(SHOWN_MOST);
+        let requests = self.clients.requests.open.iter().take(SHOWN_MOST);
         let mut frame = vec![
             LAYOUT,
             self.cluster.now_us as f64 / 1e3,
@@ -45,7 +45,7 @@ impl Ring {
             counts.answered as f64,
             counts.refused as f64,
             counts.unknown as f64,
-            self.clients.open() as f64,
+            self.clients.requests.open.len() as f64,
             f64::from(self.quorum.replicas()),
             f64::from(self.quorum.acknowledge()),
             f64::from(self.quorum.read()),
@@ -75,12 +75,12 @@ impl Ring {
                 news.map_or(0.0, |said| said.index as f64),
             ]);
         }
-        for (id, open) in requests {
+        for (id, request) in requests {
             frame.extend([
                 *id as f64,
-                f64::from(self.cluster.machines[open.index].number),
-                open.asked_us as f64 / 1e3,
-                f64::from(u8::from(open.is_write)),
+                f64::from(self.cluster.machines[request.machine].number),
+                request.context.asked_us as f64 / 1e3,
+                f64::from(u8::from(request.context.is_write)),
             ]);
         }
         frame

@@ -10,7 +10,6 @@ use super::options::RingOptions;
 use super::record::Record;
 use super::script::Script;
 use super::traffic::Traffic;
-use super::verdict::Found;
 use crate::cluster::{Cluster, Controller, is_strong};
 use crate::invariants::Invariants;
 use crate::wire::Output;
@@ -18,7 +17,7 @@ use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::Result;
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::SortedSet;
 
 /// How far [`Ring::advance_to_event`] advances at most.
 const MAX_QUIET_US: u64 = 10_000_000;
@@ -46,7 +45,6 @@ pub struct Ring {
     pub(super) traffic: Traffic,
     pub(super) clients: Clients,
     pub(super) record: Record,
-    pub(super) found: SortedMap<u16, Found>,
     /// Ranges that were recovered or have elected a leader since a check last found them calm.
     pub(super) shaken: SortedSet<RangeId>,
     pub(super) leaderships: Leaderships,
@@ -73,7 +71,6 @@ impl Ring {
             traffic: Traffic::default(),
             clients,
             record: Record::default(),
-            found: SortedMap::new(),
             shaken: SortedSet::new(),
             leaderships: Leaderships::new(&map, |node| cluster.number_of(node)),
             events: Events::default(),
@@ -193,7 +190,7 @@ impl Controller for Ring {
     fn handle_event(&mut self, event: Due) {
         match event {
             Due::Arrival(id) => self.deliver_packet(id),
-            Due::Load(serial) => self.load_on(serial),
+            Due::Load(serial) => self.send_load_request(serial),
             Due::Membership => self.check_membership(),
         }
     }
@@ -209,7 +206,7 @@ impl Controller for Ring {
                 self.cluster.invariants.violate(violation);
                 self.trace_node(Kind::Failed, number);
             }
-            Output::Answered(id, reply) => self.take_answer(id, reply),
+            Output::Answered(id, reply) => self.receive_reply(id, reply),
             Output::Proposed(id, result) => match self.cluster.proposals.complete(id, result) {
                 Some(true) => self.trace_node(Kind::Done, 0),
                 Some(false) => self.trace_node(Kind::Failed, 0),

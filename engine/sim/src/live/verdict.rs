@@ -3,20 +3,22 @@
 use serde::Serialize;
 
 use super::action::Number;
+use super::leaderships::Leaderships;
 use super::record::Slot;
 use super::ring::Ring;
 use crate::checkers::{Key, Op, OpId, Value, Verdict as Order, durability, linearizable};
-use crate::machine::poll_now;
+use crate::machine::Machine;
+use crate::requests::Decoder;
 use trilith_cluster::ring::driver::RangeStatus;
 use trilith_cluster::ring::{Quorum, RangeId};
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::Command;
 use trilith_redis::slot::range_of_slot;
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::SortedMap;
 
 /// Choices that the search for an order may make for one slot.
 const BUDGET: u64 = 200_000;
 /// Lost writes and stale reads that are listed.
-const NAMED_MOST: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// See the module.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -59,7 +61,7 @@ pub struct Verdict {
 }
 
 /// One lost write or one stale read.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Finding {
     /// The key.
@@ -82,7 +84,7 @@ pub struct Finding {
 
 /// What the last check found in a slot.
 #[derive(Default)]
-pub(super) struct Found {
+pub(super) struct Findings {
     order: Option<Order>,
     stale: Vec<Finding>,
     /// Lost for good, by operation.
@@ -91,35 +93,22 @@ pub(super) struct Found {
     missing: Vec<Finding>,
 }
 
-/// A range's state, seen from all of its replicas.
-enum Standing {
-    /// No leader is known.
-    Open,
-    /// The machine that leads it, and whether all of its replicas agree.
-    Led { place: usize, is_calm: bool },
-}
-
 impl Ring {
     /// Judges the run so far. Changes nothing about it.
     pub fn check(&mut self) -> Verdict {
-        self.look_for_lost();
-        let mut slots = std::mem::take(&mut self.record.slots);
-        for (number, slot) in &mut slots {
-            if !std::mem::take(&mut slot.is_new) {
-                continue;
+        self.find_lost_writes();
+        for (&number, slot) in &mut self.record.slots {
+            if std::mem::take(&mut slot.is_dirty) {
+                slot.findings.order = Some(linearizable::check(&slot.history, BUDGET));
+                let stale = durability::stale_reads(&slot.history);
+                let stale = stale.iter().map(|read| stale_read(slot, number, read));
+                slot.findings.stale = stale.collect();
             }
-            let found = self.found.entry(*number).or_default();
-            found.order = Some(linearizable::check(&slot.history, BUDGET));
-            let stale = durability::stale_reads(&slot.history);
-            found.stale = (stale.iter())
-                .map(|read| stale_read(slot, *number, read))
-                .collect();
         }
-        self.record.slots = slots;
-        self.sum_up()
+        self.summarize()
     }
 
-    fn sum_up(&self) -> Verdict {
+    fn summarize(&self) -> Verdict {
         let counts = self.clients.counts;
         let mut verdict = Verdict {
             at_ms: self.cluster.now_us as f64 / 1000.0,
@@ -131,14 +120,13 @@ impl Ring {
             answered: counts.answered,
             refused: counts.refused,
             unknown: counts.unknown,
-            open: self.clients.open() as u64,
+            open: self.clients.requests.open.len() as u64,
             violations: self.cluster.invariants.violations().to_vec(),
             ..Verdict::default()
         };
-        verdict.left_out = (self.record.slots.values())
-            .filter(|slot| slot.is_left_out)
-            .count() as u64;
-        for found in self.found.values() {
+        for slot in self.record.slots.values() {
+            verdict.left_out += u64::from(slot.is_excluded);
+            let found = &slot.findings;
             let lost = found.lost.values().chain(&found.missing);
             verdict.lost += lost.clone().count() as u64;
             verdict.stale += found.stale.len() as u64;
@@ -147,7 +135,7 @@ impl Ring {
             match &found.order {
                 Some(Order::Violation(violation)) => {
                     verdict.linearizable = Some(false);
-                    if verdict.violations.len() < NAMED_MOST {
+                    if verdict.violations.len() < MAX_LISTED {
                         verdict.violations.push(violation.to_string());
                     }
                 }
@@ -161,129 +149,100 @@ impl Ring {
         verdict
     }
 
-    /// Looks for acknowledged writes that are gone, in ranges whose leaders may have lost some.
-    fn look_for_lost(&mut self) {
+    /// Looks for lost writes in the ranges whose leader has changed.
+    fn find_lost_writes(&mut self) {
         if self.shaken.is_empty() {
             return;
         }
-        let copies = self.copies();
-        let mut slots = std::mem::take(&mut self.record.slots);
-        let mut calm = SortedSet::new();
-        for range in std::mem::take(&mut self.shaken) {
-            let standing = self.standing(range, copies.get(&range).map_or(&[], Vec::as_slice));
-            if let Standing::Led { is_calm: true, .. } = standing {
-                calm.insert(range);
-            } else {
-                self.shaken.insert(range);
-            }
-            let Standing::Led { place, is_calm } = standing else {
-                continue;
-            };
-            let its = slots.iter_mut().filter(|(number, slot)| {
-                RangeId::from(range_of_slot(**number)) == range && !slot.is_left_out
-            });
-            for (number, slot) in its {
-                let last = self.read_slot(place, slot);
-                let lost = durability::lost_writes(&slot.history, &last);
-                let found = self.found.entry(*number).or_default();
-                found.missing.clear();
-                for write in lost {
-                    if found.lost.contains_key(&write.op) {
-                        continue;
-                    }
-                    let finding = lost_write(slot, *number, &write, last.get(&write.key));
-                    match is_calm {
-                        true => {
-                            found.lost.insert(write.op, finding);
-                        }
-                        false => found.missing.push(finding),
-                    }
-                }
-            }
-        }
-        self.record.slots = slots;
-    }
-
-    /// The status of every replica, by range.
-    fn copies(&self) -> SortedMap<RangeId, Vec<(usize, RangeStatus)>> {
-        let mut copies: SortedMap<RangeId, Vec<(usize, RangeStatus)>> = SortedMap::new();
-        for (place, machine) in self.cluster.machines.iter().enumerate() {
+        let mut replicas: SortedMap<RangeId, Vec<_>> = SortedMap::new();
+        for machine in &self.cluster.machines {
             for status in machine.node.iter().flat_map(|node| node.ranges()) {
-                copies
+                replicas
                     .entry(status.range)
                     .or_default()
-                    .push((place, status));
+                    .push((machine, status));
             }
         }
-        copies
-    }
-
-    /// A leader counts if every running replica follows it, if these include enough voters to rule out a newer leader,
-    /// and if it has applied an entry of its own term: then its state is the range's.
-    fn standing(&self, range: RangeId, copies: &[(usize, RangeStatus)]) -> Standing {
-        let leaders = copies.iter().filter(|(_, copy)| copy.role == "master");
-        let Some((place, master)) = leaders.max_by_key(|(_, copy)| copy.term) else {
-            return Standing::Open;
-        };
-        let follows = |copy: &RangeStatus| copy.term == master.term && copy.leader == master.leader;
-        let votes = |place: usize| {
-            let node = self.cluster.machines[place].id;
-            node.is_some_and(|node| master.voters.contains(&node))
-        };
-        let voting = copies.iter().filter(|(place, _)| votes(*place)).count();
-        let all_follow = copies.iter().all(|(_, copy)| follows(copy));
-        let Ok(quorum) = Quorum::new(master.n, master.w, master.r) else {
-            return Standing::Open;
-        };
-        let began_at = self.leaderships.began_at(range, master.term);
-        if !all_follow || voting < usize::from(quorum.confirm()) || master.applied < began_at {
-            return Standing::Open;
-        }
-        let is_equal = |copy: &RangeStatus| copy.last == master.last && copy.applied == master.last;
-        let all_equal = copies.iter().all(|(_, copy)| is_equal(copy));
-        Standing::Led {
-            place: *place,
-            is_calm: all_equal && voting == master.voters.len(),
-        }
-    }
-
-    /// What a machine's applied state holds of a slot's keys.
-    fn read_slot(&self, place: usize, slot: &mut Slot) -> SortedMap<Key, Option<Value>> {
-        let Some(node) = &self.cluster.machines[place].node else {
-            return SortedMap::new();
-        };
-        let mut last = SortedMap::new();
-        for key in 0..slot.keys.len() {
-            let command = Command::Get(slot.keys[key].clone());
-            if let Some(Ok(reply)) = poll_now(node.store().read(&command, 0))
-                && let Some(value) = slot.seen(&reply)
-            {
-                last.insert(key as Key, value);
+        self.shaken.retain(|&range| {
+            let replicas = replicas.get(&range).map_or(&[][..], Vec::as_slice);
+            let Some((leader, is_final)) = established_leader(replicas, &self.leaderships) else {
+                return true;
+            };
+            for (&number, slot) in &mut self.record.slots {
+                if RangeId::from(range_of_slot(number)) == range && !slot.is_excluded {
+                    check_durability(slot, number, leader, is_final);
+                }
             }
+            !is_final
+        });
+    }
+}
+
+/// Returns the machine whose state is that of the range, and whether all replicas have that state.
+///
+/// A leader qualifies if every running replica follows it, if these include enough voters to rule out a newer leader,
+/// and if it has applied an entry of its own term.
+fn established_leader<'a>(
+    replicas: &[(&'a Machine, RangeStatus)],
+    leaderships: &Leaderships,
+) -> Option<(&'a Machine, bool)> {
+    let leaders = replicas
+        .iter()
+        .filter(|(_, status)| status.role == "master");
+    let (machine, leader) = leaders.max_by_key(|(_, status)| status.term)?;
+    let (mut voters, mut are_equal) = (0, true);
+    for (machine, status) in replicas {
+        if status.term != leader.term || status.leader != leader.leader {
+            return None;
         }
-        last
+        voters += usize::from(machine.id.is_some_and(|node| leader.voters.contains(&node)));
+        are_equal &= status.last == leader.last && status.applied == leader.last;
+    }
+    let quorum = Quorum::new(leader.n, leader.w, leader.r).ok()?;
+    let is_established = voters >= usize::from(quorum.confirm())
+        && leader.applied >= leaderships.began_at(leader.range, leader.term);
+    is_established.then_some((machine, are_equal && voters == leader.voters.len()))
+}
+
+/// Compares a slot's history with the leader's state. Unless `is_final`, a missing write may still reappear.
+fn check_durability(slot: &mut Slot, number: u16, leader: &Machine, is_final: bool) {
+    let mut last = SortedMap::new();
+    for (key, name) in (0..).zip(&slot.keys.strings) {
+        let reply = leader.read(&Command::Get(name.clone()));
+        if let Some(value) = reply.and_then(|reply| slot.values.decode_get(key, &reply)) {
+            last.insert(key, value);
+        }
+    }
+    slot.findings.missing.clear();
+    for write in durability::lost_writes(&slot.history, &last) {
+        if slot.findings.lost.contains_key(&write.op) {
+            continue;
+        }
+        let finding = lost_write(slot, number, &write, last.get(&write.key));
+        if is_final {
+            slot.findings.lost.insert(write.op, finding);
+        } else {
+            slot.findings.missing.push(finding);
+        }
     }
 }
 
 /// Takes findings up to the number that is listed.
 fn take<'a>(into: &mut Vec<Finding>, from: impl Iterator<Item = &'a Finding>) {
-    let room = NAMED_MOST.saturating_sub(into.len());
+    let room = MAX_LISTED.saturating_sub(into.len());
     into.extend(from.take(room).cloned());
 }
 
 fn finding(slot: &Slot, number: u16, op: OpId, key: Key) -> Finding {
     let operation = slot.history.operations().get(op);
-    let name = slot.keys.get(key as usize).cloned().unwrap_or_default();
     let of = |us: Option<u64>| us.map_or(0.0, |us| us as f64 / 1000.0);
     Finding {
-        key: String::from_utf8_lossy(&name).into_owned(),
+        key: slot.keys.text(key.into()),
         range: RangeId::from(range_of_slot(number)),
         node: operation.map_or(0, |operation| operation.client),
         asked_ms: of(operation.map(|operation| operation.invoked_at)),
         answered_ms: of(operation.and_then(|operation| operation.returned_at)),
-        value: String::new(),
-        instead: String::new(),
-        text: String::new(),
+        ..Finding::default()
     }
 }
 
@@ -294,8 +253,8 @@ fn lost_write(
     last: Option<&Option<Value>>,
 ) -> Finding {
     let mut found = finding(slot, number, write.op, write.key);
-    found.value = slot.text(write.wrote.as_ref());
-    found.instead = slot.text(last.and_then(Option::as_ref));
+    found.value = value_text(slot, write.wrote.as_ref());
+    found.instead = value_text(slot, last.and_then(Option::as_ref));
     let what = match write.wrote {
         Some(_) => format!("SET {} {}", found.key, found.value),
         None => format!("DEL {}", found.key),
@@ -309,10 +268,10 @@ fn lost_write(
 
 fn stale_read(slot: &Slot, number: u16, read: &durability::StaleRead) -> Finding {
     let mut found = finding(slot, number, read.op, read.key);
-    found.value = slot.text(read.saw.as_ref());
+    found.value = value_text(slot, read.saw.as_ref());
     let missed = slot.history.operations().get(read.missed);
     found.instead = missed.map_or_else(String::new, |missed| match &missed.op {
-        Op::Set(_, value) => slot.text(Some(&Value::Register(*value))),
+        Op::Set(_, value) => slot.values.text(*value),
         Op::Delete(_) => "nothing".to_owned(),
         _ => "what another client had read before".to_owned(),
     });
@@ -323,7 +282,9 @@ fn stale_read(slot: &Slot, number: u16, read: &durability::StaleRead) -> Finding
     found
 }
 
-/// Whether a reply says that the outcome of a write is unknown.
-pub(super) fn is_unknown(reply: &Reply) -> bool {
-    matches!(reply, Reply::Error(text) if text.starts_with("UNKNOWN"))
+fn value_text(slot: &Slot, value: Option<&Value>) -> String {
+    match value {
+        Some(Value::Register(number)) => slot.values.text(*number),
+        _ => "nothing".to_owned(),
+    }
 }
