@@ -185,13 +185,7 @@ impl Fault {
                 is_it
             });
             if let Some(&kind) = chosen {
-                let for_ms = 50 + random.below(kind.most_ms());
-                faults.push(Self {
-                    at_ms,
-                    for_ms,
-                    kind,
-                    seed: random.next() >> 32,
-                });
+                faults.push(Self::draw(kind, at_ms, &mut random));
             }
             at_ms += 1 + random.below(2 * BETWEEN_MS);
         }
@@ -201,20 +195,23 @@ impl Fault {
         faults
     }
 
+    fn draw(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
+        Self {
+            at_ms,
+            for_ms: 50 + random.below(kind.most_ms()),
+            kind,
+            seed: random.next() >> 32,
+        }
+    }
+
     /// Adds steps of clocks, one after the other.
     fn add_clock_steps(faults: &mut Vec<Self>, seed: u64, millis: u64) {
         let (mut random, kind) = (Random::new(seed ^ 0xc10c), FaultKind::ClockStep);
         let mut at_ms = QUIET_MS + random.below(2 * BETWEEN_STEPS_MS);
         while at_ms < millis {
-            let for_ms = 50 + random.below(kind.most_ms());
-            let step = Self {
-                at_ms,
-                for_ms,
-                kind,
-                seed: random.next() >> 32,
-            };
+            let step = Self::draw(kind, at_ms, &mut random);
             faults.insert(faults.partition_point(|fault| fault.at_ms <= at_ms), step);
-            at_ms += for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
+            at_ms += step.for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
         }
     }
 }

@@ -22,7 +22,6 @@ impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
         let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
-        let promises = self.setup.promises();
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
         let mut stale = durability::stale_reads(history);
@@ -30,40 +29,10 @@ impl Simulation {
         let keys = self.clients.workload.keys();
         stale.retain(|read| keys.all[read.key as usize].1 != Kind::Fleeting);
         let verdict = linearizable::check(history, BUDGET);
-        let mut wrong = Vec::new();
-        if promises {
-            wrong.extend(
-                lost.iter()
-                    .map(|lost| format!("an acknowledged write was lost: {lost:?}")),
-            );
-            if let Verdict::Violation(violation) = &verdict {
-                wrong.push(violation.to_string());
-            }
-            let faults = expiry::check(history, self.expected_clock());
-            wrong.extend(faults.iter().map(|fault| {
-                let of = |op: usize| history.operations().get(op);
-                let (expiry::Fault::AliveAgain {
-                    gone: one,
-                    alive: other,
-                    ..
-                }
-                | expiry::Fault::Overdue {
-                    write: one,
-                    alive: other,
-                    ..
-                }
-                | expiry::Fault::Vanished {
-                    write: one,
-                    gone: other,
-                    ..
-                }) = *fault;
-                format!(
-                    "a key that expires: {fault:?}: {:?}, {:?}",
-                    of(one),
-                    of(other)
-                )
-            }));
-        }
+        let mut wrong = match self.setup.promises() {
+            true => self.broken_guarantees(&lost, &verdict),
+            false => Vec::new(),
+        };
         let unnamed = self.unnamed(&lost);
         // After a restart, a process no longer has in memory what is in its tables, so it cannot list those writes.
         let forgets = |kind: &str| {
@@ -108,6 +77,27 @@ impl Simulation {
                 .map_or(Vec::new(), |growth| growth.phases),
             trace_hash: self.cluster.digest.to_hex(),
         }
+    }
+
+    /// Describes the findings that are violations under a strong quorum.
+    fn broken_guarantees(&self, lost: &[durability::LostWrite], verdict: &Verdict) -> Vec<String> {
+        use expiry::Fault::{AliveAgain, Overdue, Vanished};
+        let describe = |lost| format!("an acknowledged write was lost: {lost:?}");
+        let mut violations: Vec<String> = lost.iter().map(describe).collect();
+        if let Verdict::Violation(violation) = verdict {
+            violations.push(violation.to_string());
+        }
+        let history = &self.clients.history;
+        for fault in expiry::check(history, self.expected_clock()) {
+            let ops = match fault {
+                AliveAgain { gone, alive, .. } => [gone, alive],
+                Overdue { write, alive, .. } => [write, alive],
+                Vanished { write, gone, .. } => [write, gone],
+            };
+            let [one, other] = ops.map(|op| history.operations().get(op));
+            violations.push(format!("a key that expires: {fault:?}: {one:?}, {other:?}"));
+        }
+        violations
     }
 
     /// Reads every key in every replica: the replicas must be equal, and their contents are what the last client sees.

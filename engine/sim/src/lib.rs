@@ -56,7 +56,7 @@ mod workload;
 pub use faults::{Fault, FaultKind};
 pub use growth::Phase;
 pub use report::Report;
-pub use setup::{Scenario, Setup, mutation_name, mutation_named};
+pub use setup::{Scenario, Setup, mutation_name, mutation_named, sync_named};
 pub use shrink::shrink;
 pub use simulation::{Progress, Simulation};
 pub use trilith_store::sim::TestRuntime;

@@ -119,11 +119,7 @@ impl Setup {
 
     /// The command line that replays it.
     pub fn command_line(&self) -> String {
-        let sync = match self.sync {
-            Sync::Always => "always",
-            Sync::EverySecond => "everysec",
-            Sync::No => "no",
-        };
+        let sync = sync_name(self.sync);
         let mut line = format!(
             "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
             self.seed,
@@ -151,16 +147,10 @@ impl Setup {
             line.push_str(&format!(" --mutation {}", mutation_name(mutation)));
         }
         match &self.schedule {
+            Some(schedule) if schedule.is_empty() => line.push_str(" --schedule none"),
             Some(schedule) => {
                 let faults: Vec<String> = schedule.iter().map(Fault::to_string).collect();
-                line.push_str(&format!(
-                    " --schedule {}",
-                    if faults.is_empty() {
-                        "none".into()
-                    } else {
-                        faults.join(",")
-                    }
-                ));
+                line.push_str(&format!(" --schedule {}", faults.join(",")));
             }
             None if self.faults.is_empty() => line.push_str(" --faults none"),
             None if self.faults.len() == FaultKind::ALL.len() => line.push_str(" --faults all"),
@@ -171,6 +161,20 @@ impl Setup {
         }
         line
     }
+}
+
+pub(super) fn sync_name(sync: Sync) -> &'static str {
+    match sync {
+        Sync::Always => "always",
+        Sync::EverySecond => "everysec",
+        Sync::No => "no",
+    }
+}
+
+/// Parses a sync policy: `always`, `everysec` or `no`.
+pub fn sync_named(name: &str) -> Option<Sync> {
+    let all = [Sync::Always, Sync::EverySecond, Sync::No];
+    all.into_iter().find(|&sync| sync_name(sync) == name)
 }
 
 /// A mutation's name on the command line: `elect-by-majority`.

@@ -8,7 +8,7 @@ use super::keys::{KINDS, Keys, Kind, Named};
 use super::requests::{Decoder, ELEMENT_BYTES};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::{Command, Deadline, Expiry, Reply, TtlForm};
+use trilith_redis::command::{Command, Deadline, Expiry, Parsed, Reply, parse};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
 
@@ -64,31 +64,18 @@ impl Workload {
         let slot = random.index(self.keys.slots.len());
         let place = random.index(KINDS.len());
         let key = self.keys.take(slot, place);
-        let (op, command, is_read) = match KINDS[place] {
+        let (op, command) = match KINDS[place] {
             Kind::Register => self.draw_register(slot, key, random),
-            Kind::Counter if random.below(10) < 6 => (
-                Op::Incr(key.key),
-                Command::IncrBy {
-                    key: key.name,
-                    by: 1,
-                },
-                false,
-            ),
+            Kind::Counter if random.below(10) < 6 => (Op::Incr(key.key), key.command("INCR", [])),
             Kind::List if random.below(10) < 6 => {
                 let element = self.value();
-                let value = format!("{element:0ELEMENT_BYTES$}").into();
-                (
-                    Op::Append(key.key, element),
-                    Command::Append {
-                        key: key.name,
-                        value,
-                    },
-                    false,
-                )
+                let text = format!("{element:0ELEMENT_BYTES$}").into();
+                (Op::Append(key.key, element), key.command("APPEND", [text]))
             }
             Kind::Fleeting => self.draw_fleeting(key, random),
-            _ => (Op::Get(key.key), Command::Get(key.name), true),
+            _ => (Op::Get(key.key), Command::Get(key.name)),
         };
+        let is_read = !command.is_write();
         // Some reads of several registers read everything.
         let (op, ask) = match op {
             Op::Multi(_) if is_read && self.next_value.is_multiple_of(4) => (Op::Scan, Ask::Scan),
@@ -127,61 +114,41 @@ impl Workload {
         }
     }
 
-    fn draw_register(
-        &mut self,
-        slot: usize,
-        key: Named,
-        random: &mut Random,
-    ) -> (Op, Command, bool) {
-        let value = self.value();
+    fn draw_register(&mut self, slot: usize, named: Named, random: &mut Random) -> (Op, Command) {
+        let (key, value) = (named.key, self.value());
         let text = padded(value, random);
         match random.below(20) {
-            0..=6 => (
-                Op::Set(key.key, value),
-                Command::set(key.name, text, Expiry::Clear),
-                false,
-            ),
-            7..=12 => (Op::Get(key.key), Command::Get(key.name), true),
+            0..=6 => (Op::Set(key, value), named.command("SET", [text])),
+            7..=12 => (Op::Get(key), Command::Get(named.name)),
             13 => {
-                let op = Op::Cas {
-                    key: key.key,
-                    expected: None,
-                    value,
-                };
+                let expected = None;
                 (
-                    op,
-                    Command::SetNx {
-                        key: key.name,
-                        value: text,
+                    Op::Cas {
+                        key,
+                        expected,
+                        value,
                     },
-                    false,
+                    named.command("SETNX", [text]),
                 )
             }
             14 => {
-                let op = Op::Multi(vec![Op::Get(key.key), Op::Set(key.key, value)]);
-                (
-                    op,
-                    Command::GetSet {
-                        key: key.name,
-                        value: text,
-                    },
-                    false,
-                )
+                let op = Op::Multi(vec![Op::Get(key), Op::Set(key, value)]);
+                (op, named.command("GETSET", [text]))
             }
-            15 => (Op::Delete(key.key), Command::Del(vec![key.name]), false),
+            15 => (Op::Delete(key), named.command("DEL", [])),
             16..=17 => self.draw_many(slot, true, random),
             _ => self.draw_many(slot, false, random),
         }
     }
 
     /// A read or write of several registers of a slot at once.
-    fn draw_many(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command, bool) {
+    fn draw_many(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command) {
         let registers = (0..KINDS.len()).filter(|&place| KINDS[place] == Kind::Register);
         let keys: Vec<Named> = registers.map(|place| self.keys.take(slot, place)).collect();
         if !write {
             let ops = keys.iter().map(|key| Op::Get(key.key)).collect();
             let names = keys.into_iter().map(|key| key.name).collect();
-            return (Op::Multi(ops), Command::MGet(names), true);
+            return (Op::Multi(ops), Command::MGet(names));
         }
         let (mut ops, mut words) = (Vec::new(), Vec::new());
         for key in keys {
@@ -189,33 +156,20 @@ impl Workload {
             ops.push(Op::Set(key.key, value));
             words.extend([key.name, padded(value, random)]);
         }
-        (Op::Multi(ops), Command::MSet(words), false)
+        (Op::Multi(ops), Command::MSet(words))
     }
 
-    fn draw_fleeting(&mut self, key: Named, random: &mut Random) -> (Op, Command, bool) {
+    fn draw_fleeting(&mut self, named: Named, random: &mut Random) -> (Op, Command) {
+        let key = named.key;
         match random.below(10) {
             0..=2 => {
                 let (value, ttl_ms) = (self.value(), 20 + random.below(1_500));
                 let expiry = Expiry::Set(Deadline::In(ttl_ms as i64));
-                let command = Command::set(key.name, padded(value, random), expiry);
-                (
-                    Op::SetWithTtl {
-                        key: key.key,
-                        value,
-                        ttl_ms,
-                    },
-                    command,
-                    false,
-                )
+                let command = Command::set(named.name, padded(value, random), expiry);
+                (Op::SetWithTtl { key, value, ttl_ms }, command)
             }
-            3..=5 => {
-                let command = Command::Ttl {
-                    key: key.name,
-                    form: TtlForm::Millis,
-                };
-                (Op::Ttl(key.key), command, true)
-            }
-            _ => (Op::Get(key.key), Command::Get(key.name), true),
+            3..=5 => (Op::Ttl(key), named.command("PTTL", [])),
+            _ => (Op::Get(key), Command::Get(named.name)),
         }
     }
 
@@ -276,6 +230,24 @@ impl Decoder for Workload {
             }
         };
         Some(value)
+    }
+}
+
+impl Named {
+    /// Builds a command whose first argument is this key.
+    fn command<const N: usize>(&self, name: &'static str, arguments: [Bytes; N]) -> Command {
+        let words = [name.into(), self.name.clone()]
+            .into_iter()
+            .chain(arguments);
+        parse_command(words.collect())
+    }
+}
+
+/// Parses a command that the simulator itself has generated.
+pub(super) fn parse_command(mut words: Vec<Bytes>) -> Command {
+    match parse(&mut words) {
+        Ok(Parsed::Store(command)) => command,
+        other => unreachable!("the generated command {words:?} is invalid: {other:?}"),
     }
 }
 

@@ -91,10 +91,8 @@
 //! | dropped | sender | receiver | packet | message kind of the first | 0 |
 //! | voted | voter | candidate | | | |
 //! | appended | replica's node | | | 1 if a client waits for it | |
-//! | appended | the replica's | | | 1 if a client waits for it | |
 //! | acked, snapshot-started, mismatch | leader | follower | | | |
 //! | diverged | replica's node | | | entries that are lost | |
-//! | diverged | the replica's | | | entries that are lost | |
 //! | asked | asked node | | request | 1 for a write | |
 //! | answered | asked node | | request | 0 done, 1 refused or failed, 2 unknown | asked at ms |
 //! | killed, started, paused, resumed, wiped, gone, failed | the node | | | | |
@@ -124,7 +122,8 @@ use trilith::ring::Quorum;
 use trilith::sim::live::{
     Action, COLUMNS, Load, Pattern, Ring as Inner, RingOptions, kinds, message_kinds,
 };
-use trilith::{Error, ErrorKind, Sync};
+use trilith::sim::sync_named;
+use trilith::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
 /// A cluster inside a page. See the [module](self).
@@ -249,12 +248,7 @@ impl Ring {
     /// Opens a ring.
     pub fn open(options: JsValue) -> Result<Ring, JsValue> {
         let given: Options = given(options)?;
-        let sync = match given.sync.as_str() {
-            "always" => Sync::Always,
-            "everysec" => Sync::EverySecond,
-            "no" => Sync::No,
-            other => return Err(invalid(format!("sync {other:?}"))),
-        };
+        let sync = sync_named(&given.sync).ok_or_else(|| invalid(format!("sync {:?}", given.sync)))?;
         let options = RingOptions {
             nodes: given.nodes,
             quorum: Quorum::new(given.n, given.w, given.r).map_err(thrown)?,

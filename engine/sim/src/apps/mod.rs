@@ -8,7 +8,6 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::TestRuntime;
@@ -18,9 +17,10 @@ use super::keys::Keys;
 use super::requests::{is_unknown, range_of};
 use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
+use super::workload::parse_command;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::Limits;
-use trilith_redis::command::{Command, Parsed, Reply, parse, parse_integer};
+use trilith_redis::command::{Command, Reply, parse_integer};
 use trilith_store::random::Random;
 use trilith_store::signal::Signal;
 use trilith_store::{MaybeSend, MaybeSync};
@@ -269,11 +269,7 @@ impl Client {
 }
 
 fn command(line: &str) -> Command {
-    let mut words: Vec<Bytes> = line.split(' ').map(|word| word.to_owned().into()).collect();
-    match parse(&mut words) {
-        Ok(Parsed::Store(command)) => command,
-        other => unreachable!("the workload's own command {line} is refused: {other:?}"),
-    }
+    parse_command(line.split(' ').map(|word| word.to_owned().into()).collect())
 }
 
 /// The values and elements in a reply: they are numbers, and keys are not.

@@ -7,6 +7,7 @@ pub mod durability;
 pub mod expiry;
 pub mod history;
 pub mod linearizable;
+#[cfg(test)]
 mod model;
 pub mod queue;
 #[cfg(test)]
@@ -15,4 +16,3 @@ pub mod watch;
 
 pub use history::{History, Key, Op, OpId, Operation, Outcome, Reply, Ttl, Value};
 pub use linearizable::{Verdict, Violation};
-pub use model::Model;

@@ -7,14 +7,14 @@ use trilith_store::sorted::SortedMap;
 
 /// The contents of one slot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Model {
+pub(super) struct Model {
     /// What each present key holds.
-    pub values: SortedMap<Key, Value>,
+    pub(super) values: SortedMap<Key, Value>,
 }
 
 impl Model {
     /// Carries out `op` and returns its reply.
-    pub fn apply(&mut self, op: &Op) -> Reply {
+    pub(super) fn apply(&mut self, op: &Op) -> Reply {
         match op {
             Op::Get(key) => Reply::Value(self.values.get(key).cloned()),
             Op::Set(key, value) | Op::SetWithTtl { key, value, .. } => {

@@ -15,89 +15,59 @@ pub const COLUMNS: usize = 10;
 /// Rows that are kept until they are taken; beyond this, the oldest are dropped.
 const ROWS_MOST: usize = 100_000;
 
-/// What a row is about. Codes and names never change; new ones are added at the end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum Kind {
-    Sent = 1,
-    Delivered = 2,
-    Dropped = 3,
-    PreVote = 10,
-    Campaign = 11,
-    Voted = 12,
-    Elected = 13,
-    SteppedDown = 14,
-    Appended = 15,
-    Stored = 16,
-    Acked = 17,
-    Committed = 18,
-    Applied = 19,
-    Truncated = 20,
-    Confirmed = 21,
-    Configured = 22,
-    SnapshotStarted = 23,
-    SnapshotInstalled = 24,
-    Amnesiac = 25,
-    Remembered = 26,
-    Diverged = 27,
-    Recovered = 28,
-    Mismatch = 29,
-    Destroyed = 30,
-    Undecided = 31,
-    Asked = 40,
-    Answered = 41,
-    Started = 50,
-    Killed = 51,
-    Paused = 52,
-    Resumed = 53,
-    Wiped = 54,
-    Gone = 55,
-    Failed = 56,
-    Done = 60,
+/// Defines [`Kind`] and [`kinds`] from one list.
+macro_rules! define_kinds {
+    ($($kind:ident = $code:literal $name:literal,)*) => {
+        /// What a row is about.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[repr(u8)]
+        pub(super) enum Kind { $($kind = $code,)* }
+
+        /// Each kind's code and name.
+        pub fn kinds() -> impl Iterator<Item = (u8, &'static str)> {
+            [$(($code, $name),)*].iter().copied()
+        }
+    };
 }
 
-/// Each kind's code and name.
-pub fn kinds() -> impl Iterator<Item = (u8, &'static str)> {
-    ALL.iter().map(|&(kind, name)| (kind as u8, name))
+// Codes and names never change. Add new ones at the end.
+define_kinds! {
+    Sent = 1 "sent",
+    Delivered = 2 "delivered",
+    Dropped = 3 "dropped",
+    PreVote = 10 "pre-vote",
+    Campaign = 11 "campaign",
+    Voted = 12 "voted",
+    Elected = 13 "elected",
+    SteppedDown = 14 "stepped-down",
+    Appended = 15 "appended",
+    Stored = 16 "stored",
+    Acked = 17 "acked",
+    Committed = 18 "committed",
+    Applied = 19 "applied",
+    Truncated = 20 "truncated",
+    Confirmed = 21 "confirmed",
+    Configured = 22 "configured",
+    SnapshotStarted = 23 "snapshot-started",
+    SnapshotInstalled = 24 "snapshot-installed",
+    Amnesiac = 25 "amnesiac",
+    Remembered = 26 "remembered",
+    Diverged = 27 "diverged",
+    Recovered = 28 "recovered",
+    Mismatch = 29 "mismatch",
+    Destroyed = 30 "destroyed",
+    Undecided = 31 "undecided",
+    Asked = 40 "asked",
+    Answered = 41 "answered",
+    Started = 50 "started",
+    Killed = 51 "killed",
+    Paused = 52 "paused",
+    Resumed = 53 "resumed",
+    Wiped = 54 "wiped",
+    Gone = 55 "gone",
+    Failed = 56 "failed",
+    Done = 60 "done",
 }
-
-const ALL: [(Kind, &str); 35] = [
-    (Kind::Sent, "sent"),
-    (Kind::Delivered, "delivered"),
-    (Kind::Dropped, "dropped"),
-    (Kind::PreVote, "pre-vote"),
-    (Kind::Campaign, "campaign"),
-    (Kind::Voted, "voted"),
-    (Kind::Elected, "elected"),
-    (Kind::SteppedDown, "stepped-down"),
-    (Kind::Appended, "appended"),
-    (Kind::Stored, "stored"),
-    (Kind::Acked, "acked"),
-    (Kind::Committed, "committed"),
-    (Kind::Applied, "applied"),
-    (Kind::Truncated, "truncated"),
-    (Kind::Confirmed, "confirmed"),
-    (Kind::Configured, "configured"),
-    (Kind::SnapshotStarted, "snapshot-started"),
-    (Kind::SnapshotInstalled, "snapshot-installed"),
-    (Kind::Amnesiac, "amnesiac"),
-    (Kind::Remembered, "remembered"),
-    (Kind::Diverged, "diverged"),
-    (Kind::Recovered, "recovered"),
-    (Kind::Mismatch, "mismatch"),
-    (Kind::Destroyed, "destroyed"),
-    (Kind::Undecided, "undecided"),
-    (Kind::Asked, "asked"),
-    (Kind::Answered, "answered"),
-    (Kind::Started, "started"),
-    (Kind::Killed, "killed"),
-    (Kind::Paused, "paused"),
-    (Kind::Resumed, "resumed"),
-    (Kind::Wiped, "wiped"),
-    (Kind::Gone, "gone"),
-    (Kind::Failed, "failed"),
-    (Kind::Done, "done"),
-];
 
 /// One row, before it is turned into numbers.
 #[derive(Clone, Copy, Debug, Default)]

@@ -4,12 +4,13 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::setup::{sync_name, sync_named};
 use trilith_cluster::ring::driver::{DriverOptions, Start};
 use trilith_cluster::ring::{Quorum, replica};
 use trilith_store::db::{self, Sync};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// Machines that there may be in all, those that are gone included: the network has only this many places.
+/// Machines that there may be in all, those that are gone included.
 pub const MACHINES_MOST: usize = 32;
 /// Nodes that a ring may start with.
 const NODES_MOST: u32 = 16;
@@ -117,14 +118,6 @@ impl RingOptions {
     }
 }
 
-fn name_of(sync: Sync) -> &'static str {
-    match sync {
-        Sync::Always => "always",
-        Sync::EverySecond => "everysec",
-        Sync::No => "no",
-    }
-}
-
 impl fmt::Display for RingOptions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
@@ -134,7 +127,7 @@ impl fmt::Display for RingOptions {
         )?;
         let usual = Self::default();
         if self.sync != usual.sync {
-            write!(f, " sync={}", name_of(self.sync))?;
+            write!(f, " sync={}", sync_name(self.sync))?;
         }
         if self.memory_bytes != usual.memory_bytes {
             write!(f, " memory={}", self.memory_bytes)?;
@@ -161,11 +154,7 @@ impl FromStr for RingOptions {
                 "nodes" => options.nodes = value.parse().map_err(|_| wrong())?,
                 "quorum" => options.quorum = quorum_of(value.split(',')).ok_or_else(wrong)?,
                 "seed" => options.seed = value.parse().map_err(|_| wrong())?,
-                "sync" => {
-                    let all = [Sync::Always, Sync::EverySecond, Sync::No];
-                    let named = all.into_iter().find(|&sync| name_of(sync) == value);
-                    options.sync = named.ok_or_else(wrong)?;
-                }
+                "sync" => options.sync = sync_named(value).ok_or_else(wrong)?,
                 "memory" => options.memory_bytes = value.parse().map_err(|_| wrong())?,
                 "memtable" => options.memtable_bytes = value.parse().map_err(|_| wrong())?,
                 "archive" => options.archive = value == "yes",

@@ -268,11 +268,7 @@ fn command_of(payload: &[u8]) -> String {
     let Some(Ok(command)) = command else {
         return format!("{} bytes", payload.len());
     };
-    text_of_words(&command.words())
-}
-
-/// Words in a line, for display.
-pub(super) fn text_of_words(words: &[bytes::Bytes]) -> String {
-    let shown = words.iter().map(|word| String::from_utf8_lossy(word));
-    shown.collect::<Vec<_>>().join(" ")
+    let words = command.words();
+    let texts = words.iter().map(|word| String::from_utf8_lossy(word));
+    texts.collect::<Vec<_>>().join(" ")
 }
