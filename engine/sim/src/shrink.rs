@@ -5,104 +5,82 @@ use super::report::Report;
 use super::setup::Setup;
 use super::simulation::Simulation;
 
-/// The most runs that are tried.
-const TRIES_MOST: u32 = 200;
+/// The maximum number of runs.
+const MAX_RUNS: u32 = 200;
+/// A run is not shortened below this.
+const MIN_MILLIS: u64 = 500;
 
 struct Shrinker<F> {
-    tries: u32,
-    told: F,
+    /// The smallest setup that is known to fail, and its report.
+    best: Setup,
+    report: Option<Report>,
+    runs: u32,
+    progress: F,
 }
 
 impl<F: FnMut(&Setup)> Shrinker<F> {
-    fn fails(&mut self, setup: &Setup) -> Option<Report> {
-        self.tries += 1;
-        if self.tries > TRIES_MOST {
-            return None;
+    /// Runs with another schedule and duration. If that fails, keeps them and returns true.
+    fn attempt(&mut self, faults: Vec<Fault>, millis: u64) -> bool {
+        self.runs += 1;
+        if self.runs > MAX_RUNS {
+            return false;
         }
+        let mut setup = self.best.clone();
+        (setup.schedule, setup.millis) = (Some(faults), millis);
         let report = Simulation::new(setup.clone()).run(|_| {});
-        let failed = !report.is_clean();
-        if failed {
-            (self.told)(setup);
+        if report.is_clean() {
+            return false;
         }
-        failed.then_some(report)
+        (self.progress)(&setup);
+        (self.best, self.report) = (setup, Some(report));
+        true
     }
-}
 
-/// Drops faults from a failing run's schedule and shortens it as long as it still fails. Passes each smaller setup that
-/// fails to `told`. Returns the last one and its report; none if the run does not fail at all.
-pub fn shrink(setup: &Setup, told: impl FnMut(&Setup)) -> Option<(Setup, Report)> {
-    let mut shrinker = Shrinker { tries: 0, told };
-    let mut best = Setup {
-        schedule: Some(setup.faults_to_come()),
-        ..setup.clone()
-    };
-    let mut report = shrinker.fails(&best)?;
-    loop {
-        let before = size(&best);
-        let cut_short = [
-            Setup {
-                millis: best.millis / 2,
-                ..best.clone()
-            },
-            Setup {
-                millis: best.millis * 4 / 5,
-                ..best.clone()
-            },
-        ];
-        for shorter in cut_short.into_iter().map(within) {
-            if shorter.millis >= 500
-                && let Some(found) = shrinker.fails(&shorter)
-            {
-                (best, report) = (shorter, found);
-                break;
-            }
-        }
-        let mut part = best
-            .schedule
-            .as_ref()
-            .map_or(0, Vec::len)
-            .div_ceil(2)
-            .max(1);
+    /// Tries to end the run earlier. Returns whether that succeeded.
+    fn shorten(&mut self) -> bool {
+        let candidates = [self.best.millis / 2, self.best.millis * 4 / 5];
+        candidates.into_iter().any(|millis| {
+            let mut faults = self.best.faults_to_come();
+            faults.retain(|fault| fault.at_ms < millis);
+            millis >= MIN_MILLIS && self.attempt(faults, millis)
+        })
+    }
+
+    /// Tries to remove ever smaller chunks of the schedule. Returns whether any was removed.
+    fn remove_faults(&mut self) -> bool {
+        let count = |setup: &Setup| setup.faults_to_come().len();
+        let before = count(&self.best);
+        let mut chunk = before;
         loop {
+            chunk = chunk.div_ceil(2).max(1);
             let mut start = 0;
-            while start < best.schedule.as_ref().map_or(0, Vec::len) {
-                let fewer = without(&best, start, part);
-                match shrinker.fails(&fewer) {
-                    Some(found) => (best, report) = (fewer, found),
-                    None => start += part,
+            while start < count(&self.best) {
+                let mut faults = self.best.faults_to_come();
+                faults.drain(start..faults.len().min(start + chunk));
+                if !self.attempt(faults, self.best.millis) {
+                    start += chunk;
                 }
             }
-            if part == 1 {
-                break;
+            if chunk == 1 {
+                return count(&self.best) < before;
             }
-            part = part.div_ceil(2);
-        }
-        if size(&best) == before || shrinker.tries > TRIES_MOST {
-            return Some((best, report));
         }
     }
 }
 
-fn size(setup: &Setup) -> (usize, u64) {
-    (setup.schedule.as_ref().map_or(0, Vec::len), setup.millis)
-}
-
-/// Removes the faults that come after the run's end.
-fn within(setup: Setup) -> Setup {
-    let mut faults: Vec<Fault> = setup.schedule.clone().unwrap_or_default();
-    faults.retain(|fault| fault.at_ms < setup.millis);
-    Setup {
-        schedule: Some(faults),
-        ..setup
+/// Removes faults from a failing run and shortens it for as long as it still fails. Calls `progress` with each smaller
+/// setup that fails. Returns the last one and its report, or `None` if the run does not fail at all.
+pub fn shrink(setup: &Setup, progress: impl FnMut(&Setup)) -> Option<(Setup, Report)> {
+    let mut shrinker = Shrinker {
+        best: setup.clone(),
+        report: None,
+        runs: 0,
+        progress,
+    };
+    let mut is_smaller = shrinker.attempt(setup.faults_to_come(), setup.millis);
+    while is_smaller {
+        is_smaller = shrinker.shorten();
+        is_smaller |= shrinker.remove_faults();
     }
-}
-
-fn without(setup: &Setup, start: usize, count: usize) -> Setup {
-    let mut faults = setup.schedule.clone().unwrap_or_default();
-    let end = (start + count).min(faults.len());
-    faults.drain(start..end);
-    Setup {
-        schedule: Some(faults),
-        ..setup.clone()
-    }
+    Some((shrinker.best, shrinker.report?))
 }
