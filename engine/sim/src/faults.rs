@@ -3,108 +3,59 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::named_enum::named_enum;
 use trilith_store::random::Random;
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum FaultKind {
-    /// Packets are lost on some links.
-    Loss,
-    /// Packets take long on some links.
-    Delay,
-    /// Packets arrive twice.
-    Duplicate,
-    /// Packets overtake each other.
-    Reorder,
-    /// Some links hold packets back, and deliver them afterwards.
-    Clog,
-    /// Some links lose everything, in one direction.
-    OneWay,
-    /// The nodes fall into two halves that cannot reach each other.
-    Partition,
-    /// A process stops running for a while.
-    Pause,
-    /// A process is killed; what it had written stays.
-    Crash,
-    /// A machine loses power, and with it what was not synced.
-    Power,
-    /// A bit of a stored object flips.
-    BitRot,
-    /// A value in one replica changes, and every checksum with it.
-    StateRot,
-    /// A write or sync fails.
-    Eio,
-    /// A disk is full.
-    Enospc,
-    /// A disk takes long to write.
-    SlowDisk,
-    /// A wall clock jumps.
-    ClockJump,
-    /// A wall clock runs fast or slow.
-    ClockSkew,
-    /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
-    ClockStep,
-    /// A machine loses its disk, and comes back as a new node.
-    DiskSwap,
-    /// Members, leaders or quorums change.
-    Members,
-    /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
-    Starve,
+named_enum! {
+    /// A kind of fault.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub enum FaultKind {
+        /// Packets are lost on some links.
+        Loss => "loss",
+        /// Packets take long on some links.
+        Delay => "delay",
+        /// Packets arrive twice.
+        Duplicate => "duplicate",
+        /// Packets overtake each other.
+        Reorder => "reorder",
+        /// Some links hold packets back, and deliver them afterwards.
+        Clog => "clog",
+        /// Some links lose everything, in one direction.
+        OneWay => "one-way",
+        /// The nodes fall into two halves that cannot reach each other.
+        Partition => "partition",
+        /// A process stops running for a while.
+        Pause => "pause",
+        /// A process is killed; what it had written stays.
+        Crash => "crash",
+        /// A machine loses power, and with it what was not synced.
+        Power => "power",
+        /// A bit of a stored object flips.
+        BitRot => "bit-rot",
+        /// A value in one replica changes, and every checksum with it.
+        StateRot => "state-rot",
+        /// A write or sync fails.
+        Eio => "eio",
+        /// A disk is full.
+        Enospc => "enospc",
+        /// A disk takes long to write.
+        SlowDisk => "slow-disk",
+        /// A wall clock jumps.
+        ClockJump => "clock-jump",
+        /// A wall clock runs fast or slow.
+        ClockSkew => "clock-skew",
+        /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
+        ClockStep => "clock-step",
+        /// A machine loses its disk, and comes back as a new node.
+        DiskSwap => "disk-swap",
+        /// Members, leaders or quorums change.
+        Members => "members",
+        /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
+        Starve => "starve",
+    }
 }
 
 impl FaultKind {
-    /// Every kind.
-    pub const ALL: [Self; 21] = [
-        Self::Loss,
-        Self::Delay,
-        Self::Duplicate,
-        Self::Reorder,
-        Self::Clog,
-        Self::OneWay,
-        Self::Partition,
-        Self::Pause,
-        Self::Crash,
-        Self::Power,
-        Self::BitRot,
-        Self::StateRot,
-        Self::Eio,
-        Self::Enospc,
-        Self::SlowDisk,
-        Self::ClockJump,
-        Self::ClockSkew,
-        Self::ClockStep,
-        Self::DiskSwap,
-        Self::Members,
-        Self::Starve,
-    ];
-
-    /// Its stable name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Loss => "loss",
-            Self::Delay => "delay",
-            Self::Duplicate => "duplicate",
-            Self::Reorder => "reorder",
-            Self::Clog => "clog",
-            Self::OneWay => "one-way",
-            Self::Partition => "partition",
-            Self::Pause => "pause",
-            Self::Crash => "crash",
-            Self::Power => "power",
-            Self::BitRot => "bit-rot",
-            Self::StateRot => "state-rot",
-            Self::Eio => "eio",
-            Self::Enospc => "enospc",
-            Self::SlowDisk => "slow-disk",
-            Self::ClockJump => "clock-jump",
-            Self::ClockSkew => "clock-skew",
-            Self::ClockStep => "clock-step",
-            Self::DiskSwap => "disk-swap",
-            Self::Members => "members",
-            Self::Starve => "starve",
-        }
-    }
-
     /// Its longest duration in milliseconds.
     fn most_ms(self) -> u64 {
         match self {

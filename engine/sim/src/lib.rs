@@ -38,6 +38,7 @@ mod judge;
 mod keys;
 pub mod live;
 mod machine;
+mod named_enum;
 mod network;
 mod proposals;
 mod replicas;

@@ -7,6 +7,7 @@ use std::task::{Context, Poll, Waker};
 
 use super::TestRuntime;
 use super::disk::paced;
+use super::named_enum::named_enum;
 use super::wire::Node;
 use trilith_cluster::ring::driver::Start;
 use trilith_cluster::ring::node::Packet;
@@ -191,28 +192,17 @@ impl Machine {
     }
 }
 
-/// A machine's state. The numbers never change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-pub(super) enum State {
-    Dead = 0,
-    Running = 1,
-    Paused = 2,
-    Starting = 3,
-    Draining = 4,
-    Gone = 5,
-}
-
-impl State {
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Dead => "dead",
-            Self::Running => "running",
-            Self::Paused => "paused",
-            Self::Starting => "starting",
-            Self::Draining => "draining",
-            Self::Gone => "gone",
-        }
+named_enum! {
+    /// A machine's state. The numbers never change.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[repr(u8)]
+    pub(super) enum State {
+        Dead = 0 => "dead",
+        Running = 1 => "running",
+        Paused = 2 => "paused",
+        Starting = 3 => "starting",
+        Draining = 4 => "draining",
+        Gone = 5 => "gone",
     }
 }
 

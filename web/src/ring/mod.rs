@@ -248,7 +248,8 @@ impl Ring {
     /// Opens a ring.
     pub fn open(options: JsValue) -> Result<Ring, JsValue> {
         let given: Options = given(options)?;
-        let sync = sync_named(&given.sync).ok_or_else(|| invalid(format!("sync {:?}", given.sync)))?;
+        let sync =
+            sync_named(&given.sync).ok_or_else(|| invalid(format!("sync {:?}", given.sync)))?;
         let options = RingOptions {
             nodes: given.nodes,
             quorum: Quorum::new(given.n, given.w, given.r).map_err(thrown)?,

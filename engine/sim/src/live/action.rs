@@ -6,6 +6,7 @@ use std::str::FromStr;
 use bytes::Bytes;
 
 use super::options::{invalid, quorum_of};
+use crate::named_enum::named_enum;
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_store::{Error, Result};
@@ -93,30 +94,21 @@ pub struct Load {
     pub value_bytes: u32,
 }
 
-/// How a load chooses keys.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Pattern {
-    /// `uniform`: any.
-    #[default]
-    Uniform,
-    /// `hot`: the first key in half of all cases, and any in the other.
-    Hot,
-    /// `sequence`: each once, in order; then the load ends.
-    Sequence,
+named_enum! {
+    /// How a load chooses keys.
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+    pub enum Pattern {
+        /// `uniform`: any.
+        #[default]
+        Uniform => "uniform",
+        /// `hot`: the first key in half of all cases, and any in the other.
+        Hot => "hot",
+        /// `sequence`: each once, in order; then the load ends.
+        Sequence => "sequence",
+    }
 }
 
 impl Pattern {
-    const ALL: [Self; 3] = [Self::Uniform, Self::Hot, Self::Sequence];
-
-    /// Its name in a script.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Uniform => "uniform",
-            Self::Hot => "hot",
-            Self::Sequence => "sequence",
-        }
-    }
-
     /// The pattern of that name.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|pattern| pattern.name() == name)
@@ -200,21 +192,21 @@ fn write_word(word: &[u8], f: &mut fmt::Formatter<'_>) -> fmt::Result {
     })
 }
 
-fn read_word(text: &str) -> Option<Bytes> {
+fn parse_word(text: &str) -> Option<Bytes> {
     if text == "%" {
         return Some(Bytes::new());
     }
     let mut word = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
+    while let Some((&byte, tail)) = rest.split_first() {
+        rest = tail;
         if byte != b'%' {
             word.push(byte);
             continue;
         }
-        let (digits, behind) = rest.split_at_checked(2)?;
+        let (digits, tail) = rest.split_at_checked(2)?;
         word.push(u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?);
-        rest = behind;
+        rest = tail;
     }
     Some(word.into())
 }
@@ -224,75 +216,61 @@ impl FromStr for Action {
 
     fn from_str(text: &str) -> Result<Self> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
-        read(&words).ok_or_else(|| invalid("reading a script", format!("{text:?} is no action")))
+        parse_action(&words)
+            .ok_or_else(|| invalid("reading a script", format!("{text:?} is no action")))
     }
 }
 
-fn read(words: &[&str]) -> Option<Action> {
-    let (&verb, rest) = words.split_first()?;
-    let number = |place: usize| rest.get(place)?.parse::<u32>().ok();
-    let exactly = |count: usize, action: Option<Action>| action.filter(|_| rest.len() == count);
-    // One more word, if there is one, names the node.
-    let about = || match rest {
-        [_] => Some(None),
-        [_, node] => Some(Some(node.parse().ok()?)),
+fn parse_action(words: &[&str]) -> Option<Action> {
+    let number = |word: &str| word.parse::<u32>().ok();
+    let optional_node = |rest: &[&str]| match rest {
+        [] => Some(None),
+        [node] => number(node).map(Some),
         _ => None,
     };
-    match verb {
-        "ask" => read_ask(rest),
-        "load" if rest == ["0"] => Some(Action::Load(Load::default())),
-        "load" => {
-            let load = Load {
-                per_s: number(0)?,
-                keys: number(1)?,
-                pattern: Pattern::named(rest.get(2)?)?,
-                reads_percent: u8::try_from(number(3)?).ok()?,
-                value_bytes: number(4)?,
-            };
-            exactly(5, Some(Action::Load(load)))
-        }
-        "kill" => match rest {
-            [node] => Some((node, false)),
-            [node, "power"] => Some((node, true)),
-            _ => None,
-        }
-        .and_then(|(node, power)| {
-            let node = node.parse().ok()?;
-            Some(Action::Kill { node, power })
+    Some(match *words {
+        ["ask", node, how, ref words @ ..] => parse_ask(number(node)?, how, words)?,
+        ["load", "0"] => Action::Load(Load::default()),
+        ["load", per_s, keys, pattern, reads_percent, value_bytes] => Action::Load(Load {
+            per_s: number(per_s)?,
+            keys: number(keys)?,
+            pattern: Pattern::named(pattern)?,
+            reads_percent: number(reads_percent)?.try_into().ok()?,
+            value_bytes: number(value_bytes)?,
         }),
-        "restart" => exactly(1, number(0).map(Action::Restart)),
-        "pause" => exactly(1, number(0).map(Action::Pause)),
-        "resume" => exactly(1, number(0).map(Action::Resume)),
-        "wipe" => exactly(1, number(0).map(Action::Wipe)),
-        "partition" => {
-            let group = |group: &str| -> Option<Vec<Number>> {
-                group.split(',').map(|node| node.parse().ok()).collect()
-            };
-            let groups: Option<Vec<_>> = rest.first()?.split('/').map(group).collect();
-            exactly(1, groups.map(Action::Partition))
+        ["kill", node] | ["kill", node, "power"] => Action::Kill {
+            node: number(node)?,
+            power: words.len() == 3,
+        },
+        ["restart", node] => Action::Restart(number(node)?),
+        ["pause", node] => Action::Pause(number(node)?),
+        ["resume", node] => Action::Resume(number(node)?),
+        ["wipe", node] => Action::Wipe(number(node)?),
+        ["partition", groups] => {
+            let group = |group: &str| group.split(',').map(number).collect();
+            Action::Partition(groups.split('/').map(group).collect::<Option<_>>()?)
         }
-        "heal" => exactly(0, Some(Action::Heal)),
-        "delay" => Some(Action::Delay {
-            ms: number(0)?,
-            node: about()?,
-        }),
-        "drop" => Some(Action::Drop {
-            permille: number(0)?,
-            node: about()?,
-        }),
-        "skew" => {
-            let (node, ms) = (number(0)?, rest.get(1)?.parse().ok()?);
-            exactly(2, Some(Action::Skew { node, ms }))
-        }
-        "add" => exactly(0, Some(Action::Add)),
-        "drain" => exactly(1, number(0).map(Action::Drain)),
-        "quorum" => exactly(3, quorum_of(rest.iter().copied()).map(Action::Quorum)),
-        _ => None,
-    }
+        ["heal"] => Action::Heal,
+        ["delay", ms, ref rest @ ..] => Action::Delay {
+            ms: number(ms)?,
+            node: optional_node(rest)?,
+        },
+        ["drop", permille, ref rest @ ..] => Action::Drop {
+            permille: number(permille)?,
+            node: optional_node(rest)?,
+        },
+        ["skew", node, ms] => Action::Skew {
+            node: number(node)?,
+            ms: ms.parse().ok()?,
+        },
+        ["add"] => Action::Add,
+        ["drain", node] => Action::Drain(number(node)?),
+        ["quorum", n, w, r] => Action::Quorum(quorum_of([n, w, r].into_iter())?),
+        _ => return None,
+    })
 }
 
-fn read_ask(rest: &[&str]) -> Option<Action> {
-    let (&[node, how], words) = rest.split_first_chunk()?;
+fn parse_ask(node: Number, how: &str, words: &[&str]) -> Option<Action> {
     let (w, r) = how.split_once('/')?;
     let weak = r == "weak";
     let how = Consistency {
@@ -304,11 +282,7 @@ fn read_ask(rest: &[&str]) -> Option<Action> {
     let words: Vec<Bytes> = words
         .iter()
         .copied()
-        .map(read_word)
+        .map(parse_word)
         .collect::<Option<_>>()?;
-    (!words.is_empty()).then_some(Action::Ask {
-        node: node.parse().ok()?,
-        how,
-        words,
-    })
+    (!words.is_empty()).then_some(Action::Ask { node, how, words })
 }

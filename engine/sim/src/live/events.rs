@@ -5,6 +5,7 @@
 //! whose meaning depends on the kind.
 
 use super::action::Number;
+use crate::named_enum::named_enum;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{META, NodeId, RangeId};
 use trilith_redis::slot::RANGE_COUNT;
@@ -13,60 +14,54 @@ use trilith_redis::slot::RANGE_COUNT;
 pub const COLUMNS: usize = 10;
 
 /// Rows that are kept until they are taken; beyond this, the oldest are dropped.
-const ROWS_MOST: usize = 100_000;
+const MAX_ROWS: usize = 100_000;
 
-/// Defines [`Kind`] and [`kinds`] from one list.
-macro_rules! define_kinds {
-    ($($kind:ident = $code:literal $name:literal,)*) => {
-        /// What a row is about.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        #[repr(u8)]
-        pub(super) enum Kind { $($kind = $code,)* }
-
-        /// Each kind's code and name.
-        pub fn kinds() -> impl Iterator<Item = (u8, &'static str)> {
-            [$(($code, $name),)*].iter().copied()
-        }
-    };
+named_enum! {
+    /// What a row is about. Codes and names never change; new ones are added at the end.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[repr(u8)]
+    pub(super) enum Kind {
+        Sent = 1 => "sent",
+        Delivered = 2 => "delivered",
+        Dropped = 3 => "dropped",
+        PreVote = 10 => "pre-vote",
+        Campaign = 11 => "campaign",
+        Voted = 12 => "voted",
+        Elected = 13 => "elected",
+        SteppedDown = 14 => "stepped-down",
+        Appended = 15 => "appended",
+        Stored = 16 => "stored",
+        Acked = 17 => "acked",
+        Committed = 18 => "committed",
+        Applied = 19 => "applied",
+        Truncated = 20 => "truncated",
+        Confirmed = 21 => "confirmed",
+        Configured = 22 => "configured",
+        SnapshotStarted = 23 => "snapshot-started",
+        SnapshotInstalled = 24 => "snapshot-installed",
+        Amnesiac = 25 => "amnesiac",
+        Remembered = 26 => "remembered",
+        Diverged = 27 => "diverged",
+        Recovered = 28 => "recovered",
+        Mismatch = 29 => "mismatch",
+        Destroyed = 30 => "destroyed",
+        Undecided = 31 => "undecided",
+        Asked = 40 => "asked",
+        Answered = 41 => "answered",
+        Started = 50 => "started",
+        Killed = 51 => "killed",
+        Paused = 52 => "paused",
+        Resumed = 53 => "resumed",
+        Wiped = 54 => "wiped",
+        Gone = 55 => "gone",
+        Failed = 56 => "failed",
+        Done = 60 => "done",
+    }
 }
 
-// Codes and names never change. Add new ones at the end.
-define_kinds! {
-    Sent = 1 "sent",
-    Delivered = 2 "delivered",
-    Dropped = 3 "dropped",
-    PreVote = 10 "pre-vote",
-    Campaign = 11 "campaign",
-    Voted = 12 "voted",
-    Elected = 13 "elected",
-    SteppedDown = 14 "stepped-down",
-    Appended = 15 "appended",
-    Stored = 16 "stored",
-    Acked = 17 "acked",
-    Committed = 18 "committed",
-    Applied = 19 "applied",
-    Truncated = 20 "truncated",
-    Confirmed = 21 "confirmed",
-    Configured = 22 "configured",
-    SnapshotStarted = 23 "snapshot-started",
-    SnapshotInstalled = 24 "snapshot-installed",
-    Amnesiac = 25 "amnesiac",
-    Remembered = 26 "remembered",
-    Diverged = 27 "diverged",
-    Recovered = 28 "recovered",
-    Mismatch = 29 "mismatch",
-    Destroyed = 30 "destroyed",
-    Undecided = 31 "undecided",
-    Asked = 40 "asked",
-    Answered = 41 "answered",
-    Started = 50 "started",
-    Killed = 51 "killed",
-    Paused = 52 "paused",
-    Resumed = 53 "resumed",
-    Wiped = 54 "wiped",
-    Gone = 55 "gone",
-    Failed = 56 "failed",
-    Done = 60 "done",
+/// Each kind's code and name.
+pub fn kinds() -> impl Iterator<Item = (u8, &'static str)> {
+    Kind::ALL.into_iter().map(|kind| (kind as u8, kind.name()))
 }
 
 /// One row, before it is turned into numbers.
@@ -102,8 +97,8 @@ pub(super) fn range_number(range: RangeId) -> f64 {
 impl Events {
     pub(super) fn add(&mut self, now_us: u64, kind: Kind, row: Row) {
         self.count += 1;
-        if self.rows.len() >= ROWS_MOST * COLUMNS {
-            let half = ROWS_MOST / 2;
+        if self.rows.len() >= MAX_ROWS * COLUMNS {
+            let half = MAX_ROWS / 2;
             self.rows.drain(..half * COLUMNS);
             self.dropped += half as u64;
         }
@@ -136,98 +131,47 @@ pub(super) fn row_of(
     event: &Event,
     number_of: impl Fn(NodeId) -> Number,
 ) -> Option<(Kind, Row)> {
+    let (kind, term, index) = match *event {
+        Event::Sent { .. } => return None,
+        Event::PreVote { term } => (Kind::PreVote, term, 0),
+        Event::Campaign { term } => (Kind::Campaign, term, 0),
+        Event::Voted { term, .. } => (Kind::Voted, term, 0),
+        Event::Elected { term, last, .. } => (Kind::Elected, term, last.index),
+        Event::SteppedDown { term, .. } => (Kind::SteppedDown, term, 0),
+        Event::Appended { at, .. } => (Kind::Appended, at.term, at.index),
+        Event::Stored { upto } => (Kind::Stored, 0, upto),
+        Event::Acked { upto, .. } => (Kind::Acked, 0, upto),
+        Event::Committed { upto } => (Kind::Committed, upto.term, upto.index),
+        Event::Applied { upto } => (Kind::Applied, upto.term, upto.index),
+        Event::Truncated { from } => (Kind::Truncated, 0, from),
+        Event::Confirmed { index, .. } => (Kind::Confirmed, 0, index),
+        Event::Configured { at, .. } => (Kind::Configured, 0, at),
+        Event::SnapshotStarted { at, .. } => (Kind::SnapshotStarted, at.term, at.index),
+        Event::SnapshotInstalled { at } => (Kind::SnapshotInstalled, at.term, at.index),
+        Event::Amnesiac => (Kind::Amnesiac, 0, 0),
+        Event::Remembered => (Kind::Remembered, 0, 0),
+        Event::Diverged { behind, .. } => (Kind::Diverged, behind.term, behind.index),
+        Event::Recovered { behind } => (Kind::Recovered, behind.term, behind.index),
+        Event::Mismatch { at, .. } => (Kind::Mismatch, 0, at),
+        Event::Undecided { at } => (Kind::Undecided, 0, at),
+        Event::Destroyed => (Kind::Destroyed, 0, 0),
+    };
     let mut row = Row {
         range: Some(range),
+        term,
+        index,
         ..Row::default()
     };
-    let kind = match *event {
-        Event::Sent { .. } => return None,
-        Event::PreVote { term } => {
-            row.term = term;
-            Kind::PreVote
-        }
-        Event::Campaign { term } => {
-            row.term = term;
-            Kind::Campaign
-        }
-        Event::Voted { term, candidate } => {
-            (row.term, row.peer) = (term, number_of(candidate));
-            Kind::Voted
-        }
-        Event::Elected {
-            term,
-            last,
-            by_flagged,
-        } => {
-            (row.term, row.index) = (term, last.index);
-            row.detail = f64::from(u8::from(by_flagged));
-            Kind::Elected
-        }
-        Event::SteppedDown { term, .. } => {
-            row.term = term;
-            Kind::SteppedDown
-        }
-        Event::Appended { at, request } => {
-            (row.term, row.index) = (at.term, at.index);
-            row.detail = f64::from(u8::from(request.is_some()));
-            Kind::Appended
-        }
-        Event::Stored { upto } => {
-            row.index = upto;
-            Kind::Stored
-        }
-        Event::Acked { by, upto } => {
-            (row.peer, row.index) = (number_of(by), upto);
-            Kind::Acked
-        }
-        Event::Committed { upto } => {
-            (row.term, row.index) = (upto.term, upto.index);
-            Kind::Committed
-        }
-        Event::Applied { upto } => {
-            (row.term, row.index) = (upto.term, upto.index);
-            Kind::Applied
-        }
-        Event::Truncated { from } => {
-            row.index = from;
-            Kind::Truncated
-        }
-        Event::Confirmed { round, index } => {
-            (row.index, row.detail) = (index, round as f64);
-            Kind::Confirmed
-        }
-        Event::Configured { at, .. } => {
-            row.index = at;
-            Kind::Configured
-        }
-        Event::SnapshotStarted { to, at } => {
-            (row.peer, row.term, row.index) = (number_of(to), at.term, at.index);
-            Kind::SnapshotStarted
-        }
-        Event::SnapshotInstalled { at } => {
-            (row.term, row.index) = (at.term, at.index);
-            Kind::SnapshotInstalled
-        }
-        Event::Amnesiac => Kind::Amnesiac,
-        Event::Remembered => Kind::Remembered,
-        Event::Diverged { behind, entries } => {
-            (row.term, row.index) = (behind.term, behind.index);
-            row.detail = entries as f64;
-            Kind::Diverged
-        }
-        Event::Recovered { behind } => {
-            (row.term, row.index) = (behind.term, behind.index);
-            Kind::Recovered
-        }
-        Event::Mismatch { node, at } => {
-            (row.peer, row.index) = (number_of(node), at);
-            Kind::Mismatch
-        }
-        Event::Undecided { at } => {
-            row.index = at;
-            Kind::Undecided
-        }
-        Event::Destroyed => Kind::Destroyed,
-    };
+    match *event {
+        Event::Voted { candidate, .. } => row.peer = number_of(candidate),
+        Event::Acked { by, .. } => row.peer = number_of(by),
+        Event::SnapshotStarted { to, .. } => row.peer = number_of(to),
+        Event::Mismatch { node, .. } => row.peer = number_of(node),
+        Event::Elected { by_flagged, .. } => row.detail = u8::from(by_flagged).into(),
+        Event::Appended { request, .. } => row.detail = u8::from(request.is_some()).into(),
+        Event::Confirmed { round, .. } => row.detail = round as f64,
+        Event::Diverged { entries, .. } => row.detail = entries as f64,
+        _ => {}
+    }
     Some((kind, row))
 }

@@ -15,7 +15,7 @@ use super::ring::Ring;
 const LAYOUT: f64 = 1.0;
 
 /// Packets and requests that are shown, at most, of each.
-const SHOWN_MOST: usize = 2_000;
+const MAX_SHOWN: usize = 2_000;
 
 impl Ring {
     /// A picture of this moment. `with_heartbeats` also shows packets that carry nothing but heartbeats.
@@ -26,14 +26,10 @@ impl Ring {
                 .flights
                 .iter()
                 .filter(|(_, flight)| with_heartbeats || flight.news.is_some())
-                .take(SHOWN_MOST)
+                .take(MAX_SHOWN)
         };
         let leaderships = self.leaderships.all();
-        let leaderless = leaderships
-            .iter()
-            .filter(|leadership| leadership.master == 0)
-            .count();
-        let requests = self.clients.requests.open.iter().take(SHOWN_MOST);
+        let requests = self.clients.requests.open.iter().take(MAX_SHOWN);
         let mut frame = vec![
             LAYOUT,
             self.cluster.now_us as f64 / 1e3,
@@ -50,13 +46,13 @@ impl Ring {
             f64::from(self.quorum.acknowledge()),
             f64::from(self.quorum.read()),
             self.events.count as f64,
-            leaderless as f64,
+            self.leaderships.led_by(0) as f64,
         ];
         self.add_nodes(&mut frame);
         let preferred = self.preferred();
         for (index, leadership) in leaderships.iter().enumerate() {
             frame.extend([
-                f64::from(leadership.master),
+                f64::from(leadership.leader),
                 leadership.term as f64,
                 leadership.holders as f64,
                 preferred.get(index).copied().unwrap_or(0.0),
@@ -87,18 +83,14 @@ impl Ring {
     }
 
     fn add_nodes(&self, frame: &mut Vec<f64>) {
-        let led = self.leaderships.led();
         for machine in &self.cluster.machines {
-            let held = |leadership: &&super::leaderships::Leadership| {
-                leadership.holders >> (machine.number - 1) & 1 == 1
-            };
             let store = machine.node.as_ref().map(|node| node.store());
             let stats = store.map(|store| store.db().stats());
             frame.extend([
                 f64::from(machine.number),
                 f64::from(machine.state() as u8),
-                f64::from(led.get(&machine.number).copied().unwrap_or(0)),
-                self.leaderships.all().iter().filter(held).count() as f64,
+                self.leaderships.led_by(machine.number) as f64,
+                self.leaderships.held_by(machine.number) as f64,
                 machine.skew_ms as f64,
                 stats
                     .as_ref()

@@ -5,7 +5,6 @@ use trilith_cluster::ring::meta::Map;
 use trilith_cluster::ring::trace::Event;
 use trilith_cluster::ring::{Index, META, NodeId, RangeId, Term};
 use trilith_redis::slot::RANGE_COUNT;
-use trilith_store::sorted::SortedMap;
 
 /// Leader and replicas of one range.
 #[derive(Clone, Copy, Default)]
@@ -13,7 +12,7 @@ pub(super) struct Leadership {
     /// The latest term with an elected leader.
     pub(super) term: Term,
     /// The machine that leads; 0 for none.
-    pub(super) master: Number,
+    pub(super) leader: Number,
     /// Machines that vote or learn, one bit each: the first machine has the lowest.
     pub(super) holders: u64,
     /// The first entry of that term.
@@ -31,7 +30,7 @@ fn bits(nodes: impl Iterator<Item = NodeId>, number_of: impl Fn(NodeId) -> Numbe
     numbers.fold(0, |bits, number| bits | 1 << (number - 1))
 }
 
-fn place_of(range: RangeId) -> usize {
+fn position_of(range: RangeId) -> usize {
     match range {
         META => usize::from(RANGE_COUNT),
         range => range as usize,
@@ -58,16 +57,16 @@ impl Leaderships {
         event: &Event,
         number_of: impl Fn(NodeId) -> Number,
     ) {
-        let Some(leadership) = self.all.get_mut(place_of(range)) else {
+        let Some(leadership) = self.all.get_mut(position_of(range)) else {
             return;
         };
         match event {
             Event::Elected { term, last, .. } if *term >= leadership.term => {
                 leadership.term = *term;
-                leadership.master = node;
+                leadership.leader = node;
                 leadership.began_at = last.index + 1;
             }
-            Event::SteppedDown { .. } if leadership.master == node => leadership.master = 0,
+            Event::SteppedDown { .. } if leadership.leader == node => leadership.leader = 0,
             Event::Configured {
                 at,
                 voters,
@@ -85,15 +84,15 @@ impl Leaderships {
     /// Records that a machine's process has ended.
     pub(super) fn vacate(&mut self, node: Number) {
         for leadership in &mut self.all {
-            if leadership.master == node {
-                leadership.master = 0;
+            if leadership.leader == node {
+                leadership.leader = 0;
             }
         }
     }
 
     /// The first entry of a term; `Index::MAX` if that is not the latest known term.
     pub(super) fn began_at(&self, range: RangeId, term: Term) -> Index {
-        match self.all.get(place_of(range)) {
+        match self.all.get(position_of(range)) {
             Some(leadership) if leadership.term == term => leadership.began_at,
             _ => Index::MAX,
         }
@@ -104,12 +103,14 @@ impl Leaderships {
         &self.all
     }
 
-    /// How many ranges each machine leads.
-    pub(super) fn led(&self) -> SortedMap<Number, u32> {
-        let mut led = SortedMap::new();
-        for leadership in &self.all {
-            *led.entry(leadership.master).or_default() += 1;
-        }
-        led
+    /// Counts the ranges that a machine leads.
+    pub(super) fn led_by(&self, node: Number) -> usize {
+        self.all.iter().filter(|range| range.leader == node).count()
+    }
+
+    /// Counts the ranges of which a machine has a replica.
+    pub(super) fn held_by(&self, node: Number) -> usize {
+        let is_held = |range: &&Leadership| range.holders >> (node - 1) & 1 == 1;
+        self.all.iter().filter(is_held).count()
     }
 }

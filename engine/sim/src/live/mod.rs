@@ -40,7 +40,7 @@ pub use action::{Action, Load, Number, Pattern};
 pub use clients::Answer;
 pub use events::{COLUMNS, kinds};
 pub use inspect::{
-    ArchiveView, CopyView, HashTableView, LogView, NodeView, RunningView, TableView,
+    ArchiveView, CopyView, HashTableView, LogView, NodeView, RunningView, Setting, TableView,
 };
 pub use options::{MACHINES_MOST, RingOptions};
 pub use packets::{MessageView, PacketView};

@@ -81,7 +81,7 @@ impl Ring {
             return None;
         };
         self.index(number).ok()?;
-        let led = self.leaderships.led().get(&number).copied().unwrap_or(0);
+        let led = self.leaderships.led_by(number);
         if !self.is_whole() {
             return Some(
                 "another disk or node is away: where this one holds the last copies of a majority, ranges are left without a leader, and acknowledged writes may be lost".into(),

@@ -39,7 +39,7 @@ pub(super) const KINDS: [&str; 24] = [
 ];
 
 /// Messages of one packet that are kept.
-pub(super) const MESSAGES_MOST: usize = 16;
+pub(super) const MAX_MESSAGES: usize = 16;
 
 /// One message, in short.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,21 +82,12 @@ impl Reported {
     }
 }
 
-fn place_of(name: &str) -> usize {
-    KINDS.iter().position(|kind| *kind == name).unwrap_or(0)
-}
-
 /// A message in short.
 pub(super) fn gist(said: &Said) -> Gist {
     let (name, range, term, index) = match said {
         Said::Replica(message) => {
-            let index = index_of(message);
-            return Gist {
-                kind: place_of(message.body.name()),
-                range: Some(message.range),
-                term: message.term,
-                index,
-            };
+            let (name, index) = (message.body.name(), index_of(message));
+            (name, Some(message.range), message.term, index)
         }
         Said::Asked(asked) => ("write", Some(asked.range), 0, 0),
         Said::Answered { .. } => ("written", None, 0, 0),
@@ -108,7 +99,7 @@ pub(super) fn gist(said: &Said) -> Gist {
         Said::Led(_) | Said::Quota(_) => ("led", None, 0, 0),
     };
     Gist {
-        kind: place_of(name),
+        kind: KINDS.iter().position(|kind| *kind == name).unwrap_or(0),
         range,
         term,
         index,
@@ -221,7 +212,7 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
                 ("commit", append.commit.to_string()),
                 ("round", append.round.to_string()),
             ];
-            let entries = append.entries.iter().take(MESSAGES_MOST);
+            let entries = append.entries.iter().take(MAX_MESSAGES);
             fields.extend(entries.map(|entry| ("entry", text_of(entry))));
             fields
         }

@@ -150,7 +150,7 @@ fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
     play(&mut ring, &[(0, "ask 1 0/0 SET user:001 first")]);
     ring.advance(200_000);
     let range = trilith_redis::slot::range_of_slot(trilith_redis::slot::slot_of(b"user:001"));
-    let master = ring.leaderships.all()[usize::from(range)].master;
+    let master = ring.leaderships.all()[usize::from(range)].leader;
     let other = master % 3 + 1;
     play(
         &mut ring,

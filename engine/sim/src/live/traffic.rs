@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::action::Number;
 use super::events::{Kind, Row};
-use super::packets::{Gist, MESSAGES_MOST, PacketView, Reported, gist, view};
+use super::packets::{Gist, MAX_MESSAGES, PacketView, Reported, gist, view};
 use super::ring::{Due, Ring};
 use crate::network::Arrival;
 use trilith_cluster::ring::node::{Packet, Said};
@@ -59,7 +59,7 @@ impl Ring {
         let arrival =
             receiver.and_then(|to| network.send(sent_us, index, to as usize, packet).pop());
         let arrives_us = arrival.as_ref().map_or(0, |arrival| arrival.at_us);
-        for summary in summaries.iter().take(MESSAGES_MOST) {
+        for summary in summaries.iter().take(MAX_MESSAGES) {
             self.trace(Kind::Sent, packet_row(from, to, id, summary, arrives_us));
         }
         // The most important message is the first about a range, or else the first.
@@ -94,7 +94,7 @@ impl Ring {
         if recent.len() >= MAX_RECENT_PACKETS {
             recent.pop_front();
         }
-        recent.push_back((header, messages.take(MESSAGES_MOST).cloned().collect()));
+        recent.push_back((header, messages.take(MAX_MESSAGES).cloned().collect()));
     }
 
     pub(super) fn deliver_packet(&mut self, id: u64) {
