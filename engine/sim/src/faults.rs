@@ -57,7 +57,7 @@ named_enum! {
 
 impl FaultKind {
     /// Its longest duration in milliseconds.
-    fn most_ms(self) -> u64 {
+    fn max_duration_ms(self) -> u64 {
         match self {
             Self::Loss | Self::Delay | Self::Duplicate | Self::Reorder => 2_000,
             Self::Clog | Self::OneWay | Self::Partition => 1_200,
@@ -149,7 +149,7 @@ impl Fault {
     fn draw(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
         Self {
             at_ms,
-            for_ms: 50 + random.below(kind.most_ms()),
+            for_ms: 50 + random.below(kind.max_duration_ms()),
             kind,
             seed: random.next() >> 32,
         }

@@ -16,13 +16,13 @@ use trilith_store::storage::faulty::CrashMode;
 const NODES_BEFORE: usize = 4;
 
 /// A phase that takes longer has failed.
-const PHASE_MOST_MS: u64 = 90_000;
+const MAX_PHASE_MS: u64 = 90_000;
 
 /// Time between a node's removal and the end of its process.
 const FAREWELL_MS: u64 = 2_000;
 
 /// Failed requests that a phase lists.
-const FAILURES_MOST: usize = 16;
+const MAX_FAILURES: usize = 16;
 
 /// Clients use the cluster for this long before anything is changed.
 const SETTLE_MS: u64 = 2_000;
@@ -145,7 +145,7 @@ impl Simulation {
             Some(mut current) => {
                 if self.is_done(&mut current, &map) {
                     growth.phases.extend(self.phase(&current, &map));
-                } else if self.cluster.now_ms() > current.since_ms + PHASE_MOST_MS {
+                } else if self.cluster.now_ms() > current.since_ms + MAX_PHASE_MS {
                     let why = self.is_in_place();
                     let what = format!("{:?} has not come about: {why:?}", current.step);
                     self.cluster.invariants.violate(what);
@@ -183,7 +183,7 @@ impl Simulation {
             self.steward.dead.extend(goes);
             self.retire(index);
             // A disk fault that is still pending on another machine would be one failure too many.
-            (0..self.cluster.machines.len()).for_each(|index| self.mend_disk(index));
+            (0..self.cluster.machines.len()).for_each(|index| self.repair_disk(index));
         }
         Current {
             step,
@@ -291,7 +291,7 @@ impl Simulation {
                 .failures
                 .iter()
                 .skip(current.counts[2] as usize)
-                .take(FAILURES_MOST)
+                .take(MAX_FAILURES)
                 .cloned()
                 .collect(),
         })

@@ -33,7 +33,7 @@ pub(super) enum Undo {
 
 impl Simulation {
     /// Begins a fault.
-    pub(super) fn strike(&mut self, position: usize) {
+    pub(super) fn start_fault(&mut self, position: usize) {
         let Some(&fault) = self.faults.get(position) else {
             return;
         };
@@ -43,7 +43,7 @@ impl Simulation {
             *self.inflicted.entry(fault.kind.name()).or_default() += 1;
             self.undo.insert(position, undo);
             self.cluster
-                .schedule_after(fault.for_ms * 1000, Event::Relent(position));
+                .schedule_after(fault.for_ms * 1000, Event::FaultEnd(position));
         }
     }
 
@@ -125,7 +125,7 @@ impl Simulation {
     }
 
     /// Ends a fault.
-    pub(super) fn relent(&mut self, position: usize) {
+    pub(super) fn end_fault(&mut self, position: usize) {
         match self.undo.remove(&position) {
             Some(Undo::Link(id)) => {
                 let released = self.cluster.network.end(id, self.cluster.now_us);
@@ -137,7 +137,7 @@ impl Simulation {
                     machine.resume();
                 }
             }
-            Some(Undo::Disk(index)) => self.mend_disk(index),
+            Some(Undo::Disk(index)) => self.repair_disk(index),
             Some(Undo::Starve(index)) => self.cluster.machines[index].unstarve(),
             Some(Undo::Drift(index)) => {
                 self.drifts_ms.remove(&index);
@@ -152,7 +152,7 @@ impl Simulation {
         }
     }
 
-    pub(super) fn mend_disk(&mut self, index: usize) {
+    pub(super) fn repair_disk(&mut self, index: usize) {
         let machine = &self.cluster.machines[index];
         machine.slowness.store(1, Relaxed);
         machine.disk.set_full(false);
@@ -317,7 +317,7 @@ impl Simulation {
         self.drifts_ms.clear();
         self.end_clock_steps();
         for index in 0..self.cluster.machines.len() {
-            self.mend_disk(index);
+            self.repair_disk(index);
             let machine = &mut self.cluster.machines[index];
             machine.unstarve();
             machine.skew(-machine.skew_ms);

@@ -17,9 +17,9 @@ use trilith_redis::command::{Reply, is_step_back};
 use trilith_store::sorted::SortedMap;
 
 /// Entries that are kept of each range.
-const ENTRIES_MOST: usize = 20_000;
+const MAX_ENTRIES: usize = 20_000;
 /// Violations that are kept: more say nothing new.
-const VIOLATIONS_MOST: usize = 20;
+const MAX_VIOLATIONS: usize = 20;
 
 /// See the module.
 #[derive(Default)]
@@ -98,7 +98,7 @@ impl Invariants {
     }
 
     pub(super) fn violate(&mut self, what: String) {
-        if self.violations.len() < VIOLATIONS_MOST {
+        if self.violations.len() < MAX_VIOLATIONS {
             self.violations
                 .push(format!("at {} ms: {what}", self.now_ms));
         }
@@ -235,7 +235,7 @@ impl Invariants {
                 }
             }
         }
-        while facts.entries.len() > ENTRIES_MOST {
+        while facts.entries.len() > MAX_ENTRIES {
             facts.entries.pop_first();
         }
         wrong.into_iter().for_each(|what| self.violate(what));
@@ -334,7 +334,7 @@ impl Invariants {
                 ));
             }
         }
-        while facts.applied.len() > ENTRIES_MOST {
+        while facts.applied.len() > MAX_ENTRIES {
             facts.applied.pop_first();
         }
         wrong.into_iter().for_each(|what| self.violate(what));

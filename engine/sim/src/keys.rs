@@ -17,7 +17,7 @@ pub(super) enum Kind {
 }
 
 /// Operations after which a key is replaced.
-const USES_MOST: u32 = 60;
+const MAX_USES: u32 = 60;
 
 /// Each slot's places for keys, and their types.
 pub(super) const KINDS: [Kind; 6] = [
@@ -98,7 +98,7 @@ impl Keys {
         let fresh = self.all.len() as Key;
         let (key, uses) = &mut self.slots[slot].places[place];
         *uses += 1;
-        if *uses > USES_MOST {
+        if *uses > MAX_USES {
             (*key, *uses) = (fresh, 1);
             self.all.push((slot, KINDS[place]));
         }

@@ -1,4 +1,4 @@
-//! A cluster under faults, from its founding until it has healed.
+//! A cluster under faults, from bootstrap until it has recovered.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ const HEAL_MS: u64 = 15_000;
 /// Time after which the run is given up.
 const MAX_HEAL_MS: u64 = 40_000;
 /// How often stores record which keys are in use: often, as a run is short.
-const NOTE_EVERY: Duration = Duration::from_millis(300);
+const WARM_RESTART_INTERVAL: Duration = Duration::from_millis(300);
 
 /// The progress of a run.
 #[derive(Clone, Copy, Debug)]
@@ -59,9 +59,9 @@ pub(super) enum Event {
     /// The clients of applications take their next steps.
     Apps,
     /// A fault begins.
-    Strike(usize),
+    FaultStart(usize),
     /// A fault ends.
-    Relent(usize),
+    FaultEnd(usize),
     /// The operator checks the cluster.
     Steward,
 }
@@ -99,7 +99,7 @@ fn driver_options(setup: &Setup) -> DriverOptions {
             memory_bytes: 1 << 20,
             memtable_bytes: Some(12 << 10),
             segment_bytes: 32 << 10,
-            warm_restart_every: setup.warm.then_some(NOTE_EVERY),
+            warm_restart_every: setup.warm.then_some(WARM_RESTART_INTERVAL),
             ..db::Options::default()
         },
         ring: replica::Options {
@@ -121,11 +121,11 @@ fn driver_options(setup: &Setup) -> DriverOptions {
 impl Simulation {
     /// A cluster that is about to start.
     pub fn new(mut setup: Setup) -> Self {
-        let least = match setup.scenario {
+        let min_nodes = match setup.scenario {
             Scenario::Storm => usize::from(setup.quorum.replicas()),
             Scenario::Grow => 1,
         };
-        setup.nodes = setup.nodes.clamp(least, 32);
+        setup.nodes = setup.nodes.clamp(min_nodes, 32);
         let invariants = Invariants::new(setup.promises());
         let mut cluster = Cluster::new(setup.seed, driver_options(&setup), invariants);
         // Removing this fork would change the run of every seed.
@@ -142,7 +142,7 @@ impl Simulation {
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
         let faults = setup.faults_to_come();
         for (position, fault) in faults.iter().enumerate() {
-            cluster.schedule_at(fault.at_ms * 1000, Event::Strike(position));
+            cluster.schedule_at(fault.at_ms * 1000, Event::FaultStart(position));
         }
         cluster.schedule_at(1_000_000, Event::Steward);
         let grows = setup.scenario == Scenario::Grow;
@@ -235,12 +235,12 @@ impl Simulation {
         self.clients.end();
         self.apps.end();
         self.heal();
-        let healed_ms = self.await_peace();
+        let healed_ms = self.await_convergence();
         self.judge(healed_ms)
     }
 
     /// Waits until every range is in place with equal replicas. Returns how long that took.
-    fn await_peace(&mut self) -> u64 {
+    fn await_convergence(&mut self) -> u64 {
         let since_ms = self.cluster.now_ms();
         let mut led_ms = 0;
         loop {
@@ -249,8 +249,8 @@ impl Simulation {
             if self.are_led() {
                 led_ms = took_ms;
             }
-            let peace = self.is_at_peace();
-            match peace {
+            let convergence = self.check_convergence();
+            match convergence {
                 Ok(()) if self.clients.are_idle() => return took_ms,
                 Err(why) if self.cluster.invariants.violations().is_empty() => {
                     let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
@@ -272,7 +272,7 @@ impl Simulation {
         ranges.all(|range| self.cluster.leader_of(range).is_some())
     }
 
-    fn is_at_peace(&self) -> Result<(), String> {
+    fn check_convergence(&self) -> Result<(), String> {
         let is_down = |machine: &&Machine| machine.node.is_none() && !machine.is_gone;
         if let Some(machine) = self.cluster.machines.iter().find(is_down) {
             return Err(format!("machine {} is not running", machine.number));
@@ -331,9 +331,9 @@ impl Controller for Simulation {
                 self.clients.handle(client, serial, event, cluster)
             }
             Event::Apps => self.apps.step(cluster),
-            Event::Strike(fault) => self.strike(fault),
-            Event::Relent(fault) => self.relent(fault),
-            Event::Steward => self.look_around(),
+            Event::FaultStart(fault) => self.start_fault(fault),
+            Event::FaultEnd(fault) => self.end_fault(fault),
+            Event::Steward => self.check_cluster(),
         }
     }
 
@@ -363,7 +363,7 @@ impl Controller for Simulation {
             }
             Output::Copied(bytes) => self.moved_bytes += bytes as u64,
             Output::Started(Ok(_)) => self.record_start(index, node),
-            Output::Started(Err(error)) => self.take_trouble(index, "starting", &error),
+            Output::Started(Err(error)) => self.handle_failure(index, "starting", &error),
             Output::Answered(id, reply) => self.clients.receive(id, reply, cluster),
             Output::Proposed(id, result) => {
                 cluster.proposals.complete(id, result);

@@ -44,14 +44,14 @@ impl Simulation {
             .collect()
     }
 
-    pub(super) fn look_around(&mut self) {
+    pub(super) fn check_cluster(&mut self) {
         self.cluster.schedule_after(INTERVAL_US, Event::Steward);
         for index in 0..self.cluster.machines.len() {
             let node = self.cluster.machines[index].node.as_ref();
             if let Some(error) =
                 node.and_then(|node| node.failure().or_else(|| self.corruption(index, node)))
             {
-                self.take_trouble(index, "running", &error);
+                self.handle_failure(index, "running", &error);
             }
         }
         let mut still_counted = Vec::new();
@@ -185,7 +185,7 @@ impl Simulation {
     }
 
     /// Ends a process whose storage has failed. That must not happen on a sound disk.
-    pub(super) fn take_trouble(&mut self, index: usize, doing: &str, error: &Error) {
+    pub(super) fn handle_failure(&mut self, index: usize, doing: &str, error: &Error) {
         use trilith_store::ErrorKind::{Closed, Failed, Full, ReadOnly, Unknown};
         let kind = error.kind();
         match kind {

@@ -1,4 +1,4 @@
-//! The output of a simulated cluster's nodes, gathered until the simulator takes it: packets, events, results.
+//! The output of a simulated cluster's nodes, queued until the event loop handles it: packets, events and results.
 
 use std::fmt;
 use std::sync::Arc;

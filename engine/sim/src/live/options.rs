@@ -13,13 +13,13 @@ use trilith_store::{Error, ErrorKind, Result};
 /// Machines that there may be in all, those that are gone included.
 pub const MACHINES_MOST: usize = 32;
 /// Nodes that a ring may start with.
-const NODES_MOST: u32 = 16;
+const MAX_NODES: u32 = 16;
 /// The least memory of a store.
-const MEMORY_LEAST: u32 = 1 << 20;
+const MIN_MEMORY: u32 = 1 << 20;
 /// The most memory of a store: a page holds that much for each node.
-const MEMORY_MOST: u32 = 256 << 20;
+const MAX_MEMORY: u32 = 256 << 20;
 /// The smallest memtable.
-const MEMTABLE_LEAST: u32 = 4 << 10;
+const MIN_MEMTABLE: u32 = 4 << 10;
 
 /// Bytes of a segment of the log: small, so that segments come and go.
 const SEGMENT_BYTES: u64 = 256 << 10;
@@ -92,9 +92,9 @@ impl RingOptions {
     /// `Invalid`, with what is wrong.
     pub fn check(&self) -> Result<()> {
         let wrong = |detail: String| Err(invalid("opening a ring", detail));
-        if !(1..=NODES_MOST).contains(&self.nodes) {
+        if !(1..=MAX_NODES).contains(&self.nodes) {
             return wrong(format!(
-                "{} nodes: a ring begins with 1 to {NODES_MOST}",
+                "{} nodes: a ring begins with 1 to {MAX_NODES}",
                 self.nodes
             ));
         }
@@ -102,15 +102,15 @@ impl RingOptions {
         if n > self.nodes {
             return wrong(format!("N is {n}, and there are {} nodes", self.nodes));
         }
-        if !(MEMORY_LEAST..=MEMORY_MOST).contains(&self.memory_bytes) {
+        if !(MIN_MEMORY..=MAX_MEMORY).contains(&self.memory_bytes) {
             return wrong(format!(
-                "{} bytes of memory a node: {MEMORY_LEAST} to {MEMORY_MOST} will do",
+                "{} bytes of memory a node: {MIN_MEMORY} to {MAX_MEMORY} will do",
                 self.memory_bytes
             ));
         }
-        if !(MEMTABLE_LEAST..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
+        if !(MIN_MEMTABLE..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
             return wrong(format!(
-                "memtables of {} bytes: {MEMTABLE_LEAST} to an eighth of the memory will do",
+                "memtables of {} bytes: {MIN_MEMTABLE} to an eighth of the memory will do",
                 self.memtable_bytes
             ));
         }

@@ -45,8 +45,8 @@ pub struct Ring {
     pub(super) traffic: Traffic,
     pub(super) clients: Clients,
     pub(super) record: Record,
-    /// Ranges that were recovered or have elected a leader since a check last found them calm.
-    pub(super) shaken: SortedSet<RangeId>,
+    /// Ranges that were recovered or have elected a leader since a check last found all their replicas equal.
+    pub(super) unverified_ranges: SortedSet<RangeId>,
     pub(super) leaderships: Leaderships,
     pub(super) events: Events,
     pub(super) steps: Vec<(u64, Action)>,
@@ -71,7 +71,7 @@ impl Ring {
             traffic: Traffic::default(),
             clients,
             record: Record::default(),
-            shaken: SortedSet::new(),
+            unverified_ranges: SortedSet::new(),
             leaderships: Leaderships::new(&map, |node| cluster.number_of(node)),
             events: Events::default(),
             steps: Vec::new(),
@@ -172,7 +172,7 @@ impl Ring {
             self.cluster.invariants.saw(id, range, event, |_| None);
         }
         if matches!(event, Event::Elected { .. } | Event::Recovered { .. }) {
-            self.shaken.insert(range);
+            self.unverified_ranges.insert(range);
         }
     }
 }

@@ -19,7 +19,7 @@ use trilith_store::{Error, Result};
 const HEAD: &str = "trilith-ring 1";
 
 /// The longest text that is accepted.
-const TEXT_BYTES_MOST: usize = 4 << 20;
+const MAX_TEXT_BYTES: usize = 4 << 20;
 
 /// See the module.
 ///
@@ -55,8 +55,8 @@ impl FromStr for Script {
 
     fn from_str(text: &str) -> Result<Self> {
         let wrong = |detail: String| invalid("reading a script", detail);
-        if text.len() > TEXT_BYTES_MOST {
-            return Err(wrong(format!("it is longer than {TEXT_BYTES_MOST} bytes")));
+        if text.len() > MAX_TEXT_BYTES {
+            return Err(wrong(format!("it is longer than {MAX_TEXT_BYTES} bytes")));
         }
         let lines = text
             .lines()

@@ -151,7 +151,7 @@ impl Ring {
 
     /// Looks for lost writes in the ranges whose leader has changed.
     fn find_lost_writes(&mut self) {
-        if self.shaken.is_empty() {
+        if self.unverified_ranges.is_empty() {
             return;
         }
         let mut replicas: SortedMap<RangeId, Vec<_>> = SortedMap::new();
@@ -163,7 +163,7 @@ impl Ring {
                     .push((machine, status));
             }
         }
-        self.shaken.retain(|&range| {
+        self.unverified_ranges.retain(|&range| {
             let replicas = replicas.get(&range).map_or(&[][..], Vec::as_slice);
             let Some((leader, is_final)) = established_leader(replicas, &self.leaderships) else {
                 return true;
