@@ -3,110 +3,61 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::named_enum::named_enum;
 use trilith_store::random::Random;
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum FaultKind {
-    /// Packets are lost on some links.
-    Loss,
-    /// Packets take long on some links.
-    Delay,
-    /// Packets arrive twice.
-    Duplicate,
-    /// Packets overtake each other.
-    Reorder,
-    /// Some links hold packets back, and deliver them afterwards.
-    Clog,
-    /// Some links lose everything, in one direction.
-    OneWay,
-    /// The nodes fall into two halves that cannot reach each other.
-    Partition,
-    /// A process stops running for a while.
-    Pause,
-    /// A process is killed; what it had written stays.
-    Crash,
-    /// A machine loses power, and with it what was not synced.
-    Power,
-    /// A bit of a stored object flips.
-    BitRot,
-    /// A value in one replica changes, and every checksum with it.
-    StateRot,
-    /// A write or sync fails.
-    Eio,
-    /// A disk is full.
-    Enospc,
-    /// A disk takes long to write.
-    SlowDisk,
-    /// A wall clock jumps.
-    ClockJump,
-    /// A wall clock runs fast or slow.
-    ClockSkew,
-    /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
-    ClockStep,
-    /// A machine loses its disk, and comes back as a new node.
-    DiskSwap,
-    /// Members, leaders or quorums change.
-    Members,
-    /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
-    Starve,
+named_enum! {
+    /// A kind of fault.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+    pub enum FaultKind {
+        /// Packets are lost on some links.
+        Loss => "loss",
+        /// Packets take long on some links.
+        Delay => "delay",
+        /// Packets arrive twice.
+        Duplicate => "duplicate",
+        /// Packets overtake each other.
+        Reorder => "reorder",
+        /// Some links hold packets back, and deliver them afterwards.
+        Clog => "clog",
+        /// Some links lose everything, in one direction.
+        OneWay => "one-way",
+        /// The nodes fall into two halves that cannot reach each other.
+        Partition => "partition",
+        /// A process stops running for a while.
+        Pause => "pause",
+        /// A process is killed; what it had written stays.
+        Crash => "crash",
+        /// A machine loses power, and with it what was not synced.
+        Power => "power",
+        /// A bit of a stored object flips.
+        BitRot => "bit-rot",
+        /// A value in one replica changes, and every checksum with it.
+        StateRot => "state-rot",
+        /// A write or sync fails.
+        Eio => "eio",
+        /// A disk is full.
+        Enospc => "enospc",
+        /// A disk takes long to write.
+        SlowDisk => "slow-disk",
+        /// A wall clock jumps.
+        ClockJump => "clock-jump",
+        /// A wall clock runs fast or slow.
+        ClockSkew => "clock-skew",
+        /// The wall clocks of a minority, of a majority or of all machines are stepped by minutes to years.
+        ClockStep => "clock-step",
+        /// A machine loses its disk, and comes back as a new node.
+        DiskSwap => "disk-swap",
+        /// Members, leaders or quorums change.
+        Members => "members",
+        /// A machine is overloaded: flushes, and perhaps compactions, get no processor time while the node serves.
+        Starve => "starve",
+    }
 }
 
 impl FaultKind {
-    /// Every kind.
-    pub const ALL: [Self; 21] = [
-        Self::Loss,
-        Self::Delay,
-        Self::Duplicate,
-        Self::Reorder,
-        Self::Clog,
-        Self::OneWay,
-        Self::Partition,
-        Self::Pause,
-        Self::Crash,
-        Self::Power,
-        Self::BitRot,
-        Self::StateRot,
-        Self::Eio,
-        Self::Enospc,
-        Self::SlowDisk,
-        Self::ClockJump,
-        Self::ClockSkew,
-        Self::ClockStep,
-        Self::DiskSwap,
-        Self::Members,
-        Self::Starve,
-    ];
-
-    /// Its stable name.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::Loss => "loss",
-            Self::Delay => "delay",
-            Self::Duplicate => "duplicate",
-            Self::Reorder => "reorder",
-            Self::Clog => "clog",
-            Self::OneWay => "one-way",
-            Self::Partition => "partition",
-            Self::Pause => "pause",
-            Self::Crash => "crash",
-            Self::Power => "power",
-            Self::BitRot => "bit-rot",
-            Self::StateRot => "state-rot",
-            Self::Eio => "eio",
-            Self::Enospc => "enospc",
-            Self::SlowDisk => "slow-disk",
-            Self::ClockJump => "clock-jump",
-            Self::ClockSkew => "clock-skew",
-            Self::ClockStep => "clock-step",
-            Self::DiskSwap => "disk-swap",
-            Self::Members => "members",
-            Self::Starve => "starve",
-        }
-    }
-
     /// Its longest duration in milliseconds.
-    fn most_ms(self) -> u64 {
+    fn max_duration_ms(self) -> u64 {
         match self {
             Self::Loss | Self::Delay | Self::Duplicate | Self::Reorder => 2_000,
             Self::Clog | Self::OneWay | Self::Partition => 1_200,
@@ -185,13 +136,7 @@ impl Fault {
                 is_it
             });
             if let Some(&kind) = chosen {
-                let for_ms = 50 + random.below(kind.most_ms());
-                faults.push(Self {
-                    at_ms,
-                    for_ms,
-                    kind,
-                    seed: random.next() >> 32,
-                });
+                faults.push(Self::draw(kind, at_ms, &mut random));
             }
             at_ms += 1 + random.below(2 * BETWEEN_MS);
         }
@@ -201,20 +146,23 @@ impl Fault {
         faults
     }
 
+    fn draw(kind: FaultKind, at_ms: u64, random: &mut Random) -> Self {
+        Self {
+            at_ms,
+            for_ms: 50 + random.below(kind.max_duration_ms()),
+            kind,
+            seed: random.next() >> 32,
+        }
+    }
+
     /// Adds steps of clocks, one after the other.
     fn add_clock_steps(faults: &mut Vec<Self>, seed: u64, millis: u64) {
         let (mut random, kind) = (Random::new(seed ^ 0xc10c), FaultKind::ClockStep);
         let mut at_ms = QUIET_MS + random.below(2 * BETWEEN_STEPS_MS);
         while at_ms < millis {
-            let for_ms = 50 + random.below(kind.most_ms());
-            let step = Self {
-                at_ms,
-                for_ms,
-                kind,
-                seed: random.next() >> 32,
-            };
+            let step = Self::draw(kind, at_ms, &mut random);
             faults.insert(faults.partition_point(|fault| fault.at_ms <= at_ms), step);
-            at_ms += for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
+            at_ms += step.for_ms + BETWEEN_STEPS_MS + random.below(BETWEEN_STEPS_MS);
         }
     }
 }

@@ -3,12 +3,12 @@
 use super::checkers::{
     Key, Op, Outcome as Ended, Reply as Seen, Value, Verdict, durability, expiry, linearizable,
 };
-use super::invariants::Invariants;
+use super::cluster::Cluster;
 use super::keys::Kind;
-use super::machine::{Machine, poll_now};
+use super::machine::poll_now;
 use super::report::Report;
+use super::requests::Decoder;
 use super::simulation::Simulation;
-use super::steward::leader_of;
 use trilith_cluster::ring::RangeId;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -21,8 +21,7 @@ const LAST_CLIENT: u32 = u32::MAX;
 impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
-        let done = self.apps.judge(&self.machines, &mut self.world);
-        let promises = self.world.setup.promises();
+        let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
         let mut stale = durability::stale_reads(history);
@@ -30,40 +29,10 @@ impl Simulation {
         let keys = self.clients.workload.keys();
         stale.retain(|read| keys.all[read.key as usize].1 != Kind::Fleeting);
         let verdict = linearizable::check(history, BUDGET);
-        let mut wrong = Vec::new();
-        if promises {
-            wrong.extend(
-                lost.iter()
-                    .map(|lost| format!("an acknowledged write was lost: {lost:?}")),
-            );
-            if let Verdict::Violation(violation) = &verdict {
-                wrong.push(violation.to_string());
-            }
-            let faults = expiry::check(history, self.expected_clock());
-            wrong.extend(faults.iter().map(|fault| {
-                let of = |op: usize| history.operations().get(op);
-                let (expiry::Fault::AliveAgain {
-                    gone: one,
-                    alive: other,
-                    ..
-                }
-                | expiry::Fault::Overdue {
-                    write: one,
-                    alive: other,
-                    ..
-                }
-                | expiry::Fault::Vanished {
-                    write: one,
-                    gone: other,
-                    ..
-                }) = *fault;
-                format!(
-                    "a key that expires: {fault:?}: {:?}, {:?}",
-                    of(one),
-                    of(other)
-                )
-            }));
-        }
+        let mut wrong = match self.setup.promises() {
+            true => self.broken_guarantees(&lost, &verdict),
+            false => Vec::new(),
+        };
         let unnamed = self.unnamed(&lost);
         // After a restart, a process no longer has in memory what is in its tables, so it cannot list those writes.
         let forgets = |kind: &str| {
@@ -75,12 +44,12 @@ impl Simulation {
         wrong
             .into_iter()
             .take(10)
-            .for_each(|what| self.world.invariants.violate(what));
-        let invariants = &self.world.invariants;
+            .for_each(|what| self.cluster.invariants.violate(what));
+        let invariants = &self.cluster.invariants;
         Report {
-            seed: self.world.setup.seed,
-            quorum: self.world.setup.quorum.to_string(),
-            simulated_seconds: self.world.now_us as f64 / 1e6,
+            seed: self.setup.seed,
+            quorum: self.setup.quorum.to_string(),
+            simulated_seconds: self.cluster.now_us as f64 / 1e6,
             core_seconds: 0.0,
             operations: self.clients.operations,
             acknowledged: self.clients.acknowledged,
@@ -106,8 +75,29 @@ impl Simulation {
                 .growth
                 .take()
                 .map_or(Vec::new(), |growth| growth.phases),
-            trace_hash: format!("{:016x}", self.world.digest.value()),
+            trace_hash: self.cluster.digest.to_hex(),
         }
+    }
+
+    /// Describes the findings that are violations under a strong quorum.
+    fn broken_guarantees(&self, lost: &[durability::LostWrite], verdict: &Verdict) -> Vec<String> {
+        use expiry::Fault::{AliveAgain, Overdue, Vanished};
+        let describe = |lost| format!("an acknowledged write was lost: {lost:?}");
+        let mut violations: Vec<String> = lost.iter().map(describe).collect();
+        if let Verdict::Violation(violation) = verdict {
+            violations.push(violation.to_string());
+        }
+        let history = &self.clients.history;
+        for fault in expiry::check(history, self.expected_clock()) {
+            let ops = match fault {
+                AliveAgain { gone, alive, .. } => [gone, alive],
+                Overdue { write, alive, .. } => [write, alive],
+                Vanished { write, gone, .. } => [write, gone],
+            };
+            let [one, other] = ops.map(|op| history.operations().get(op));
+            violations.push(format!("a key that expires: {fault:?}: {one:?}, {other:?}"));
+        }
+        violations
     }
 
     /// Reads every key in every replica: the replicas must be equal, and their contents are what the last client sees.
@@ -123,17 +113,16 @@ impl Simulation {
                 (slot.range, slot.slot)
             };
             let get = Command::Get(self.clients.workload.keys().name(key as Key).name);
-            let invariants = &mut self.world.invariants;
-            let Some(reply) = read_replicas(&self.machines, range, &get, invariants) else {
+            let Some(reply) = read_replicas(&mut self.cluster, range, &get) else {
                 continue;
             };
-            let Some(value) = self.clients.workload.value_of(key as Key, &reply) else {
-                self.world
+            let Some(value) = self.clients.workload.decode_get(key as Key, &reply) else {
+                self.cluster
                     .invariants
                     .violate(format!("key {key} holds {reply:?}"));
                 continue;
             };
-            let now_us = self.world.now_us;
+            let now_us = self.cluster.now_us;
             let history = &mut self.clients.history;
             let op = history.invoke(LAST_CLIENT, slot, Op::Get(key as Key), now_us);
             history.finish(op, Ended::Ok(Seen::Value(value.clone())), now_us);
@@ -149,10 +138,7 @@ impl Simulation {
         if self.inflicted.keys().any(|kind| takes_files(kind)) {
             return Vec::new();
         }
-        let running = self
-            .machines
-            .iter()
-            .filter_map(|machine| machine.node.as_ref());
+        let running = self.cluster.nodes();
         let files = running.filter_map(|node| poll_now(node.store().lost())?.ok());
         let mut lines: Vec<String> = files.flatten().collect();
         let (mut unnamed, mut named) = (Vec::new(), SortedSet::new());
@@ -168,8 +154,8 @@ impl Simulation {
             let names = |line: &String| line.starts_with(&start) && line.ends_with(&end);
             // Each line lists one write.
             match lines.iter().position(names) {
-                Some(place) => {
-                    lines.swap_remove(place);
+                Some(position) => {
+                    lines.swap_remove(position);
                     named.insert(lost.op);
                 }
                 None => unnamed.push(format!(
@@ -183,33 +169,24 @@ impl Simulation {
 
 /// The leader's reply to a read, if there is a leader; a replica with another reply is a violation.
 pub(super) fn read_replicas(
-    machines: &[Machine],
+    cluster: &mut Cluster<Simulation>,
     range: RangeId,
     command: &Command,
-    invariants: &mut Invariants,
 ) -> Option<Reply> {
-    let leader = leader_of(machines, range)?.place;
-    let first = read(&machines[leader], command)?;
-    for machine in machines {
-        let node = machine.node.as_ref();
+    let leader = cluster.leader_of(range)?.machine;
+    let first = cluster.machines[leader].read(command)?;
+    for (index, machine) in cluster.machines.iter().enumerate() {
         // A removed replica's keys stay in the store for a moment.
-        let holds = node.is_some_and(|node| node.inspect(range, |_| ()).is_some());
-        if !holds || machine.number as usize == leader + 1 {
+        if index == leader || !machine.has_replica(range) {
             continue;
         }
-        let other = read(machine, command);
+        let other = machine.read(command);
         if other.as_ref() != Some(&first) {
-            invariants.violate(format!(
+            cluster.invariants.violate(format!(
                 "range {range}: machine {} answers {command:?} with {other:?}, the leader with {first:?}",
                 machine.number
             ));
         }
     }
     Some(first)
-}
-
-/// Reads a machine's store as it is.
-pub(super) fn read(machine: &Machine, command: &Command) -> Option<Reply> {
-    let node = machine.node.as_ref()?;
-    poll_now(node.store().read(command, 0))?.ok()
 }

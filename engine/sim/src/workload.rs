@@ -3,16 +3,14 @@
 
 use bytes::Bytes;
 
-use super::checkers::{Key, Op, Reply as Seen, Ttl, Value};
+use super::checkers::{Key, Op, Reply as Seen, Value};
 use super::keys::{KINDS, Keys, Kind, Named};
+use super::requests::{Decoder, ELEMENT_BYTES};
 use trilith_cluster::ring::RangeId;
 use trilith_cluster::ring::driver::Consistency;
-use trilith_redis::command::{Command, Deadline, Expiry, Reply};
+use trilith_redis::command::{Command, Deadline, Expiry, Parsed, Reply, parse};
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
-
-/// Digits of a list's element.
-const ELEMENT_BYTES: usize = 8;
 
 /// A request to a node.
 #[derive(Clone, Debug)]
@@ -66,28 +64,18 @@ impl Workload {
         let slot = random.index(self.keys.slots.len());
         let place = random.index(KINDS.len());
         let key = self.keys.take(slot, place);
-        let (op, command, is_read) = match KINDS[place] {
+        let (op, command) = match KINDS[place] {
             Kind::Register => self.draw_register(slot, key, random),
-            Kind::Counter if random.below(10) < 6 => (
-                Op::Incr(key.key),
-                Command::IncrBy {
-                    key: key.name,
-                    by: 1,
-                },
-                false,
-            ),
+            Kind::Counter if random.below(10) < 6 => (Op::Incr(key.key), key.command("INCR", [])),
             Kind::List if random.below(10) < 6 => {
                 let element = self.value();
-                let value = format!("{element:0ELEMENT_BYTES$}").into();
-                (
-                    Op::Append(key.key, element),
-                    Command::call("append", [key.name, value]),
-                    false,
-                )
+                let text = format!("{element:0ELEMENT_BYTES$}").into();
+                (Op::Append(key.key, element), key.command("APPEND", [text]))
             }
             Kind::Fleeting => self.draw_fleeting(key, random),
-            _ => (Op::Get(key.key), Command::Get(key.name), true),
+            _ => (Op::Get(key.key), Command::Get(key.name)),
         };
+        let is_read = !command.is_write();
         // Some reads of several registers read everything.
         let (op, ask) = match op {
             Op::Multi(_) if is_read && self.next_value.is_multiple_of(4) => (Op::Scan, Ask::Scan),
@@ -126,47 +114,41 @@ impl Workload {
         }
     }
 
-    fn draw_register(
-        &mut self,
-        slot: usize,
-        key: Named,
-        random: &mut Random,
-    ) -> (Op, Command, bool) {
-        let value = self.value();
+    fn draw_register(&mut self, slot: usize, named: Named, random: &mut Random) -> (Op, Command) {
+        let (key, value) = (named.key, self.value());
         let text = padded(value, random);
         match random.below(20) {
-            0..=6 => (
-                Op::Set(key.key, value),
-                Command::set(key.name, text, Expiry::Clear),
-                false,
-            ),
-            7..=12 => (Op::Get(key.key), Command::Get(key.name), true),
+            0..=6 => (Op::Set(key, value), named.command("SET", [text])),
+            7..=12 => (Op::Get(key), Command::Get(named.name)),
             13 => {
-                let op = Op::Cas {
-                    key: key.key,
-                    expected: None,
-                    value,
-                };
-                (op, Command::call("setnx", [key.name, text]), false)
+                let expected = None;
+                (
+                    Op::Cas {
+                        key,
+                        expected,
+                        value,
+                    },
+                    named.command("SETNX", [text]),
+                )
             }
             14 => {
-                let op = Op::Multi(vec![Op::Get(key.key), Op::Set(key.key, value)]);
-                (op, Command::call("getset", [key.name, text]), false)
+                let op = Op::Multi(vec![Op::Get(key), Op::Set(key, value)]);
+                (op, named.command("GETSET", [text]))
             }
-            15 => (Op::Delete(key.key), Command::Del(vec![key.name]), false),
+            15 => (Op::Delete(key), named.command("DEL", [])),
             16..=17 => self.draw_many(slot, true, random),
             _ => self.draw_many(slot, false, random),
         }
     }
 
     /// A read or write of several registers of a slot at once.
-    fn draw_many(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command, bool) {
+    fn draw_many(&mut self, slot: usize, write: bool, random: &mut Random) -> (Op, Command) {
         let registers = (0..KINDS.len()).filter(|&place| KINDS[place] == Kind::Register);
         let keys: Vec<Named> = registers.map(|place| self.keys.take(slot, place)).collect();
         if !write {
             let ops = keys.iter().map(|key| Op::Get(key.key)).collect();
             let names = keys.into_iter().map(|key| key.name).collect();
-            return (Op::Multi(ops), Command::MGet(names), true);
+            return (Op::Multi(ops), Command::MGet(names));
         }
         let (mut ops, mut words) = (Vec::new(), Vec::new());
         for key in keys {
@@ -174,47 +156,26 @@ impl Workload {
             ops.push(Op::Set(key.key, value));
             words.extend([key.name, padded(value, random)]);
         }
-        (Op::Multi(ops), Command::MSet(words), false)
+        (Op::Multi(ops), Command::MSet(words))
     }
 
-    fn draw_fleeting(&mut self, key: Named, random: &mut Random) -> (Op, Command, bool) {
+    fn draw_fleeting(&mut self, named: Named, random: &mut Random) -> (Op, Command) {
+        let key = named.key;
         match random.below(10) {
             0..=2 => {
                 let (value, ttl_ms) = (self.value(), 20 + random.below(1_500));
                 let expiry = Expiry::Set(Deadline::In(ttl_ms as i64));
-                let command = Command::set(key.name, padded(value, random), expiry);
-                (
-                    Op::SetWithTtl {
-                        key: key.key,
-                        value,
-                        ttl_ms,
-                    },
-                    command,
-                    false,
-                )
+                let command = Command::set(named.name, padded(value, random), expiry);
+                (Op::SetWithTtl { key, value, ttl_ms }, command)
             }
-            3..=5 => {
-                let command = Command::call("pttl", [key.name]);
-                (Op::Ttl(key.key), command, true)
-            }
-            _ => (Op::Get(key.key), Command::Get(key.name), true),
+            3..=5 => (Op::Ttl(key), named.command("PTTL", [])),
+            _ => (Op::Get(key), Command::Get(named.name)),
         }
     }
 
-    /// What a reply means to the checkers; none if it does not fit the operation.
-    pub(super) fn seen(&self, op: &Op, reply: &Reply) -> Option<Seen> {
+    /// Decodes the reply to any operation of this workload. Returns `None` if it does not fit the operation.
+    pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
         Some(match (op, reply) {
-            (Op::Set(..) | Op::SetWithTtl { .. }, Reply::Simple(_)) => Seen::Done,
-            (Op::Get(key), reply) => Seen::Value(self.value_of(*key, reply)?),
-            (Op::Incr(_), Reply::Int(count)) => Seen::Count(*count),
-            (Op::Append(..), Reply::Int(len)) => {
-                Seen::Length(u64::try_from(*len).ok()? / ELEMENT_BYTES as u64)
-            }
-            (Op::Cas { .. }, Reply::Int(swapped)) => Seen::Swapped(*swapped == 1),
-            (Op::Delete(_), Reply::Int(removed)) => Seen::Existed(*removed == 1),
-            (Op::Ttl(_), Reply::Int(-2)) => Seen::Ttl(Ttl::Missing),
-            (Op::Ttl(_), Reply::Int(-1)) => Seen::Ttl(Ttl::Forever),
-            (Op::Ttl(_), Reply::Int(left)) => Seen::Ttl(Ttl::LeftMs(u64::try_from(*left).ok()?)),
             (Op::Scan, Reply::Array(words)) => Seen::Scan(self.values_of(words)?),
             (Op::Multi(ops), Reply::Simple(_)) => {
                 Seen::Many(ops.iter().map(|_| Seen::Done).collect())
@@ -223,22 +184,22 @@ impl Workload {
                 let parts = ops.iter().zip(replies);
                 Seen::Many(
                     parts
-                        .map(|(op, reply)| self.seen(op, reply))
+                        .map(|(op, reply)| self.decode(op, reply))
                         .collect::<Option<_>>()?,
                 )
             }
             (Op::Multi(ops), reply) => match ops.as_slice() {
                 [get @ Op::Get(_), Op::Set(..)] => {
-                    Seen::Many(vec![self.seen(get, reply)?, Seen::Done])
+                    Seen::Many(vec![self.decode(get, reply)?, Seen::Done])
                 }
                 _ => return None,
             },
-            _ => return None,
+            _ => self.decode(op, reply)?,
         })
     }
 
     /// The keys and values in a reply, except for those that expire, which are judged separately.
-    fn values_of(&self, words: &[Reply]) -> Option<SortedMap<Key, Value>> {
+    fn values_of(&mut self, words: &[Reply]) -> Option<SortedMap<Key, Value>> {
         let mut values = SortedMap::new();
         for pair in words.chunks_exact(2) {
             let Reply::Bulk(name) = &pair[0] else {
@@ -248,19 +209,16 @@ impl Workload {
                 continue;
             };
             if self.keys.all[key as usize].1 != Kind::Fleeting {
-                values.insert(key, self.value_of(key, &pair[1])??);
+                values.insert(key, self.decode_get(key, &pair[1])??);
             }
         }
         Some(values)
     }
+}
 
-    /// The value in a reply; none inside if there is no such key.
-    pub(super) fn value_of(&self, key: u32, reply: &Reply) -> Option<Option<Value>> {
-        let text = match reply {
-            Reply::Null => return Some(None),
-            Reply::Bulk(bytes) => std::str::from_utf8(bytes).ok()?,
-            _ => return None,
-        };
+impl Decoder for Workload {
+    fn decode_value(&mut self, key: Key, bytes: &Bytes) -> Option<Value> {
+        let text = std::str::from_utf8(bytes).ok()?;
         let value = match self.keys.all[key as usize].1 {
             Kind::Register | Kind::Fleeting => Value::Register(text.trim_end().parse().ok()?),
             Kind::Counter => Value::Counter(text.parse().ok()?),
@@ -271,7 +229,25 @@ impl Workload {
                 Value::List(parsed.collect::<Option<_>>()?)
             }
         };
-        Some(Some(value))
+        Some(value)
+    }
+}
+
+impl Named {
+    /// Builds a command whose first argument is this key.
+    fn command<const N: usize>(&self, name: &'static str, arguments: [Bytes; N]) -> Command {
+        let words = [name.into(), self.name.clone()]
+            .into_iter()
+            .chain(arguments);
+        parse_command(words.collect())
+    }
+}
+
+/// Parses a command that the simulator itself has generated.
+pub(super) fn parse_command(mut words: Vec<Bytes>) -> Command {
+    match parse(&mut words) {
+        Ok(Parsed::Store(command)) => command,
+        other => unreachable!("the generated command {words:?} is invalid: {other:?}"),
     }
 }
 

@@ -24,22 +24,23 @@ mod events;
 mod frame;
 mod inspect;
 mod leaderships;
+mod membership;
 mod operate;
 mod options;
 mod packets;
-mod proposals;
 mod record;
 mod ring;
 mod script;
 #[cfg(test)]
 mod tests;
+mod traffic;
 mod verdict;
 
 pub use action::{Action, Load, Number, Pattern};
 pub use clients::Answer;
 pub use events::{COLUMNS, kinds};
 pub use inspect::{
-    ArchiveView, CopyView, HashTableView, LogView, NodeView, RunningView, TableView,
+    ArchiveView, CopyView, HashTableView, LogView, NodeView, RunningView, Setting, TableView,
 };
 pub use options::{MACHINES_MOST, RingOptions};
 pub use packets::{MessageView, PacketView};

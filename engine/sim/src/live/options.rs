@@ -4,21 +4,22 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use crate::setup::{sync_name, sync_named};
 use trilith_cluster::ring::driver::{DriverOptions, Start};
 use trilith_cluster::ring::{Quorum, replica};
 use trilith_store::db::{self, Sync};
 use trilith_store::{Error, ErrorKind, Result};
 
-/// Machines that there may be in all, those that are gone included: the network has only this many places.
+/// Machines that there may be in all, those that are gone included.
 pub const MACHINES_MOST: usize = 32;
 /// Nodes that a ring may start with.
-const NODES_MOST: u32 = 16;
+const MAX_NODES: u32 = 16;
 /// The least memory of a store.
-const MEMORY_LEAST: u32 = 1 << 20;
+const MIN_MEMORY: u32 = 1 << 20;
 /// The most memory of a store: a page holds that much for each node.
-const MEMORY_MOST: u32 = 256 << 20;
+const MAX_MEMORY: u32 = 256 << 20;
 /// The smallest memtable.
-const MEMTABLE_LEAST: u32 = 4 << 10;
+const MIN_MEMTABLE: u32 = 4 << 10;
 
 /// Bytes of a segment of the log: small, so that segments come and go.
 const SEGMENT_BYTES: u64 = 256 << 10;
@@ -91,9 +92,9 @@ impl RingOptions {
     /// `Invalid`, with what is wrong.
     pub fn check(&self) -> Result<()> {
         let wrong = |detail: String| Err(invalid("opening a ring", detail));
-        if !(1..=NODES_MOST).contains(&self.nodes) {
+        if !(1..=MAX_NODES).contains(&self.nodes) {
             return wrong(format!(
-                "{} nodes: a ring begins with 1 to {NODES_MOST}",
+                "{} nodes: a ring begins with 1 to {MAX_NODES}",
                 self.nodes
             ));
         }
@@ -101,27 +102,19 @@ impl RingOptions {
         if n > self.nodes {
             return wrong(format!("N is {n}, and there are {} nodes", self.nodes));
         }
-        if !(MEMORY_LEAST..=MEMORY_MOST).contains(&self.memory_bytes) {
+        if !(MIN_MEMORY..=MAX_MEMORY).contains(&self.memory_bytes) {
             return wrong(format!(
-                "{} bytes of memory a node: {MEMORY_LEAST} to {MEMORY_MOST} will do",
+                "{} bytes of memory a node: {MIN_MEMORY} to {MAX_MEMORY} will do",
                 self.memory_bytes
             ));
         }
-        if !(MEMTABLE_LEAST..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
+        if !(MIN_MEMTABLE..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
             return wrong(format!(
-                "memtables of {} bytes: {MEMTABLE_LEAST} to an eighth of the memory will do",
+                "memtables of {} bytes: {MIN_MEMTABLE} to an eighth of the memory will do",
                 self.memtable_bytes
             ));
         }
         Ok(())
-    }
-}
-
-fn name_of(sync: Sync) -> &'static str {
-    match sync {
-        Sync::Always => "always",
-        Sync::EverySecond => "everysec",
-        Sync::No => "no",
     }
 }
 
@@ -134,7 +127,7 @@ impl fmt::Display for RingOptions {
         )?;
         let usual = Self::default();
         if self.sync != usual.sync {
-            write!(f, " sync={}", name_of(self.sync))?;
+            write!(f, " sync={}", sync_name(self.sync))?;
         }
         if self.memory_bytes != usual.memory_bytes {
             write!(f, " memory={}", self.memory_bytes)?;
@@ -161,11 +154,7 @@ impl FromStr for RingOptions {
                 "nodes" => options.nodes = value.parse().map_err(|_| wrong())?,
                 "quorum" => options.quorum = quorum_of(value.split(',')).ok_or_else(wrong)?,
                 "seed" => options.seed = value.parse().map_err(|_| wrong())?,
-                "sync" => {
-                    let all = [Sync::Always, Sync::EverySecond, Sync::No];
-                    let named = all.into_iter().find(|&sync| name_of(sync) == value);
-                    options.sync = named.ok_or_else(wrong)?;
-                }
+                "sync" => options.sync = sync_named(value).ok_or_else(wrong)?,
                 "memory" => options.memory_bytes = value.parse().map_err(|_| wrong())?,
                 "memtable" => options.memtable_bytes = value.parse().map_err(|_| wrong())?,
                 "archive" => options.archive = value == "yes",
