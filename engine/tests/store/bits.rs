@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::support::store::{Kind, test_both_kinds};
 use crate::support::workload::{
     Act, Case, Progress, State, acts, contents, is_long, open, states, work,
 };
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::CrashMode;
-use trilith::{Error, ErrorKind, FaultyStorage, Object, Range, Result, Sync};
+use trilith::{Error, ErrorKind, FaultyStorage, Object, Range, Sync};
 
 /// Where a bit is flipped.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,19 +21,20 @@ enum Place {
 
 /// A store at rest, and what it holds after each number of writes.
 struct AtRest {
+    kind: Kind,
     storage: FaultyStorage,
     states: Vec<State>,
 }
 
 impl AtRest {
-    fn new(seed: u64, rounds: usize) -> Self {
+    fn new(kind: Kind, seed: u64, rounds: usize) -> Self {
         let mut acts = acts(seed, rounds);
         acts.retain(|act| !matches!(act, Act::Checkpoint));
-        Self::of(acts)
+        Self::of(kind, acts)
     }
 
     /// As small as a store can be that has every kind of file.
-    fn small() -> Self {
+    fn small(kind: Kind) -> Self {
         let value = |n: u8, len: usize| -> Vec<u8> {
             (0..len).map(|i| n.wrapping_mul(i as u8 | 1)).collect()
         };
@@ -61,16 +63,17 @@ impl AtRest {
             Act::Flush,
         ];
         acts.extend((0..6).map(|n| Act::Write(vec![Change::Put(key(10 + n), value(n as u8, 24))])));
-        Self::of(acts)
+        Self::of(kind, acts)
     }
 
-    fn of(acts: Vec<Act>) -> Self {
+    fn of(kind: Kind, acts: Vec<Act>) -> Self {
         let storage = FaultyStorage::new();
         let runtime = TestRuntime::new(5);
         let progress = Progress::default();
         runtime.block_on(async {
             // The store is dropped where its last act ends: closing would leave no tail.
             let db = work(
+                kind,
                 &storage,
                 &runtime,
                 Sync::Always,
@@ -84,6 +87,7 @@ impl AtRest {
         });
         runtime.kill_all();
         Self {
+            kind,
             storage: storage.restart(CrashMode::ProcessKilled),
             states: states(&acts),
         }
@@ -121,7 +125,7 @@ impl AtRest {
         flips: usize,
         compact: bool,
     ) -> Outcome {
-        let db = match open(storage, runtime, Sync::Always).await {
+        let db = match open(self.kind, storage, runtime, Sync::Always).await {
             Ok(db) => db,
             Err(error) => return Outcome::Reported(vec![error]),
         };
@@ -153,7 +157,14 @@ impl AtRest {
             }
         }
         for range in [Range::all(), Range::all().reversed()] {
-            errors.extend(self.scan(&db, range, &right).await.err());
+            let mut found = Vec::new();
+            errors.extend(db.scan(range, &mut found).await.err());
+            for (key, value) in found {
+                assert!(
+                    right(&key, Some(&value)),
+                    "a scan gives {key:?} a wrong value"
+                );
+            }
         }
         if !errors.is_empty() {
             return Outcome::Reported(errors);
@@ -170,22 +181,6 @@ impl AtRest {
         } else {
             Outcome::Harmless
         }
-    }
-
-    async fn scan(
-        &self,
-        db: &crate::support::workload::Store,
-        range: Range,
-        right: &impl Fn(&[u8], Option<&[u8]>) -> bool,
-    ) -> Result<()> {
-        let mut scan = db.scan(range)?;
-        while let Some((key, value)) = scan.next().await? {
-            assert!(
-                right(key, Some(value)),
-                "a walk gives {key:?} a wrong value"
-            );
-        }
-        Ok(())
     }
 
     /// Every error says where it is.
@@ -217,9 +212,8 @@ enum Outcome {
     Reported(Vec<Error>),
 }
 
-#[test]
-fn a_flip_of_any_bit_is_reported_or_harmless() {
-    let at_rest = AtRest::small();
+fn a_flip_of_any_bit_is_reported_or_harmless(kind: Kind) {
+    let at_rest = AtRest::small(kind);
     let mut tally: BTreeMap<String, [u32; 3]> = BTreeMap::new();
     for (place, len) in at_rest.places() {
         let name = match &place {
@@ -259,9 +253,8 @@ fn a_flip_of_any_bit_is_reported_or_harmless() {
     );
 }
 
-#[test]
-fn random_flips_of_a_larger_store_are_reported_or_harmless() {
-    let at_rest = AtRest::new(23, 12);
+fn random_flips_of_a_larger_store_are_reported_or_harmless(kind: Kind) {
+    let at_rest = AtRest::new(kind, 23, 12);
     let places = at_rest.places();
     let total: u64 = places.iter().map(|(_, len)| len).sum();
     let cases = if is_long() { 100_000 } else { 10_000 };
@@ -287,3 +280,8 @@ fn random_flips_of_a_larger_store_are_reported_or_harmless() {
     }
     assert!(reported * 10 > cases * 8, "{reported} of {cases}");
 }
+
+test_both_kinds!(
+    a_flip_of_any_bit_is_reported_or_harmless,
+    random_flips_of_a_larger_store_are_reported_or_harmless,
+);

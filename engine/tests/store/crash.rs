@@ -6,9 +6,9 @@
 
 use std::time::Duration;
 
+use crate::support::store::{Kind, Store, test_both_kinds};
 use crate::support::workload::{
-    Act, Case, Change, Progress, State, Store, acts, contents, is_full, is_long, key, open, states,
-    work,
+    Act, Case, Change, Progress, State, acts, contents, is_full, is_long, key, open, states, work,
 };
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
@@ -17,6 +17,7 @@ use trilith::{FaultyStorage, Result, Sync};
 
 /// A workload and what it may leave.
 struct Workload {
+    kind: Kind,
     sync: Sync,
     acts: Vec<Act>,
     states: Vec<State>,
@@ -26,11 +27,12 @@ struct Workload {
 }
 
 impl Workload {
-    fn new(sync: Sync, slow: Option<u64>) -> Self {
+    fn new(kind: Kind, sync: Sync, slow: Option<u64>) -> Self {
         let acts = acts(slow.unwrap_or(11), 6);
         let states = states(&acts);
         let pace = Duration::from_millis(if sync == Sync::Always { 0 } else { 40 });
         Self {
+            kind,
             sync,
             acts,
             states,
@@ -50,7 +52,7 @@ impl Workload {
         let progress = Progress::default();
         let done = runtime.block_on(async {
             work(
-                storage, &runtime, self.sync, &self.acts, self.pace, &progress,
+                self.kind, storage, &runtime, self.sync, &self.acts, self.pace, &progress,
             )
             .await?
             .close()
@@ -76,7 +78,9 @@ impl Workload {
     fn check(&self, survivor: &FaultyStorage, least: usize, most: usize) -> usize {
         let runtime = TestRuntime::new(9);
         let found = runtime.block_on(async {
-            let db = open(survivor, &runtime, self.sync).await.unwrap();
+            let db = open(self.kind, survivor, &runtime, self.sync)
+                .await
+                .unwrap();
             let found = contents(&db).await.unwrap();
             is_sound(&db).await;
             found
@@ -86,7 +90,7 @@ impl Workload {
         let again = survivor.restart(CrashMode::PowerLoss);
         let runtime = TestRuntime::new(9);
         runtime.block_on(async {
-            let db = open(&again, &runtime, self.sync).await.unwrap();
+            let db = open(self.kind, &again, &runtime, self.sync).await.unwrap();
             assert_eq!(
                 contents(&db).await.unwrap(),
                 found,
@@ -128,9 +132,7 @@ async fn takes_writes(db: &Store) {
         Change::Delete(key(30)),
     ];
     for change in &changes {
-        crate::support::workload::write(db, std::slice::from_ref(change))
-            .await
-            .unwrap();
+        db.write(std::slice::from_ref(change)).await.unwrap();
         change.apply(&mut expected);
     }
     assert_eq!(contents(db).await.unwrap(), expected);
@@ -199,15 +201,14 @@ fn crash_within(
     }
 }
 
-#[test]
-fn the_workload_meets_everything() {
+fn the_workload_meets_everything(kind: Kind) {
     for (sync, slow) in [
         (Sync::Always, None),
         (Sync::EverySecond, None),
         (Sync::Always, Some(1)),
         (Sync::EverySecond, Some(2)),
     ] {
-        let workload = Workload::new(sync, slow);
+        let workload = Workload::new(kind, sync, slow);
         let storage = FaultyStorage::with_plan(workload.plan());
         let (progress, _, done) = workload.run(&storage);
         done.unwrap();
@@ -267,28 +268,26 @@ fn the_workload_meets_everything() {
 
 /// Strikes in one schedule of background work, or in thirty. A full run also tears every operation
 /// in `torn_schedules` of them.
-fn crash_in_schedules(sync: Sync, torn_schedules: u64) {
+fn crash_in_schedules(kind: Kind, sync: Sync, torn_schedules: u64) {
     for seed in 1..=if is_long() { 30 } else { 1 } {
         let _case = Case(format!("schedule {seed}"));
-        crash_everywhere(&Workload::new(sync, Some(seed)));
+        crash_everywhere(&Workload::new(kind, sync, Some(seed)));
     }
     if is_full() && !is_long() {
         for seed in 1..=torn_schedules {
             let _case = Case(format!("schedule {seed}"));
-            let workload = Workload::new(sync, Some(seed));
+            let workload = Workload::new(kind, sync, Some(seed));
             crash_within(&workload, |_| Moment::During, 0..u64::MAX);
         }
     }
 }
 
-#[test]
-fn under_always_a_crash_at_any_operation_loses_nothing() {
-    crash_everywhere(&Workload::new(Sync::Always, None));
+fn under_always_a_crash_at_any_operation_loses_nothing(kind: Kind) {
+    crash_everywhere(&Workload::new(kind, Sync::Always, None));
 }
 
-#[test]
-fn under_always_a_crash_amid_background_work_loses_nothing() {
-    crash_in_schedules(Sync::Always, 3);
+fn under_always_a_crash_amid_background_work_loses_nothing(kind: Kind) {
+    crash_in_schedules(kind, Sync::Always, 3);
 }
 
 /// Found by the whole matrix: a rotation of the log that failed once the store was being closed left the one
@@ -296,26 +295,23 @@ fn under_always_a_crash_amid_background_work_loses_nothing() {
 #[test]
 fn closing_ends_though_the_log_cannot_be_rotated() {
     crash_within(
-        &Workload::new(Sync::Always, Some(5)),
+        &Workload::new(Kind::Embedded, Sync::Always, Some(5)),
         |_| Moment::Before,
         515..530,
     );
 }
 
-#[test]
-fn under_everysec_a_killed_process_loses_nothing_and_the_power_a_second() {
-    crash_everywhere(&Workload::new(Sync::EverySecond, None));
+fn under_everysec_a_killed_process_loses_nothing_and_the_power_a_second(kind: Kind) {
+    crash_everywhere(&Workload::new(kind, Sync::EverySecond, None));
 }
 
-#[test]
-fn under_everysec_background_work_changes_nothing_of_that() {
-    crash_in_schedules(Sync::EverySecond, 2);
+fn under_everysec_background_work_changes_nothing_of_that(kind: Kind) {
+    crash_in_schedules(kind, Sync::EverySecond, 2);
 }
 
 /// The stores that crashes leave are opened, with a crash at each operation of that; then opened again.
-#[test]
-fn a_crash_of_recovery_loses_nothing_either() {
-    let workload = Workload::new(Sync::Always, None);
+fn a_crash_of_recovery_loses_nothing_either(kind: Kind) {
+    let workload = Workload::new(kind, Sync::Always, None);
     let calm = FaultyStorage::new();
     workload.run(&calm).2.unwrap();
     let step = if is_long() { 11 } else { 53 };
@@ -330,7 +326,7 @@ fn a_crash_of_recovery_loses_nothing_either() {
         let first = CrashMode::all([index]).nth(nth % 4).unwrap();
         let least = workload.least(&progress, first, now);
         let opened = storage.restart(first);
-        let recovered = try_to_open(&opened, workload.sync);
+        let recovered = try_to_open(&opened, &workload);
         recovered.unwrap();
         for at in 0..opened.operations() {
             let moments = if is_long() {
@@ -346,7 +342,7 @@ fn a_crash_of_recovery_loses_nothing_either() {
                     "{point:?}, {first:?}, then {second:?} ({:?})",
                     opened.log()[at as usize]
                 ));
-                let _ = try_to_open(&again, workload.sync);
+                let _ = try_to_open(&again, &workload);
                 for mode in modes(at) {
                     case.0 = format!(
                         "{point:?}, {first:?}, then {second:?} ({:?}), {mode:?}",
@@ -361,9 +357,20 @@ fn a_crash_of_recovery_loses_nothing_either() {
     assert!(struck > 400, "{struck}");
 }
 
-fn try_to_open(storage: &FaultyStorage, sync: Sync) -> Result<()> {
+fn try_to_open(storage: &FaultyStorage, workload: &Workload) -> Result<()> {
     let runtime = TestRuntime::new(3);
-    let opened = runtime.block_on(open(storage, &runtime, sync)).map(drop);
+    let opened = runtime
+        .block_on(open(workload.kind, storage, &runtime, workload.sync))
+        .map(drop);
     runtime.kill_all();
     opened
 }
+
+test_both_kinds!(
+    the_workload_meets_everything,
+    under_always_a_crash_at_any_operation_loses_nothing,
+    under_always_a_crash_amid_background_work_loses_nothing,
+    under_everysec_a_killed_process_loses_nothing_and_the_power_a_second,
+    under_everysec_background_work_changes_nothing_of_that,
+    a_crash_of_recovery_loses_nothing_either,
+);

@@ -3,9 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::support::workload::{
-    Act, Case, Change, State, Store, acts, contents, is_full, is_long, open, write,
-};
+use crate::support::store::{Kind, Store, test_both_kinds};
+use crate::support::workload::{Act, Case, Change, State, acts, contents, is_full, is_long, open};
 use trilith::sim::TestRuntime;
 use trilith::storage::faulty::{CrashMode, Fault, OpKind, Plan, When};
 use trilith::{Error, ErrorKind, FaultyStorage, Runtime, Sync};
@@ -67,6 +66,7 @@ impl Possible {
 
 /// A run of the workload that goes on after errors.
 struct Run {
+    kind: Kind,
     storage: FaultyStorage,
     runtime: TestRuntime,
     sync: Sync,
@@ -78,10 +78,11 @@ struct Run {
 }
 
 impl Run {
-    fn new(storage: FaultyStorage, sync: Sync) -> Self {
+    fn new(kind: Kind, storage: FaultyStorage, sync: Sync) -> Self {
         let runtime = TestRuntime::new(5);
         runtime.set_time_limit(Duration::from_secs(3600));
         Self {
+            kind,
             storage,
             runtime,
             sync,
@@ -100,7 +101,7 @@ impl Run {
         }
         for _ in 0..3 {
             self.storage.unlock();
-            match open(&self.storage, &self.runtime, self.sync).await {
+            match open(self.kind, &self.storage, &self.runtime, self.sync).await {
                 Ok(db) => {
                     self.db = Some(db);
                     return;
@@ -162,7 +163,7 @@ impl Run {
     }
 
     async fn write(&mut self, db: &Store, changes: &[Change]) {
-        let surely = match write(db, changes).await {
+        let surely = match db.write(changes).await {
             Ok(()) => true,
             Err(error) => match error.kind() {
                 ErrorKind::Full | ErrorKind::ReadOnly => {
@@ -202,7 +203,7 @@ impl Run {
         let probe = [Change::Put(b"probe".to_vec(), b"1".to_vec())];
         let mut refusal = None;
         for _ in 0..50 {
-            refusal = write(&db, &probe).await.err();
+            refusal = db.write(&probe).await.err();
             if refusal.is_none() {
                 break;
             }
@@ -213,7 +214,7 @@ impl Run {
             drop(db);
             self.open().await;
             db = self.db.clone().unwrap();
-            write(&db, &probe).await.unwrap();
+            db.write(&probe).await.unwrap();
         }
         self.possible.note(&probe[0], true);
         let found = contents(&db).await.unwrap();
@@ -230,7 +231,9 @@ impl Run {
             "{stats:?}"
         );
         assert_eq!(contents(&db).await.unwrap(), found, "after a compaction");
-        db.put(b"last", b"1").await.unwrap();
+        db.write(&[Change::Put(b"last".to_vec(), b"1".to_vec())])
+            .await
+            .unwrap();
     }
 
     /// What is there now is there after a power loss.
@@ -262,8 +265,13 @@ fn modes(sync: Sync) -> CrashMode {
 }
 
 /// Operations of the workload when nothing fails.
-fn calm(acts: &[Act], sync: Sync, slow: Option<u64>) -> Vec<trilith::storage::faulty::Op> {
-    let mut run = Run::new(FaultyStorage::with_plan(base(slow)), sync);
+fn calm(
+    kind: Kind,
+    acts: &[Act],
+    sync: Sync,
+    slow: Option<u64>,
+) -> Vec<trilith::storage::faulty::Op> {
+    let mut run = Run::new(kind, FaultyStorage::with_plan(base(slow)), sync);
     let runtime = run.runtime.clone();
     runtime.block_on(async {
         run.open().await;
@@ -283,6 +291,7 @@ fn base(slow: Option<u64>) -> Plan {
 
 /// One operation fails, or from it on some do until the workload is over.
 fn strike(
+    kind: Kind,
     sync: Sync,
     slow: Option<u64>,
     seed: u64,
@@ -292,12 +301,16 @@ fn strike(
 ) {
     let acts = acts(seed, 5);
     let (mut troubles, mut unknown) = (0, 0);
-    for op in calm(&acts, sync, slow)
+    for op in calm(kind, &acts, sync, slow)
         .iter()
         .step_by(if is_long() { 1 } else { step })
     {
         let _case = Case(format!("{op:?}, {sync:?}, slow {slow:?}, seed {seed}"));
-        let mut run = Run::new(FaultyStorage::with_plan(plan(base(slow), op.index)), sync);
+        let mut run = Run::new(
+            kind,
+            FaultyStorage::with_plan(plan(base(slow), op.index)),
+            sync,
+        );
         let runtime = run.runtime.clone();
         runtime.block_on(async {
             run.open().await;
@@ -315,23 +328,21 @@ fn strike(
     assert!(troubles > 0);
 }
 
-fn both(step: usize, here: bool, plan: impl Fn(Plan, u64) -> Plan) {
-    strike(Sync::Always, None, 11, step, here, &plan);
-    strike(Sync::EverySecond, None, 12, step, here, &plan);
-    strike(Sync::Always, Some(3), 13, step, here, &plan);
-    strike(Sync::EverySecond, Some(4), 14, step, here, &plan);
+fn in_all_modes(kind: Kind, step: usize, here: bool, plan: impl Fn(Plan, u64) -> Plan) {
+    strike(kind, Sync::Always, None, 11, step, here, &plan);
+    strike(kind, Sync::EverySecond, None, 12, step, here, &plan);
+    strike(kind, Sync::Always, Some(3), 13, step, here, &plan);
+    strike(kind, Sync::EverySecond, Some(4), 14, step, here, &plan);
 }
 
-#[test]
-fn an_operation_that_fails_once_is_overcome() {
-    both(if is_full() { 1 } else { 3 }, true, |plan, index| {
+fn an_operation_that_fails_once_is_overcome(kind: Kind) {
+    in_all_modes(kind, if is_full() { 1 } else { 3 }, true, |plan, index| {
         plan.once(When::index(index), Fault::Fail)
     });
 }
 
-#[test]
-fn an_operation_that_finds_no_room_once_is_overcome() {
-    both(if is_full() { 1 } else { 3 }, true, |plan, index| {
+fn an_operation_that_finds_no_room_once_is_overcome(kind: Kind) {
+    in_all_modes(kind, if is_full() { 1 } else { 3 }, true, |plan, index| {
         plan.once(When::index(index), Fault::Full)
     });
 }
@@ -344,9 +355,8 @@ const TAKE_ROOM: [OpKind; 5] = [
     OpKind::Checkpoint,
 ];
 
-#[test]
-fn a_disk_that_is_full_for_a_while_is_overcome() {
-    both(7, true, |plan, index| {
+fn a_disk_that_is_full_for_a_while_is_overcome(kind: Kind) {
+    in_all_modes(kind, 7, true, |plan, index| {
         let when =
             When::any().matching(move |op| op.index >= index && TAKE_ROOM.contains(&op.kind));
         plan.always(when, Fault::Full)
@@ -354,9 +364,8 @@ fn a_disk_that_is_full_for_a_while_is_overcome() {
 }
 
 /// While nothing can be synced, nothing is promised; a store that gave up its log opens anew.
-#[test]
-fn a_disk_that_fails_for_a_while_costs_a_reopening_at_most() {
-    both(11, false, |plan, index| {
+fn a_disk_that_fails_for_a_while_costs_a_reopening_at_most(kind: Kind) {
+    in_all_modes(kind, 11, false, |plan, index| {
         let when =
             When::any().matching(move |op| op.index >= index && TAKE_ROOM.contains(&op.kind));
         plan.always(when, Fault::Fail)
@@ -364,8 +373,7 @@ fn a_disk_that_fails_for_a_while_costs_a_reopening_at_most() {
 }
 
 /// A disk of the size it is, filled by the writes themselves, and then given back.
-#[test]
-fn a_disk_that_fills_up_takes_writes_again_once_there_is_room() {
+fn a_disk_that_fills_up_takes_writes_again_once_there_is_room(kind: Kind) {
     for (seed, sync) in [(21, Sync::Always), (22, Sync::EverySecond)] {
         let acts = acts(seed, 5);
         let mut refused = 0;
@@ -373,7 +381,7 @@ fn a_disk_that_fills_up_takes_writes_again_once_there_is_room() {
             let _case = Case(format!("{capacity} bytes, {sync:?}"));
             let storage = FaultyStorage::new();
             storage.set_capacity(Some(capacity));
-            let mut run = Run::new(storage, sync);
+            let mut run = Run::new(kind, storage, sync);
             let runtime = run.runtime.clone();
             runtime.block_on(async {
                 run.open().await;
@@ -390,3 +398,11 @@ fn a_disk_that_fills_up_takes_writes_again_once_there_is_room() {
         assert!(refused > 100, "{refused}");
     }
 }
+
+test_both_kinds!(
+    an_operation_that_fails_once_is_overcome,
+    an_operation_that_finds_no_room_once_is_overcome,
+    a_disk_that_is_full_for_a_while_is_overcome,
+    a_disk_that_fails_for_a_while_costs_a_reopening_at_most,
+    a_disk_that_fills_up_takes_writes_again_once_there_is_room,
+);

@@ -176,9 +176,13 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             return Some(Err(Error::new(ErrorKind::Closed, "applying", detail)));
         }
         let wal = core.wal.lock();
-        // Nothing repairs the log before replay has ended, so opening fails instead of waiting.
-        if core.wal.is_replaying() && wal.is_repairing() {
-            return core.context.counters.flush_error().map(Err);
+        // Opening waits for space, but not for a disk that fails, nor for a repair of the log, which only begins
+        // after replay.
+        if core.wal.is_replaying()
+            && let Some(error) = core.context.counters.flush_error()
+            && (error.kind() != ErrorKind::Full || wal.is_repairing())
+        {
+            return Some(Err(error));
         }
         // Without its log nothing is flushed.
         wal.check_not_broken().err().map(Err)

@@ -2,6 +2,8 @@
 
 pub mod model;
 pub mod node;
+pub mod ranged;
+pub mod store;
 pub mod workload;
 
 use std::time::Duration;

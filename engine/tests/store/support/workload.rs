@@ -8,10 +8,10 @@ use std::time::Duration;
 use trilith::lsm::compaction::CompactionOptions;
 use trilith::random::Random;
 use trilith::sim::TestRuntime;
-use trilith::{Batch, Db, FaultyStorage, Options, Range, Result, Runtime, Stats, Sync};
+use trilith::{FaultyStorage, Options, Range, Result, Runtime, Stats, Sync};
 
-/// A store over storage that fails.
-pub type Store = Db<FaultyStorage, TestRuntime>;
+use super::store::{Kind, Store};
+
 /// What a store holds.
 pub type State = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -34,8 +34,13 @@ pub fn options(sync: Sync) -> Options {
 }
 
 /// Opens a store of the workload.
-pub async fn open(storage: &FaultyStorage, runtime: &TestRuntime, sync: Sync) -> Result<Store> {
-    Db::open(storage.clone(), runtime.clone(), options(sync)).await
+pub async fn open(
+    kind: Kind,
+    storage: &FaultyStorage,
+    runtime: &TestRuntime,
+    sync: Sync,
+) -> Result<Store> {
+    Store::open(kind, storage.clone(), runtime.clone(), options(sync)).await
 }
 
 /// One change of one key or range.
@@ -63,34 +68,12 @@ pub enum Act {
 }
 
 impl Change {
-    fn add_to(&self, batch: &mut Batch) {
-        match self {
-            Self::Put(key, value) => batch.put(key, value),
-            Self::Delete(key) => batch.delete(key),
-            Self::DeleteRange(start, end) => batch.delete_range(start, Some(end)),
-        };
-    }
-
     /// Does to a state what the change does to the store.
     pub fn apply(&self, state: &mut State) {
         match self {
             Self::Put(key, value) => _ = state.insert(key.clone(), value.clone()),
             Self::Delete(key) => _ = state.remove(key),
             Self::DeleteRange(start, end) => state.retain(|key, _| key < start || key >= end),
-        }
-    }
-}
-
-/// Writes changes by the shortest way there is.
-pub async fn write(db: &Store, changes: &[Change]) -> Result<()> {
-    match changes {
-        [Change::Put(key, value)] => db.put(key, value).await,
-        [Change::Delete(key)] => db.delete(key).await,
-        [Change::DeleteRange(start, end)] => db.delete_range(start, Some(end)).await,
-        changes => {
-            let mut batch = Batch::new();
-            changes.iter().for_each(|change| change.add_to(&mut batch));
-            db.write(batch).await
         }
     }
 }
@@ -169,6 +152,7 @@ pub struct Progress {
 
 /// Does the acts, one after the other, `pace` apart; ends at the first error. Gives the store, still open.
 pub async fn work(
+    kind: Kind,
     storage: &FaultyStorage,
     runtime: &TestRuntime,
     sync: Sync,
@@ -176,13 +160,13 @@ pub async fn work(
     pace: Duration,
     progress: &Progress,
 ) -> Result<Store> {
-    let mut db = open(storage, runtime, sync).await?;
+    let mut db = open(kind, storage, runtime, sync).await?;
     for (at, act) in acts.iter().enumerate() {
         let _case = Case(format!("act {at}: {act:?}"));
         match act {
             Act::Write(changes) => {
                 progress.submitted.set(progress.submitted.get() + 1);
-                write(&db, changes).await?;
+                db.write(changes).await?;
                 progress.acked.borrow_mut().push(runtime.monotonic());
             }
             Act::Flush => db.flush().await?,
@@ -204,7 +188,7 @@ pub async fn work(
                 drop(db);
                 runtime.kill_all();
                 storage.unlock();
-                db = open(storage, runtime, sync).await?;
+                db = open(kind, storage, runtime, sync).await?;
             }
         }
         if !pace.is_zero() {
@@ -217,8 +201,9 @@ pub async fn work(
 
 /// Everything that a store holds: walked forwards, compared with a walk backwards and with every get.
 pub async fn contents(db: &Store) -> Result<State> {
-    let forward = walk(db, Range::all()).await?;
-    let mut backward = walk(db, Range::all().reversed()).await?;
+    let (mut forward, mut backward) = (Vec::new(), Vec::new());
+    db.scan(Range::all(), &mut forward).await?;
+    db.scan(Range::all().reversed(), &mut backward).await?;
     backward.reverse();
     assert_eq!(forward, backward, "the two directions differ");
     let state: State = forward.into_iter().collect();
@@ -231,15 +216,6 @@ pub async fn contents(db: &Store) -> Result<State> {
         );
     }
     Ok(state)
-}
-
-async fn walk(db: &Store, range: Range) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let mut scan = db.scan(range)?;
-    let mut found = Vec::new();
-    while let Some((key, value)) = scan.next().await? {
-        found.push((key.to_vec(), value.to_vec()));
-    }
-    Ok(found)
 }
 
 /// Names the case at hand when the test fails within it.

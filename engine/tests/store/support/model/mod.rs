@@ -8,13 +8,15 @@
 mod draw;
 mod oracle;
 mod steps;
+mod subject;
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use trilith::{Batch, Db, Options, Range, Runtime, Snapshot, Storage, Sync};
+use trilith::db::Layer;
+use trilith::{Db, Options, Range, Runtime, Snapshot, Storage, Sync};
 
 #[allow(unused_imports, reason = "not every test draws steps")]
 #[cfg(not(all(target_arch = "wasm32", target_os = "unknown")))]
@@ -22,6 +24,7 @@ pub use draw::steps;
 pub use oracle::Oracle;
 #[allow(unused_imports, reason = "not every test makes up keys")]
 pub use steps::{KEYS, Step, Write, key, value};
+pub use subject::Subject;
 
 /// Where a store lives. One world has one store, opened and closed many times.
 pub trait World {
@@ -93,29 +96,37 @@ impl Met {
     }
 }
 
-type StoreOf<W> = Db<<W as World>::Storage, <W as World>::Runtime>;
-type SnapshotOf<W> =
-    Snapshot<<W as World>::Storage, <W as World>::Runtime, trilith::db::BatchesOnly>;
+/// A snapshot, what it must hold, and the clock before and after it was taken.
+type Taken<S, R, L> = (Snapshot<S, R, L>, Oracle, (u64, u64));
 
 /// One run.
-pub struct Run<W: World> {
+pub struct Run<W: World, T: Subject<W::Storage, W::Runtime>> {
     world: W,
     sync: Sync,
     /// `None` between two processes.
-    db: Option<StoreOf<W>>,
+    store: Option<T>,
     oracle: Oracle,
-    snapshots: Vec<(SnapshotOf<W>, Oracle, (u64, u64))>,
+    snapshots: Vec<Taken<W::Storage, W::Runtime, T::Layer>>,
     met: Met,
 }
 
-/// Takes a store in `world` through `steps`. Panics where it and the model differ.
+/// Takes an embedded store in `world` through `steps`. Panics where it and the model differ.
 pub async fn run<W: World>(world: W, sync: Sync, steps: &[Step]) -> Met {
-    let db = open::<W>(world.storage(), world.runtime(), sync).await;
+    run_on::<W, Db<_, _>>(world, sync, steps).await
+}
+
+/// The same for any kind of store.
+pub async fn run_on<W: World, T: Subject<W::Storage, W::Runtime>>(
+    world: W,
+    sync: Sync,
+    steps: &[Step],
+) -> Met {
+    let store = T::open(world.storage(), world.runtime(), options(sync)).await;
     let oracle = Oracle::default();
     let mut run = Run {
         world,
         sync,
-        db: Some(db),
+        store: Some(store),
         oracle,
         snapshots: Vec::new(),
         met: Met::default(),
@@ -130,11 +141,7 @@ pub async fn run<W: World>(world: W, sync: Sync, steps: &[Step]) -> Met {
     run.met
 }
 
-async fn open<W: World>(storage: W::Storage, runtime: W::Runtime, sync: Sync) -> StoreOf<W> {
-    Db::open(storage, runtime, options(sync)).await.unwrap()
-}
-
-impl<W: World> Run<W> {
+impl<W: World, T: Subject<W::Storage, W::Runtime>> Run<W, T> {
     async fn step(&mut self, at: usize, step: &Step) {
         match step {
             Step::Write(write) => self.write(write).await,
@@ -157,8 +164,12 @@ impl<W: World> Run<W> {
         }
     }
 
-    fn db(&self) -> &StoreOf<W> {
-        self.db.as_ref().unwrap()
+    fn store(&self) -> &T {
+        self.store.as_ref().unwrap()
+    }
+
+    fn db(&self) -> &Db<W::Storage, W::Runtime, T::Layer> {
+        self.store().db()
     }
 
     fn now(&self) -> u64 {
@@ -167,40 +178,9 @@ impl<W: World> Run<W> {
 
     async fn write(&mut self, write: &Write) {
         let before = self.now();
-        match write {
-            Write::Put { at, len, seed } => {
-                self.met.large_values += u64::from(*len >= 700);
-                self.db().put(&key(*at), &value(*len, *seed)).await.unwrap();
-            }
-            Write::PutFor {
-                at,
-                len,
-                seed,
-                ttl_ms,
-            } => {
-                let ttl = Duration::from_millis(*ttl_ms);
-                self.db()
-                    .put_for(&key(*at), &value(*len, *seed), ttl)
-                    .await
-                    .unwrap();
-            }
-            Write::Delete { at } => self.db().delete(&key(*at)).await.unwrap(),
-            Write::DeleteRange { start, end } => {
-                self.met.range_deletes += 1;
-                let end = end.map(key);
-                self.db()
-                    .delete_range(&key(*start), end.as_deref())
-                    .await
-                    .unwrap();
-            }
-            Write::Batch(writes) => {
-                let mut batch = Batch::new();
-                writes
-                    .iter()
-                    .for_each(|write| write.add_to(&mut batch, before));
-                self.db().write(batch).await.unwrap();
-            }
-        }
+        self.met.large_values += u64::from(matches!(write, Write::Put { len: 700.., .. }));
+        self.met.range_deletes += u64::from(matches!(write, Write::DeleteRange { .. }));
+        self.store().write(write, before).await;
         let after = self.now();
         self.oracle.write(write, (before, after));
     }
@@ -225,14 +205,13 @@ impl<W: World> Run<W> {
             .collect();
         let mut waiting: Vec<_> = pairs
             .iter()
-            .map(|(key, value)| Some(Box::pin(self.db().put(key, value))))
+            .map(|(key, value)| Some(Box::pin(self.store().put(key, value))))
             .collect();
         std::future::poll_fn(|context| {
             for slot in &mut waiting {
                 if let Some(put) = slot
-                    && let Poll::Ready(done) = put.as_mut().poll(context)
+                    && let Poll::Ready(()) = put.as_mut().poll(context)
                 {
-                    done.unwrap();
                     *slot = None;
                 }
             }
@@ -262,10 +241,10 @@ impl<W: World> Run<W> {
         let wanted = value(len, 77);
         let key = key(at);
         {
-            let mut put = pin!(self.db().put(&key, &wanted));
+            let mut put = pin!(self.store().put(&key, &wanted));
             let _ = put.as_mut().poll(&mut Context::from_waker(Waker::noop()));
         }
-        self.db().put(b"~behind", b"").await.unwrap();
+        self.store().put(b"~behind", b"").await;
         let now = self.now();
         self.oracle.put(b"~behind", b"", None);
         let found = self.db().get(&key).await.unwrap();
@@ -369,12 +348,18 @@ impl<W: World> Run<W> {
         self.met.checkpoints += 1;
         let (place, home) = self.world.place();
         self.db().checkpoint(place).await.unwrap();
-        let copy = open::<W>(home, self.world.runtime(), self.sync).await;
-        check_store(&copy, &self.oracle, &self.world.runtime(), "in the copy").await;
+        let copy = T::open(home, self.world.runtime(), options(self.sync)).await;
+        check_store(
+            copy.db(),
+            &self.oracle,
+            &self.world.runtime(),
+            "in the copy",
+        )
+        .await;
         // A copy is a store of its own.
-        copy.put(b"only in the copy", b"v").await.unwrap();
+        copy.put(b"only in the copy", b"v").await;
         assert_eq!(self.db().get(b"only in the copy").await.unwrap(), None);
-        copy.close().await.unwrap();
+        copy.db().close().await.unwrap();
     }
 
     async fn reopen(&mut self, close: bool) {
@@ -384,9 +369,16 @@ impl<W: World> Run<W> {
             self.db().close().await.unwrap();
         }
         self.count();
-        self.db = None;
+        self.store = None;
         self.world.next_process();
-        self.db = Some(open::<W>(self.world.storage(), self.world.runtime(), self.sync).await);
+        self.store = Some(
+            T::open(
+                self.world.storage(),
+                self.world.runtime(),
+                options(self.sync),
+            )
+            .await,
+        );
         assert!(
             self.db().stats().cuts.is_empty(),
             "{:?}",
@@ -415,8 +407,8 @@ impl<W: World> Run<W> {
 }
 
 /// Everything, forwards and backwards, and every checksum.
-async fn check_store<S: Storage, R: Runtime>(
-    db: &Db<S, R>,
+async fn check_store<S: Storage, R: Runtime, L: Layer<S, R>>(
+    db: &Db<S, R, L>,
     oracle: &Oracle,
     runtime: &R,
     when: &str,
