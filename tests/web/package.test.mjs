@@ -109,6 +109,15 @@ test('importing the package asks for nothing', async () => {
   assert.deepEqual(asked, []);
 });
 
+test("the root's manifest, which git installs use, is in step with the package's", () => {
+  const [root, web] = ['../../package.json', '../../web/package.json'].map((file) => JSON.parse(readFileSync(new URL(file, import.meta.url))));
+  // Fields of the build and of the registry's page. Any other, also a new one, can affect an app.
+  const own = ['//', 'private', 'files', 'scripts', 'devDependencies', 'keywords', 'homepage', 'repository'];
+  // As text, because the order of conditions in `exports` matters.
+  const shared = (manifest) => Object.fromEntries(Object.entries(manifest).filter(([name]) => !own.includes(name)).map(([name, value]) => [name, JSON.stringify(value)]));
+  assert.deepEqual(shared(root), shared(web));
+});
+
 test('what a worker imports does not lead back to what starts it', () => {
   const dist = new URL('../../web/dist/', import.meta.url);
   const textOf = (url) => readFileSync(url, 'utf8');

@@ -1,28 +1,47 @@
-// Compiles the package's two modules: the store, and the one with rings. `--quick` leaves out what takes the compiler
-// longest: the modules come in a third of the time and are larger, which does for tests and for a first look.
-import { spawnSync } from 'node:child_process';
-import { existsSync } from 'node:fs';
-import { rm, writeFile } from 'node:fs/promises';
-import { fileURLToPath } from 'node:url';
+// The build's first stage: compiles the package's two modules, the store and the one with rings.
+import { mkdir, rm, writeFile } from 'node:fs/promises';
+import path from 'node:path';
+import { log, run, WEB } from './progress.mjs';
+import { filesIn, stampOf } from './stamp.mjs';
 
-const here = fileURLToPath(new URL('../', import.meta.url));
-const marker = new URL('../dist/quick', import.meta.url);
-const target = 'wasm32-unknown-unknown';
-const quick = process.argv.includes('--quick');
+const MODULES = [
+  { directory: 'dist/wasm', flags: [] },
+  { directory: 'dist/wasm-ring', flags: ['--features', 'ring'] },
+];
+const BUILDER = ['run', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--'];
+/** Tells the demo's build that the modules are not optimised. */
+const QUICK_MARKER = path.join(WEB, 'dist/quick');
 
-const run = (command, ...words) => {
-  const { error, status } = spawnSync(command, words, { cwd: here, stdio: 'inherit' });
-  if (error) console.error(`${command} cannot be started: ${error.message}. Rust comes from https://rustup.rs`);
-  if (status !== 0) process.exit(status || 1);
+/** The files that this stage writes. */
+export const moduleFiles = () =>
+  filesIn(...MODULES.flatMap(({ directory }) => ['trilith_bg.wasm', 'trilith.js', 'trilith.d.ts'].map((name) => `${directory}/${name}`)));
+
+/** Current only if the modules are optimised. The lock file of npm pins wasm-opt. */
+export const wasmStamp = stampOf('wasm', {
+  inputs: () => [
+    ...filesIn('../Cargo.toml', '../Cargo.lock', '../rust-toolchain.toml', 'Cargo.toml', 'src', 'package-lock.json'),
+    ...filesIn('build/Cargo.toml', 'build/Cargo.lock', 'build/src', 'build/wasm.mjs'),
+    ...filesIn('../engine').filter((file) => /\/(src\/|Cargo\.toml$|build\.rs$)/.test(file)),
+  ],
+  outputs: moduleFiles,
+});
+
+const compile = async (...more) => {
+  for (const [index, { directory, flags }] of MODULES.entries()) {
+    log(`compiling module ${index + 1} of ${MODULES.length}, ${directory}`);
+    await run('cargo', [...BUILDER, directory, ...flags, ...more]);
+  }
 };
 
-// Without it the build would fail only after the program that makes the package has been compiled.
-const { stdout } = spawnSync('rustc', ['--print', 'target-libdir', '--target', target], { cwd: here, encoding: 'utf8' });
-if (stdout && !existsSync(stdout.trim())) run('rustup', 'target', 'add', target);
+/** Builds the optimised modules. */
+export const buildWasm = async () => {
+  await wasmStamp.record(compile);
+  await rm(QUICK_MARKER, { force: true });
+};
 
-const build = (...words) =>
-  run('cargo', 'run', '--quiet', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--', ...words, ...(quick ? ['--quick'] : []));
-build('dist/wasm');
-build('dist/wasm-ring', '--features', 'ring');
-if (quick) await writeFile(marker, 'The modules are larger than they have to be: npm run build\n');
-else await rm(marker, { force: true });
+/** Leaves out what takes the compiler longest: the modules come in a third of the time and are larger, which does for tests. */
+export const buildQuickWasm = async () => {
+  await mkdir(path.dirname(QUICK_MARKER), { recursive: true });
+  await writeFile(QUICK_MARKER, 'The modules are larger than they have to be: npm run build\n');
+  await compile('--quick');
+};

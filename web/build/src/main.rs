@@ -121,15 +121,21 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
 
 fn optimise(module: &Path, web: &Path) -> Result<()> {
     let before = fs::metadata(module)?.len();
-    let tool = web.join("node_modules/.bin/wasm-opt");
+    // Not the link in `.bin`, which Windows cannot start and `--no-bin-links` leaves out.
+    let tool = web.join("node_modules/binaryen/bin/wasm-opt");
+    if !tool.exists() {
+        return Err(format!("{} is missing; run npm ci in web first", tool.display()).into());
+    }
+    println!("optimising {} with wasm-opt", module.display());
     let smaller = module.with_extension("opt");
-    let status = Command::new(&tool)
+    let status = Command::new("node")
+        .arg(&tool)
         .args(WASM_OPT)
         .arg(module)
         .arg("-o")
         .arg(&smaller)
         .status()
-        .map_err(|error| format!("{}: {error}; run npm ci in web first", tool.display()))?;
+        .map_err(|error| format!("cannot start node: {error}"))?;
     if !status.success() {
         return Err("wasm-opt failed".into());
     }
@@ -142,12 +148,15 @@ fn optimise(module: &Path, web: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Sizes as they are transferred. By gzip, which every machine that builds this has.
+/// Sizes as they are transferred. Left out on a machine without gzip, which must still be able to build.
 fn report(args: &Args, module: &Path) -> Result<()> {
     let glue = args.out.join(format!("{}.js", args.name));
     let mut total = 0;
     for file in [module, &glue] {
-        let output = Command::new("gzip").arg("-9c").arg(file).output()?;
+        let output = match Command::new("gzip").arg("-9c").arg(file).output() {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+            output => output?,
+        };
         if !output.status.success() {
             return Err("gzip failed".into());
         }
