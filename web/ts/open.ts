@@ -33,6 +33,15 @@ type AnyOptions = OpenOptions<unknown, KeyForm>;
 /** Opens stores on a platform. */
 export interface Open {
   /**
+   * Opens a store whose values are bytes, or makes one.
+   *
+   * @throws {TrilithError} `locked` if it is open where it cannot be shared, `invalid`, `newer`, `failed`, `corrupt`
+   */
+  <V extends Uint8Array = Uint8Array, F extends KeyForm = 'string'>(
+    name: string,
+    options: OpenOptions<V, F> & { values: 'bytes' },
+  ): Promise<Store<V, KeyOf<F>>>;
+  /**
    * Opens a store, or makes one. Values are what structured clone carries, unless `values` says otherwise.
    *
    * @throws {TrilithError} `locked` if it is open where it cannot be shared, `invalid`, `newer`, `failed`, `corrupt`
