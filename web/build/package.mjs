@@ -24,12 +24,28 @@ const instanceOf = async (folder, name) => {
   text = text.replace(/^\/\* @ts-self-types=.*\n/, '');
   const made = `// Made by build/package.mjs.\nexport const makeInstance = (guarded) => {\n${text}\nreturn { default: __wbg_init, ${exported.join(', ')} };\n};\n`;
   await writeFile(new URL(`${folder}/instance.js`, dist), made);
-  const types = `export type Instance = Omit<typeof import('./${name}.js'), 'initSync'>;
+  const types = `import type { WasmExports, WasmMemory, WasmModule } from '../platform/globals.js';
+export type Instance = typeof import('./types.js') & {
+  default(options: { module_or_path: WasmModule }): Promise<{ memory: WasmMemory }>;
+};
 /** An instance that is yet to be loaded, by \`default\`. \`guarded\` is given what it exports, and gives what is used. */
-export declare const makeInstance: (guarded: (exports: WebAssembly.Exports) => WebAssembly.Exports) => Instance;
+export declare const makeInstance: (guarded: (exports: WasmExports) => WasmExports) => Instance;
 `;
   await writeFile(new URL(`${folder}/instance.d.ts`, dist), types);
 };
 
-await instanceOf('wasm', 'trilith');
-await instanceOf('wasm-ring', 'trilith');
+/**
+ * Makes FOLDER/types.d.ts of FOLDER/NAME.d.ts, without the loaders at its end, whose types a Node project lacks. Every
+ * entry's declarations reach this file, so its reference gives all of them `Symbol.dispose`, whatever the app's `lib` is.
+ */
+const typesOf = async (folder, name) => {
+  const text = await readFile(new URL(`${folder}/${name}.d.ts`, dist), 'utf8');
+  const end = text.indexOf('export type InitInput');
+  if (end < 0) throw new Error('the glue has changed: its types have no InitInput');
+  await writeFile(new URL(`${folder}/types.d.ts`, dist), `/// <reference lib="esnext.disposable" />\n${text.slice(0, end)}`);
+};
+
+for (const folder of ['wasm', 'wasm-ring']) {
+  await instanceOf(folder, 'trilith');
+  await typesOf(folder, 'trilith');
+}

@@ -5,8 +5,8 @@ import { log, node, WEB } from './progress.mjs';
 import { filesIn, stampOf } from './stamp.mjs';
 import { moduleFiles } from './wasm.mjs';
 
-/** In the modules' directories, this stage writes only the wrappers of the glue. */
-const isOutput = (file) => (/^dist\/wasm[^/]*\//.test(file) ? /\/(instance|inlined)\./ : /\.(js|ts)$/).test(file);
+/** In the modules' directories, this stage writes only what it derives from the glue and the module. */
+const isOutput = (file) => (/^dist\/wasm[^/]*\//.test(file) ? /\/(instance|inlined|types)\./ : /\.(js|ts)$/).test(file);
 const scriptFiles = () => filesIn('dist').filter(isOutput);
 
 /** The modules are among the inputs, as `inline.js` contains one. */

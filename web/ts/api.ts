@@ -12,7 +12,7 @@ export type { Entry, ScanOptions } from './store/scan.js';
 export type { BatchStep, Place, PutOptions } from './store/store.js';
 export type { Export, ImportSource } from './store/transfer.js';
 export type { WatchEvent, Watch } from './store/watch.js';
-export type { Access, Explanation, ExplainStep } from './wasm/trilith.js';
+export type { Access, Explanation, ExplainStep } from './wasm/types.js';
 export { isTrilithError, TrilithError } from './store/errors.js';
 export { Snapshot } from './store/snapshot.js';
 export { Store } from './store/store.js';

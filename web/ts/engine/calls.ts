@@ -1,7 +1,7 @@
 // What can be asked of a store, in bytes. The engine in this realm, a worker and another tab all answer the same calls:
 // that they are plain data is what lets them be sent.
 import type { TrilithError } from '../store/errors.js';
-import type { Explanation, StoreStats } from '../wasm/trilith.js';
+import type { Explanation, StoreStats } from '../wasm/types.js';
 
 /** The caller's name for something that lives where the store is: a cursor, a snapshot, an export, an import. */
 export type Handle = number;

@@ -1,13 +1,14 @@
 // The store in this realm: an instance of the module with a store that is open in it. When the instance panics it is
 // rebuilt from the module and from what was written; what was under way then is rejected, as it is never answered.
-import type { Store, StoreOptions } from '../wasm/trilith.js';
+import type { WasmMemory, WasmModule } from '../platform/globals.js';
+import type { Store, StoreOptions } from '../wasm/types.js';
 import { makeInstance, type Instance } from '../wasm/instance.js';
 import { TrilithError } from '../store/errors.js';
 import type { Listener, MaybePromise } from './calls.js';
 import { instantiate, type Loaded } from './instance.js';
 
 export interface EngineOptions {
-  module: WebAssembly.Module;
+  module: WasmModule;
   /** What the store is opened with: made anew each time, as a host is good for one instance. */
   storeOptions: () => StoreOptions;
   /** Whether what was written is there again when the store is opened again. */
@@ -73,7 +74,7 @@ export class Engine {
   }
 
   /** The memory of the instance. */
-  get memory(): WebAssembly.Memory | undefined {
+  get memory(): WasmMemory | undefined {
     return this.#state.is === 'open' ? this.#state.running.loaded.memory : undefined;
   }
 

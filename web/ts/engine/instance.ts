@@ -1,8 +1,9 @@
 // An instance of a wasm module. Each store has its own, so that one that panics takes no other with it.
+import type { WasmExports, WasmMemory, WasmModule } from '../platform/globals.js';
 import { TrilithError } from '../store/errors.js';
 
 /** Where the wasm module is: its address, its bytes, or the compiled module. */
-export type WasmSource = string | URL | ArrayBuffer | Uint8Array | Response | WebAssembly.Module;
+export type WasmSource = string | URL | ArrayBuffer | Uint8Array | Response | WasmModule;
 
 /** What the engine may call into from outside a call of ours: tasks, timers, events, finalisers. */
 const ENTERED = /closures_____invoke|closure_destroy|destroy_closure|_free$/;
@@ -12,15 +13,15 @@ const NO_VALUES: readonly unknown[] = [];
 
 /** What the glue of each of our modules has. */
 interface AnyInstance {
-  default(options: { module_or_path: WebAssembly.Module }): Promise<{ memory: WebAssembly.Memory }>;
+  default(options: { module_or_path: WasmModule }): Promise<{ memory: WasmMemory }>;
   onPanic(callback: (message: string) => void): void;
 }
 
-export type MakeInstance<I> = (guarded: (exports: WebAssembly.Exports) => WebAssembly.Exports) => I;
+export type MakeInstance<I> = (guarded: (exports: WasmExports) => WasmExports) => I;
 
 export interface Loaded<I> {
   instance: I;
-  memory: WebAssembly.Memory;
+  memory: WasmMemory;
 }
 
 /** How long to wait in all until closed stores have been collected, more or less. */
@@ -42,7 +43,7 @@ const inRoom = async <T>(make: () => Promise<T>): Promise<T> => {
 const isTrap = (error: unknown): boolean =>
   error instanceof WebAssembly.RuntimeError || (error instanceof RangeError && /call stack/i.test(error.message));
 
-const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WebAssembly.Module> => {
+const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WasmModule> => {
   if (source instanceof WebAssembly.Module) return source;
   if (!(typeof Response === 'function' && source instanceof Response)) return WebAssembly.compile(source as BufferSource);
   if (!source.ok) throw new Error(`${source.url} answers ${source.status}`);
@@ -53,9 +54,9 @@ const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WebAs
 type Read = (address: string | URL) => Promise<Response | Uint8Array>;
 
 /** By their addresses: compiling takes longer than anything else that opening a store does. */
-const compiled = new Map<string, Promise<WebAssembly.Module>>();
+const compiled = new Map<string, Promise<WasmModule>>();
 
-const moduleAt = (address: string | URL, read: Read): Promise<WebAssembly.Module> => {
+const moduleAt = (address: string | URL, read: Read): Promise<WasmModule> => {
   const known = compiled.get(String(address));
   if (known) return known;
   const module = read(address).then(compile);
@@ -70,7 +71,7 @@ const moduleAt = (address: string | URL, read: Read): Promise<WebAssembly.Module
  *
  * @throws {TrilithError} `failed`
  */
-export const moduleOf = async (source: WasmSource, read: Read): Promise<WebAssembly.Module> => {
+export const moduleOf = async (source: WasmSource, read: Read): Promise<WasmModule> => {
   try {
     return await (typeof source === 'string' || source instanceof URL ? moduleAt(source, read) : compile(source));
   } catch (cause) {
@@ -83,7 +84,7 @@ export const moduleOf = async (source: WasmSource, read: Read): Promise<WebAssem
 /** A fresh instance. `onEnd` is told once if it panics or traps; nothing of it may be called from then on. */
 export const instantiate = async <I extends AnyInstance>(
   makeInstance: MakeInstance<I>,
-  module: WebAssembly.Module,
+  module: WasmModule,
   onEnd: (message: string) => void,
 ): Promise<Loaded<I>> => {
   let ended = false;
@@ -92,7 +93,7 @@ export const instantiate = async <I extends AnyInstance>(
     ended = true;
     onEnd(message);
   };
-  const guarded = (exports: WebAssembly.Exports): WebAssembly.Exports => {
+  const guarded = (exports: WasmExports): WasmExports => {
     const all: Record<string, WebAssembly.ExportValue> = { ...exports };
     for (const [name, value] of Object.entries(exports)) {
       if (typeof value !== 'function') continue;

@@ -1,6 +1,6 @@
 // One caller's view of an engine: its calls, and what it holds there. A page has one, and so has each tab and worker that
 // reaches the store through it.
-import type { Cursor, Exporter, Importer, Snapshot, Store } from '../wasm/trilith.js';
+import type { Cursor, Exporter, Importer, Snapshot, Store } from '../wasm/types.js';
 import { TrilithError } from '../store/errors.js';
 import type { Answer, Args, Backend, Handle, Listener, MaybePromise, Method, Stats } from './calls.js';
 import type { Engine } from './engine.js';

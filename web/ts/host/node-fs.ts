@@ -2,7 +2,7 @@
 // store, so that each opens what the other has written. Only the hosts for Node import anything of Node's.
 import * as fs from 'node:fs';
 import * as path from 'node:path';
-import type { FileHost, FileHostContents } from '../wasm/trilith.js';
+import type { FileHost, FileHostContents } from '../wasm/types.js';
 import { Lock, orMissing } from './lock.js';
 
 const META = 'META';

@@ -4,7 +4,7 @@
 // An access handle is the only one to its file, and a file that has one cannot be renamed or removed. So a name stands
 // for a file NAME~N: what replaces a file gets the next N, and the old one is removed when it is closed. The blob lies in
 // two slots that are written in turn, each with a count and a checksum; the greatest count that is sound is the blob.
-import type { FileHost, FileHostContents } from '../wasm/trilith.js';
+import type { FileHost, FileHostContents } from '../wasm/types.js';
 
 /** Only workers have these, so the types for pages do not. */
 interface AccessHandle {

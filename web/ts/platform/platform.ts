@@ -1,7 +1,8 @@
 // What differs between a browser and Node. Nothing of it is touched before a store is opened.
-import type { FileHost } from '../wasm/trilith.js';
+import type { FileHost } from '../wasm/types.js';
 import type { EngineSettings, StorageName } from '../store/options.js';
 import type { WasmSource } from '../engine/instance.js';
+import type { WebWorker } from './globals.js';
 
 export interface Platform {
   /** Where a store lies if nothing is said. */
@@ -20,5 +21,5 @@ export interface Platform {
   /** Asks that what is stored be kept when room is short; whether it is. */
   persist(): Promise<boolean>;
   /** A worker that runs stores; none where there are no workers. */
-  worker: (() => Worker) | undefined;
+  worker: (() => WebWorker) | undefined;
 }

@@ -1,6 +1,6 @@
 // Opens rings: each in an instance of its own.
 import { instantiate, moduleOf, type WasmSource } from '../engine/instance.js';
-import type { Ring as Inner } from '../wasm-ring/trilith.js';
+import type { Ring as Inner } from '../wasm-ring/types.js';
 import { makeInstance, type Instance } from '../wasm-ring/instance.js';
 import { checkChoice, checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';

@@ -1,6 +1,6 @@
 // A whole cluster inside one page: real nodes, each with its own store, over a simulated network. It is the code of the
 // native node and of its simulator; this gives it promises, types and a clock.
-import type { Ring as Inner } from '../wasm-ring/trilith.js';
+import type { Ring as Inner } from '../wasm-ring/types.js';
 import { checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
 import { Clock } from './clock.js';

@@ -1,5 +1,6 @@
 // What `open` is told.
 import type { WasmSource } from '../engine/instance.js';
+import type { WebWorker } from '../platform/globals.js';
 import type { Abortable } from './abort.js';
 import type { Codec, CodecName } from './codec.js';
 import type { KeyForm } from './reader.js';
@@ -20,7 +21,7 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
   /** "everysec" by default. */
   durability?: Durability | undefined;
   /** Runs in a worker, where there are any: true by default for stores that are kept, in browsers. */
-  worker?: boolean | (() => Worker) | undefined;
+  worker?: boolean | (() => WebWorker) | undefined;
   /** Several tabs and workers share the store: true by default, in browsers. */
   shared?: boolean | undefined;
   /** Where the wasm module is, if not beside this package's files. */

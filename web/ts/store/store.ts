@@ -1,6 +1,6 @@
 // The store as a program uses it: keys are strings or bytes, values what the codec makes of them.
 import type { Answer, Args, Handle, ImportResult, MaybePromise, Method, Stats } from '../engine/calls.js';
-import type { Access, Explanation } from '../wasm/trilith.js';
+import type { Access, Explanation } from '../wasm/types.js';
 import { unlessAborted, type Abortable } from './abort.js';
 import { checkOptions, checkProperties, listOf } from './arguments.js';
 import { closeOrTerminate } from './closing.js';
