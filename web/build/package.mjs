@@ -24,12 +24,12 @@ const instanceOf = async (folder, name) => {
   text = text.replace(/^\/\* @ts-self-types=.*\n/, '');
   const made = `// Made by build/package.mjs.\nexport const makeInstance = (guarded) => {\n${text}\nreturn { default: __wbg_init, ${exported.join(', ')} };\n};\n`;
   await writeFile(new URL(`${folder}/instance.js`, dist), made);
-  const types = `import type { WasmExports, WasmMemory, WasmModule } from '../platform/globals.js';
-export type Instance = typeof import('./types.js') & {
-  default(options: { module_or_path: WasmModule }): Promise<{ memory: WasmMemory }>;
+  // These import nothing of web/ts: the import would resolve to dist, and make the compiler's output its input.
+  const types = `export type Instance = typeof import('./types.js') & {
+  default(options: { module_or_path: object }): Promise<{ memory: { readonly buffer: ArrayBuffer } }>;
 };
 /** An instance that is yet to be loaded, by \`default\`. \`guarded\` is given what it exports, and gives what is used. */
-export declare const makeInstance: (guarded: (exports: WasmExports) => WasmExports) => Instance;
+export declare const makeInstance: <Exports>(guarded: (exports: Exports) => Exports) => Instance;
 `;
   await writeFile(new URL(`${folder}/instance.d.ts`, dist), types);
 };

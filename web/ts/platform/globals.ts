@@ -6,8 +6,10 @@ type Globals = typeof globalThis;
 /** `WebAssembly.Module`. */
 export type WasmModule = Globals extends { WebAssembly: { Module: { prototype: infer T } } } ? T : object;
 
-/** `WebAssembly.Memory`. */
-export type WasmMemory = Globals extends { WebAssembly: { Memory: { prototype: infer T } } } ? T : object;
+/** What the package uses of a `WebAssembly.Memory`. */
+export interface WasmMemory {
+  readonly buffer: ArrayBuffer;
+}
 
 /** `WebAssembly.Exports`. */
 export type WasmExports = Globals extends { WebAssembly: { Instance: { prototype: { exports: infer T } } } } ? T : object;
