@@ -83,6 +83,7 @@ LONG=(
   "soak               alone  1800 -                       -                          long_process_tests soak::"
   "cases              alone 14400 -                       -                          env PROPTEST_CASES=20000 TRILITH_LONG=1 cargo test --release --workspace --exclude trilith-tests --lib --tests"
   "web-suites         alone  1800 chromium                build/model                web_suites"
+  "web-install        alone  3600 node,wasm32-unknown-unknown -                      web_install"
   "www/size           alone   900 -                       build/demo                 node www/build/budget.mjs"
   "wasm-pack          alone  1800 -                       build/model                tests/web/wasm-pack"
   "wasm-models        alone  3600 node,wasm32-wasip1      build/server               build_wasm --test store; wasm"
@@ -246,6 +247,11 @@ web_suites() {
   TRILITH_LONG=1 node run.mjs bundlers
   node keyv-suite.mjs
   node level.mjs
+}
+
+# The last commit, installed from a git URL and packed in a fresh clone. Each compiles the package from scratch.
+web_install() {
+  node --test --test-reporter=tap tests/web/install.test.mjs
 }
 
 # Redis's clients against the release build, while nodes die, stop and join.

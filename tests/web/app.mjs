@@ -6,7 +6,9 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
-const WEB = fileURLToPath(new URL('../../web', import.meta.url));
+/** The repository. */
+export const ROOT = path.resolve(fileURLToPath(import.meta.url), '../../..');
+const WEB = path.join(ROOT, 'web');
 const INSTALL = ['install', '--no-audit', '--no-fund', '--ignore-scripts', '--prefer-offline'];
 
 /** Programs that report to their makers are asked not to. */
@@ -21,6 +23,10 @@ export const run = async (cwd, program, ...given) => {
     throw new Error(`${program} ${given.join(' ')}: ${error.stderr || error.stdout || error.message}`, { cause: error });
   }
 };
+
+const IN_TERMINAL = 'import os, pty, sys; sys.exit(os.waitstatus_to_exitcode(pty.spawn(sys.argv[1:])))';
+/** Runs a program in a pseudo-terminal, which Node cannot open by itself, and gives what that showed. */
+export const runInTerminal = (cwd, ...command) => run(cwd, 'python3', '-c', IN_TERMINAL, ...command);
 
 /** Gives `use` the folder of a new app with these files, in which the package is installed, and what else is named. */
 export const withApp = async (packages, files, use) => {

@@ -4,6 +4,7 @@ import { withBrowser } from './harness.mjs';
 import * as appTests from './apps.mjs';
 import * as blockedTests from './blocked.mjs';
 import * as browserTests from './browser.mjs';
+import * as buildTests from './build.mjs';
 import * as bundlerTests from './bundlers.mjs';
 import * as diskTests from './full-disk.mjs';
 import * as fullTests from './full.mjs';
@@ -15,6 +16,7 @@ import * as releasedTests from './released.mjs';
 import { Skipped } from './skip.mjs';
 import * as tabsTests from './tabs.mjs';
 import * as traceTests from './traces.mjs';
+import * as typeTests from './types.mjs';
 
 const words = process.argv.slice(2);
 const wanted = (name) => words.length === 0 || words.some((word) => name.includes(word));
@@ -53,6 +55,8 @@ const run = async (name, test) => {
 for (const [name, test] of Object.entries({ ...nodeTests, ...diskTests, ...lockTests })) await run(`node: ${name}`, test);
 for (const [name, test] of Object.entries(releasedTests)) await run(`released: ${name}`, test);
 for (const [name, test] of Object.entries({ ...readmeTests, ...appTests })) await run(`apps: ${name}`, test);
+for (const [name, test] of Object.entries(typeTests)) await run(`types: ${name}`, test);
+for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}`, test);
 // Their installation takes long.
 if (process.env.TRILITH_LONG) for (const [name, test] of Object.entries(bundlerTests)) await run(`bundlers: ${name}`, test);
 
