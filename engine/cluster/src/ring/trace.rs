@@ -6,20 +6,6 @@ use serde::Serialize;
 
 use super::ids::{Index, LogId, NodeId, RangeId, RequestId, Term};
 
-/// An event, with its time, node and range.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Traced {
-    /// Virtual or monotonic milliseconds.
-    pub at_ms: u64,
-    /// The node.
-    pub node: NodeId,
-    /// The range.
-    pub range: RangeId,
-    /// What happened.
-    #[serde(flatten)]
-    pub event: Event,
-}
-
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(tag = "event", rename_all = "kebab-case")]

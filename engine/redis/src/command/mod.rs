@@ -70,79 +70,46 @@ mod waits;
 mod words;
 
 pub use crate::collection::Type;
-pub use apply::apply;
-pub use apply::step;
+pub use apply::{apply, step};
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
-pub use census::Census;
-pub use census::Databases;
+pub use census::{Census, Databases};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
-pub use cursors::Cursors;
-pub use cursors::Position;
-pub use cursors::SCAN_HASHES;
-pub use cursors::scan_hash;
+pub use cursors::{Cursors, Position, SCAN_HASHES, scan_hash};
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::effect_payloads;
 pub use encoding::SEMANTICS;
 pub use events::{Event, EventKind, Watcher};
 pub use introspect::{answer_command, markdown};
 pub use keys::explained;
-pub use keyspace::DATABASES;
-pub use keyspace::DEADLINE_PREFIX_BYTES;
-pub use keyspace::InternalKeyKind;
 pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
-pub use keyspace::census_key;
-pub use keyspace::deadlines_of;
-pub use keyspace::garbage_of;
-pub use keyspace::home_of;
-pub use keyspace::internal_key;
-pub use keyspace::internal_key_kind;
-pub use keyspace::keys_of;
-pub use keyspace::span_of;
-pub use keyspace::split_deadline;
-pub use keyspace::split_garbage;
 pub(crate) use keyspace::split_key;
-pub use long::NextPage;
-pub use long::Paged;
-pub use long::Pager;
-pub use long::Pages;
-pub use long::{Long, Shape};
+pub use keyspace::{
+    DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of, garbage_of,
+    home_of, internal_key, internal_key_kind, keys_of, span_of, split_deadline, split_garbage,
+};
+pub use long::{Long, NextPage, Paged, Pager, Pages, Shape};
 pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
 pub use object::memory_usage;
-pub use ordered::KeyRange;
-pub use ordered::key_of_rank;
-pub use ordered::keys_in_order;
-pub use payload::Bounds;
-pub use payload::Quota;
-pub use payload::Sweep;
-pub use payload::bounded_payload;
-pub use payload::conditional_payload;
-pub use payload::expire_payload;
-pub use payload::sweep_payload;
-pub use payload::{command_in, command_payload};
+pub use ordered::{KeyRange, key_of_rank, keys_in_order};
+pub use payload::{
+    Bounds, Quota, Sweep, bounded_payload, command_in, command_payload, conditional_payload,
+    expire_payload, sweep_payload,
+};
 pub use read_set::ReadSet;
 pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
 pub use routing::KeyUse;
-pub use script::Scanner;
-pub use script::{Calls, Interrupt, Script, SharedScript, Task};
-pub use state::Reads;
-pub use state::SHORT_STRING_BYTES;
-pub use state::Scope;
-pub use state::is_alive;
-pub use state::{Meta, Open, State, Stop, Value};
-pub use step_back::is_step_back;
-pub use step_back::removes_expired;
-pub use step_back::step_back_payload;
+pub use script::{Calls, Interrupt, Scanner, Script, SharedScript, Task};
+pub use state::{Meta, Open, Reads, SHORT_STRING_BYTES, Scope, State, Stop, Value, is_alive};
+pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
-pub use transaction::exec;
-pub use transaction::{Transaction, Watched};
+pub use transaction::{Transaction, Watched, exec};
 pub use volatile::Volatile;
-pub use waits::Source;
-pub use waits::Wait;
+pub use waits::{Source, Wait};
 
 /// The longest key that a command may name, in bytes. Less than a record's: the store puts the range in
 /// front, and in one of its entries the deadline too.

@@ -8,7 +8,6 @@
 //! than a slow node.
 
 mod admin;
-mod anew;
 mod atomic;
 mod backlog;
 mod backup;
@@ -32,6 +31,7 @@ mod others;
 mod quota;
 mod read;
 mod readiness;
+mod recreate;
 mod requests;
 mod rounds;
 mod route;

@@ -12,7 +12,6 @@
 //! this one.
 
 mod alone;
-mod anew;
 mod backup;
 mod due;
 mod encode;
@@ -22,6 +21,7 @@ mod members;
 mod overlay;
 mod prepare;
 mod read;
+mod recreate;
 mod room;
 mod snapshot;
 #[cfg(test)]
@@ -53,13 +53,13 @@ use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 pub use alone::LocalReplies;
-pub(super) use anew::anew_at;
 pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
 pub use due::SweepCursor;
 pub use lost::LOST_WRITES;
 pub use members::Named;
 use overlay::Overlay;
 pub use read::Seen;
+pub(super) use recreate::anew_at;
 pub use snapshot::RangeSnapshot;
 pub use trilith_store::ranges::LocalEntry;
 

@@ -119,14 +119,6 @@ impl Manifest {
             .chain(&self.increments)
     }
 
-    /// Every file, to be changed.
-    pub fn files_mut(&mut self) -> impl Iterator<Item = &mut File> {
-        self.base
-            .iter_mut()
-            .chain(&mut self.history)
-            .chain(&mut self.increments)
-    }
-
     /// The text.
     pub fn encode(&self) -> Vec<u8> {
         let mut text = String::new();

@@ -48,9 +48,7 @@ mod window;
 mod write;
 
 pub(crate) use dump::DUMP_VERSION;
-pub use dump::dump_string;
-pub use dump::sealed;
-pub use dump::{Dumped, DumpedPieces, NotRestored, read_dump};
+pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
 pub use encode::{EncodeOptions, Encoder};
 pub(crate) use encode::{Strings, put_length, put_select, put_string, value_type};
 pub use item::{Ending, Item};

@@ -7,13 +7,13 @@ mod blocking;
 mod clock;
 mod cluster;
 mod explain;
+mod failures;
 mod full_disk;
 mod map;
 mod memory;
 mod readiness;
 mod scan;
 mod short_way;
-mod trouble;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

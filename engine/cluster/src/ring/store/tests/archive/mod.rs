@@ -4,11 +4,11 @@
 
 mod atomic;
 mod crash;
+mod failures;
 mod files;
 mod lists;
 mod live;
 mod saves;
-mod trouble;
 
 use std::time::Duration;
 
