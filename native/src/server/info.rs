@@ -1,6 +1,5 @@
 //! INFO for people and monitors, and the same figures for Prometheus.
 
-use std::fmt::Write;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -12,6 +11,7 @@ use super::archive;
 use super::cluster::Figures;
 use super::live::Setting;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
+use super::stats::{Figure, figures};
 use super::{Member, Stats};
 use crate::resp::REDIS_VERSION;
 
@@ -305,117 +305,56 @@ pub fn human(bytes: u64) -> String {
 /// All figures in Prometheus's text format.
 pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
     let counters = &shared.counters;
-    let mut page = String::new();
-    let mut figure = |name: &str, help: &str, is_counter: bool, value: u64| {
-        let kind = if is_counter { "counter" } else { "gauge" };
-        let total = if is_counter { "_total" } else { "" };
-        // Writing to a String cannot fail.
-        let _ = writeln!(
-            page,
-            "# HELP trilith_{name}{total} {help}\n# TYPE trilith_{name}{total} {kind}\ntrilith_{name}{total} {value}"
-        );
-    };
-    figure(
-        "uptime_seconds",
-        "Seconds since the start.",
-        false,
-        shared.uptime().as_secs(),
-    );
-    figure(
-        "clients",
-        "Clients connected.",
-        false,
-        shared.hub.clients.count() as u64,
-    );
-    figure(
-        "connections",
-        "Connections accepted.",
-        true,
-        counters.connections.load(Relaxed),
-    );
-    figure(
-        "connections_rejected",
-        "Connections refused for lack of room.",
-        true,
-        counters.connections_rejected.load(Relaxed),
-    );
-    figure(
-        "commands",
-        "Commands answered.",
-        true,
-        counters.commands.load(Relaxed),
-    );
-    figure(
-        "error_replies",
-        "Commands answered with an error.",
-        true,
-        counters.errors.load(Relaxed),
-    );
-    figure(
-        "network_in_bytes",
-        "Bytes from clients.",
-        true,
-        counters.bytes_in.load(Relaxed),
-    );
-    figure(
-        "network_out_bytes",
-        "Bytes to clients.",
-        true,
-        counters.bytes_out.load(Relaxed),
-    );
-    figure(
-        "blocked_clients",
-        "Clients that wait in a blocking command.",
-        false,
-        shared.hub.clients.blocked() as u64,
-    );
-    figure("keys", "Keys in the store.", false, stats.keys);
-    figure(
-        "keys_with_deadline",
-        "Keys that expire.",
-        false,
-        stats.keys_with_deadline,
-    );
-    figure("keys_expired", "Keys that expired.", true, stats.expired);
-    figure("hits", "Reads that found their key.", true, stats.hits);
-    figure("misses", "Reads that found no key.", true, stats.misses);
-    figure(
-        "memory_bytes",
-        "Memory taken from the budget.",
-        false,
-        stats.memory_bytes,
-    );
-    figure(
-        "memory_budget_bytes",
-        "The memory budget.",
-        false,
-        shared.live.memory(),
-    );
+    let mut all = Vec::from(figures! {
+        /// Seconds since the start.
+        gauge uptime_seconds = shared.uptime().as_secs(),
+        /// Clients connected.
+        gauge clients = shared.hub.clients.count() as u64,
+        /// Connections accepted.
+        counter connections = counters.connections.load(Relaxed),
+        /// Connections refused for lack of room.
+        counter connections_rejected = counters.connections_rejected.load(Relaxed),
+        /// Commands answered.
+        counter commands = counters.commands.load(Relaxed),
+        /// Commands answered with an error.
+        counter error_replies = counters.errors.load(Relaxed),
+        /// Bytes from clients.
+        counter network_in_bytes = counters.bytes_in.load(Relaxed),
+        /// Bytes to clients.
+        counter network_out_bytes = counters.bytes_out.load(Relaxed),
+        /// Clients that wait in a blocking command.
+        gauge blocked_clients = shared.hub.clients.blocked() as u64,
+        /// Keys in the store.
+        gauge keys = stats.keys,
+        /// Keys that expire.
+        gauge keys_with_deadline = stats.keys_with_deadline,
+        /// Keys that expired.
+        counter keys_expired = stats.expired,
+        /// Reads that found their key.
+        counter hits = stats.hits,
+        /// Reads that found no key.
+        counter misses = stats.misses,
+        /// Memory taken from the budget.
+        gauge memory_bytes = stats.memory_bytes,
+        /// The memory budget.
+        gauge memory_budget_bytes = shared.live.memory(),
+    });
     if let Some(bytes) = resident_bytes() {
-        figure(
-            "resident_bytes",
-            "Resident memory of the process.",
-            false,
-            bytes,
-        );
+        all.extend(figures! {
+            /// Resident memory of the process.
+            gauge resident_bytes = bytes,
+        });
     }
-    figure("disk_bytes", "Bytes on disk.", false, stats.disk_bytes);
-    figure(
-        "disk_full",
-        "1 while there is no room for writes: free some space, they resume by themselves.",
-        false,
-        stats.disk_full.into(),
-    );
-    figure(
-        "read_only",
-        "1 while the store takes no writes.",
-        false,
-        stats.read_only.is_some().into(),
-    );
-    let membership = cluster.metrics();
-    let disconnections = shared.disconnections();
-    for more in stats.more.iter().chain(&membership).chain(&disconnections) {
-        figure(more.name, more.help, more.is_counter, more.value);
-    }
-    page
+    all.extend(figures! {
+        /// Bytes on disk.
+        gauge disk_bytes = stats.disk_bytes,
+        /// 1 while there is no room for writes: free some space, they resume by themselves.
+        gauge disk_full = stats.disk_full.into(),
+        /// 1 while the store takes no writes.
+        gauge read_only = stats.read_only.is_some().into(),
+    });
+    all.extend(stats.more.iter().cloned());
+    all.extend(cluster.metrics());
+    all.extend(shared.disconnections());
+    all.iter().map(Figure::to_prometheus).collect()
 }

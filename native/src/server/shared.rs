@@ -11,12 +11,12 @@ use trilith_session::clients::Loss;
 use trilith_session::pubsub::KeyEvents;
 use trilith_session::{Host, Hub};
 
-use super::Figure;
 use super::access::{DENIED, STARTING};
 use super::config::Config;
 use super::live::{Live, Setting};
 use super::scripting::Scripts;
 use super::stale_ranges::StaleRanges;
+use super::stats::{Figure, figures};
 use super::watch::{Calls, Errors, ForeignConnections, Latency, SlowLog};
 
 /// Shared by all connections.
@@ -138,24 +138,13 @@ impl Shared {
 
     /// How many connections were ended because they had missed messages, for INFO and the metrics.
     pub fn disconnections(&self) -> [Figure; 2] {
-        let counter = |loss, name, help| Figure {
-            name,
-            help,
-            is_counter: true,
-            value: self.hub.clients.disconnections(loss),
-        };
-        [
-            counter(
-                Loss::Overflow,
-                "client_output_buffer_limit_disconnections",
-                "Clients disconnected because their unread messages exceeded pubsub-buffer-limit.",
-            ),
-            counter(
-                Loss::Gap,
-                "pubsub_gap_disconnections",
-                "Subscribers disconnected because another node dropped messages for them.",
-            ),
-        ]
+        let count = |loss| self.hub.clients.disconnections(loss);
+        figures! {
+            /// Clients disconnected because their unread messages exceeded pubsub-buffer-limit.
+            counter client_output_buffer_limit_disconnections = count(Loss::Overflow),
+            /// Subscribers disconnected because another node dropped messages for them.
+            counter pubsub_gap_disconnections = count(Loss::Gap),
+        }
     }
 
     /// Since the start.

@@ -43,3 +43,34 @@ pub struct Figure {
     /// Its value.
     pub value: u64,
 }
+
+impl Figure {
+    /// The metric in Prometheus's text format.
+    pub(super) fn to_prometheus(&self) -> String {
+        let (kind, suffix) = match self.is_counter {
+            true => ("counter", "_total"),
+            false => ("gauge", ""),
+        };
+        let (name, help, value) = (
+            format!("trilith_{}{suffix}", self.name),
+            self.help,
+            self.value,
+        );
+        format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+    }
+}
+
+/// An array of [`Figure`]s, from rows such as `counter flushes = stats.flushes,`. The doc comment of a row is its help.
+macro_rules! figures {
+    ($(#[doc = $help:literal] $kind:ident $name:ident = $value:expr,)*) => {
+        [$($crate::server::Figure {
+            name: stringify!($name),
+            help: $help.trim_ascii_start(),
+            is_counter: figures!(@is_counter $kind),
+            value: $value,
+        }),*]
+    };
+    (@is_counter counter) => { true };
+    (@is_counter gauge) => { false };
+}
+pub(super) use figures;

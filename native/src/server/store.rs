@@ -8,7 +8,7 @@ use trilith::{Options, Sync};
 
 use super::cluster::Trouble;
 use super::config::{AppendFsync, Config};
-use super::stats::{Figure, Stats};
+use super::stats::{Figure, Stats, figures};
 
 /// Segments of the log follow the memory budget between these.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
@@ -51,136 +51,60 @@ pub(super) fn stats_of(stats: &StoreStats) -> Stats {
         warning: None,
         // Likewise the code that keeps an archive.
         archive: ArchiveStats::default(),
-        more: figures(db),
+        more: store_figures(db),
     }
 }
 
-fn figures(db: &trilith::Stats) -> Vec<Figure> {
-    let counter = |name, help, value| Figure {
-        name,
-        help,
-        is_counter: true,
-        value,
-    };
-    let gauge = |name, help, value| Figure {
-        name,
-        help,
-        is_counter: false,
-        value,
-    };
+fn store_figures(db: &trilith::Stats) -> Vec<Figure> {
     let tables = db.levels.iter().map(|level| level.tables as u64).sum();
-    vec![
-        counter(
-            "log_written_bytes",
-            "Bytes appended to the log.",
-            db.log_bytes,
-        ),
-        counter("flushes", "Memtables written to tables.", db.flushes),
-        counter(
-            "flush_written_bytes",
-            "Bytes that flushes wrote.",
-            db.flush_bytes,
-        ),
-        counter(
-            "compactions",
-            "Compactions that merged tables.",
-            db.compactions,
-        ),
-        counter(
-            "compaction_moves",
-            "Compactions that only moved a table down.",
-            db.moves,
-        ),
-        counter(
-            "compaction_read_bytes",
-            "Bytes that compactions read.",
-            db.compaction_read_bytes,
-        ),
-        counter(
-            "compaction_written_bytes",
-            "Bytes that compactions wrote.",
-            db.compaction_write_bytes,
-        ),
-        counter(
-            "cold_reads",
-            "Reads that memory could not answer.",
-            db.cold_reads,
-        ),
-        counter(
-            "block_cache_hits",
-            "Blocks found in the cache.",
-            db.cache.hits,
-        ),
-        counter(
-            "block_cache_misses",
-            "Blocks read from storage.",
-            db.cache.misses,
-        ),
-        counter(
-            "delayed_writes",
-            "Writes slowed down by backpressure.",
-            db.delayed_writes,
-        ),
-        counter(
-            "stopped_writes",
-            "Writes stopped by backpressure.",
-            db.stopped_writes,
-        ),
-        gauge(
-            "backpressure_percent",
-            "Backpressure: 0 is none, 100 stops writers.",
-            (db.pressure * 100.0) as u64,
-        ),
-        gauge(
-            "memtable_bytes",
-            "Bytes in the active memtable.",
-            db.memtable_bytes as u64,
-        ),
-        gauge(
-            "frozen_memtables",
-            "Memtables that wait to be flushed.",
-            db.frozen_memtables as u64,
-        ),
-        gauge(
-            "log_segments",
-            "Segments of the log that are kept.",
-            db.segments as u64,
-        ),
-        gauge(
-            "l0_tables",
-            "Tables in level 0.",
-            db.levels.first().map_or(0, |level| level.tables as u64),
-        ),
-        gauge("tables", "Tables in all levels.", tables),
-        gauge(
-            "values_bytes",
-            "Bytes in files of large values.",
-            db.values_bytes,
-        ),
-        gauge(
-            "block_cache_bytes",
-            "Memory that the block cache takes.",
-            db.cache.bytes,
-        ),
-        gauge(
-            "warm_restart_keys_noted",
-            "Keys in use that were noted last, for a restart.",
-            db.warm.keys_noted,
-        ),
-        counter(
-            "warm_restart_keys_loaded",
-            "Keys read back into memory since the start because they were in use before.",
-            db.warm.keys_loaded,
-        ),
-        gauge(
-            "warm_restart_in_progress",
-            "1 while keys that were in use are read back.",
-            db.warm.is_loading.into(),
-        ),
-        gauge(
-            "background_errors",
-            "Kinds of background work that fail at present.",
-            db.background_errors.len() as u64,
-        ),
-    ]
+    Vec::from(figures! {
+        /// Bytes appended to the log.
+        counter log_written_bytes = db.log_bytes,
+        /// Memtables written to tables.
+        counter flushes = db.flushes,
+        /// Bytes that flushes wrote.
+        counter flush_written_bytes = db.flush_bytes,
+        /// Compactions that merged tables.
+        counter compactions = db.compactions,
+        /// Compactions that only moved a table down.
+        counter compaction_moves = db.moves,
+        /// Bytes that compactions read.
+        counter compaction_read_bytes = db.compaction_read_bytes,
+        /// Bytes that compactions wrote.
+        counter compaction_written_bytes = db.compaction_write_bytes,
+        /// Reads that memory could not answer.
+        counter cold_reads = db.cold_reads,
+        /// Blocks found in the cache.
+        counter block_cache_hits = db.cache.hits,
+        /// Blocks read from storage.
+        counter block_cache_misses = db.cache.misses,
+        /// Writes slowed down by backpressure.
+        counter delayed_writes = db.delayed_writes,
+        /// Writes stopped by backpressure.
+        counter stopped_writes = db.stopped_writes,
+        /// Backpressure: 0 is none, 100 stops writers.
+        gauge backpressure_percent = (db.pressure * 100.0) as u64,
+        /// Bytes in the active memtable.
+        gauge memtable_bytes = db.memtable_bytes as u64,
+        /// Memtables that wait to be flushed.
+        gauge frozen_memtables = db.frozen_memtables as u64,
+        /// Segments of the log that are kept.
+        gauge log_segments = db.segments as u64,
+        /// Tables in level 0.
+        gauge l0_tables = db.levels.first().map_or(0, |level| level.tables as u64),
+        /// Tables in all levels.
+        gauge tables = tables,
+        /// Bytes in files of large values.
+        gauge values_bytes = db.values_bytes,
+        /// Memory that the block cache takes.
+        gauge block_cache_bytes = db.cache.bytes,
+        /// Keys in use that were noted last, for a restart.
+        gauge warm_restart_keys_noted = db.warm.keys_noted,
+        /// Keys read back into memory since the start because they were in use before.
+        counter warm_restart_keys_loaded = db.warm.keys_loaded,
+        /// 1 while keys that were in use are read back.
+        gauge warm_restart_in_progress = db.warm.is_loading.into(),
+        /// Kinds of background work that fail at present.
+        gauge background_errors = db.background_errors.len() as u64,
+    })
 }

@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::ids::{Index, LogId, NodeId, RangeId, RequestId, Term};
+use super::ids::{Index, LogId, NodeId, RequestId, Term};
 
 /// What happened.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]

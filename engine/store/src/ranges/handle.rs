@@ -354,16 +354,4 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
                 .collect(),
         )
     }
-
-    /// Waits until that has happened more than `seen` times.
-    ///
-    /// # Errors
-    /// `Closed`, or what has stopped the store.
-    pub async fn await_flushes(&self, seen: u64) -> Result<()> {
-        let check = || match self.core.context.health.failure() {
-            Some(error) => Some(Err(error)),
-            None => (self.core.layer.table.lock().flushes() > seen).then_some(Ok(())),
-        };
-        self.core.context.wait_until(check).await
-    }
 }

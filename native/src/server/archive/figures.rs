@@ -2,7 +2,7 @@
 
 use trilith::archive::{ArchiveStats, JobStats};
 
-use crate::server::Figure;
+use crate::server::stats::{Figure, figures};
 
 /// The fields of INFO that are Redis's, and some more.
 pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
@@ -75,73 +75,36 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
 
 /// The same for Prometheus.
 pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
-    let figure = |is_counter| {
-        move |name, help, value| Figure {
-            name,
-            help,
-            is_counter,
-            value,
-        }
-    };
-    let (counter, gauge) = (figure(true), figure(false));
     let (aof, rdb) = (&stats.aof, &stats.rdb);
-    let mut figures = vec![
-        counter("snapshots", "Snapshots (RDB) written.", rdb.saves.done),
-        gauge(
-            "snapshot_failures",
-            "Snapshots that failed since one was written.",
-            rdb.saves.failures,
-        ),
-        gauge(
-            "snapshot_time_seconds",
-            "When the last snapshot was complete, in Unix time.",
-            rdb.last_s,
-        ),
-        gauge(
-            "snapshot_changes",
-            "Keys set or removed since the last snapshot.",
-            rdb.changes,
-        ),
-    ];
+    let mut all = Vec::from(figures! {
+        /// Snapshots (RDB) written.
+        counter snapshots = rdb.saves.done,
+        /// Snapshots that failed since one was written.
+        gauge snapshot_failures = rdb.saves.failures,
+        /// When the last snapshot was complete, in Unix time.
+        gauge snapshot_time_seconds = rdb.last_s,
+        /// Keys set or removed since the last snapshot.
+        gauge snapshot_changes = rdb.changes,
+    });
     if aof.is_enabled {
-        figures.extend([
-            gauge(
-                "aof_bytes",
-                "Bytes of the AOF, its base included.",
-                aof.bytes,
-            ),
-            gauge(
-                "aof_history_bytes",
-                "Bytes of what rewrites of the AOF have replaced.",
-                aof.history_bytes,
-            ),
-            gauge(
-                "aof_waiting_bytes",
-                "Bytes that are to be written to the AOF.",
-                aof.waiting_bytes,
-            ),
-            counter(
-                "aof_written_bytes",
-                "Bytes written to the AOF, without its bases.",
-                aof.written_bytes,
-            ),
-            gauge(
-                "aof_broken",
-                "1 while the AOF cannot be written: INFO says why; it is begun anew by itself.",
-                aof.trouble.is_some().into(),
-            ),
-            gauge(
-                "aof_gap",
-                "1 while something is missing in the AOF, until it is rewritten.",
-                aof.gap_s.is_some().into(),
-            ),
-            counter("aof_rewrites", "Rewrites of the AOF.", aof.rewrites.done),
-            gauge(
-                "aof_rewrite_failures",
-                "Rewrites of the AOF that failed since one was done.",
-                aof.rewrites.failures,
-            ),
-        ]);
+        all.extend(figures! {
+            /// Bytes of the AOF, its base included.
+            gauge aof_bytes = aof.bytes,
+            /// Bytes of what rewrites of the AOF have replaced.
+            gauge aof_history_bytes = aof.history_bytes,
+            /// Bytes that are to be written to the AOF.
+            gauge aof_waiting_bytes = aof.waiting_bytes,
+            /// Bytes written to the AOF, without its bases.
+            counter aof_written_bytes = aof.written_bytes,
+            /// 1 while the AOF cannot be written: INFO says why; it is begun anew by itself.
+            gauge aof_broken = aof.trouble.is_some().into(),
+            /// 1 while something is missing in the AOF, until it is rewritten.
+            gauge aof_gap = aof.gap_s.is_some().into(),
+            /// Rewrites of the AOF.
+            counter aof_rewrites = aof.rewrites.done,
+            /// Rewrites of the AOF that failed since one was done.
+            gauge aof_rewrite_failures = aof.rewrites.failures,
+        });
     }
-    figures
+    all
 }

@@ -4,7 +4,7 @@ use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::{META, Quorum};
 
 use crate::bus::{Link, LinkState};
-use crate::server::Figure;
+use crate::server::stats::{Figure, figures};
 
 /// A cluster at one moment, in numbers, from where this node stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,67 +99,35 @@ impl Figures {
 
     /// All of it for Prometheus.
     pub fn metrics(&self) -> Vec<Figure> {
-        let gauge = |name, help, value| Figure {
-            name,
-            help,
-            is_counter: false,
-            value,
-        };
-        let counter = |name, help, value| Figure {
-            is_counter: true,
-            ..gauge(name, help, value)
-        };
-        vec![
-            gauge("map_version", "Version of the cluster's map.", self.version),
-            gauge("members", "Members of the cluster.", self.members),
-            gauge(
-                "members_silent",
-                "Members of whom nothing has been heard for a while.",
-                self.silent,
-            ),
-            gauge("ranges_held", "Ranges that have a copy here.", self.held),
-            gauge("ranges_mastered", "Ranges that are led here.", self.led),
-            gauge(
-                "ranges_learning",
-                "Ranges whose copy here does not vote yet.",
-                self.learning,
-            ),
-            gauge(
-                "ranges_without_master",
-                "Ranges with a copy here that knows no leader.",
-                self.leaderless,
-            ),
-            gauge(
-                "ranges_in_place",
-                "Ranges led here whose copies are where the map wants them.",
-                self.in_place,
-            ),
-            gauge(
-                "ranges_moving",
-                "Ranges led here with copies that catch up.",
-                self.moving,
-            ),
-            gauge("links", "Connections to other nodes.", self.links),
-            counter(
-                "snapshot_sent_bytes",
-                "Bytes that copies on other nodes were made of.",
-                self.snapshot_bytes,
-            ),
-            counter(
-                "bus_out_bytes",
-                "Bytes sent to other nodes.",
-                self.sent_bytes,
-            ),
-            counter(
-                "bus_in_bytes",
-                "Bytes received from other nodes.",
-                self.received_bytes,
-            ),
-            counter(
-                "bus_dropped_packets",
-                "Packets to other nodes that were dropped.",
-                self.dropped,
-            ),
-        ]
+        Vec::from(figures! {
+            /// Version of the cluster's map.
+            gauge map_version = self.version,
+            /// Members of the cluster.
+            gauge members = self.members,
+            /// Members of whom nothing has been heard for a while.
+            gauge members_silent = self.silent,
+            /// Ranges that have a copy here.
+            gauge ranges_held = self.held,
+            /// Ranges that are led here.
+            gauge ranges_mastered = self.led,
+            /// Ranges whose copy here does not vote yet.
+            gauge ranges_learning = self.learning,
+            /// Ranges with a copy here that knows no leader.
+            gauge ranges_without_master = self.leaderless,
+            /// Ranges led here whose copies are where the map wants them.
+            gauge ranges_in_place = self.in_place,
+            /// Ranges led here with copies that catch up.
+            gauge ranges_moving = self.moving,
+            /// Connections to other nodes.
+            gauge links = self.links,
+            /// Bytes that copies on other nodes were made of.
+            counter snapshot_sent_bytes = self.snapshot_bytes,
+            /// Bytes sent to other nodes.
+            counter bus_out_bytes = self.sent_bytes,
+            /// Bytes received from other nodes.
+            counter bus_in_bytes = self.received_bytes,
+            /// Packets to other nodes that were dropped.
+            counter bus_dropped_packets = self.dropped,
+        })
     }
 }

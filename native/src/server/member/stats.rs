@@ -9,6 +9,7 @@ use trilith::slot::RANGE_COUNT;
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
+use crate::server::stats::figures;
 use crate::server::store::stats_of;
 use crate::server::{Figure, Stats, archive, standing, surroundings};
 
@@ -39,80 +40,34 @@ impl Member {
     fn metrics(&self, driven: &DriverStats) -> Vec<Figure> {
         let refused = self.bus.refusals().into_iter();
         let refused = refused.map(|(_, count)| count).sum();
-        let counter = |name, help, value| Figure {
-            name,
-            help,
-            is_counter: true,
-            value,
-        };
-        vec![
-            Figure {
-                name: "recovered_from_archive",
-                help: "1 if the store was recovered from its archive when the node was started.",
-                is_counter: false,
-                value: u64::from(self.recovered.is_some()),
-            },
-            counter(
-                "elections",
-                "Ranges that this node became the leader of.",
-                driven.elections,
-            ),
-            counter(
-                "range_appends",
-                "Appends of ranges to the log.",
-                driven.appends,
-            ),
-            counter(
-                "quorum_waits",
-                "Requests asked again for want of a leader or of replicas.",
-                driven.quorum_waits,
-            ),
-            counter(
-                "forwards",
-                "Requests sent on to other nodes.",
-                driven.forwards,
-            ),
-            counter(
-                "refused_writes",
-                "Writes refused before they were appended.",
-                driven.refused,
-            ),
-            counter(
-                "unknown_writes",
-                "Writes whose outcome was called unknown.",
-                driven.unknown,
-            ),
-            counter(
-                "bus_refused",
-                "Connections that the bus has refused or cut: the log says why.",
-                refused,
-            ),
-            counter(
-                "bus_dropped_messages",
-                "Published messages that were dropped because a node was stalled or unreachable.",
-                self.bus.dropped_messages(),
-            ),
-            counter(
-                "snapshots_sent",
-                "Snapshots of ranges begun for other nodes.",
-                driven.snapshots,
-            ),
-            counter(
-                "replaced_copies",
-                "Copies that differed from the others, of ranges led here: they are made anew.",
-                driven.replaced_copies,
-            ),
-            counter(
-                "undecided_ranges",
-                "Times that copies of a range led here differed, and no state was that of most.",
-                driven.undecided_ranges,
-            ),
-            counter(
-                "lost_writes",
-                "Writes taken here that are not in their range any more: see lost-writes.txt.",
-                driven.lost_writes,
-            ),
-        ]
+        Vec::from(figures! {
+            /// 1 if the store was recovered from its archive when the node was started.
+            gauge recovered_from_archive = self.recovered.is_some().into(),
+            /// Ranges that this node became the leader of.
+            counter elections = driven.elections,
+            /// Appends of ranges to the log.
+            counter range_appends = driven.appends,
+            /// Requests asked again for want of a leader or of replicas.
+            counter quorum_waits = driven.quorum_waits,
+            /// Requests sent on to other nodes.
+            counter forwards = driven.forwards,
+            /// Writes refused before they were appended.
+            counter refused_writes = driven.refused,
+            /// Writes whose outcome was called unknown.
+            counter unknown_writes = driven.unknown,
+            /// Connections that the bus has refused or cut: the log says why.
+            counter bus_refused = refused,
+            /// Published messages that were dropped because a node was stalled or unreachable.
+            counter bus_dropped_messages = self.bus.dropped_messages(),
+            /// Snapshots of ranges begun for other nodes.
+            counter snapshots_sent = driven.snapshots,
+            /// Copies that differed from the others, of ranges led here: they are made anew.
+            counter replaced_copies = driven.replaced_copies,
+            /// Times that copies of a range led here differed, and no state was that of most.
+            counter undecided_ranges = driven.undecided_ranges,
+            /// Writes taken here that are not in their range any more: see lost-writes.txt.
+            counter lost_writes = driven.lost_writes,
+        })
     }
 
     /// The keys in each database; `None` if they cannot be counted at present.

@@ -162,7 +162,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Ok(None);
         };
         if let Some(ticket) = standing.ticket {
-            let finish = self.store.finish_local(ticket);
+            let finish = self.store.ranges().finish(ticket);
             match self.store.unless_unwritable(finish).await {
                 Ok(finished) => finished?,
                 Err(_unwritable) => return Ok(None),

@@ -263,7 +263,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 self.reclaim(range);
             }
             if out.comes_back {
-                self.store.destroy_gathered();
+                self.store.ranges().destroy_gathered();
             }
             if let Some(map) = out.map {
                 self.learn_map(&map);

@@ -94,7 +94,7 @@ pub(super) async fn perform<S: Storage, R: Runtime>(
             } else {
                 Durability::Written
             };
-            let settled = store.settle(batch.ticket, at_least).await;
+            let settled = store.ranges().await_durable(batch.ticket, at_least).await;
             Done::Settled(batch, settled)
         }
         Job::Begin(range, me, configuration) => {

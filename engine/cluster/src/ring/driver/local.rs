@@ -226,7 +226,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let this = Arc::clone(self);
         self.run(async move {
             if let Some(ticket) = ticket
-                && let Err(error) = this.store.finish_local(ticket).await
+                && let Err(error) = this.store.ranges().finish(ticket).await
             {
                 return this.fail(error);
             }
@@ -286,7 +286,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             })
         });
         let replies = LocalReplies::default();
-        let appended = (!is_read_only).then(|| self.store.append_local(entries, &replies));
+        let appended = (!is_read_only).then(|| self.store.ranges().append_local(entries, &replies));
         let Some(Ok(ticket)) = appended else {
             drop(table);
             self.refuse_local(ops, outcomes);
@@ -348,7 +348,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 continues: true,
             })
         });
-        let ticket = match self.store.append_local(entries, &LocalReplies::default()) {
+        let ticket = match self
+            .store
+            .ranges()
+            .append_local(entries, &LocalReplies::default())
+        {
             Ok(ticket) => ticket,
             Err(error) => {
                 drop(table);
@@ -407,8 +411,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     async fn finish_or_give_up(&self, ticket: Ticket) -> Result<Finished> {
         // Yields: what other tasks log meanwhile is written and applied in the same batch.
         self.runtime.let_others_go().await;
-        let mut finish = pin!(self.store.finish_local(ticket));
-        let mut interrupt = pin!(self.store.is_interrupted(ticket));
+        let mut finish = pin!(self.store.ranges().finish(ticket));
+        let mut interrupt = pin!(self.store.ranges().await_interruption(ticket));
         poll_fn(|context| match finish.as_mut().poll(context) {
             Poll::Ready(done) => Poll::Ready(done.map(|()| Finished::Applied)),
             Poll::Pending => {
@@ -424,7 +428,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.look_at_store();
         let this = Arc::clone(self);
         self.run(async move {
-            if let Err(error) = this.store.finish_local(ticket).await {
+            if let Err(error) = this.store.ranges().finish(ticket).await {
                 this.fail(error);
             }
         });

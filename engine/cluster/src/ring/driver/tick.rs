@@ -92,7 +92,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Tells the ranges which entries are in tables, and so need not be kept.
     fn tell_flushed(self: &Arc<Self>, seen: &AtomicU64) {
-        let (flushes, upto) = self.store.flushed();
+        let (flushes, upto) = self.store.ranges().flushed();
         if seen.swap(flushes, Relaxed) == flushes {
             return;
         }

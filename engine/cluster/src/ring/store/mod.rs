@@ -11,7 +11,6 @@
 //! failure to apply an entry is an error of its range, which has to stop, as the next entry cannot be applied without
 //! this one.
 
-mod alone;
 mod backup;
 mod due;
 mod encode;
@@ -48,11 +47,9 @@ use trilith_store::ranges::{
     StoredHardState,
 };
 use trilith_store::sorted::SortedMap;
-use trilith_store::storage::Durability;
 use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-pub use alone::LocalReplies;
 pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
 pub use due::SweepCursor;
 pub use lost::LOST_WRITES;
@@ -61,7 +58,11 @@ use overlay::Overlay;
 pub use read::Seen;
 pub(super) use recreate::anew_at;
 pub use snapshot::RangeSnapshot;
+pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
+
+/// The replies to [`LocalEntry`]s. They are complete once their append is [finished](RangeDb::finish).
+pub type LocalReplies = trilith_store::db::Replies<Reply>;
 
 /// A store of ranges. See the [module](self). Clones share it; its background work ends when the last one is dropped.
 pub struct RangeStore<S: Storage, R: Runtime> {
@@ -93,12 +94,6 @@ struct Inner<S: Storage, R: Runtime> {
     /// Counts the steps back of ranges' clocks, each before it is applied.
     steps_back: AtomicU64,
 }
-
-/// Appended records, to wait for until they are durable.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[cfg_attr(test, derive(Default))]
-#[must_use = "what was appended is promised nothing until it has settled"]
-pub struct Ticket(trilith_store::db::Ticket);
 
 /// The internal keys that a range spans.
 fn span_of(range: RangeId) -> Result<Span> {
@@ -193,22 +188,6 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let operations: Vec<LogOperation> = operations.collect::<Result<_>>()?;
         self.ranges()
             .append(range, incarnation.to_number(), operations)
-            .map(Ticket)
-    }
-
-    /// Waits until everything up to the ticket is as durable as the store's entries have to be, and at least as
-    /// `at_least` says. If the log has failed, that includes its repair.
-    ///
-    /// # Errors
-    /// `Unknown`; final.
-    pub async fn settle(&self, ticket: Ticket, at_least: Durability) -> Result<()> {
-        self.ranges().await_durable(ticket.0, at_least).await
-    }
-
-    /// Ready as soon as it is known that a ticket's records have to wait until the log is repaired, or until a flush
-    /// stops failing.
-    pub async fn is_interrupted(&self, ticket: Ticket) {
-        self.ranges().await_interruption(ticket.0).await;
     }
 
     /// Waits, if necessary, until writes are admitted: a leader asks before it appends a command.
@@ -347,17 +326,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     /// Destroys a replica: its keys, log and hard state are removed; its incarnation is remembered. Takes seconds, so
-    /// that others can be destroyed in the same batch; see [`Self::destroy_gathered`].
+    /// that others can be destroyed in the same batch; see [`RangeDb::destroy_gathered`].
     ///
     /// # Errors
     /// `Invalid` if it is not here, and those of storage: then it is still here.
     pub async fn destroy(&self, range: RangeId) -> Result<()> {
         self.with_room(|| self.try_to_destroy(range)).await
-    }
-
-    /// Destroys the gathered replicas without waiting for more.
-    pub fn destroy_gathered(&self) {
-        self.ranges().destroy_gathered();
     }
 
     async fn try_to_destroy(&self, range: RangeId) -> Result<()> {
@@ -380,21 +354,6 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             counts: Counts::default(),
         };
         ranges.destroy_range(new, span).await
-    }
-
-    /// How often the indexes up to which ranges are in tables have moved, and these indexes. The ring need not keep
-    /// entries up to there for this store.
-    pub fn flushed(&self) -> (u64, Vec<(RangeId, Index)>) {
-        self.ranges().flushed()
-    }
-
-    /// Waits until the indexes up to which ranges are in tables have moved more than `seen` times.
-    ///
-    /// # Errors
-    /// `Closed`, or what has stopped the store.
-    pub async fn flushed_since(&self, seen: u64) -> Result<(u64, Vec<(RangeId, Index)>)> {
-        self.ranges().await_flushes(seen).await?;
-        Ok(self.flushed())
     }
 
     /// Closes the store cleanly. Nothing is forgotten then, whatever happens to the machine.

@@ -32,6 +32,7 @@ pub(crate) use reader::WalReader;
 
 /// Where an append has ended. Everything before it is durable when it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[must_use = "what was appended is not durable until it has been awaited"]
 pub struct Ticket {
     pub(crate) epoch: u64,
     pub(crate) position: u64,

@@ -85,7 +85,7 @@ impl Workload<'_> {
             });
         }
         let ticket = self.store.append(range, LogId::default(), records)?;
-        self.store.settle(ticket, to).await?;
+        self.store.ranges().await_durable(ticket, to).await?;
         self.notes.settled(to);
         Ok(())
     }
@@ -189,7 +189,10 @@ async fn keep_busy(store: &RangeStore<FaultyStorage, TestRuntime>) -> Result<()>
     for index in 1..=40 {
         let entry = [put(C, 1, index, &[index as u8; 1500])];
         let ticket = store.append(C, LogId::default(), &as_records(&entry))?;
-        store.settle(ticket, Durability::Written).await?;
+        store
+            .ranges()
+            .await_durable(ticket, Durability::Written)
+            .await?;
         store.apply(C, &entry).await?;
         if index % 6 == 0 {
             store.db().flush().await?;

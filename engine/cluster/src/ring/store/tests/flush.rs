@@ -20,17 +20,15 @@ fn fill(process: &Process, range: RangeId, from: u64, count: u64) -> u64 {
 #[test]
 fn a_flush_records_what_is_in_tables_and_tells() {
     let process = Process::with(&[1, 2]);
-    let (seen, before) = process.store.flushed();
+    let (seen, before) = process.store.ranges().flushed();
     assert_eq!(before, [(1, 0), (2, 0)]);
     process.log(1, &[Record::HardState(state(5, Some(7)))]);
     process.commit(1, &[put(1, 5, 1, b"x"), empty(5, 2)]);
     process.log(1, &as_records(&[put(1, 5, 3, b"later")]));
-    let told = async {
-        let told = process.store.flushed_since(seen);
-        let flush = async { process.store.db().flush().await.unwrap() };
-        futures_lite::future::zip(told, flush).await.0.unwrap()
-    };
-    assert_eq!(process.do_(told).1, [(1, 2), (2, 0)]);
+    process.do_(process.store.db().flush()).unwrap();
+    let (flushes, after) = process.store.ranges().flushed();
+    assert!(flushes > seen);
+    assert_eq!(after, [(1, 2), (2, 0)]);
     let process = process.kill();
     let found = process.range(1);
     assert_eq!(found.applied, LogId { term: 5, index: 2 });
@@ -154,7 +152,7 @@ fn copies_that_go_one_after_another_go_with_one_flush() {
     // A caller that cannot wait for others says so.
     let hurried = async {
         process.runtime.sleep(Duration::from_millis(100)).await;
-        process.store.destroy_gathered();
+        process.store.ranges().destroy_gathered();
     };
     let (third, ()) = process.do_(futures_lite::future::zip(destroy(3, 0), hurried));
     assert!(third < second + Duration::from_secs(1));

@@ -36,7 +36,7 @@ async fn write(
     for number in 0..BATCHES {
         let replies = LocalReplies::default();
         let ticket = loop {
-            match store.append_local(batch(range, number), &replies) {
+            match store.ranges().append_local(batch(range, number), &replies) {
                 // Nothing was logged: it is asked again.
                 Err(error) if matches!(error.kind(), ErrorKind::ReadOnly | ErrorKind::Full) => {
                     store.db().runtime().sleep(Duration::from_millis(90)).await;
@@ -44,7 +44,7 @@ async fn write(
                 appended => break appended?,
             }
         };
-        store.finish_local(ticket).await?;
+        store.ranges().finish(ticket).await?;
         assert_eq!(replies.take(), vec![Some(Reply::OK); BATCH as usize]);
         acknowledged
             .borrow_mut()
@@ -156,15 +156,25 @@ fn a_crash_at_any_operation_loses_nothing_that_was_acknowledged() {
 fn a_flush_leaves_the_log_what_has_settled_and_is_yet_to_be_applied() {
     let process = Process::founded(&RANGES, &alone());
     let replies = LocalReplies::default();
-    let append = |range, number| process.store.append_local(batch(range, number), &replies);
+    let append = |range, number| {
+        process
+            .store
+            .ranges()
+            .append_local(batch(range, number), &replies)
+    };
     let ticket = append(3, 0).unwrap();
-    process.do_(process.store.finish_local(ticket)).unwrap();
+    process.do_(process.store.ranges().finish(ticket)).unwrap();
     // More than a segment of entries that are not applied.
     for number in 0..3 {
         let _four = append(4, number).unwrap();
         let five = append(5, number).unwrap();
         process
-            .do_(process.store.settle(five, Durability::Synced))
+            .do_(
+                process
+                    .store
+                    .ranges()
+                    .await_durable(five, Durability::Synced),
+            )
             .unwrap();
     }
     process.flush();

@@ -109,7 +109,7 @@ impl Process {
 
     fn log_until(&self, range: RangeId, records: &[Record], to: Durability) -> Result<()> {
         let ticket = self.store.append(range, LogId::default(), records)?;
-        self.do_(self.store.settle(ticket, to))
+        self.do_(self.store.ranges().await_durable(ticket, to))
     }
 
     fn apply(&self, range: RangeId, entries: &[Arc<Entry>]) -> Vec<Reply> {

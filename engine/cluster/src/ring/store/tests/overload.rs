@@ -140,7 +140,10 @@ async fn write_and_flush(store: Store, range: RangeId, mut random: Random) -> Re
         pause(&store, &mut random, 2_000).await;
         let entries = [put(range, 1, index, b"small")];
         let ticket = store.append(range, LogId::default(), &as_records(&entries))?;
-        store.settle(ticket, Durability::Written).await?;
+        store
+            .ranges()
+            .await_durable(ticket, Durability::Written)
+            .await?;
         store.apply(range, &entries).await?;
         store.db().flush().await?;
     }

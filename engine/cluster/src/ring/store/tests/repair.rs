@@ -19,7 +19,12 @@ impl Process {
     fn log_later(&self, range: RangeId, records: &[Record]) -> Outcome {
         let ticket = self.store.append(range, LogId::default(), records).unwrap();
         let store = self.store.clone();
-        self.later(async move { store.settle(ticket, Durability::Written).await })
+        self.later(async move {
+            store
+                .ranges()
+                .await_durable(ticket, Durability::Written)
+                .await
+        })
     }
 
     fn later(
@@ -152,13 +157,13 @@ fn what_replaces_a_range_waits_for_room() {
     let part = bytes::Bytes::from_static(b"part of a snapshot");
     let laid_aside = process.later(async move { store.chunk_store(5, 1, 0, part).await });
     process.pass(1_000);
-    process.store.destroy_gathered();
+    process.store.ranges().destroy_gathered();
     process.pass(4_000);
     assert!(destroyed.lock().is_none() && laid_aside.lock().is_none());
     assert!(process.store.trouble().is_some());
     process.storage.set_full(false);
     process.pass(3_000);
-    process.store.destroy_gathered();
+    process.store.ranges().destroy_gathered();
     process.pass(100);
     assert!(is_settled(&destroyed) && is_settled(&laid_aside));
     assert!(process.store.trouble().is_none());

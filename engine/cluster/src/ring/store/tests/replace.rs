@@ -152,7 +152,7 @@ fn an_install_may_go_back() {
         )
         .unwrap();
     assert_eq!(process.store.dbsize(), 1);
-    assert_eq!(process.store.flushed().1, [(8, 1)]);
+    assert_eq!(process.store.ranges().flushed().1, [(8, 1)]);
     process.commit(8, &[put(8, 3, 2, b"other")]);
     let process = process.kill();
     assert_eq!(process.ids(8), [(3, 2)]);

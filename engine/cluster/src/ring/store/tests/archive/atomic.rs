@@ -81,8 +81,10 @@ impl History {
             entries.push(entry);
         }
         let process = &store.process;
-        let appended = (process.store).append_local(entries.into_iter(), &LocalReplies::default());
-        let finished = process.do_(process.store.finish_local(appended.unwrap()));
+        let appended = (process.store)
+            .ranges()
+            .append_local(entries.into_iter(), &LocalReplies::default());
+        let finished = process.do_(process.store.ranges().finish(appended.unwrap()));
         finished.unwrap();
         let value = Reply::Bulk(value.to_vec().into());
         self.states.push(vec![value; 6]);

@@ -65,8 +65,11 @@ impl Workload<'_> {
 
     async fn append_local(&self, entries: Vec<LocalEntry>) -> Result<()> {
         let replies = LocalReplies::default();
-        let ticket = self.store.append_local(entries.into_iter(), &replies)?;
-        self.store.finish_local(ticket).await
+        let ticket = self
+            .store
+            .ranges()
+            .append_local(entries.into_iter(), &replies)?;
+        self.store.ranges().finish(ticket).await
     }
 
     fn begin(&self, change: impl FnOnce(&mut Model)) {

@@ -169,6 +169,7 @@ fn a_disk_that_is_full_for_all_is_waited_for() {
     let _ticket = store
         .process
         .store
+        .ranges()
         .append_local([entry].into_iter(), &replies)
         .unwrap();
     store.sleep(Duration::from_secs(5));

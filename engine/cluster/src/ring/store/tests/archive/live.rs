@@ -109,10 +109,15 @@ fn expired_keys_are_deleted_in_the_archive() {
     expiry.entry.content = Content::Command(payload[0].clone());
     let replies = LocalReplies::default();
     let entries = [expiry].into_iter();
-    let ticket = store.process.store.append_local(entries, &replies).unwrap();
+    let ticket = store
+        .process
+        .store
+        .ranges()
+        .append_local(entries, &replies)
+        .unwrap();
     store
         .process
-        .do_(store.process.store.finish_local(ticket))
+        .do_(store.process.store.ranges().finish(ticket))
         .unwrap();
     store.model.remove(&key(RANGES[0], 1)[..]);
     store.check();
@@ -136,11 +141,12 @@ fn where_no_key_is_left_a_flush_is_one_command() {
     let ticket = store
         .process
         .store
+        .ranges()
         .append_local(entries.into_iter(), &replies)
         .unwrap();
     store
         .process
-        .do_(store.process.store.finish_local(ticket))
+        .do_(store.process.store.ranges().finish(ticket))
         .unwrap();
     store.model.clear();
     store.set(1, 5, b"after");

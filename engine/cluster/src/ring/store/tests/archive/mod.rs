@@ -95,9 +95,10 @@ impl Archiving {
         let ticket = self
             .process
             .store
+            .ranges()
             .append_local([entry].into_iter(), &replies);
         self.process
-            .do_(self.process.store.finish_local(ticket.unwrap()))
+            .do_(self.process.store.ranges().finish(ticket.unwrap()))
             .unwrap();
         replies.take().pop().unwrap().unwrap()
     }
