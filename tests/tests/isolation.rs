@@ -183,9 +183,10 @@ fn after_kill_9_all_of_a_write_is_there_or_nothing() {
             assert!(seen.iter().all(|&number| number == seen[0]), "{seen:?}");
             assert!(seen[0] as usize >= acknowledged, "{seen:?}");
         }
-        let address = server.address();
+        // However busy the machine is, every round has a write to lose.
+        acknowledged += 1;
+        assert_eq!(client.call(&mset(acknowledged)).unwrap(), Reply::ok());
         let writer = thread::spawn(move || {
-            let mut client = Client::connect(address).unwrap();
             // Until the connection breaks; the last one may or may not be there.
             (acknowledged + 1..)
                 .take_while(|&value| matches!(client.call(&mset(value)), Ok(Reply::Simple(_))))
@@ -194,6 +195,5 @@ fn after_kill_9_all_of_a_write_is_there_or_nothing() {
         thread::sleep(Duration::from_millis(300 + 70 * round));
         server.kill().unwrap();
         acknowledged = writer.join().unwrap().unwrap_or(acknowledged);
-        assert!(acknowledged > 0);
     }
 }

@@ -4,7 +4,7 @@ use clap::Parser;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use trilith::command::Reply;
+use trilith::command::{Command, Reply};
 use trilith_session::access::UsersStatus;
 
 use super::*;
@@ -23,20 +23,22 @@ pub(super) struct Running {
     port: u16,
     stop: Option<oneshot::Sender<()>>,
     ended: tokio::task::JoinHandle<Result<(), Failure>>,
-    data: tempfile::TempDir,
+    member: Member,
+    _data: tempfile::TempDir,
 }
 
 /// A node with these options, in a new directory.
 pub(super) async fn start(more: &[&str]) -> Running {
-    start_in(tempfile::tempdir().unwrap(), config(more)).await
+    start_with(config(more)).await
 }
 
-pub(super) async fn start_in(data: tempfile::TempDir, mut config: Config) -> Running {
+pub(super) async fn start_with(mut config: Config) -> Running {
+    let data = tempfile::tempdir().unwrap();
     config.data = data.path().join("data");
     let mut server = Server::bind(config).await.unwrap();
     let (port, member) = (server.port(), server.open().await.unwrap());
     let (stop, stopped) = oneshot::channel();
-    let ended = tokio::spawn(server.run(member, async {
+    let ended = tokio::spawn(server.run(member.clone(), async {
         if stopped.await.is_err() {
             std::future::pending::<()>().await;
         }
@@ -45,7 +47,8 @@ pub(super) async fn start_in(data: tempfile::TempDir, mut config: Config) -> Run
         port,
         stop: Some(stop),
         ended,
-        data,
+        member,
+        _data: data,
     }
 }
 
@@ -54,11 +57,15 @@ impl Running {
         TcpStream::connect(("127.0.0.1", self.port)).await.unwrap()
     }
 
-    /// Waits until the node has stopped, and starts it again.
-    async fn restart(self) -> Self {
+    /// Waits until the server has stopped, which must have closed its node.
+    async fn expect_closed(self) {
         let ended = tokio::time::timeout(PATIENCE, self.ended).await;
         ended.unwrap().unwrap().unwrap();
-        start_in(self.data, config(&[])).await
+        let replies = self
+            .member
+            .execute(vec![Command::DbSize], Default::default())
+            .await;
+        assert!(format!("{replies:?}").contains("closed"), "{replies:?}");
     }
 }
 
@@ -239,9 +246,6 @@ async fn a_client_too_many_is_told_and_places_come_back() {
     panic!("the place never came back");
 }
 
-/// Keeps the node busy for a while, then writes a key.
-const SLOW_WRITE: &str = "EVAL \"for i = 1, 3e7 do end return redis.call('set', 'k', 'v')\" 0\r\n";
-
 #[tokio::test]
 async fn a_stop_lets_what_was_sent_finish_then_closes_the_store() {
     let mut server = start(&[]).await;
@@ -249,18 +253,16 @@ async fn a_stop_lets_what_was_sent_finish_then_closes_the_store() {
     let mut observer = server.connect().await;
     send(&mut observer, b"MONITOR\r\n").await;
     expect(&mut observer, "+OK\r\n").await;
-    send(&mut client, SLOW_WRITE.as_bytes()).await;
-    // The script has been read.
+    send(&mut client, b"DEBUG SLEEP 0.2\r\nSET k v\r\n").await;
+    // The pipeline has been read.
     expect(&mut observer, "+").await;
     let mut idle = server.connect().await;
     assert_eq!(ask(&mut idle, "ECHO 1").await, Reply::text("1"));
     server.stop.take().unwrap().send(()).unwrap();
-    expect(&mut client, "+OK\r\n").await;
+    expect(&mut client, "+OK\r\n+OK\r\n").await;
     expect_end(&mut client).await;
     expect_end(&mut idle).await;
-    let server = server.restart().await;
-    let value = ask(&mut server.connect().await, "GET k").await;
-    assert_eq!(value, Reply::text("v"));
+    server.expect_closed().await;
 }
 
 #[tokio::test]
@@ -270,9 +272,7 @@ async fn shutdown_by_a_client_stops_the_server() {
     send(&mut client, b"SET k v\r\nSHUTDOWN NOSAVE\r\n").await;
     expect(&mut client, "+OK\r\n").await;
     expect_end(&mut client).await;
-    let server = server.restart().await;
-    let value = ask(&mut server.connect().await, "GET k").await;
-    assert_eq!(value, Reply::text("v"));
+    server.expect_closed().await;
 }
 
 #[tokio::test]

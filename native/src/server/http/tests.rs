@@ -9,7 +9,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::*;
 use crate::server::Config;
-use crate::server::tests::{Running, ask, config, send, start_in};
+use crate::server::tests::{Running, ask, config, send, start_with};
 
 /// A server with an HTTP port, until the runtime ends.
 async fn start(options: &[&str]) -> (Running, u16) {
@@ -22,15 +22,15 @@ async fn start(options: &[&str]) -> (Running, u16) {
         http_port,
         ..config(options)
     };
-    let data = tempfile::tempdir().unwrap();
-    (start_in(data, config).await, http_port)
+    let server = start_with(config).await;
+    // Clients are served once the users are known, which the console and readiness wait for too.
+    ask(&mut server.connect().await, "PING").await;
+    (server, http_port)
 }
 
 #[tokio::test]
 async fn the_pages_answer() {
-    let (server, port) = start(&[]).await;
-    // Clients are served once the users are known, which readiness waits for too.
-    ask(&mut server.connect().await, "PING").await;
+    let (_server, port) = start(&[]).await;
     for (path, wanted) in [
         ("/healthz", "200 OK"),
         ("/readyz", "ready"),
