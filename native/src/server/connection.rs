@@ -153,6 +153,7 @@ impl Connection {
                 } else {
                     self.take(&mut words).await?;
                 }
+                self.client.end_command(self.last);
                 self.note_slow(&requests);
                 self.prefetch(&requests);
             }

@@ -174,10 +174,12 @@ impl Client {
         }
     }
 
-    /// Ends a command that has read no key. CLIENT CACHING applies to the next command other than CLIENT, whatever
-    /// that is.
-    pub fn track_nothing(&mut self, session: Session) {
-        if session != Session::Client {
+    /// Called after each command. CLIENT CACHING applies to the next command or transaction other than CLIENT, whether
+    /// or not that reads a key.
+    #[inline]
+    pub fn end_command(&mut self, id: Option<CommandId>) {
+        let is_client = || (id.and_then(CommandId::spec)).is_some_and(|spec| spec.name == "client");
+        if self.is_tracking() && !self.is_in_multi() && !is_client() {
             self.track(&[], |_| true);
         }
     }

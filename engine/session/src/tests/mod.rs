@@ -142,9 +142,12 @@ impl Connection<'_> {
     fn send(&mut self, requests: &str) -> String {
         for request in requests.split(';') {
             self.out.clear();
-            if let Some(reply) = self.request(&mut words(request)) {
+            let words = &mut words(request);
+            let id = find(&words[0]).map(|spec| CommandId::new(spec, words));
+            if let Some(reply) = self.request(id, words) {
                 Encoder::new(&mut self.out, self.client.protocol).reply(&reply);
             }
+            self.client.end_command(id);
         }
         self.receive()
     }
@@ -163,9 +166,8 @@ impl Connection<'_> {
         self.client.entry.outbox.is_cut() || !self.client.may_stay()
     }
 
-    fn request(&mut self, words: &mut [Bytes]) -> Option<Reply> {
+    fn request(&mut self, id: Option<CommandId>, words: &mut [Bytes]) -> Option<Reply> {
         let (server, client) = (self.server, &mut self.client);
-        let id = find(&words[0]).map(|spec| CommandId::new(spec, words));
         if server.hub.attention.is_for(Cause::Access)
             && let Err(reply) = client.authorize(words)
         {

@@ -20,6 +20,10 @@ fn modes_select_the_tracked_keys() {
     for (requests, key) in [
         ("OPTIN; GET a; CLIENT CACHING YES; GET b; GET c", "b"),
         ("OPTOUT; CLIENT CACHING NO; GET a; GET c", "c"),
+        ("OPTIN; CLIENT CACHING YES; MULTI; PING; GET b; EXEC", "b"),
+        ("OPTOUT; CLIENT CACHING NO; UNWATCH; GET c", "c"),
+        ("OPTOUT; CLIENT CACHING NO; NOPE; GET c", "c"),
+        ("OPTOUT; CLIENT CACHING NO; MULTI; DISCARD; GET c", "c"),
         ("BCAST PREFIX a; GET b", "a"),
     ] {
         let server = Server::new();
@@ -47,10 +51,14 @@ fn invalidations_are_redirected_until_the_target_disconnects() {
 #[test]
 fn a_key_without_a_local_replica_is_invalidated_after_its_reply() {
     let server = Server::with_role(false);
-    assert_eq!(
-        server.connect().send("HELLO 3; CLIENT TRACKING ON; GET k"),
-        "_ >2 invalidate *1 k"
-    );
+    for (options, expected) in [
+        ("", "_ >2 invalidate *1 k"),
+        ("BCAST", "_ >2 invalidate *1 k"),
+        ("BCAST PREFIX other", "_"),
+    ] {
+        let requests = format!("HELLO 3; CLIENT TRACKING ON {options}; GET k");
+        assert_eq!(server.connect().send(&requests), expected, "{options}");
+    }
 }
 
 #[test]

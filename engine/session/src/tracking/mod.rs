@@ -50,10 +50,9 @@ impl Tracking {
     pub fn reads(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool, max_bytes: usize) {
         let is_excepted = std::mem::take(&mut self.is_excepted);
         let hears = match self.mode {
-            Mode::Read => true,
+            Mode::Read | Mode::Broadcast => true,
             Mode::OptIn => is_excepted,
             Mode::OptOut => !is_excepted,
-            Mode::Broadcast => false,
         };
         if !hears {
             return;
@@ -64,7 +63,9 @@ impl Tracking {
             .filter(|command| !command.is_write() || matches!(command, Command::Script(_)));
         for key in reads.flat_map(Command::keys) {
             let range = range_of_slot(slot_of(key)).into();
-            self.listener.remember(range, key, max_bytes);
+            if self.mode != Mode::Broadcast {
+                self.listener.remember(range, key, max_bytes);
+            }
             // Asked afterwards: a replica that leaves from now on takes its keys along.
             if !holds(range) {
                 self.listener.forget(range, key, max_bytes);

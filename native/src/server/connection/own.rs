@@ -73,7 +73,6 @@ impl Connection {
                 None => return Ok(()),
             },
         };
-        self.client.track_nothing(session);
         let took = watch.elapsed();
         if limit.is_some_and(|limit| took >= limit) {
             self.slow.push(Slow {
