@@ -97,7 +97,7 @@ async fn remember(member: &Member, shared: &Shared) {
     if !member.remembers_map() {
         tracing::warn!(
             "no client is served yet: cluster.json, which tells who the users are, is missing or damaged, and no other \
-             node has told. Start the other nodes; if they are gone for good, see trilith member password --help"
+             node has told. Start the other nodes; if they are gone for good, see trilith cluster password --help"
         );
         return shared.hub.access.known().await;
     }

@@ -123,7 +123,7 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
     tracing::warn!(
         path = %path.display(),
         "the password of the user default is replaced, as a file in the node's directory asks for: here now, on all nodes \
-         as soon as the member takes changes"
+         as soon as the cluster takes changes"
     );
     shared.hub.access.set_reset(Some(rules.to_owned()));
     match shared.hub.access.are_known() {
