@@ -74,8 +74,9 @@ pub(super) fn reply(
 impl Shape {
     fn of(self, items: Vec<Reply>) -> Reply {
         let pairs = |items: Vec<Reply>| {
-            let mut items = items.into_iter();
-            std::iter::from_fn(|| items.next().zip(items.next())).collect()
+            let (len, mut items) = (items.len() / 2, items.into_iter());
+            let mut next = || items.next().unwrap_or(Reply::Null);
+            (0..len).map(|_| (next(), next())).collect()
         };
         match self {
             Self::Array => Reply::Array(items),

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::long::{Long, Shape};
 use super::number::format_integer;
+use crate::resp::frame;
 use trilith_store::{Error, ErrorKind};
 
 /// The answer to one command.
@@ -94,26 +95,31 @@ impl Reply {
     }
 
     /// What it takes in memory, or encoded, at most. The same on every platform.
+    #[inline]
     pub fn logical_bytes(&self) -> u64 {
         const ITEM_BYTES: u64 = 48;
+        match self {
+            Self::Bulk(bytes) => ITEM_BYTES + bytes.len() as u64,
+            _ => ITEM_BYTES + self.content_bytes(),
+        }
+    }
+
+    fn content_bytes(&self) -> u64 {
         let pair = |(first, second): &(Self, Self)| first.logical_bytes() + second.logical_bytes();
-        ITEM_BYTES
-            + match self {
-                Self::Bulk(bytes)
-                | Self::Double(bytes)
-                | Self::BigNumber(bytes)
-                | Self::Formatted(bytes) => bytes.len() as u64,
-                Self::Verbatim(text) => text.len() as u64,
-                Self::Array(items) | Self::Set(items) => {
-                    items.iter().map(Self::logical_bytes).sum()
-                }
-                Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
-                    pairs.iter().map(pair).sum()
-                }
-                // Rewording a message must not change which transactions fit.
-                Self::Simple(_) | Self::Error(_) => 0,
-                Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Long(_) => 0,
+        match self {
+            Self::Bulk(bytes)
+            | Self::Double(bytes)
+            | Self::BigNumber(bytes)
+            | Self::Formatted(bytes) => bytes.len() as u64,
+            Self::Verbatim(text) => text.len() as u64,
+            Self::Array(items) | Self::Set(items) => items.iter().map(Self::logical_bytes).sum(),
+            Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
+                pairs.iter().map(pair).sum()
             }
+            // Rewording a message must not change which transactions fit.
+            Self::Simple(_) | Self::Error(_) => 0,
+            Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Long(_) => 0,
+        }
     }
 
     /// Appends its bytes in RESP2.
@@ -285,10 +291,7 @@ impl<'a> Encoder<'a> {
     /// Bytes.
     #[inline]
     pub fn bulk(&mut self, bytes: &[u8]) {
-        self.out.reserve(bytes.len() + 16);
-        self.bulk_header(bytes.len());
-        self.out.extend_from_slice(bytes);
-        self.out.extend_from_slice(b"\r\n");
+        frame::bulk(self.out, bytes);
     }
 
     /// The header of a bulk: its `len` bytes and a line end must follow.
@@ -321,10 +324,7 @@ impl<'a> Encoder<'a> {
     }
 
     fn header(&mut self, mark: u8, len: usize) {
-        self.out.push(mark);
-        self.out
-            .extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
-        self.out.extend_from_slice(b"\r\n");
+        frame::header(self.out, mark, len);
     }
 
     fn line(&mut self, mark: u8, text: &str) {

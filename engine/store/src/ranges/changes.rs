@@ -173,7 +173,8 @@ impl Changes {
     fn last_write(&self, key: &[u8]) -> Option<usize> {
         let concerns = |&number: &usize| match &self.writes[number].action {
             Action::DeleteUpto(end) => self.key(number) <= key && key < &end[..],
-            _ => self.key(number) == key,
+            // The keys of one collection mostly differ in their last byte.
+            _ => self.key(number).last() == key.last() && self.key(number) == key,
         };
         if self.index.is_empty() {
             (0..self.writes.len()).rfind(concerns)

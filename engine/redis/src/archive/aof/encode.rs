@@ -1,6 +1,7 @@
 //! Encodes commands and annotations: appended to a buffer, without an allocation of their own.
 
 use super::number;
+use crate::resp::frame::{bulk, header};
 
 /// The longest line that is written, its end included. Redis reads lines of up to 1023 bytes.
 pub const LINE_BYTES_MAX: usize = 1000;
@@ -55,10 +56,7 @@ pub fn in_database(out: &mut Vec<u8>, database: u8, write: impl FnOnce(&mut Vec<
 
 /// Appends any command of these words.
 pub fn command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
-    let mut digits = [0; number::DIGITS];
-    out.push(b'*');
-    out.extend_from_slice(number::format(words.len() as u64, &mut digits));
-    out.extend_from_slice(b"\r\n");
+    header(out, b'*', words.len());
     for word in words {
         bulk(out, word.as_ref());
     }
@@ -87,15 +85,6 @@ fn line(out: &mut Vec<u8>, begin: &[u8], number: u64) {
     let mut digits = [0; number::DIGITS];
     out.extend_from_slice(begin);
     out.extend_from_slice(number::format(number, &mut digits));
-    out.extend_from_slice(b"\r\n");
-}
-
-fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
-    let mut digits = [0; number::DIGITS];
-    out.push(b'$');
-    out.extend_from_slice(number::format(bytes.len() as u64, &mut digits));
-    out.extend_from_slice(b"\r\n");
-    out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }
 

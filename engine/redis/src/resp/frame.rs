@@ -1,0 +1,26 @@
+//! The parts of RESP that replies and the AOF share.
+
+/// Appends a type's mark and a length.
+#[inline]
+pub(crate) fn header(out: &mut Vec<u8>, mark: u8, len: usize) {
+    let digit = |number: usize| b'0' + (number % 10) as u8;
+    // Most lengths are small, and a copy of a fixed size needs no call.
+    match len {
+        0..10 => out.extend_from_slice(&[mark, digit(len), b'\r', b'\n']),
+        10..100 => out.extend_from_slice(&[mark, digit(len / 10), digit(len), b'\r', b'\n']),
+        _ => {
+            out.push(mark);
+            out.extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
+            out.extend_from_slice(b"\r\n");
+        }
+    }
+}
+
+/// Appends a bulk string.
+pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
+    // So that the line end does not double the buffer of a large value.
+    out.reserve(bytes.len() + 16);
+    header(out, b'$', bytes.len());
+    out.extend_from_slice(bytes);
+    out.extend_from_slice(b"\r\n");
+}
