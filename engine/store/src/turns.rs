@@ -69,12 +69,11 @@ impl Drop for Turn<'_> {
     fn drop(&mut self) {
         let next = {
             let mut line = self.turns.0.lock();
-            let was_first = line.tasks[0].0 == self.number;
-            line.tasks.retain(|(number, _)| *number != self.number);
-            line.tasks
-                .front_mut()
-                .filter(|_| was_first)
-                .and_then(|(_, waker)| waker.take())
+            let mut numbers = line.tasks.iter().map(|(number, _)| *number);
+            let place = numbers.position(|number| number == self.number);
+            line.tasks.remove(place.expect("a turn is in its queue"));
+            let first = line.tasks.front_mut().filter(|_| place == Some(0));
+            first.and_then(|(_, waker)| waker.take())
         };
         if let Some(waker) = next {
             waker.wake();
