@@ -7,10 +7,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use der::asn1::{AnyRef, GeneralizedTime, UtcTime};
+use der::{Decode, Tag, Tagged};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
-use x509_cert::Certificate;
-use x509_cert::der::Decode;
 
 use super::shared::Shared;
 
@@ -106,13 +106,25 @@ fn page(shared: &Shared) -> String {
 /// that shows them; one that makes no sense is told in the log.
 fn expiry_s(file: &Path) -> Option<u64> {
     let certificates = CertificateDer::pem_file_iter(file).ok()?;
-    let expiries = certificates.filter_map(|certificate| {
-        let certificate = certificate.ok()?;
-        let certificate = Certificate::from_der(&certificate).ok()?;
-        let validity = certificate.tbs_certificate().validity();
-        Some(validity.not_after.to_unix_duration().as_secs())
-    });
-    expiries.min()
+    let expiries = certificates.filter_map(|certificate| not_after(&certificate.ok()?));
+    expiries.min().map(|time| time.as_secs())
+}
+
+/// The end of a certificate's validity (RFC 5280, section 4.1).
+fn not_after(certificate: &[u8]) -> Option<Duration> {
+    // The sequences in `TBSCertificate` begin with the signature's algorithm, the issuer and the validity.
+    let parts = Vec::<AnyRef<'_>>::from_der(certificate).ok()?;
+    let mut fields: Vec<AnyRef<'_>> = parts.first()?.decode_as().ok()?;
+    fields.retain(|field| field.tag() == Tag::Sequence);
+    let validity: Vec<AnyRef<'_>> = fields.get(2)?.decode_as().ok()?;
+    let time = validity.get(1)?;
+    match time.tag() {
+        Tag::UtcTime => time
+            .decode_as()
+            .map(|time: UtcTime| time.to_unix_duration()),
+        _ => (time.decode_as()).map(|time: GeneralizedTime| time.to_unix_duration()),
+    }
+    .ok()
 }
 
 #[cfg(test)]
@@ -145,6 +157,16 @@ mod tests {
         let wanted =
             "trilith_certificate_expiry_time_seconds{setting=\"tls-cert-file\"} 1893456000";
         assert_eq!(expiries, [wanted], "{page}");
+    }
+
+    #[test]
+    fn both_encodings_of_a_time_are_read() {
+        // From 2050 on, years have four digits.
+        for (year, expiry_s) in [(2049, 2_493_072_000), (2050, 2_524_608_000)] {
+            let der = CertificateDer::from_pem_slice(certificate(year).as_bytes()).unwrap();
+            assert_eq!(not_after(&der), Some(Duration::from_secs(expiry_s)));
+            assert_eq!(not_after(&der[..der.len() - 1]), None);
+        }
     }
 
     #[test]
