@@ -20,6 +20,7 @@ pub mod collection;
 pub mod command;
 #[doc(hidden)]
 pub mod double;
+mod frame;
 #[doc(hidden)]
 pub mod resp;
 #[doc(hidden)]

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::long::{Long, Shape};
 use super::number::format_integer;
-use crate::resp::frame;
+use crate::frame;
 use trilith_store::{Error, ErrorKind};
 
 /// The answer to one command.

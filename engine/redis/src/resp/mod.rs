@@ -3,7 +3,6 @@
 //! Both readers take input cut anywhere, in time linear in its length, and never panic.
 
 mod foreign;
-pub(crate) mod frame;
 mod inline;
 mod line;
 mod reply;

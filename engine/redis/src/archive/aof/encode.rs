@@ -1,7 +1,7 @@
 //! Encodes commands and annotations: appended to a buffer, without an allocation of their own.
 
 use super::number;
-use crate::resp::frame::{bulk, header};
+use crate::frame::{bulk, header};
 
 /// The longest line that is written, its end included. Redis reads lines of up to 1023 bytes.
 pub const LINE_BYTES_MAX: usize = 1000;

@@ -24,3 +24,15 @@ pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
     out.extend_from_slice(b"\r\n");
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_header_has_all_digits_of_its_length() {
+        for len in 0..=1000 {
+            let mut out = Vec::new();
+            super::header(&mut out, b'*', len);
+            assert_eq!(out, format!("*{len}\r\n").as_bytes());
+        }
+    }
+}
