@@ -2,6 +2,7 @@
 //! `server`, on by default) the server that speaks to Redis clients.
 //!
 //! Without default features this is the embedded store, and pulls in no async runtime.
+#![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 #[cfg(feature = "server")]
 pub mod archive;
@@ -23,6 +24,8 @@ mod log_limit;
 pub mod maintain;
 #[cfg(feature = "operate")]
 pub mod operate;
+#[cfg(any(feature = "server", feature = "bench", feature = "sim"))]
+mod output;
 pub mod runtime;
 #[cfg(feature = "server")]
 pub mod server;

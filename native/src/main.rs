@@ -1,16 +1,16 @@
 //! The program `trilith`.
 
+use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
 use trilith_server::archive;
-use trilith_server::bench::{BenchArgs, open_trilith};
+use trilith_server::bench::{command::run as bench, open_trilith};
 use trilith_server::maintain;
 use trilith_server::operate::Problem;
 use trilith_server::server::{
     Action, Cli, Config, Failure, LogFormat, completions, man, serve, template,
 };
-use trilith_server::sim::SimArgs;
 
 /// Commands, entries and replies are small, short-lived and cross threads: what it is made for.
 #[global_allocator]
@@ -27,8 +27,8 @@ fn main() -> ExitCode {
     let config = match cli.action {
         None => cli.serve,
         Some(Action::Serve(config)) => config,
-        Some(Action::Bench(args)) => return bench(&args),
-        Some(Action::Sim(args)) => return sim(&args),
+        Some(Action::Bench(args)) => return judged(bench(&args, &open_trilith).map(|()| true)),
+        Some(Action::Sim(args)) => return judged(trilith_server::sim::run(&args)),
         Some(Action::Cluster(args)) => return done(trilith_server::operate::run(&args)),
         Some(Action::Backup(args)) => return done(archive::backup(&args)),
         Some(Action::CheckArchive(args)) => return done(archive::check(&args)),
@@ -61,6 +61,8 @@ fn start_log(config: &Config) {
     let log = tracing_subscriber::fmt()
         .with_writer(std::io::stderr)
         .with_max_level(tracing::Level::from(config.log_level))
+        // It would report a failed write with `eprintln!`, which panics when that fails too.
+        .log_internal_errors(false)
         .with_target(false);
     match config.log_format {
         LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
@@ -74,18 +76,15 @@ fn start_log(config: &Config) {
 /// Prints a page that was made of the command line.
 fn print(page: io::Result<Vec<u8>>) -> ExitCode {
     match page.and_then(|page| io::stdout().write_all(&page)) {
-        Ok(()) => ExitCode::SUCCESS,
         // The reader of the output has closed it.
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("trilith: {error}");
-            ExitCode::FAILURE
-        }
+        written => judged(written.map(|()| true)),
     }
 }
 
 fn explain(failure: &Failure) {
-    eprintln!("trilith: {}\n         {}", failure.what, failure.remedy);
+    let Failure { what, remedy, .. } = failure;
+    let _ = writeln!(io::stderr(), "trilith: {what}\n         {remedy}");
 }
 
 fn done(outcome: Result<(), Problem>) -> ExitCode {
@@ -98,23 +97,11 @@ fn done(outcome: Result<(), Problem>) -> ExitCode {
     }
 }
 
-fn bench(args: &BenchArgs) -> ExitCode {
-    match trilith_server::bench::command::run(args, &open_trilith) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("trilith: {error}");
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn sim(args: &SimArgs) -> ExitCode {
-    match trilith_server::sim::run(args) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            eprintln!("trilith: {error}");
-            ExitCode::FAILURE
-        }
-    }
+/// The exit code of a run that has passed, has failed, or could not be made.
+fn judged(outcome: Result<bool, impl Display>) -> ExitCode {
+    let has_passed = outcome.unwrap_or_else(|error| {
+        let _ = writeln!(io::stderr(), "trilith: {error}");
+        false
+    });
+    ExitCode::from(u8::from(!has_passed))
 }

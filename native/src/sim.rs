@@ -3,6 +3,7 @@
 use std::io::Read;
 use std::time::Instant;
 
+use crate::output::try_println;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
 use trilith::ring::Quorum;
@@ -190,21 +191,21 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
         let report = run_one(&setup);
         if args.json {
             let line = serde_json::to_string(&report).map_err(|error| error.to_string())?;
-            println!("{line}");
+            try_println!("{line}")?;
         } else {
-            print(&setup, &report);
+            print(&setup, &report)?;
         }
         add(&mut total, &report);
         if !report.is_clean() {
             clean = false;
             if args.shrink {
-                print_smaller(&setup);
+                print_smaller(&setup)?;
                 break;
             }
         }
     }
     if args.seeds > 1 && !args.json {
-        println!(
+        try_println!(
             "{} s simulated in {:.1} s of one core: {} operations, {} acknowledged, {} lost, {} stale",
             total.simulated_seconds as u64,
             total.core_seconds,
@@ -212,7 +213,7 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
             total.acknowledged,
             total.lost,
             total.stale
-        );
+        )?;
     }
     Ok(clean)
 }
@@ -241,14 +242,19 @@ fn replay(script: &str, json: bool) -> Result<bool, String> {
         let mut line = serde_json::to_value(&verdict).map_err(|error| error.to_string())?;
         line["seed"] = script.options.seed.into();
         line["traceHash"] = ring.trace_hash().into();
-        println!("{line}");
+        try_println!("{line}")?;
     } else {
-        print_verdict(&script, &verdict, &ring.trace_hash(), start);
+        print_verdict(&script, &verdict, &ring.trace_hash(), start)?;
     }
     Ok(verdict.green || !verdict.promises)
 }
 
-fn print_verdict(script: &Script, verdict: &Verdict, hash: &str, start: Instant) {
+fn print_verdict(
+    script: &Script,
+    verdict: &Verdict,
+    hash: &str,
+    start: Instant,
+) -> Result<(), String> {
     let said = match (verdict.green, verdict.promises, verdict.linearizable) {
         (true, _, Some(true)) => "linearizable",
         (true, ..) => "undecided",
@@ -256,7 +262,7 @@ fn print_verdict(script: &Script, verdict: &Verdict, hash: &str, start: Instant)
         (false, false, _) => "not as one store, as was not promised",
     };
     let seconds = script.end_us as f64 / 1e6;
-    println!(
+    try_println!(
         "seed {} ({}): {said}; {seconds:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale, {} unknown, {} refused; {hash}",
         script.options.seed,
         script.options.quorum,
@@ -267,16 +273,17 @@ fn print_verdict(script: &Script, verdict: &Verdict, hash: &str, start: Instant)
         verdict.stale,
         verdict.unknown,
         verdict.refused,
-    );
+    )?;
     for finding in verdict.lost_writes.iter().chain(&verdict.stale_reads) {
-        println!("  {}", finding.text);
+        try_println!("  {}", finding.text)?;
     }
     for violation in &verdict.violations {
-        println!("  {}", violation.replace('\n', "\n    "));
+        try_println!("  {}", violation.replace('\n', "\n    "))?;
     }
     if let Some(paid) = &verdict.paid {
-        println!("  beyond the promise: {paid}");
+        try_println!("  beyond the promise: {paid}")?;
     }
+    Ok(())
 }
 
 fn add(total: &mut Report, report: &Report) {
@@ -303,14 +310,14 @@ fn run_one(setup: &Setup) -> Report {
     report
 }
 
-fn print(setup: &Setup, report: &Report) {
+fn print(setup: &Setup, report: &Report) -> Result<(), String> {
     let verdict = match (report.is_clean(), report.linearizable) {
         (false, _) => "VIOLATION",
         (true, Some(true)) => "linearizable",
         (true, Some(false)) => "not linearizable, as this row may be",
         (true, None) => "undecided",
     };
-    println!(
+    try_println!(
         "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} popped, {} locked; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
         report.seed,
         report.quorum,
@@ -328,17 +335,17 @@ fn print(setup: &Setup, report: &Report) {
         report.mismatches,
         report.healed_ms,
         report.trace_hash
-    );
+    )?;
     let faults: Vec<String> = report
         .faults
         .iter()
         .map(|(kind, count)| format!("{count} {kind}"))
         .collect();
     if !faults.is_empty() {
-        println!("  faults: {}", faults.join(", "));
+        try_println!("  faults: {}", faults.join(", "))?;
     }
     for phase in &report.phases {
-        println!(
+        try_println!(
             "  {}: {} of {} copies moved ({:.1} %, by hash modulo nodes {:.1} %), {} bytes in {:.1} s; {} requests failed, {} redirected",
             phase.name,
             phase.moved,
@@ -349,17 +356,18 @@ fn print(setup: &Setup, report: &Report) {
             phase.seconds,
             phase.failed,
             phase.redirected
-        );
+        )?;
     }
     for violation in &report.violations {
-        println!("  {}", violation.replace('\n', "\n    "));
+        try_println!("  {}", violation.replace('\n', "\n    "))?;
     }
     if !report.is_clean() {
-        println!("  replay: {}", setup.command_line());
+        try_println!("  replay: {}", setup.command_line())?;
     }
+    Ok(())
 }
 
-fn print_smaller(setup: &Setup) {
+fn print_smaller(setup: &Setup) -> Result<(), String> {
     let bar = ProgressBar::new_spinner();
     bar.set_message("making it smaller");
     let smaller = shrink(setup, |setup| {
@@ -369,7 +377,8 @@ fn print_smaller(setup: &Setup) {
     });
     bar.finish_and_clear();
     if let Some((setup, report)) = smaller {
-        println!("smaller:");
-        print(&setup, &report);
+        try_println!("smaller:")?;
+        print(&setup, &report)?;
     }
+    Ok(())
 }

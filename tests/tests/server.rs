@@ -73,3 +73,38 @@ fn a_port_that_is_taken_is_told_from_other_failures() -> io::Result<()> {
     assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "{error}");
     Ok(())
 }
+
+/// Runs a program with its output and its log on a full disk.
+#[cfg(target_os = "linux")]
+const WITHOUT_OUTPUT: [&str; 4] = ["sh", "-c", r#"exec "$@" >/dev/full 2>&1"#, "sh"];
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_node_runs_and_stops_when_its_log_cannot_be_written() -> io::Result<()> {
+    let directory = tempfile::tempdir()?;
+    let options = ServerOptions::default().within(WITHOUT_OUTPUT);
+    let server = options.start(&directory.path().join("store"))?;
+    let script = "redis.log(redis.LOG_WARNING, 'lost') return 1";
+    assert_eq!(
+        server.connect()?.call(&["EVAL", script, "0"])?,
+        Reply::Integer(1)
+    );
+    assert!(server.terminate(Duration::from_secs(20))?.success());
+    Ok(())
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_report_that_cannot_be_written_is_a_failure_and_no_panic() -> io::Result<()> {
+    for arguments in [["sim", "--seconds", "1"], ["bench", "--keys", "10"]] {
+        let directory = tempfile::tempdir()?;
+        let status = std::process::Command::new(WITHOUT_OUTPUT[0])
+            .args(&WITHOUT_OUTPUT[1..])
+            .arg(trilith_tests::server::binary()?)
+            .args(arguments)
+            .current_dir(&directory)
+            .status()?;
+        assert_eq!(status.code(), Some(1), "{arguments:?}");
+    }
+    Ok(())
+}

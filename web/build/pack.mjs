@@ -41,7 +41,8 @@ const isFollowedByVisibleRun = ({ _PACOTE_NO_PREPARE_, npm_config_foreground_scr
 export const prepareRoot = async () => {
   if (isFollowedByVisibleRun(process.env)) return;
   await ensureBuilt();
-  const [{ files }] = JSON.parse(await npm(['pack', '--dry-run', '--json'], { capture: true }));
+  // An array before npm 12, and an object by package name since.
+  const [{ files }] = Object.values(JSON.parse(await npm(['pack', '--dry-run', '--json'], { capture: true })));
   await rm(path.join(ROOT, 'dist'), { recursive: true, force: true });
   for (const { path: file } of files) {
     if (file.startsWith('dist/')) await cp(path.join(WEB, file), path.join(ROOT, file));

@@ -34,7 +34,8 @@ export const ensureRust = async () => {
 
 /** Runs npm in the package's directory. It inherits the calling npm's options, so those that redirect it are reset. */
 export const npm = (args, options) => {
-  const all = [...args, '--global=false', '--force=false', '--ignore-scripts'];
+  const platform = [`--os=${process.platform}`, `--cpu=${process.arch}`];
+  const all = [...args, ...platform, '--global=false', '--location=project', '--force=false', '--ignore-scripts'];
   // On Windows npm is a batch file.
   return process.platform === 'win32' ? run('cmd.exe', ['/d', '/c', 'npm', ...all], options) : run('npm', all, options);
 };

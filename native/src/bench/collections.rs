@@ -15,6 +15,7 @@ use super::reopen::{node_options, text};
 use super::report::bytes;
 use crate::archive::alone::{Node, open};
 use crate::block_on;
+use crate::output::try_println;
 
 /// A command's name, the prefix of its keys, and its other words for the element of a number.
 type Workload = (&'static str, &'static str, fn(u64) -> String);
@@ -62,11 +63,11 @@ pub fn run(args: &CollectionsArgs) -> Result<(), String> {
         pipeline,
         memory,
     } = *args;
-    println!(
+    try_println!(
         "{keys} collections of {elements} elements, batches of {pipeline}, memory {}",
         bytes(memory)
-    );
-    println!("command     a second  batch p50 us  batch p99 us");
+    )?;
+    try_println!("command     a second  batch p50 us  batch p99 us")?;
     let path = scratch("collections");
     empty(&path)?;
     let measured = block_on(measure_all(args, &path));
@@ -113,7 +114,7 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
     }
     let per_second = count as f64 / total.as_secs_f64();
     let [p50, p99] = [0.5, 0.99].map(|quantile| latencies.value_at_quantile(quantile) as f64 / 1e3);
-    println!("{name:<8}{per_second:>12.0}{p50:>14.1}{p99:>14.1}");
+    try_println!("{name:<8}{per_second:>12.0}{p50:>14.1}{p99:>14.1}")?;
     Ok(())
 }
 

@@ -10,6 +10,7 @@ use super::driver::{Extent, Session, Settings};
 use super::report::{PhaseReport, bytes};
 use super::target::{Open, Sync, Target, TargetOptions};
 use super::workload::Workload;
+use crate::output::try_println;
 
 /// Measure a store, in the manner of db_bench.
 #[derive(Clone, Debug, clap::Args)]
@@ -198,7 +199,7 @@ impl<'a> Bench<'a> {
 
     fn run(&mut self) -> Result<(), String> {
         if !self.args.json {
-            self.print_heading();
+            self.print_heading()?;
         }
         for workload in self.args.workloads.clone() {
             if !workload.fills() && !self.filled {
@@ -210,7 +211,7 @@ impl<'a> Bench<'a> {
         }
         let peak = super::process::peak_resident_bytes();
         if !self.args.json && peak > 0 {
-            println!("peak resident memory {}", bytes(peak));
+            try_println!("peak resident memory {}", bytes(peak))?;
         }
         Ok(())
     }
@@ -240,9 +241,9 @@ impl<'a> Bench<'a> {
         report
     }
 
-    fn print_heading(&self) {
+    fn print_heading(&self) -> Result<(), String> {
         let size = &self.args.size;
-        println!(
+        try_println!(
             "{} keys of {} bytes, values of {}, {} thread(s), memory {}, sync {:?}",
             size.keys,
             size.key_bytes,
@@ -250,18 +251,18 @@ impl<'a> Bench<'a> {
             self.args.threads,
             bytes(size.memory),
             size.sync
-        );
-        println!("{}", PhaseReport::heading());
+        )?;
+        try_println!("{}", PhaseReport::heading())
     }
 
     fn print(&self, report: &PhaseReport) -> Result<(), String> {
         if self.args.json {
             let line = serde_json::to_string(report).map_err(|error| error.to_string())?;
-            println!("{line}");
+            try_println!("{line}")?;
         } else {
-            println!("{}", report.line());
+            try_println!("{}", report.line())?;
             for note in report.notes() {
-                println!("                 {note}");
+                try_println!("                 {note}")?;
             }
         }
         Ok(())

@@ -23,6 +23,7 @@ use super::process::{disk_bytes, peak_resident_bytes_of};
 use super::report::bytes;
 use super::values::Values;
 use crate::archive::alone::{Node, open_in};
+use crate::output::try_println;
 use crate::{FileStorage, NativeRuntime, block_on};
 
 /// Puts between two looks at the memtables.
@@ -104,13 +105,13 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
         (Some(StepKind::Open), _, Some(data)) => return open_embedded(args, data),
         _ => {}
     }
-    println!(
+    try_println!(
         "{} keys of {} bytes, values of {}, memory {}",
         args.keys,
         args.key_bytes,
         args.value_bytes,
         bytes(args.memory)
-    );
+    )?;
     for &kind in &args.of {
         let path = args.data.clone().unwrap_or_else(|| scratch("reopen"));
         if args.data.is_some() && disk_bytes(&path) > 0 {
@@ -142,14 +143,14 @@ fn measure(args: &ReopenArgs, kind: Kind, round: u32, data: &Path) -> Result<(),
             (before.elapsed().as_secs_f64(), server.process.kill())
         }
     };
-    println!(
+    try_println!(
         "{}, round {round}: first reply after {:.0} ms; {left}, log {}; resident at most {} while filling, {} after",
         kind.name(),
         took * 1000.0,
         bytes(log),
         bytes(filled_bytes),
         bytes(opened_bytes),
-    );
+    )?;
     Ok(())
 }
 
@@ -269,7 +270,7 @@ fn fill_held(args: &ReopenArgs, kind: Kind, data: &Path) -> Result<(), String> {
             }
         }
     })?;
-    println!("{}", left.1);
+    try_println!("{}", left.1)?;
     wait_for_the_end()
 }
 
@@ -300,7 +301,7 @@ fn open_embedded(args: &ReopenArgs, data: &Path) -> Result<(), String> {
     if found.is_none() {
         return Err("a key is missing".into());
     }
-    println!("{}", took.as_secs_f64());
+    try_println!("{}", took.as_secs_f64())?;
     wait_for_the_end()
 }
 

@@ -123,7 +123,7 @@ fn watch(args: &StatusArgs) -> Result<(), Problem> {
         let text = show::status(&survey, Paint::for_stdout());
         if in_place {
             // The screen's upper left corner, and everything from there on away.
-            print!("\x1b[H\x1b[J");
+            let _ = write!(std::io::stdout(), "\x1b[H\x1b[J");
         }
         if in_place || args.at.json || text != shown {
             let json = show::status_json(&survey);

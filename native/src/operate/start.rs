@@ -13,6 +13,7 @@ use super::children::{Process, Stopped};
 use super::client::{Client, Patience};
 use super::plan::{Plan, plan, present};
 use super::problem::Problem;
+use crate::output::try_println;
 use crate::server::signalled;
 
 /// How long a node may take to stop before it is killed.
@@ -41,7 +42,7 @@ pub fn run(args: &StartArgs) -> Result<(), Problem> {
         )
     })?;
     if !present.is_empty() {
-        println!(
+        let _ = try_println!(
             "goes on with the cluster in {}; its N, W and R stay (change them with `trilith cluster set`)",
             args.dir.display()
         );
@@ -101,9 +102,9 @@ impl Nodes {
             }
         }
         let first = plans[0].port;
-        println!("try   redis-cli -c -p {first} set greeting hello");
-        println!("see   trilith cluster status --at 127.0.0.1:{first}");
-        println!("stop  Ctrl-C");
+        let _ = try_println!("try   redis-cli -c -p {first} set greeting hello");
+        let _ = try_println!("see   trilith cluster status --at 127.0.0.1:{first}");
+        let _ = try_println!("stop  Ctrl-C");
         self.watch().await
     }
 
@@ -127,12 +128,12 @@ impl Nodes {
             if is_ready(&plan.address()) {
                 let node = self.started.iter().find(|node| node.number == plan.number);
                 let pid = node.map_or(0, |node| node.process.pid());
-                println!("node {} {} pid {pid}", plan.number, plan.address());
+                let _ = try_println!("node {} {} pid {pid}", plan.number, plan.address());
                 return Ok(());
             }
             if start.elapsed() > SLOW && !is_mentioned {
                 is_mentioned = true;
-                println!(
+                let _ = try_println!(
                     "node {} does not answer yet: see {}",
                     plan.number,
                     plan.log.display()
@@ -148,7 +149,7 @@ impl Nodes {
             for node in self.started.iter_mut().filter(|node| !node.is_missed) {
                 if let Some(status) = node.process.ended() {
                     node.is_missed = true;
-                    println!(
+                    let _ = try_println!(
                         "node {} ended by itself ({status}); the others go on. It said:\n{}",
                         node.number,
                         node.process.last_words()
@@ -177,7 +178,7 @@ impl Nodes {
             };
             match stopped {
                 Some(Stopped::Gently(time)) => {
-                    println!(
+                    let _ = try_println!(
                         "node {} stopped after {:.1} s",
                         node.number,
                         time.as_secs_f64()
@@ -187,7 +188,7 @@ impl Nodes {
                 Some(Stopped::Killed) | None => {
                     is_patient = stopped.is_some();
                     node.process.kill();
-                    println!(
+                    let _ = try_println!(
                         "node {} was killed; what it has acknowledged is in its log",
                         node.number
                     );

@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use trilith::ring::NodeId;
 
 use super::{Config, Failure, Hint, LogFormat, Server, human, signalled};
+use crate::output::try_println;
 
 /// Runs a node until it is asked to stop, and prints where it is reached.
 pub fn serve(config: Config) -> Result<(), Failure> {
@@ -24,9 +25,10 @@ pub fn serve(config: Config) -> Result<(), Failure> {
     match config.log_format {
         LogFormat::Text => {
             if let Some(report) = member.recovered() {
-                print!("{report}");
+                let _ = try_println!("{}", report.trim_end());
             }
-            banner(&config, server.port(), member.id());
+            // A node does not depend on its output being read.
+            let _ = banner(&config, server.port(), member.id());
         }
         LogFormat::Json => {
             if let Some(report) = member.recovered() {
@@ -40,22 +42,22 @@ pub fn serve(config: Config) -> Result<(), Failure> {
     runtime.block_on(async { server.run(member, signalled()).await })
 }
 
-fn banner(config: &Config, port: u16, node: NodeId) {
+fn banner(config: &Config, port: u16, node: NodeId) -> Result<(), String> {
     let ip = config.bind;
-    println!(
+    try_println!(
         "Trilith {} is ready for Redis clients on {ip}:{port}.",
         env!("CARGO_PKG_VERSION")
-    );
-    println!(
+    )?;
+    try_println!(
         "  data     {} (appendfsync {}, memory {})",
         config.data.display(),
         config.appendfsync.name(),
         human(config.memory)
-    );
+    )?;
     if config.http_port != 0 {
         let watched = SocketAddr::new(config.http_bind, config.http_port);
-        println!("  console  http://{watched}/");
-        println!("  metrics  http://{watched}/metrics");
+        try_println!("  console  http://{watched}/")?;
+        try_println!("  metrics  http://{watched}/metrics")?;
     }
     let reached = if ip.is_unspecified() {
         IpAddr::V4(Ipv4Addr::LOCALHOST)
@@ -64,12 +66,13 @@ fn banner(config: &Config, port: u16, node: NodeId) {
     };
     let at = SocketAddr::new(reached, port);
     let Hint { redis_cli, status } = Hint::new(config, at);
-    println!("  try      {redis_cli}");
-    println!("  cluster  node {:016x}; see it: {status}", node.0);
-    println!("  stop     Ctrl-C");
+    try_println!("  try      {redis_cli}")?;
+    try_println!("  cluster  node {:016x}; see it: {status}", node.0)?;
+    try_println!("  stop     Ctrl-C")?;
     if !ip.is_loopback() && config.access.is_open_to_all() {
-        println!(
+        try_println!(
             "There is no password and no protected mode: anyone that reaches {ip}:{port} can read and change everything."
-        );
+        )?;
     }
+    Ok(())
 }
