@@ -39,7 +39,7 @@ export const buildWasm = async () => {
   await rm(QUICK_MARKER, { force: true });
 };
 
-/** Leaves out what takes the compiler longest: the modules come in a third of the time and are larger, which does for tests. */
+/** Leaves out what takes the compiler longest: the modules come sooner and are larger, which does for tests. */
 export const buildQuickWasm = async () => {
   await mkdir(path.dirname(QUICK_MARKER), { recursive: true });
   await writeFile(QUICK_MARKER, 'The modules are larger than they have to be: npm run build\n');
