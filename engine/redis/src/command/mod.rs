@@ -107,7 +107,7 @@ pub use state::{Meta, Open, Reads, SHORT_STRING_BYTES, Scope, State, Stop, Value
 pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
-pub use transaction::{Transaction, Watched, exec};
+pub use transaction::{Transaction, WatchObserver, Watched, exec};
 pub use volatile::Volatile;
 pub use waits::{Source, Wait};
 

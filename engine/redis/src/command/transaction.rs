@@ -1,5 +1,8 @@
 //! MULTI, as it is logged: commands that take effect atomically, if the watched keys have not changed.
 
+use std::fmt::Debug;
+use std::sync::Arc;
+
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -18,7 +21,28 @@ pub struct Transaction {
     commands: Vec<Command>,
     /// The keys of all of them.
     keys: Vec<Bytes>,
+    observer: Observer,
 }
+
+/// Observes writes to a transaction's watched keys, on the node that received it. Fingerprints alone would miss a key
+/// that was changed and then restored.
+pub trait WatchObserver: Debug + Send + Sync {
+    /// Whether a write to one of the keys has been applied since it was watched.
+    fn is_touched(&self) -> bool;
+}
+
+/// Not logged, and so no part of a transaction's identity. It must never decide the result of a log entry, as other
+/// replicas do not have it.
+#[derive(Clone, Debug, Default)]
+struct Observer(Option<Arc<dyn WatchObserver>>);
+
+impl PartialEq for Observer {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Observer {}
 
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,7 +65,20 @@ impl Transaction {
             watched,
             commands,
             keys,
+            observer: Observer::default(),
         }
+    }
+
+    /// Aborts the transaction if `observer` reports a write before the transaction has its position in the log.
+    #[must_use]
+    pub fn observed_by(mut self, observer: Arc<dyn WatchObserver>) -> Self {
+        self.observer = Observer(Some(observer));
+        self
+    }
+
+    /// Whether its observer has seen a write to a watched key.
+    pub fn is_touched(&self) -> bool {
+        (self.observer.0.as_ref()).is_some_and(|observer| observer.is_touched())
     }
 
     /// The keys that must not have changed.
@@ -94,7 +131,7 @@ pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> 
             return Ok(false);
         }
     }
-    Ok(true)
+    Ok(!transaction.is_touched())
 }
 
 /// Runs one command of a transaction.

@@ -57,6 +57,22 @@ fn watch_detects_a_value_that_was_changed_and_restored() {
 }
 
 #[test]
+fn watches_outlive_exec_until_the_store_has_the_transaction() {
+    let server = Server::new();
+    let mut a = server.connect();
+    a.send("WATCH k; MULTI");
+    let Action::Exec(exec) = a.client.transact(Session::Exec, &mut words("EXEC")) else {
+        panic!("not run")
+    };
+    let transaction = exec.plan::<()>().finish().0.unwrap();
+    assert!(!transaction.is_touched());
+    server.connect().send("SET k 1; DEL k");
+    assert!(transaction.is_touched());
+    drop(transaction);
+    assert!(!server.notifier.is_on());
+}
+
+#[test]
 fn watch_ignores_other_databases_and_ends_with_unwatch() {
     let server = Server::new();
     let (mut a, mut b) = (server.connect(), server.connect());

@@ -3,12 +3,14 @@
 //! A command outside the store, such as PUBLISH or CONFIG SET, is deferred until the store has committed. The few that
 //! decide how the store's commands run are answered first, and undone if it does not commit.
 
+use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
 use trilith_redis::command::{Command, Reply, Session, Transaction, Watched, subcommand};
 use trilith_redis::slot::{range_of_slot, slot_of};
 
+use super::watched_keys::Watches;
 use super::{NO_REPLY, Queued, Seen};
 use crate::tracking::Saved;
 use crate::{Client, CommandId};
@@ -21,7 +23,7 @@ pub struct Exec {
 
 /// Builds the store's transaction. `S` is the host's handle of a script.
 pub struct Plan<S> {
-    watched: Vec<Watched>,
+    watched: Vec<Seen>,
     queue: vec::IntoIter<(Option<CommandId>, Queued)>,
     commands: Vec<Command>,
     scripts_left: usize,
@@ -78,17 +80,12 @@ impl Exec {
         })
     }
 
-    /// Releases the watches; from here on the store checks their fingerprints.
+    /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
-        let watched = self.watched.into_iter().map(|seen| Watched {
-            database: seen.watch.database(),
-            key: seen.watch.key().clone(),
-            seen: seen.mark,
-        });
         let is_script =
             |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(Session::Eval, _));
         Plan {
-            watched: watched.collect(),
+            watched: self.watched,
             commands: Vec::with_capacity(self.queue.len()),
             scripts_left: self.queue.iter().filter(is_script).count(),
             queue: self.queue.into_iter(),
@@ -153,9 +150,23 @@ impl<S> Plan<S> {
 
     /// The transaction for the store. For `None` there is nothing to run, and the store's reply is an empty array.
     pub fn finish(self) -> (Option<Transaction>, Pending<S>) {
-        let is_empty = self.watched.is_empty() && self.commands.is_empty();
-        let transaction = (!is_empty).then(|| Transaction::new(self.watched, self.commands));
-        (transaction, self.pending)
+        if self.watched.is_empty() {
+            let has_commands = !self.commands.is_empty();
+            let transaction = has_commands.then(|| Transaction::new(Vec::new(), self.commands));
+            return (transaction, self.pending);
+        }
+        let split = |Seen { watch, mark }| {
+            let watched = Watched {
+                database: watch.database(),
+                key: watch.key().clone(),
+                seen: mark,
+            };
+            (watched, watch)
+        };
+        let (watched, watches) = self.watched.into_iter().map(split).unzip();
+        let transaction = Transaction::new(watched, self.commands);
+        let transaction = transaction.observed_by(Arc::new(Watches(watches)));
+        (Some(transaction), self.pending)
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith_redis::command::DATABASES;
+use trilith_redis::command::{DATABASES, WatchObserver};
 
 use crate::hash::{KeyMap, Secret};
 
@@ -35,6 +35,16 @@ pub struct Watch {
     database: u8,
     key: Bytes,
     since: u64,
+}
+
+/// The watches of a transaction that is on its way to the log.
+#[derive(Debug)]
+pub(super) struct Watches(pub(super) Vec<Watch>);
+
+impl WatchObserver for Watches {
+    fn is_touched(&self) -> bool {
+        self.0.iter().any(Watch::is_touched)
+    }
 }
 
 impl WatchedKeys {

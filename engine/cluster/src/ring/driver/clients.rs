@@ -7,9 +7,9 @@ use super::requests::{Round, Waiter};
 use super::shard::Shard;
 use super::view::Consistency;
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
-use crate::ring::ids::{NodeId, RangeId, RequestId};
+use crate::ring::ids::{LogId, NodeId, RangeId, RequestId};
 use crate::ring::node::NodeInput;
-use trilith_redis::command::Command;
+use trilith_redis::command::{Command, Reply};
 use trilith_store::{Runtime, Storage};
 
 use bytes::Bytes;
@@ -67,6 +67,17 @@ impl Op<'_> {
             continues: false,
         }
     }
+
+    /// The outcome of a transaction whose watched keys were written to. Call this under the lock that orders the
+    /// range's entries: after an earlier check, another client could change a key and restore it unnoticed.
+    #[inline]
+    pub(super) fn aborted(&self) -> Option<Outcome> {
+        let is_touched = matches!(self.command, Some(Command::Exec(exec)) if exec.is_touched());
+        is_touched.then(|| Outcome::Done {
+            reply: Reply::NullArray,
+            at: LogId::default(),
+        })
+    }
 }
 
 impl Consistency {
@@ -94,6 +105,11 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         let range = op.range;
         if !is_write && (op.hint.is_some() || self.node.range(range).is_none()) {
             return false;
+        }
+        if let Some(outcome) = op.aborted() {
+            // The round is not awaited yet, so there is no task to wake.
+            round.put(place, outcome);
+            return true;
         }
         if let Some(lane) = self.lanes.get_mut(&range)
             && op.tries == 0

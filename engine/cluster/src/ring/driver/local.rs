@@ -253,11 +253,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Option<Appended> {
         let is_read_only = self.is_read_only() && self.store.trouble().is_some();
         let mut table = self.local.table.lock();
-        let is_granted = |op: &Op<'_>| {
-            let place = table.get(op.range as usize);
-            op.kind != Kind::Read && place.is_some_and(Option::is_some)
-        };
-        if !ops.iter().any(is_granted) {
+        let mut has_entries = false;
+        for (op, outcome) in ops.iter().zip(&mut *outcomes) {
+            if op.kind != Kind::Read && table.get(op.range as usize).is_some_and(Option::is_some) {
+                *outcome = op.aborted();
+                has_entries |= outcome.is_none();
+            }
+        }
+        if !has_entries {
             return None;
         }
         let now = self.now();
@@ -267,7 +270,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let mut places = Vec::with_capacity(ops.len());
         let entries = ops.iter_mut().enumerate().filter_map(|(place, op)| {
-            if op.kind == Kind::Read {
+            if op.kind == Kind::Read || outcomes[place].is_some() {
                 return None;
             }
             let owned = table.get_mut(op.range as usize)?.as_mut()?;
