@@ -2,7 +2,7 @@
 #
 # Columns: name, lane, timeout in seconds, what it needs besides Rust (tests/needs.sh), the steps that must pass first,
 # command. A command that exits with 77 was skipped, and its last line says why. A single test that is skipped prints
-# `SKIPPED name: why` (docs/testing.md).
+# `SKIPPED name: why` (docs/internals/testing.md).
 #
 # Lanes run side by side. Each runs one step at a time: the first in this file that is ready.
 #

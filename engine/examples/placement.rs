@@ -1,6 +1,6 @@
 //! What placement does as a cluster grows, beside what `hash(key) % nodes` would do.
 //!
-//! The figures of docs/placement.md: `cargo run --release -p trilith --example placement`.
+//! The figures of docs/internals/placement.md: `cargo run --release -p trilith --example placement`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,

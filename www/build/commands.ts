@@ -1,8 +1,8 @@
-// The module `virtual:commands`: what docs/commands.md, which is made from the engine's own table, says of each command.
+// The module `virtual:commands`: what docs/reference/commands.md, which is made from the engine's own table, says of each command.
 import { readFile } from 'node:fs/promises';
 import type { Plugin } from 'vite';
 
-const TABLE = new URL('../../docs/commands.md', import.meta.url);
+const TABLE = new URL('../../docs/reference/commands.md', import.meta.url);
 const MODULE = 'virtual:commands';
 /** Commands of these sections are about a connection or a server: a ring in a page has neither. */
 const ELSEWHERE = ['Connection', 'Cluster', 'Server', 'Scripting'];
@@ -27,7 +27,7 @@ export const commands = (): Plugin => ({
   async load(id) {
     if (id !== MODULE) return undefined;
     const all = read(await readFile(TABLE, 'utf8'));
-    if (!all.some(({ name, isWrite }) => name === 'SET' && isWrite)) throw new Error('docs/commands.md has another form than before');
+    if (!all.some(({ name, isWrite }) => name === 'SET' && isWrite)) throw new Error('docs/reference/commands.md has another form than before');
     return `export default ${JSON.stringify(all)}`;
   },
 });

@@ -1,7 +1,7 @@
 //! Frames: what travels on a connection once the handshake is done.
 //!
 //! A length is never believed beyond [`PAYLOAD_BYTES_MAX`], and memory is taken for bytes that have come, not for
-//! those that were announced. docs/format.md draws a frame byte by byte.
+//! those that were announced. docs/internals/format.md draws a frame byte by byte.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 //!
 //! A node that has the cluster's secret proves that it knows it, over both sides' words, so that nothing that was once
 //! heard can be replayed. The dialler proves it first: a client that merely connects learns nothing that a guess at the
-//! secret could be checked against. docs/format.md draws it byte by byte.
+//! secret could be checked against. docs/internals/format.md draws it byte by byte.
 
 use std::time::Duration;
 

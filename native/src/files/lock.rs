@@ -1,6 +1,6 @@
 //! One process, one storage object: a lock on the file LOCK, which the system lets go with its holder.
 //!
-//! The npm package takes the same lock where Node can; where it cannot, its [`note`] counts. docs/format.md has the
+//! The npm package takes the same lock where Node can; where it cannot, its [`note`] counts. docs/internals/format.md has the
 //! protocol.
 
 use std::fs::{File, TryLockError};

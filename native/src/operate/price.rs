@@ -1,4 +1,4 @@
-//! What a choice of N, W and R promises and costs, in the words of docs/ring.md: all of it follows from
+//! What a choice of N, W and R promises and costs, in the words of docs/internals/ring.md: all of it follows from
 //! [`Quorum::tolerates`].
 
 use trilith::ring::Quorum;
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     /// The page that states the same for people who choose.
-    const PAGE: &str = include_str!("../../../docs/ring.md");
+    const PAGE: &str = include_str!("../../../docs/internals/ring.md");
 
     #[test]
     fn the_page_about_the_ring_says_of_each_choice_what_the_program_says() {

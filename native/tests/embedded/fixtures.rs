@@ -203,7 +203,7 @@ fn kind_of(path: &Path) -> Option<Kind> {
 fn raise_version(path: &Path, kind: Kind) {
     let mut bytes = fs::read(path).unwrap();
     let end = bytes.len();
-    // docs/format.md says where.
+    // docs/internals/format.md says where.
     let (at, over, crc_at) = match kind {
         Kind::Manifest => (12, 12..end, 8),
         Kind::Segment => (8, 0..60, 60),

@@ -1,4 +1,4 @@
-//! A peer that speaks the bus's protocol as docs/format.md draws it, by other code than the nodes'.
+//! A peer that speaks the bus's protocol as docs/internals/format.md draws it, by other code than the nodes'.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,4 @@
-// Keeps all others out of a store's directory, native processes and Node's own. docs/format.md has the protocol.
+// Keeps all others out of a store's directory, native processes and Node's own. docs/internals/format.md has the protocol.
 //
 // What counts is the native store's lock on the file LOCK: the system lets go of it when its holder ends, however that
 // happens. Node cannot ask for it everywhere. There, and for older versions, the file LOCK.node names the holder.

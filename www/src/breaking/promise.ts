@@ -1,4 +1,4 @@
-// What a choice of N, W and R promises, and what it costs. The rules are those of docs/ring.md.
+// What a choice of N, W and R promises, and what it costs. The rules are those of docs/internals/ring.md.
 
 export interface Promised {
   /** Nothing that was acknowledged is lost with any one node, and no read is old. */

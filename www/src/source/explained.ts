@@ -1,4 +1,4 @@
-// What EXPLAIN FIELDS answers for each key of a command: docs/commands.md describes it.
+// What EXPLAIN FIELDS answers for each key of a command: docs/reference/commands.md describes it.
 import { listIn, pairsIn, textIn } from './cluster/resp.js';
 import type { Reply } from './source.js';
 

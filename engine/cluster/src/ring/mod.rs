@@ -2,7 +2,7 @@
 //!
 //! Nothing here does I/O, reads a clock or draws random numbers by itself: a node is stepped with an input and answers
 //! with effects, which a driver carries out. So one node runs over sockets, in a page, and in a simulator that tries to
-//! break it. The rules that keep it correct are numbered in docs/ring.md; comments refer to them as "rule 3".
+//! break it. The rules that keep it correct are numbered in docs/internals/ring.md; comments refer to them as "rule 3".
 
 pub mod driver;
 pub mod effect;

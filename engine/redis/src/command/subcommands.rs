@@ -1,5 +1,5 @@
 //! The subcommands, as a continuation of the table of commands. It drives checks of arity, HELP, the COMMAND replies
-//! and docs/commands.md; a subcommand that has no row does not exist.
+//! and docs/reference/commands.md; a subcommand that has no row does not exist.
 
 use bytes::Bytes;
 

@@ -38,7 +38,7 @@ pub fn dump() -> Vec<Vec<u8>> {
     seeds
 }
 
-/// Some commands of each type. The other payloads have no public encoder, and are written as docs/format.md has them.
+/// Some commands of each type. The other payloads have no public encoder, and are written as docs/internals/format.md has them.
 pub fn payload() -> Vec<Vec<u8>> {
     let some = COMMANDS
         .iter()

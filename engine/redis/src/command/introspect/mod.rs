@@ -1,4 +1,4 @@
-//! The table of commands in the replies to COMMAND, and as the page docs/commands.md.
+//! The table of commands in the replies to COMMAND, and as the page docs/reference/commands.md.
 
 mod key_specs;
 
@@ -229,7 +229,7 @@ fn described(spec: &Spec, summary: &'static str, more: (&'static str, Reply)) ->
     ])
 }
 
-/// The page docs/commands.md.
+/// The page docs/reference/commands.md.
 pub fn markdown() -> String {
     let mut page = String::from(
         "# Commands\n\n\
@@ -281,14 +281,17 @@ mod tests {
     #[cfg(not(target_family = "wasm"))] // There are no files.
     #[test]
     fn the_page_of_commands_is_up_to_date() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/commands.md");
+        let path = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../docs/reference/commands.md"
+        );
         if std::env::var_os("TRILITH_WRITE_DOCS").is_some() {
             std::fs::write(path, markdown()).unwrap();
         }
         let page = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             page.replace("\r\n", "\n") == markdown(),
-            "docs/commands.md differs from the table: run the tests once with TRILITH_WRITE_DOCS=1"
+            "docs/reference/commands.md differs from the table: run the tests once with TRILITH_WRITE_DOCS=1"
         );
     }
 

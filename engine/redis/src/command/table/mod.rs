@@ -1,5 +1,5 @@
 //! The one table of commands. It drives dispatch, checks of arity and keys, access control, keyspace events, the
-//! COMMAND replies and docs/commands.md; a command that has no row does not exist.
+//! COMMAND replies and docs/reference/commands.md; a command that has no row does not exist.
 //!
 //! Each family has its rows in a file here, and the compiler joins them. CONTRIBUTING.md says how to add a command.
 
