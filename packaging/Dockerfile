@@ -1,4 +1,4 @@
-# Builds trilith, and leaves nothing but the program and its user:
+# Builds an image with the trilith binary, its licences and an unprivileged user:
 #   docker build -f packaging/Dockerfile -t trilith .
 #   docker run -p 127.0.0.1:6379:6379 -v trilith:/data -e TRILITH_REQUIREPASS=... trilith
 FROM rust:1.95-slim-bookworm AS build
@@ -6,15 +6,17 @@ RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev m
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /source
 COPY . .
-RUN cargo build --profile dist --locked -p trilith-server
+RUN cargo build --profile dist --locked -p trilith-server \
+    && packaging/notices server >LICENSE-THIRD-PARTY
 
 FROM debian:bookworm-slim
 RUN useradd --system --uid 10001 --home-dir /data --shell /usr/sbin/nologin trilith \
     && install -d -o trilith -g trilith -m 700 /data
 COPY --from=build /source/target/dist/trilith /usr/local/bin/trilith
+COPY --from=build /source/LICENSE-* /usr/share/doc/trilith/
 USER trilith
 VOLUME /data
-# Clients, the console and /metrics, and other nodes.
+# Redis clients, HTTP (console and metrics), cluster bus.
 EXPOSE 6379 6380 16379
 ENV TRILITH_DATA=/data TRILITH_BIND=0.0.0.0 TRILITH_HTTP_BIND=0.0.0.0
 STOPSIGNAL SIGTERM

@@ -1,9 +1,9 @@
-# Three nodes that keep three copies of everything:
+# A cluster of three nodes with three replicas:
 #   openssl rand -hex 32 > packaging/secret
 #   TRILITH_REQUIREPASS=secret docker compose -f packaging/compose.cluster.yaml up
 #   redis-cli -c -p 6379 -a secret
-# Each node's port is published on this machine under its own number, so clients here are told 127.0.0.1 and that port.
-# Cluster clients in containers of the same network need the names instead: take TRILITH_CLIENT_HOST away for them.
+# Each node publishes its own port, and redirects cluster clients to 127.0.0.1. If they run in containers on the same
+# network, remove TRILITH_CLIENT_HOST.
 x-node: &node
   build:
     context: ..
@@ -21,7 +21,7 @@ x-node: &node
 services:
   node-1:
     <<: *node
-    # It founds the cluster, once the others say that there is none. Should it ever lose its disk, it joins them.
+    # Bootstraps the cluster if none of the nodes belongs to one, and otherwise joins it.
     environment:
       <<: *environment
       TRILITH_FOUNDER: "yes"

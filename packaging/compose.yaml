@@ -7,15 +7,14 @@ services:
     environment:
       TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
       TRILITH_MEMORY: 512mb
-      # What cluster clients on this machine are told. Those in containers need the container's own address: without this
-      # line they get it.
+      # The host that is announced to cluster clients. Remove this line if they run in containers.
       TRILITH_CLIENT_HOST: 127.0.0.1
     ports:
       - "127.0.0.1:6379:6379"
       - "127.0.0.1:6380:6380"
     volumes:
       - data:/data
-    # A stop hands what is in memory to the disk.
+    # Shutdown flushes the memtables.
     stop_grace_period: 60s
     restart: unless-stopped
 

@@ -1,11 +1,16 @@
-# Three nodes, each with a disk of its own:
+# A cluster of three nodes, each with its own volume.
+#
+# The image trilith:0.2.0 is in no public registry. Build it, push it to a registry that your cluster can pull from, and put
+# that name in `image:` below. (The copy of this file that is attached to a release already names that release's image.)
+#   docker build -f packaging/Dockerfile -t REGISTRY/trilith:0.2.0 . && docker push REGISTRY/trilith:0.2.0
 #   kubectl create secret generic trilith --from-literal=bus="$(openssl rand -hex 32)" \
 #     --from-literal=password="$(openssl rand -hex 32)"
 #   kubectl apply -f packaging/kubernetes.yaml
-# Clients connect to trilith-clients:6379.
-# More nodes: kubectl scale statefulset trilith --replicas 5. Before there are fewer, drain and remove those with the highest
-# numbers (docs/operations.md, "Taking a node away").
-# For clients: the nodes that are ready.
+#
+# Clients connect to trilith-clients:6379. To grow: kubectl scale statefulset trilith --replicas 5. Before scaling down,
+# drain and remove the nodes with the highest ordinals (docs/operations.md).
+
+# The service for clients. It routes to ready nodes only.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,13 +22,13 @@ spec:
     - name: clients
       port: 6379
 ---
-# For the nodes, and the names that cluster clients are sent to.
+# The headless service. Nodes use its names for each other, and in redirects to cluster clients.
 apiVersion: v1
 kind: Service
 metadata:
   name: trilith
 spec:
-  # Nodes find each other before they are ready: to become so they need each other.
+  # A node becomes ready only after it has reached the others.
   publishNotReadyAddresses: true
   clusterIP: None
   selector:
@@ -51,7 +56,7 @@ metadata:
 spec:
   serviceName: trilith
   replicas: 3
-  # All at once: a node is ready once a majority is there, and one after the other they would wait for the first for ever.
+  # Readiness needs a majority, so an ordered start would wait for the first pod forever.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -80,10 +85,10 @@ spec:
                     app: trilith
       containers:
         - name: trilith
-          image: trilith:0.1.0
+          image: trilith:0.2.0
           command: ["/bin/sh", "-c"]
-          # The first node founds the cluster, once the two others say that they belong to none; if it ever loses its disk, it
-          # joins them. To begin with fewer than three, name as many here.
+          # The first pod bootstraps the cluster if none of the listed nodes belongs to one, and otherwise joins it. To start
+          # with fewer than three replicas, shorten the list.
           args:
             - |
               [ "$POD" != trilith-0 ] || founder="--founder yes"

@@ -59,7 +59,7 @@ FULL=(
 # Samples of steps above, which `--full` therefore leaves out. Tests of processes are named by prefix.
 SMOKE=(
   "smoke/models       cpu    1800 -                       build/server               built server | of_engine | run_programs"
-  "smoke/node         timed   900 -                       build/server               process_tests server:: isolation:: corpora:: released::node:: archive::commands:: connections::{access,blocking,transactions}::"
+  "smoke/node         timed   900 -                       build/server               process_tests server:: docs::readme isolation:: corpora:: released::node:: archive::commands:: connections::{access,blocking,transactions}::"
   "smoke/cluster      timed   900 -                       build/server               process_tests cluster::three_nodes cluster_faults::kills::a_leader_that_is_killed_is_replaced sim::a_seed"
   "smoke/redis        timed   900 redis                   build/server               process_tests differential::keyspace_events archive_rdb::"
 )
@@ -73,6 +73,7 @@ FAST=(format lints unit)
 # What `tests/all --long` adds to `--full`.
 LONG=(
   "release            alone  1800 -                       -                          cargo build --release -p trilith-server"
+  "cargo-install      alone  1800 -                       -                          cargo install --locked --path native --root target/installed"
   "failover           alone  1800 redis                   release                    failover"
   "redis-long         alone  7200 -                       release                    tests/redis-suite/run --long target/release/trilith"
   "upgrade            alone  3600 -                       -                          long_process_tests released:: --ignored"
@@ -303,6 +304,7 @@ deny() {
   for lock in Cargo.lock tests/peers/Cargo.lock tests/clients/redis-rs/Cargo.lock web/build/Cargo.lock; do
     cargo metadata --locked --format-version 1 --manifest-path "${lock%lock}toml" >/dev/null
   done
+  notices
   local tools=$PWD/target/cargo-deny
   export PATH=$PATH:$tools/bin
   command -v cargo-deny >/dev/null ||
@@ -315,6 +317,17 @@ deny() {
   else
     echo "SKIPPED advisories: their database cannot be fetched here"
   fi
+}
+
+# The third-party notices of a release cover crates, Lua and the console's libraries.
+notices() {
+  local wanted
+  packaging/notices server >"$LOGS/notices-server.txt"
+  for wanted in '^tokio v' '^ring v' 'Copyright.*Lua.org' '^## preact'; do
+    grep -q "$wanted" "$LOGS/notices-server.txt" || { echo "the notices lack $wanted" && return 1; }
+  done
+  packaging/notices npm >"$LOGS/notices-npm.txt"
+  grep -q '^wasm-bindgen v' "$LOGS/notices-npm.txt"
 }
 
 # The types come in part from the package's build.
