@@ -12,6 +12,7 @@ mod cluster_security;
 mod connections;
 mod corpora;
 mod differential;
+mod docs;
 mod isolation;
 mod kill;
 mod majority;

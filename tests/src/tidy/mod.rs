@@ -5,6 +5,7 @@
 
 mod arrows;
 mod code;
+mod links;
 mod text;
 
 use crate::source::{self, SourceFile};

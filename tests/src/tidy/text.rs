@@ -1,6 +1,4 @@
-//! Rules for every text file: length, names of machines and registries, whitespace, links.
-
-use std::path::{Component, Path, PathBuf};
+//! Rules for every text file: length, names of machines and registries, whitespace.
 
 use crate::source::{self, SourceFile};
 
@@ -98,47 +96,6 @@ fn whitespace(files: &[SourceFile]) -> Vec<Breach> {
     breaches
 }
 
-/// The targets of `[text](target)` in a line of Markdown that point into the repository.
-fn local_links(line: &str) -> impl Iterator<Item = &str> {
-    line.split("](").skip(1).filter_map(|rest| {
-        let target = rest.split([')', '#', ' ']).next()?;
-        let elsewhere =
-            target.is_empty() || target.contains("://") || target.starts_with("mailto:");
-        (!elsewhere).then_some(target)
-    })
-}
-
-fn dead_links(files: &[SourceFile]) -> Vec<Breach> {
-    let mut breaches = Vec::new();
-    for file in files.iter().filter(|file| file.path.ends_with(".md")) {
-        for (number, line) in file.text.lines().enumerate() {
-            for target in local_links(line) {
-                let from = Path::new(&file.path).parent().unwrap_or(Path::new(""));
-                if !source::root().join(normal(&from.join(target))).exists() {
-                    let what = format!("links to what is not there: {target}");
-                    breaches.push(Breach::new(file, number + 1, what));
-                }
-            }
-        }
-    }
-    breaches
-}
-
-/// `a/../b` as `b`, without asking the file system.
-fn normal(path: &Path) -> PathBuf {
-    let mut out = PathBuf::new();
-    for part in path.components() {
-        match part {
-            Component::ParentDir => {
-                out.pop();
-            }
-            Component::Normal(name) => out.push(name),
-            _ => {}
-        }
-    }
-    out
-}
-
 fn each_line(files: &[SourceFile], rule: impl Fn(&str) -> Option<String>) -> Vec<Breach> {
     let mut breaches = Vec::new();
     for file in files {
@@ -189,15 +146,4 @@ fn lines_end_in_a_newline_and_nothing_else() {
         assert_eq!(whitespace(&[made_up("a.md", text)]).len(), 1, "{text:?}");
     }
     assert_eq!(whitespace(&[made_up("a.md", "a\n\nb\n")]), []);
-}
-
-#[test]
-fn links_in_the_docs_lead_somewhere() {
-    hold(dead_links);
-    let page = |text| made_up("docs/page.md", text);
-    assert_eq!(dead_links(&[page("[x](../nowhere.md)")]).len(), 1);
-    assert_eq!(
-        dead_links(&[page("[x](../Cargo.toml#a) [y](https://example.org/x)")]),
-        []
-    );
 }

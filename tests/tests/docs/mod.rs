@@ -1,0 +1,82 @@
+//! Runs the terminal sessions of the README and the manual as they are written, each page in its own network namespace.
+//!
+//! Their Rust examples are doc tests in `tests/programs`; `tests/web/readme.mjs` runs their JavaScript.
+
+mod shell;
+mod transcript;
+
+use std::fs;
+
+use trilith_tests::namespaces::{self, Place};
+use trilith_tests::{redis, skip, source};
+
+use shell::Shell;
+
+/// Commands that compile for minutes, and the step of `tests/all` that does the same.
+const BUILDS: [(&str, &str); 5] = [
+    ("cargo run --release", "release"),
+    ("cargo install --locked --path native", "cargo-install"),
+    ("npm install git+file:///path/to/trilith", "web-install"),
+    ("cd www && npm ci && npm start", "build/demo"),
+    ("tests/all", "unit/engine"),
+];
+
+fn read(path: &str) -> String {
+    fs::read_to_string(source::root().join(path)).unwrap()
+}
+
+fn run_page(path: &str) {
+    if redis::version().is_none() {
+        return;
+    }
+    match namespaces::enter().unwrap() {
+        Place::Inside => {}
+        Place::Done => return,
+        Place::Outside(why) => return skip(why),
+    }
+    let (steps, mut shell) = (transcript::steps(&read(path)), Shell::start());
+    assert!(!steps.is_empty(), "{path} has no session");
+    for step in steps {
+        if let Err(difference) = shell.run(&step) {
+            panic!("{path}:{}: {difference}", step.line);
+        }
+    }
+}
+
+macro_rules! pages {
+    ($($test:ident: $path:literal,)*) => {
+        const PAGES: &[&str] = &[$($path),*];
+        $(
+            #[test]
+            fn $test() {
+                run_page($path);
+            }
+        )*
+    };
+}
+
+pages! {
+    readme: "README.md",
+    getting_started: "docs/getting-started.md",
+}
+
+#[test]
+fn every_page_with_a_session_is_run() {
+    for file in source::files() {
+        let has_session = file.path.ends_with(".md") && !transcript::steps(&file.text).is_empty();
+        assert_eq!(has_session, PAGES.contains(&&*file.path), "{}", file.path);
+    }
+}
+
+#[test]
+fn other_commands_of_the_first_pages_are_builds_that_a_step_runs() {
+    let steps = read("tests/steps.sh");
+    for path in ["README.md", "docs/getting-started.md"] {
+        for (number, _, line) in transcript::code_lines(&read(path), "sh") {
+            let command = line.split(" #").next().unwrap().trim();
+            let build = BUILDS.iter().find(|(known, _)| *known == command);
+            let (_, step) = build.unwrap_or_else(|| panic!("{path}:{number}: nothing runs {command}"));
+            assert!(steps.contains(&format!("\"{step} ")), "no step {step}");
+        }
+    }
+}
