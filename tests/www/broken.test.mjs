@@ -13,25 +13,25 @@ test('each kind of breakage can be done by hand, and leaves the verdict green', 
     await page.getByRole('button', { name: /^Node 2,/ }).click();
     await bar.getByRole('button', { name: 'Kill' }).click();
     await until('it is dead', async () => (await stateOf(page, 2)) === 'dead');
-    await bar.getByRole('button', { name: 'Bring back' }).click();
+    await bar.getByRole('button', { name: 'Restart' }).click();
     await until('it runs', async () => (await stateOf(page, 2)) === 'running');
-    await bar.getByRole('button', { name: 'Freeze' }).click();
+    await bar.getByRole('button', { name: 'Pause node' }).click();
     await until('it stands still', async () => (await stateOf(page, 2)) === 'paused');
-    await bar.getByRole('button', { name: 'Go on' }).click();
+    await bar.getByRole('button', { name: 'Resume node' }).click();
     await until('it goes on', async () => (await stateOf(page, 2)) === 'running');
-    await bar.getByRole('button', { name: 'Cut off' }).click();
-    await page.getByText('The network is cut: 2 cannot hear the others.').waitFor();
+    await bar.getByRole('button', { name: 'Isolate' }).click();
+    await page.getByText('Network partition: node 2 cannot reach the other nodes.').waitFor();
     await bar.getByRole('button', { name: 'Heal network' }).click();
-    await page.getByText('The network is whole again.').waitFor();
+    await page.getByText('Network partition healed.').waitFor();
 
     await view(page, 'Break it');
-    for (const name of ['Delay of messages', 'Messages lost', 'Clock of node 2']) {
+    for (const name of ['Max network delay', 'Packet loss', 'Node 2 clock skew']) {
       await page.getByRole('slider', { name }).press('ArrowRight');
     }
     await until('the sliders are heard', () => page.evaluate(async () => (await window.trilith.inspect(2)).skewMs === 100));
     await page.getByRole('button', { name: 'Add a node' }).click();
     await page.getByRole('button', { name: /^Node 6, running/ }).waitFor();
-    await page.getByText(/of the keys have another leader, now that there are 6 nodes/).waitFor();
+    await page.getByText(/of ranges change leader in going from 5 to 6 nodes/).waitFor();
     const { green, lost, stale, acknowledged } = await verdict(page);
     assert.deepEqual([green, lost, stale], [true, 0, 0]);
     assert.ok(acknowledged > 0);
@@ -86,9 +86,9 @@ test('green stays green under a monkey for a minute', () =>
 test('3 1 1 loses an acknowledged write in its scenario, and shows it', () =>
   visit(async (page) => {
     await view(page, 'Break it');
-    await page.getByRole('button', { name: 'Too little agreement' }).click();
+    await page.getByRole('button', { name: 'Weak quorums' }).click();
     await hurry(page);
     const red = page.locator('[data-green=false]');
     await red.waitFor({ timeout: 180_000 });
-    assert.match(await red.textContent(), /acknowledged writes? (is|are) lost/);
+    assert.match(await red.textContent(), /\d acknowledged writes? lost/);
   }));

@@ -12,8 +12,8 @@ const PATIENCE_MS = 60_000;
 const SETTLED_MS = 240_000;
 const VIEWS = ['Nodes', 'Load', 'Trace', 'Slow log', 'Keys', 'Command line', 'Explain'];
 
-/** Gives `use` the console that the first of three nodes serves. */
-const look = (use, options) =>
+/** Gives `use` the console that the first node serves, of three by default. */
+const look = (use, options, count) =>
   withNodes((nodes) => withBrowser(async ({ context, origin }) => {
     const page = await context.newPage();
     const errors = [];
@@ -23,7 +23,7 @@ const look = (use, options) =>
     assert.match(await page.title(), /console/, 'the program was built before the console was: `npm run console` in www, then cargo');
     await use(page, { context, nodes, origin });
     assert.deepEqual(errors, []);
-  }), options);
+  }), options, count);
 
 const ask = async (page, line, answer) => {
   await page.getByRole('textbox', { name: 'Command' }).fill(line);
@@ -33,10 +33,35 @@ const ask = async (page, line, answer) => {
 
 const stateOf = (page, node) => page.locator(`[data-node="${node}"] [data-state]`);
 
+const replication = (page) => page.getByRole('region', { name: 'Replication' });
+
+/** Waits until one setting is in effect for every range, and checks what is shown as configured. */
+const awaitQuorums = async (page, configured, effective) => {
+  await page.locator('[data-quorum=effective]').filter({ hasText: new RegExp(`^${effective}$`) }).waitFor({ timeout: SETTLED_MS });
+  assert.equal(await page.locator('[data-quorum=configured]').textContent(), configured);
+};
+
+test('a single node shows that one replica is in effect and there is no redundancy', () =>
+  look(async (page) => {
+    await page.getByRole('heading', { name: 'Single node' }).waitFor();
+    await awaitQuorums(page, 'N=3, W=2, R=2', 'N=1, W=1, R=1');
+    assert.match(await replication(page).textContent(), /No redundancy\. This node holds the only replica .* Add 2 more nodes for N=3/);
+  }, [], 1));
+
+test('two nodes show that one replica votes and there is no redundancy', () =>
+  look(async (page) => {
+    await replication(page).getByText(/Add 1 more node for N=3/).waitFor();
+    await page.getByText('Rebalancing: nothing to move').waitFor({ timeout: SETTLED_MS });
+    await awaitQuorums(page, 'N=3, W=2, R=2', 'N=1, W=1, R=1');
+    assert.match(await replication(page).textContent(), /No redundancy\. .* one voting replica\. The others are learners/);
+  }, [], 2));
+
 test('one of three nodes is killed: it is shown as down, and the rest goes on', () =>
   look(async (page, { nodes }) => {
     for (const { number } of nodes) await page.getByRole('button', { name: `Node ${number}, running` }).waitFor();
-    await page.getByText('Every range is where it belongs').waitFor({ timeout: SETTLED_MS });
+    await awaitQuorums(page, 'N=3, W=2, R=2', 'N=3, W=2, R=2');
+    await page.getByText('Rebalancing: nothing to move').waitFor({ timeout: SETTLED_MS });
+    assert.deepEqual(await replication(page).locator('p').allTextContents(), [], 'no warnings');
 
     await view(page, 'Command line');
     await page.getByRole('button', { name: 'GET', exact: true }).waitFor();
@@ -50,6 +75,7 @@ test('one of three nodes is killed: it is shown as down, and the rest goes on', 
     await stateOf(page, 2).getByText('down').waitFor();
     await page.getByRole('button', { name: 'Node 2, down' }).waitFor();
     await page.getByText('Node 2 is down.').waitFor();
+    await replication(page).getByText('Degraded. A voting replica is down in 256 of 256 ranges.').waitFor();
     await page.getByText(/^Nodes? .* took over \d+ ranges?\.$/).first().waitFor();
     assert.equal(await stateOf(page, 3).textContent(), 'active');
 
@@ -60,14 +86,14 @@ test('one of three nodes is killed: it is shown as down, and the rest goes on', 
     await page.getByRole('button', { name: /^user:8/ }).waitFor();
     assert.deepEqual(await page.locator('.found code').allTextContents(), Array.from({ length: 9 }, (_, at) => `user:${at}`));
     await page.getByRole('button', { name: /^user:3/ }).click();
-    await page.getByRole('region', { name: 'The value' }).getByText('"Alex"').waitFor();
+    await page.getByRole('region', { name: 'Value' }).getByText('"Alex"').waitFor();
     await view(page, 'Explain');
     await page.getByRole('textbox', { name: 'Command' }).fill('GET user:3');
     await page.keyboard.press('Enter');
     await page.locator('.way').getByText(/^found, 4 bytes/).waitFor();
 
     process.kill(nodes[0].pid, 'SIGKILL');
-    await page.getByRole('alert').getByText(/cannot be reached/).waitFor();
+    await page.getByRole('alert').getByText(/^Cannot reach the node/).waitFor();
   }));
 
 test('a password is asked for, and other sites are kept out', () =>
@@ -125,7 +151,7 @@ test('every type is shown with its elements, as text', () =>
     await view(page, 'Command line');
     for (const [line] of keys) await ask(page, line, /^(\(integer\) \d|"1-1")$/);
     await view(page, 'Keys');
-    const value = page.getByRole('region', { name: 'The value' });
+    const value = page.getByRole('region', { name: 'Value' });
     for (const [, summary, cells] of keys) {
       await page.getByRole('button', { name: summary }).click();
       await value.getByText(summary).waitFor();

@@ -30,6 +30,6 @@ await visit(async (page) => {
   const sorted = frames.sort((one, other) => one - other);
   const at = (share) => sorted[Math.min(sorted.length - 1, Math.floor(share * sorted.length))].toFixed(1);
   const underWay = await page.evaluate(() => window.trilith.frame().packets);
-  console.log(`${frames.length} frames in ${seconds} s, ${underWay} messages under way at the end`);
-  console.log(`time from frame to frame: median ${at(0.5)} ms, p95 ${at(0.95)} ms, worst ${at(1)} ms; tasks longer than 50 ms: ${longTasks}`);
+  console.log(`${frames.length} frames in ${seconds} s, ${underWay} messages in flight at the end`);
+  console.log(`frame time: median ${at(0.5)} ms, p95 ${at(0.95)} ms, worst ${at(1)} ms; tasks longer than 50 ms: ${longTasks}`);
 });

@@ -18,7 +18,7 @@ test('what was acknowledged is there after a reload in mid-write', () =>
     const acknowledged = await page.evaluate(() => window.acknowledged);
     await page.reload();
     await open(page);
-    await page.getByText(/keys from last time are here again/).waitFor();
+    await page.getByText(/Restored \d+ keys from your last visit/).waitFor();
     for (const at of acknowledged) {
       const value = await page.evaluate(async (at) => (await window.trilith.store()).get(`mine:${at}`), at);
       assert.equal(value, `value ${at}`);
@@ -37,14 +37,14 @@ test('what cannot be kept is said', () =>
       await page.keyboard.press('Enter');
     };
     await send('SET mine yours');
-    const forget = page.getByRole('button', { name: 'Forget all' });
+    const forget = page.getByRole('button', { name: 'Clear saved keys' });
     await until('the key is kept', () => forget.isEnabled());
     // As when somebody clears what sites have stored.
     await page.evaluate(async () => {
       for (const { name } of await indexedDB.databases()) indexedDB.deleteDatabase(name);
     });
     await send('SET other yours');
-    await page.locator('.terminal .bad').getByText(/cannot keep it: .*another tab deletes/).waitFor();
+    await page.locator('.terminal .bad').getByText(/could not be saved in this browser: .*another tab deletes/).waitFor();
     await forget.click();
     await page.getByRole('alert').getByText(/another tab deletes/).waitFor();
   }));
@@ -62,7 +62,7 @@ test('a link does the run again, to the same trace', () =>
     const other = await context.newPage();
     await other.goto(link);
     await open(other);
-    await other.getByRole('button', { name: 'Go on' }).waitFor({ timeout: 60_000 });
+    await other.getByRole('button', { name: 'Resume', exact: true }).waitFor({ timeout: 60_000 });
     const again = await other.evaluate(() => window.trilith.record());
     assert.equal(again.traceHash, hash);
   }));
@@ -72,7 +72,7 @@ test('the collection that a command names is shown, as text', () =>
     await view(page, 'Command line');
     await page.getByRole('textbox', { name: 'Command' }).fill('ZADD my:scores 1.5 <b>Alex</b>');
     await page.keyboard.press('Enter');
-    const value = page.getByRole('region', { name: 'The value' });
+    const value = page.getByRole('region', { name: 'Value' });
     await value.getByText('zset, 1 member').waitFor();
     assert.deepEqual(await value.locator('td').allTextContents(), ['"<b>Alex</b>"', '1.5']);
   }));

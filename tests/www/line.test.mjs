@@ -100,7 +100,7 @@ test('what was meant for a transaction does not run once its connection is lost'
     for (const line of ['DISCARD', 'SET a 1']) assert.equal(await enter(page, line), 'OK');
 
     await view(page, 'Trace');
-    await page.getByRole('button', { name: 'Listen' }).click();
+    await page.getByRole('button', { name: 'Start tracing' }).click();
     const isTraced = (key) => async () => cli(`GET ${key}`) && (await page.locator('.trace').getByText(`GET ${key}`).count()) > 0;
     await until('commands are traced', isTraced('before'));
     await reconnect();
@@ -114,7 +114,7 @@ test('the database holds at another node', () =>
     await view(page, 'Command line');
     await enter(page, 'SELECT 3');
     await page.getByRole('button', { name: 'Node 2, running' }).click();
-    await page.getByText('Node 2 is asked.').waitFor();
+    await page.getByText('Commands go to node 2.').waitFor();
     assert.match(await enter(page, 'CLIENT INFO'), / db=3 /);
   })));
 
@@ -124,7 +124,7 @@ test('the demo keeps bytes that are no text through a reload', () =>
     assert.equal(await enter(page, String.raw`SET "k\xff" "\x41\r\n\xfe"`), 'OK');
     await page.reload();
     await open(page);
-    await page.getByText(/from last time/).waitFor();
+    await page.getByText(/from your last visit/).waitFor();
     await view(page, 'Command line');
     assert.equal(await enter(page, String.raw`GET "k\xFF"`), String.raw`"A\r\n\xfe"`);
   }));
@@ -143,7 +143,7 @@ test('an invalidation is not taken for the reply to a command', () =>
 test('an EXEC that is aborted for its arguments ends the transaction', () =>
   withLine(async ({ page }) => {
     await enter(page, 'MULTI');
-    await page.getByText('MULTI is open').waitFor();
+    await page.getByText('MULTI in progress').waitFor();
     assert.match(await enter(page, 'EXEC now'), /EXECABORT/);
-    await page.getByText('MULTI is open').waitFor({ state: 'hidden' });
+    await page.getByText('MULTI in progress').waitFor({ state: 'hidden' });
   }));

@@ -26,7 +26,7 @@ const VIEWS = {
     await view(page, 'Follow a request');
     await page.getByRole('button', { name: 'Send' }).click();
     await page.locator('.way li').first().waitFor();
-    await page.getByRole('slider', { name: 'Moment' }).press('End');
+    await page.getByRole('slider', { name: 'Timeline' }).press('End');
   },
   inside: async (page) => {
     await view(page, 'Inside a node');
@@ -39,7 +39,7 @@ const VIEWS = {
   break: async (page) => {
     await view(page, 'Break it');
     await page.getByRole('button', { name: 'Add a node' }).click();
-    await page.getByText(/of the keys have another leader/).waitFor();
+    await page.getByText(/of ranges change leader/).waitFor();
   },
   ask: async (page) => {
     await view(page, 'Command line');
@@ -70,7 +70,8 @@ const takeConsole = () =>
   withNodes((nodes) => withBrowser(async ({ context }) => {
     const page = await context.newPage();
     await page.goto(nodes[0].http);
-    await page.getByText('Every range is where it belongs').waitFor({ timeout: 240_000 });
+    await page.locator('[data-quorum=effective]').filter({ hasText: /^N=3, W=2, R=2$/ }).waitFor({ timeout: 240_000 });
+    await page.getByText('Rebalancing: nothing to move').waitFor({ timeout: 240_000 });
     process.kill(nodes[1].pid, 'SIGKILL');
     await page.getByText('Node 2 is down.').waitFor();
     await page.getByText(/took over \d+ ranges\.$/).first().waitFor();

@@ -20,11 +20,11 @@ test('writes flow; a node is killed, others take over, and nothing is lost', () 
     const before = await count(page, 'acknowledged');
     await until('more is acknowledged', async () => (await count(page, 'acknowledged')) > before + 20);
     await page.getByRole('button', { name: 'Kill a node' }).click();
-    await page.getByText(/^Node \d is dead\.$/).waitFor();
+    await page.getByText(/^Node \d was killed\.$/).waitFor();
     await page.getByText(/took over \d+ ranges? within/).waitFor();
     const then = await count(page, 'acknowledged');
     await until('writes go on', async () => (await count(page, 'acknowledged')) > then + 20);
-    await page.getByRole('button', { name: /^Bring node \d back$/ }).click();
+    await page.getByRole('button', { name: /^Restart node \d$/ }).click();
     await page.getByText(/^Node \d is up\.$/).waitFor();
     assert.equal(await count(page, 'lost'), 0);
   }));
@@ -36,25 +36,25 @@ test('a request is followed from its hash to its answer', () =>
     const steps = page.locator('.way li');
     await steps.first().waitFor();
     const names = await steps.locator('b').allTextContents();
-    assert.deepEqual(names, ['Hash', 'Place', 'Leader', 'Log', 'Copies', 'Quorum', 'Apply', 'Answer']);
-    await page.getByRole('slider', { name: 'Moment' }).press('End');
-    await page.locator('.way li.done').filter({ hasText: 'Answer' }).waitFor();
-    const hops = page.getByRole('group', { name: 'Messages in the order of time' }).getByRole('button');
+    assert.deepEqual(names, ['Hash', 'Range', 'Leader', 'WAL', 'Replicate', 'Quorum', 'Apply', 'Reply']);
+    await page.getByRole('slider', { name: 'Timeline' }).press('End');
+    await page.locator('.way li.done').filter({ hasText: 'Reply' }).waitFor();
+    const hops = page.getByRole('group', { name: 'Message sequence diagram' }).getByRole('button');
     assert.ok((await hops.count()) >= 4, 'two copies go out, and two answers come back');
-    await hops.filter({ hasText: 'copy this' }).first().press('Enter');
-    await page.getByRole('region', { name: 'The message' }).getByText(/SET my:name Alex/).waitFor();
+    await hops.filter({ hasText: 'append' }).first().press('Enter');
+    await page.getByRole('region', { name: 'Message' }).getByText(/SET my:name Alex/).waitFor();
 
-    await page.getByRole('radio', { name: 'Get' }).check();
+    await page.getByRole('radio', { name: 'GET' }).check();
     await page.getByRole('button', { name: 'Send' }).click();
     await page.locator('.way').getByText('“Alex”').waitFor();
-    await page.getByText('the hash table has it').waitFor();
+    await page.getByText('hash table: hit').waitFor();
   }));
 
 test('what a node is made of is shown, and changes under load', () =>
   visit(async (page) => {
     await view(page, 'Inside a node');
-    const slots = page.getByRole('img', { name: /slots are in use$/ });
+    const slots = page.getByRole('img', { name: /slots in use$/ });
     const before = await slots.getAttribute('aria-label');
     await until('more slots are in use', async () => (await slots.getAttribute('aria-label')) !== before);
-    await page.getByText('Memtable').waitFor();
+    await page.getByText('Memtable', { exact: true }).waitFor();
   }));

@@ -39,7 +39,7 @@ let isOver = false;
 for (const [name, most] of Object.entries(BUDGET_KB)) {
   const size = found[name];
   isOver ||= size > most;
-  console.log(`${name.padEnd(12)} ${size.toFixed(1).padStart(7)} kB of ${most}${size > most ? ': TOO MUCH' : ''}`);
+  console.log(`${name.padEnd(12)} ${size.toFixed(1).padStart(7)} kB of ${most}${size > most ? ': OVER BUDGET' : ''}`);
 }
-console.log(`to see the ring ${(found.application + found['ring module']).toFixed(1)} kB; a store of one's own is another module, ${(modules[1]?.[1] ?? 0).toFixed(1)} kB`);
+console.log(`demo download: ${(found.application + found['ring module']).toFixed(1)} kB; store module, loaded on demand: ${(modules[1]?.[1] ?? 0).toFixed(1)} kB`);
 process.exitCode = isOver ? 1 : 0;

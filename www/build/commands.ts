@@ -27,7 +27,7 @@ export const commands = (): Plugin => ({
   async load(id) {
     if (id !== MODULE) return undefined;
     const all = read(await readFile(TABLE, 'utf8'));
-    if (!all.some(({ name, isWrite }) => name === 'SET' && isWrite)) throw new Error('docs/reference/commands.md has another form than before');
+    if (!all.some(({ name, isWrite }) => name === 'SET' && isWrite)) throw new Error('cannot parse docs/reference/commands.md: SET is not listed as a write command; update build/commands.ts to its format');
     return `export default ${JSON.stringify(all)}`;
   },
 });

@@ -14,7 +14,7 @@ const run = (...words) => {
 const quick = process.argv.includes('--quick');
 const has = (file) => existsSync(new URL(`dist/${file}`, web));
 if (!has('ring.js') || (has('quick') && !quick)) {
-  console.log('The package trilith is built first; that takes a few minutes, once.');
+  console.log('Building the trilith npm package first. This takes a few minutes and is only needed once.');
   run('ci');
   run('run', quick ? 'build:quick' : 'build');
 }

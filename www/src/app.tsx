@@ -26,7 +26,7 @@ const VIEWS: readonly [View, string, FunctionComponent<{ model: Model }>][] = [
 
 const Header = ({ model }: { model: Model }) => (
   <header class="top">
-    <a class="mark" href="./" aria-label="Trilith: begin anew">
+    <a class="mark" href="./" aria-label="Trilith: restart the demo">
       <Mark />
     </a>
     <Views views={VIEWS} shown={model.view} />
@@ -34,7 +34,7 @@ const Header = ({ model }: { model: Model }) => (
       <Icon name="share" />
       Share
     </button>
-    <button type="button" class="button small plain" aria-label="Light or dark" onClick={toggleTheme}>
+    <button type="button" class="button small plain" aria-label="Toggle dark mode" onClick={toggleTheme}>
       <Icon name="moon" />
     </button>
     <button type="button" class="button small plain" aria-label="Help" aria-keyshortcuts="?" onClick={() => { model.isHelpOpen.value = true; }}>?</button>
@@ -50,7 +50,7 @@ export const App = ({ model, still }: { model: Model; still: string }) => {
       <main class={`words ${view === 'watch' ? '' : 'long'}`} key={view}>
         <Panel model={model} />
       </main>
-      <section class="stage" aria-label="The ring">
+      <section class="stage" aria-label="Hash ring">
         <Ring model={model} still={still} />
         <NodeBar model={model} />
         {model.source.can.pace && <TimeBar model={model} />}

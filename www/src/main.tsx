@@ -15,7 +15,7 @@ import './style/layout.css';
 
 const page = document.getElementById('app')!;
 const still = document.getElementById('still')!.outerHTML;
-const source = new PageRing((why) => { model.notice.value = `The ring has stopped: ${why}. Reload the page to begin anew.`; });
+const source = new PageRing((why) => { model.notice.value = `The simulation has stopped: ${why}. Reload the page to restart it.`; });
 const model = new Model(source);
 
 page.replaceChildren();

@@ -58,7 +58,7 @@ export class Session {
     try {
       await this.kept.put(key, reply instanceof Uint8Array ? reply : undefined);
     } catch (cause) {
-      throw new Error(`The ring has done it, and this browser cannot keep it: ${(cause as Error).message}`, { cause });
+      throw new Error(`The write succeeded, but could not be saved in this browser: ${(cause as Error).message}`, { cause });
     }
   }
 

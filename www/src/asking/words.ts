@@ -32,7 +32,7 @@ export const wordsOf = (line: string): Word[] => {
   const words: Word[] = [];
   for (WORD.lastIndex = 0; WORD.lastIndex < binary.length; ) {
     const match = WORD.exec(binary);
-    if (!match) throw new Error('Invalid arguments: every quote must be closed, and a closing quote must end its word.');
+    if (!match) throw new Error('Invalid arguments: quotes must be balanced, and a closing quote must end the argument.');
     const [, plain = '', double = '', single = ''] = match;
     const word = plain + unescaped(double) + single.replaceAll("\\'", "'");
     words.push(wordOf(Uint8Array.from(word, (char) => char.charCodeAt(0))));

@@ -34,7 +34,7 @@ const Strip = ({ name, arcs }: { name: string; arcs: readonly boolean[] }) => {
   return (
     <div class="strip">
       <p class="small"><b>{share} %</b> <span class="soft">{name}</span></p>
-      <svg viewBox={`0 0 ${ARCS} 14`} preserveAspectRatio="none" role="img" aria-label={`${share} % moved`}>
+      <svg viewBox={`0 0 ${ARCS} 14`} preserveAspectRatio="none" role="img" aria-label={`${share} % of ranges move`}>
         {arcs.map((hasMoved, arc) => hasMoved && <rect key={arc} x={arc} width="1.05" height="14" />)}
       </svg>
     </div>
@@ -47,17 +47,17 @@ export const Members = ({ model }: { model: Model }) => {
   const chosen = nodes.find(({ number }) => number === model.chosen.value) ?? nodes.at(-1);
   return (
     <section class="members">
-      <h3>More nodes, fewer nodes</h3>
+      <h3>Add or remove nodes</h3>
       <div class="do">
         <button type="button" class="button" onClick={() => { void model.act('add'); }}>Add a node</button>
         {chosen && <button type="button" class="button" onClick={() => { void model.act(`drain ${chosen.number}`); }}>Drain node {chosen.number}</button>}
       </div>
       {moved ? (
         <>
-          <Strip name={`of the keys have another leader, now that there are ${moved.to} nodes`} arcs={moved.arcs} />
-          <Strip name={`would have moved by hash % ${moved.from}, now % ${moved.to}`} arcs={moved.arcs.map((_, arc) => arc % moved.from !== arc % moved.to)} />
+          <Strip name={`of ranges change leader in going from ${moved.from} to ${moved.to} nodes`} arcs={moved.arcs} />
+          <Strip name="would change with modulo hashing (hash % nodes)" arcs={moved.arcs.map((_, arc) => arc % moved.from !== arc % moved.to)} />
         </>
-      ) : <p class="small soft">Only what the new node takes over moves: you will see which parts of the ring.</p>}
+      ) : <p class="small soft">A new node takes over only its share of the ranges. Draining moves a node’s replicas to the others, then removes it.</p>}
     </section>
   );
 };

@@ -1,9 +1,10 @@
 // N, W and R as sliders, and what they mean before they are set.
 import { useEffect, useState } from 'preact/hooks';
+import { quorumText } from '../parts/units.js';
 import type { Model } from '../state/model.js';
 import { promiseOf } from './promise.js';
 
-const SAYS: readonly [string, string][] = [['N', 'copies of each key'], ['W', 'store a write before it counts'], ['R', 'are heard by a read']];
+const SAYS: readonly [string, string][] = [['N', 'replication factor'], ['W', 'write quorum'], ['R', 'read quorum']];
 const N_MOST = 5;
 
 export const QuorumSliders = ({ model }: { model: Model }) => {
@@ -22,7 +23,8 @@ export const QuorumSliders = ({ model }: { model: Model }) => {
   const isNew = wish.join() !== key;
   return (
     <section class="quorum">
-      <h3>How many copies have to agree</h3>
+      <h3>Replication and quorums</h3>
+      <p class="small soft">Each range has N replicas. W of them must store a write before it is acknowledged. If W + R &gt; N, every read sees the latest write.</p>
       {SAYS.map(([name, says], place) => (
         <label key={name}>
           <b>{name}</b>
@@ -32,11 +34,11 @@ export const QuorumSliders = ({ model }: { model: Model }) => {
         </label>
       ))}
       <dl class="promise small">
-        <div><dt>Promise</dt><dd class={isKept ? 'good' : 'bad'}>{promise}</dd></div>
-        <div><dt>Price</dt><dd>{price}</dd></div>
+        <div><dt>Guarantee</dt><dd class={isKept ? 'good' : 'bad'}>{promise}</dd></div>
+        <div><dt>Cost</dt><dd>{price}</dd></div>
       </dl>
       <button type="button" class="button" disabled={!isNew} onClick={() => { void model.act(`quorum ${wish.join(' ')}`); }}>
-        {isNew ? `Set ${wish.join(' ')}` : `${wish.join(' ')} is set`}
+        {isNew ? 'Apply' : 'Current:'} {quorumText(n, w, r)}
       </button>
     </section>
   );

@@ -1,28 +1,34 @@
 // What the checker says: it has the history of every client, and looks for anything that should not be.
 import { Icon } from '../parts/icon.js';
-import { count } from '../parts/units.js';
+import { count, counted } from '../parts/units.js';
 import type { Model } from '../state/model.js';
 
 export const VerdictCard = ({ model }: { model: Model }) => {
   const verdict = model.verdict.value;
-  if (!verdict || (verdict.green && verdict.acknowledged === 0)) return <p class="verdict soft">Nothing has been judged yet.</p>;
-  const { green, lost, stale, acknowledged, lostWrites, staleReads, violations, paid, refused, unknown } = verdict;
-  const wrong = [lost > 0 && `${count(lost)} acknowledged ${lost === 1 ? 'write is' : 'writes are'} lost`, stale > 0 && `${count(stale)} ${stale === 1 ? 'read was' : 'reads were'} old`];
+  if (!verdict || (verdict.green && verdict.acknowledged === 0)) return <p class="verdict soft">No writes to check yet.</p>;
+  const { green, lost, stale, acknowledged, lostWrites, staleReads, violations, paid, refused, unknown, linearizable } = verdict;
+  const wrong = [lost > 0 && `${counted(lost, 'acknowledged write')} lost`, stale > 0 && counted(stale, 'stale read')];
   const found = [...lostWrites, ...staleReads].map(({ text }) => text);
   const details = found.length > 0 ? found : violations;
+  const passed = linearizable
+    ? 'No stale reads. The history is linearizable: clients saw what a single server could have shown them.'
+    : 'No stale reads. The linearizability check was inconclusive.';
+  const failed = verdict.promises
+    ? 'This breaks the guarantee and is a bug. Please report it with the link from Share.'
+    : paid ? `Not covered by the guarantee: ${paid}.` : 'The N, W and R used in this run allow this.';
   return (
-    <section class={`verdict ${green ? 'good' : 'bad'}`} aria-label="Verdict" data-green={green}>
+    <section class={`verdict ${green ? 'good' : 'bad'}`} aria-label="Consistency check" data-green={green}>
       <h3>
         <Icon name={green ? 'check' : 'cross'} />
-        {green ? `All ${count(acknowledged)} acknowledged writes are there` : `${wrong.filter(Boolean).join(', ') || 'Something is wrong'}`}
+        {green ? `${counted(acknowledged, 'write')} acknowledged, none lost` : wrong.filter(Boolean).join(', ') || 'Consistency check failed'}
       </h3>
       <p class="small">
-        {green ? 'and no read was old.' : verdict.promises ? 'That must not be: please share this run with us.' : paid ? `As was said before: ${paid}.` : 'N, W and R did not promise more.'}
-        {refused + unknown > 0 && ` ${count(refused)} requests were refused, ${count(unknown)} ended without an answer.`}
+        {green ? passed : failed}
+        {refused + unknown > 0 && ` Rejected requests: ${count(refused)}. Writes with an unknown outcome: ${count(unknown)}.`}
       </p>
       {details.length > 0 && (
         <details class="small">
-          <summary>What was found</summary>
+          <summary>Details</summary>
           <ul>{details.slice(0, 5).map((text) => <li key={text}>{text}</li>)}</ul>
         </details>
       )}

@@ -16,13 +16,13 @@ export const Weather = ({ model }: { model: Model }) => {
   const node = model.chosen.value ?? 1;
   const skewMs = model.alive.value.find(({ number }) => number === node)?.skewMs ?? 0;
   const sliders: Slider[] = [
-    { name: 'Delay of messages', unit: 'ms', max: 600, step: 10, value: of(setting?.delays), set: (value) => `delay ${value}` },
-    { name: 'Messages lost', unit: '%', max: 60, step: 1, value: of(setting?.drops) / 10, set: (value) => `drop ${value * 10}` },
-    { name: `Clock of node ${node}`, unit: 'ms off', max: 5000, step: 100, value: skewMs, set: (value) => `skew ${node} ${value}` },
+    { name: 'Max network delay', unit: 'ms', max: 600, step: 10, value: of(setting?.delays), set: (value) => `delay ${value}` },
+    { name: 'Packet loss', unit: '%', max: 60, step: 1, value: of(setting?.drops) / 10, set: (value) => `drop ${value * 10}` },
+    { name: `Node ${node} clock skew`, unit: 'ms', max: 5000, step: 100, value: skewMs, set: (value) => `skew ${node} ${value}` },
   ];
   return (
     <section class="weather">
-      <h3>The network and the clocks</h3>
+      <h3>Network and clock faults</h3>
       {sliders.map(({ name, unit, max, step, value, set }) => (
         <label key={name}>
           <span class="small">{name}</span>

@@ -31,7 +31,7 @@ const Header = ({ model }: { model: Console }) => (
   <header class="top">
     <span class="mark"><Mark /></span>
     <Views views={VIEWS} shown={model.view} />
-    <button type="button" class="button small plain" aria-label="Light or dark" onClick={toggleTheme}>
+    <button type="button" class="button small plain" aria-label="Toggle dark mode" onClick={toggleTheme}>
       <Icon name="moon" />
     </button>
   </header>
@@ -40,7 +40,7 @@ const Header = ({ model }: { model: Console }) => (
 /** The node that is chosen, in a line below the picture. */
 const Chosen = ({ model }: { model: Console }) => {
   const node = model.node();
-  if (!node) return <p class="small soft">Each part of the ring has the colour of the node that leads it. Choose a node to see its copies.</p>;
+  if (!node) return <p class="small soft">Each segment is a range, coloured by its leader. Select a node to highlight its replicas.</p>;
   const { number, member, heard, why } = node;
   const info = heard?.info;
   return (
@@ -59,7 +59,7 @@ const Chosen = ({ model }: { model: Console }) => {
 /** What keeps the page from showing what is so now. */
 const Trouble = ({ model }: { model: Console }) => {
   const { is, why } = model.watch.own.state.value;
-  const text = is === 'lost' ? `The node that this page came from cannot be reached: ${why}. The page tries again by itself.` : model.trouble.value;
+  const text = is === 'lost' ? `Cannot reach the node that served this page: ${why}. Reconnecting automatically.` : model.trouble.value;
   return text ? <p class="notice small" role="alert">{text}</p> : null;
 };
 
@@ -74,7 +74,7 @@ export const App = ({ model }: { model: Console }) => {
         // It may be longer than the window, without anything in it that takes the focus.
         <main class="words long" key={view} tabIndex={0}><Panel model={model} /></main>
       )}
-      <section class="stage" aria-label="The ring">
+      <section class="stage" aria-label="Hash ring">
         <Ring model={model} />
         <div class="under-ring"><Chosen model={model} /></div>
         <Trouble model={model} />

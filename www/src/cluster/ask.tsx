@@ -15,7 +15,8 @@ export const Ask = ({ model }: { model: Console }) => {
     <>
       <h2>Command line</h2>
       <p class="soft">
-        {node === undefined ? 'The node that this page came from is asked; choose another in the picture.' : `Node ${node} is asked.`} Tab completes.
+        {node === undefined ? 'Commands go to the node that served this page. Select a node in the ring to use another.' : `Commands go to node ${node}.`}{' '}
+        Press Tab to complete a command name.
       </p>
       <p class="small mono" role="status" aria-label="Session">{state.join(', ')}</p>
       <Terminal

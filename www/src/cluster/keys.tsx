@@ -13,9 +13,9 @@ const encoder = new TextEncoder();
 const nameOf = ({ name }: Key): string => quoted(name).slice(1, -1);
 
 const lifeOf = ({ ttlMs }: Key): string => {
-  if (ttlMs < 0) return 'stays';
+  if (ttlMs < 0) return 'no TTL';
   const seconds = Math.ceil(ttlMs / 1000);
-  return seconds < 120 ? `${seconds} s left` : seconds < 7200 ? `${Math.round(seconds / 60)} min left` : `${Math.round(seconds / 3600)} h left`;
+  return seconds < 120 ? `TTL ${seconds} s` : seconds < 7200 ? `TTL ${Math.round(seconds / 60)} min` : `TTL ${Math.round(seconds / 3600)} h`;
 };
 
 /** Keys from behind one on, asked for when what is looked for has changed. */
@@ -57,7 +57,7 @@ const Value = ({ model, shown }: { model: Console; shown: Key }) => {
     return () => { isOver = true; };
   }, [model, shown]);
   return (
-    <section class="decoded small" aria-label="The value">
+    <section class="decoded small" aria-label="Value">
       <h3 class="mono">{nameOf(shown)}</h3>
       <p class="soft">{textOfSummary(typeof value === 'string' ? shown : value)}, {lifeOf(shown)}</p>
       {typeof value === 'string' ? <pre>{value}</pre> : <Elements contents={value} />}
@@ -76,14 +76,14 @@ export const Keys = ({ model }: { model: Console }) => {
     <>
       <h2>Keys</h2>
       <label class="prefix">
-        <span class="small soft">that begin with</span>
+        <span class="small soft">Filter by prefix (database 0)</span>
         <input class="field mono" placeholder="user:" autocapitalize="off" spellcheck={false} value={prefix} onInput={(event) => {
           setPrefix(event.currentTarget.value);
           setBefore([]);
         }} />
       </label>
       {why && <p class="small wrong" role="alert">{why}</p>}
-      {keys?.length === 0 && <p class="soft">There are none{before.length > 0 && ' behind these'}.</p>}
+      {keys?.length === 0 && <p class="soft">{before.length > 0 ? 'No more keys.' : 'No keys found.'}</p>}
       <ol class="found small">
         {keys?.map((key) => (
           <li key={nameOf(key)}>
@@ -95,8 +95,8 @@ export const Keys = ({ model }: { model: Console }) => {
         ))}
       </ol>
       <div class="do">
-        <button type="button" class="button small" disabled={before.length === 0} onClick={() => { setBefore(before.slice(0, -1)); }}>Back</button>
-        <button type="button" class="button small" disabled={!last || keys!.length < PAGE} onClick={() => { setBefore([...before, last!.name]); }}>More</button>
+        <button type="button" class="button small" disabled={before.length === 0} onClick={() => { setBefore(before.slice(0, -1)); }}>Previous</button>
+        <button type="button" class="button small" disabled={!last || keys!.length < PAGE} onClick={() => { setBefore([...before, last!.name]); }}>Next</button>
       </div>
       {chosen && <Value key={nameOf(chosen)} model={model} shown={chosen} />}
     </>

@@ -10,6 +10,7 @@ import type { Reply, Word } from '../source/source.js';
 
 /** These are answered for ever, or not at all. */
 const ENDLESS = /^(monitor|[ps]?(un)?subscribe|client reply)\b/i;
+const UNSUPPORTED = 'the console does not support MONITOR, subscriptions or CLIENT REPLY; use redis-cli, or the Trace view for MONITOR';
 const COMMON = ['SET', 'GET', 'DEL', 'SCANRANGE', 'EXPLAIN', 'INFO', 'RING STATUS'];
 
 export class Line {
@@ -25,7 +26,7 @@ export class Line {
   async ask(words: readonly Word[], path: string): Promise<Reply> {
     const show = this.exchanges.begin(words);
     try {
-      if (ENDLESS.test(words.slice(0, 2).map(readable).join(' '))) throw new Error('this goes on for ever: the view Trace and redis-cli can show it');
+      if (ENDLESS.test(words.slice(0, 2).map(readable).join(' '))) throw new Error(UNSUPPORTED);
       const reply = await this.#client.ask(words, path);
       show(textOf(reply));
       return reply;
@@ -44,7 +45,7 @@ export class Line {
       return name === 'CONSISTENCY' ? `consistency ${given.join(' ').toUpperCase()}` : [];
     });
     const transaction = this.#client.transaction.value;
-    if (transaction) shown.push(`${transaction.queued ? 'MULTI' : 'WATCH'} is open: commands go to the node where it began`);
+    if (transaction) shown.push(`${transaction.queued ? 'MULTI' : 'WATCH'} in progress: commands go to the node where it started`);
     return shown;
   }
 

@@ -9,21 +9,25 @@ const HOTTEST = 5;
 const Heat = ({ model }: { model: Console }) => {
   const heat = model.heat.value;
   const most = Math.max(1, ...heat);
+  const leaderOf = (arc: number): string => {
+    const leader = model.survey.value?.masters[arc];
+    return leader ? `led by node ${leader}` : 'no leader';
+  };
   const hottest = heat.map((rate, arc) => ({ rate, arc })).filter(({ rate }) => rate > 0).sort((one, other) => other.rate - one.rate).slice(0, HOTTEST);
   return (
     <section class="heat">
-      <h3>Ranges by what is asked of them</h3>
+      <h3>Requests by range</h3>
       <div class="slots" aria-hidden="true">
-        {heat.map((rate, arc) => <i key={arc} style={{ '--heat': `${Math.sqrt(rate / most) * 100}%` }} title={`range ${arc}: ${rate.toFixed(1)} a second`} />)}
+        {heat.map((rate, arc) => <i key={arc} style={{ '--heat': `${Math.sqrt(rate / most) * 100}%` }} title={`range ${arc}: ${rate.toFixed(1)} requests/s`} />)}
       </div>
       <ul class="small">
-        {hottest.length === 0 && <li class="soft">Nobody asks for a key at this moment.</li>}
+        {hottest.length === 0 && <li class="soft">No requests at the moment.</li>}
         {hottest.map(({ rate, arc }) => (
           <li key={arc}>
             <button type="button" aria-pressed={model.marked.value === arc} onClick={() => { model.marked.value = model.marked.value === arc ? undefined : arc; }}>
               range {arc}
             </button>
-            <span class="soft">{rate < 10 ? rate.toFixed(1) : count(rate)} a second, node {model.survey.value?.masters[arc] || 'none'} leads it</span>
+            <span class="soft">{rate < 10 ? rate.toFixed(1) : count(rate)} requests/s, {leaderOf(arc)}</span>
           </li>
         ))}
       </ul>
@@ -40,11 +44,11 @@ export const Load = ({ model }: { model: Console }) => {
       <h2>Load</h2>
       <section class="charts">
         <figure>
-          <figcaption class="small">commands a second, this page’s too, at node {names}</figcaption>
+          <figcaption class="small">commands/s, including the console’s own, by node: {names}</figcaption>
           <Plot unit="" colours={colours} columns={() => model.history.rates(nodes)} />
         </figure>
         <figure>
-          <figcaption class="small">time from this page to the answer of node {names}</figcaption>
+          <figcaption class="small">PING latency from this browser, by node: {names}</figcaption>
           <Plot unit=" ms" colours={colours} columns={() => model.history.pings(nodes)} />
         </figure>
       </section>

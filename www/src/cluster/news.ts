@@ -1,6 +1,6 @@
 // What has happened in the cluster, in sentences: what differs from one survey to the next.
 import { signal } from '@preact/signals';
-import { list } from '../parts/units.js';
+import { list, quorumText } from '../parts/units.js';
 import type { Survey } from '../source/cluster/survey.js';
 import type { Tone } from '../state/log.js';
 
@@ -32,8 +32,10 @@ export class News {
     if (!before) return;
     this.#tellOfNodes(before, survey);
     this.#tellOfTaken(masters.filter((master, arc) => master !== mastersBefore[arc]));
-    const [n, w, r] = [survey.status.quorum?.n, survey.status.quorum?.w, survey.status.quorum?.r];
-    if (JSON.stringify(before.status.quorum) !== JSON.stringify(survey.status.quorum)) this.#say(`From now on N is ${n}, W is ${w}, R is ${r}.`);
+    const { quorum } = survey.status;
+    if (quorum && JSON.stringify(before.status.quorum) !== JSON.stringify(quorum)) {
+      this.#say(`Replication set to ${quorumText(quorum.n, quorum.w, quorum.r)}.`);
+    }
   }
 
   #tellOfNodes(before: Survey, { nodes }: Survey): void {
@@ -42,13 +44,13 @@ export class News {
       const then = known.get(number);
       known.delete(number);
       const [trouble, troubleThen] = [heard?.status.trouble?.what, then?.heard?.status.trouble?.what];
-      if (!then) this.#say(`Node ${number} joins.`);
+      if (!then) this.#say(`Node ${number} joined the cluster.`);
       else if (isDown && !then.isDown) this.#say(`Node ${number} is down.`, 'bad');
-      else if (!isDown && then.isDown) this.#say(`Node ${number} is back.`, 'good');
-      if (trouble !== undefined && troubleThen === undefined) this.#say(`Node ${number} takes no writes: ${trouble}.`, 'bad');
-      if (heard && trouble === undefined && troubleThen !== undefined) this.#say(`Node ${number} takes writes again.`, 'good');
+      else if (!isDown && then.isDown) this.#say(`Node ${number} is up.`, 'good');
+      if (trouble !== undefined && troubleThen === undefined) this.#say(`Node ${number} is rejecting writes: ${trouble}.`, 'bad');
+      if (heard && trouble === undefined && troubleThen !== undefined) this.#say(`Node ${number} is accepting writes again.`, 'good');
     }
-    for (const number of known.keys()) this.#say(`Node ${number} has left.`);
+    for (const number of known.keys()) this.#say(`Node ${number} left the cluster.`);
   }
 
   #tellOfTaken(masters: readonly number[]): void {

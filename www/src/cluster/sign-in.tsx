@@ -12,11 +12,11 @@ export const SignIn = ({ model }: { model: Console }) => {
   };
   return (
     <main class="words">
-      <h1>This node wants a password.</h1>
-      <p class="soft">It is the one that redis-cli needs too. The page forgets it when it is closed.</p>
+      <h1>Sign in</h1>
+      <p class="soft">This node requires authentication. Use the same credentials as for redis-cli. They are kept only until you close or reload the page.</p>
       <form class="sign-in" onSubmit={submit}>
         <label>
-          <span class="small soft">User</span>
+          <span class="small soft">Username</span>
           <input class="field" required autocomplete="username" autocapitalize="off" value={user} onInput={(event) => { setUser(event.currentTarget.value); }} />
         </label>
         <label>

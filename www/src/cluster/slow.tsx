@@ -58,9 +58,9 @@ export const Slow = ({ model }: { model: Console }) => {
   return (
     <>
       <h2>Slow log</h2>
-      <p class="soft small">The newest first. <code>CONFIG SET slowlog-log-slower-than</code> says from how many microseconds on.</p>
+      <p class="soft small">Slow commands from all nodes, newest first. Set the threshold, in microseconds, with <code>CONFIG SET slowlog-log-slower-than</code>.</p>
       {why && <p class="small wrong" role="alert">{why}</p>}
-      {entries?.length === 0 && <p>Nothing was slow.</p>}
+      {entries?.length === 0 && <p>The slow log is empty.</p>}
       <ol class="slow small">
         {entries?.map(({ key, node, at, tookUs, words, from }) => (
           <li key={key}>

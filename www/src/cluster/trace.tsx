@@ -39,7 +39,7 @@ const listen = (model: Console, show: (lines: readonly Heard[]) => void): (() =>
     // MONITOR ends with its connection: each new one needs it again.
     link.state.subscribe(({ is, why }) => {
       if (is === 'open') link.ask('MONITOR').catch((error: unknown) => { add(number, '', (error as Error).message); });
-      else if (is !== 'connecting') add(number, '', `(not listening: ${why || 'the node wants a password'})`);
+      else if (is !== 'connecting') add(number, '', `(not tracing: ${why || 'authentication required'})`);
     });
     return link;
   });
@@ -57,9 +57,9 @@ export const Trace = ({ model }: { model: Console }) => {
   return (
     <>
       <h2>Trace</h2>
-      <p class="soft">Every command that a node takes from a client, as it comes. It slows busy nodes down while it is on.</p>
+      <p class="soft">Streams client commands from all nodes, using MONITOR. Tracing slows down busy nodes.</p>
       <div class="do">
-        <button type="button" class="button" aria-pressed={isOn} onClick={() => { setOn(!isOn); }}>{isOn ? 'Stop' : 'Listen'}</button>
+        <button type="button" class="button" aria-pressed={isOn} onClick={() => { setOn(!isOn); }}>{isOn ? 'Stop tracing' : 'Start tracing'}</button>
       </div>
       <ol class="trace small mono" aria-label="Commands">
         {lines.toReversed().map(({ id, node, at, words }) => (

@@ -10,14 +10,14 @@ const SIDE = 44;
 const LABEL_AT = 0.7;
 
 const SAYS: Record<string, string> = {
-  write: 'please write',
-  read: 'please read',
-  'ask-index': 'how far are you?',
-  append: 'copy this',
-  report: 'stored',
-  written: 'done',
-  answer: 'here it is',
-  'read-index': 'this far',
+  write: 'forward write',
+  read: 'forward read',
+  'ask-index': 'get read index',
+  append: 'append',
+  report: 'ack',
+  written: 'write reply',
+  answer: 'read reply',
+  'read-index': 'read index',
 };
 
 export const nameOf = (hop: Hop): string => SAYS[hop.kind] ?? hop.kind;
@@ -77,7 +77,7 @@ export const SpaceTime = ({ way, untilMs, chosen, onChoose }: Props) => {
   };
 
   return (
-    <svg class="space-time" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} role="group" aria-label="Messages in the order of time">
+    <svg class="space-time" viewBox={`0 0 ${WIDTH} ${HEIGHT}`} role="group" aria-label="Message sequence diagram">
       {columns.map((node) => (
         <g key={node}>
           <path class="lane" d={`M${x(node)} ${TOP}V${HEIGHT - 8}`} />

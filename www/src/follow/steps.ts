@@ -1,5 +1,5 @@
 // The way of a request in sentences, each with the moment from which it is true.
-import { list } from '../parts/units.js';
+import { nodeList } from '../parts/units.js';
 import type { Way } from './way.js';
 
 export interface WayStep {
@@ -13,7 +13,7 @@ const number = (value: number): string => value.toLocaleString('en');
 
 const answerOf = ({ asked: { reply, error } }: Way): string => {
   if (error !== undefined) return error;
-  if (reply === null) return 'nothing is there';
+  if (reply === null) return '(nil): the key does not exist';
   return reply instanceof Uint8Array ? `“${new TextDecoder().decode(reply)}”` : String(reply);
 };
 
@@ -25,11 +25,11 @@ const towards = ({ wish, explained: { slot, position }, range, master, hops, ask
   const passedOn = master === wish.node ? undefined : hops.find(({ kind, from }) => passesOn.includes(kind) && from === wish.node);
   const around = ((position / 2 ** 32) * 100).toFixed(1);
   return [
-    { name: 'Hash', says: `the name comes to slot ${number(slot)} of 16,384`, afterMs: 0 },
-    { name: 'Place', says: `${around} % around the ring: range ${range}`, afterMs: 0 },
+    { name: 'Hash', says: `the key hashes to slot ${number(slot)} of 16,384`, afterMs: 0 },
+    { name: 'Range', says: `range ${range}, ${around} % around the ring`, afterMs: 0 },
     {
       name: 'Leader',
-      says: passedOn ? `node ${master}; node ${wish.node} passes it on` : master > 0 ? `node ${master}, which was asked itself` : 'nobody at present',
+      says: passedOn ? `node ${master}, contacted by node ${wish.node}` : master > 0 ? `node ${master}, which received the request` : 'none at the moment',
       afterMs: passedOn ? passedOn.arrivesMs - asked.askedMs : 0,
     },
   ];
@@ -42,10 +42,10 @@ export const stepsOf = (way: Way): WayStep[] => {
     if (atMs !== undefined) steps.push({ name, says, afterMs: atMs - asked.askedMs });
   };
   const copies = hops.filter(({ kind }) => kind === 'append');
-  add('Log', `appended, and synced to disk`, way.appendedMs);
-  add('Copies', `the same entry goes to ${list(copies.map(({ to }) => to))}`, copies[0]?.sentMs);
-  add('Quorum', wish.verb === 'GET' ? `others confirm that node ${master} still leads` : 'enough copies have it: it counts', way.quorumMs);
-  add('Apply', 'into memtable and hash table', way.appliedMs);
-  add(asked.error === undefined ? 'Answer' : 'Refused', answerOf(way), asked.answeredMs);
+  add('WAL', 'appended to the leader’s write-ahead log', way.appendedMs);
+  add('Replicate', `log entry sent to ${nodeList(copies.map(({ to }) => to))}`, copies[0]?.sentMs);
+  add('Quorum', wish.verb === 'GET' ? `node ${master} is confirmed as leader` : 'enough replicas have stored it (W)', way.quorumMs);
+  add('Apply', 'written to the memtable and hash table', way.appliedMs);
+  add(asked.error === undefined ? 'Reply' : 'Error', answerOf(way), asked.answeredMs);
   return steps;
 };

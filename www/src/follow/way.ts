@@ -122,6 +122,6 @@ export const follow = async (source: Source, wish: Wish, w: number): Promise<Way
 const explain = async (source: Source, key: string, master: number): Promise<Explained> => {
   const { reply, error } = await source.ask(['EXPLAIN', 'FIELDS', 'GET', key], { node: master || 1 });
   const [explained] = explainedIn(reply);
-  if (!explained) throw new Error(error ?? 'the node does not say where the key is');
+  if (!explained) throw new Error(error ?? 'cannot locate the key: EXPLAIN returned no result');
   return explained;
 };

@@ -1,12 +1,12 @@
 // Layer 2 as a picture: what is written first, what gathers in the memtable, and the sorted tables that come of it.
-import { bytes, count } from '../parts/units.js';
+import { bytes, count, counted } from '../parts/units.js';
 import { ARCS } from '../source/frame.js';
 import type { RunningView, TableView } from '../source/source.js';
 import { MEMTABLE_BYTES } from '../state/start.js';
 
 const Table = ({ table }: { table: TableView }) => {
   const [from, to] = [table.smallest[0] / ARCS, (table.largest[0] + 1) / ARCS];
-  const says = `Table ${table.id}: ${count(table.entries)} entries, ${bytes(table.bytes)}, filter ${bytes(table.filterBytes)}, by ${table.creator}`;
+  const says = `SSTable ${table.id}: ${count(table.entries)} entries, ${bytes(table.bytes)}, Bloom filter ${bytes(table.filterBytes)}, written by ${table.creator}`;
   return <i class="table" style={{ left: `${from * 100}%`, width: `${(to - from) * 100}%` }} title={says} />;
 };
 
@@ -14,9 +14,9 @@ const Log = ({ view: { log } }: { view: RunningView }) => {
   const most = Math.max(...log.segments.map(([, size]) => size), 1);
   return (
     <div class="row">
-      <span class="small">Log</span>
-      <div class="segments" role="img" aria-label={`${log.segments.length} segments`}>
-        {log.segments.slice(-12).map(([id, size]) => <i key={id} title={`Segment ${id}: ${bytes(size)}`} style={{ flexGrow: 0.15 + size / most }} />)}
+      <span class="small">WAL</span>
+      <div class="segments" role="img" aria-label={counted(log.segments.length, 'WAL segment')}>
+        {log.segments.slice(-12).map(([id, size]) => <i key={id} title={`WAL segment ${id}: ${bytes(size)}`} style={{ flexGrow: 0.15 + size / most }} />)}
       </div>
       <span class="small soft">{bytes(log.segments.reduce((sum, [, size]) => sum + size, 0))}</span>
     </div>
@@ -29,27 +29,31 @@ export const Disk = ({ view }: { view: RunningView }) => {
   return (
     <section class="layer">
       <header>
-        <h3>Disk</h3>
-        <p class="small soft">a log first, then sorted tables</p>
+        <h3>LSM tree</h3>
+        <p class="small soft">all keys, sorted</p>
       </header>
       <Log view={view} />
       <div class="row">
         <span class="small">Memtable</span>
-        <div class="fill" role="img" aria-label={`${bytes(memtable.bytes)} of ${bytes(MEMTABLE_BYTES)}`}>
+        <div class="fill" role="img" aria-label={`${bytes(memtable.bytes)} of ${bytes(MEMTABLE_BYTES)} used`}>
           <i style={{ width: `${Math.min(100, (memtable.bytes / MEMTABLE_BYTES) * 100)}%` }} />
-          {frozen.map(({ id }) => <b key={id}>frozen</b>)}
+          {frozen.map(({ id }) => <b key={id}>immutable</b>)}
         </div>
         <span class="small soft">{count(memtable.entries)} keys</span>
       </div>
       {used.map(({ tables, level }) => (
         <div class="row" key={level}>
           <span class="small">Level {level}</span>
-          <div class={`tables ${level === 0 ? 'over' : ''}`} role="img" aria-label={`${tables.length} tables`} style={{ '--rows': level === 0 ? Math.max(tables.length, 1) : 1 }}>
+          <div class={`tables ${level === 0 ? 'over' : ''}`} role="img" aria-label={counted(tables.length, 'SSTable')} style={{ '--rows': level === 0 ? Math.max(tables.length, 1) : 1 }}>
             {tables.map((table) => <Table key={table.id} table={table} />)}
           </div>
           <span class="small soft">{tables.length === 0 ? 'empty' : bytes(tables.reduce((sum, table) => sum + table.bytes, 0))}</span>
         </div>
       ))}
+      <p class="small soft">
+        A write goes to the write-ahead log (WAL) on disk, then to the memtable in memory. A full memtable is flushed to a sorted
+        file, an SSTable, on level 0. Compaction merges SSTables into deeper levels.
+      </p>
     </section>
   );
 };

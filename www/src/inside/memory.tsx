@@ -11,14 +11,14 @@ export const Memory = ({ view }: { view: RunningView }) => {
   return (
     <section class="layer">
       <header>
-        <h3>Memory</h3>
-        <p class="small soft">a hash table: one look finds a key</p>
+        <h3>Hash table</h3>
+        <p class="small soft">hot keys, in memory</p>
       </header>
-      <div class="slots" role="img" aria-label={`${count(used)} of ${count(slots)} slots are in use`}>
+      <div class="slots" role="img" aria-label={`${count(used)} of ${count(slots)} slots in use`}>
         {Array.from({ length: SQUARES }, (_, at) => <i key={at} class={at < fresh ? 'fresh' : at < full ? 'full' : ''} />)}
       </div>
       <p class="small soft">
-        {count(used)} of {count(slots)} slots, {bytes(arenaBytes)} of records{evicted > 0 ? `, ${count(evicted)} dropped to make room` : ''}
+        {count(used)} of {count(slots)} slots, {bytes(arenaBytes)} of records{evicted > 0 ? `, ${count(evicted)} evicted` : ''}
       </p>
     </section>
   );

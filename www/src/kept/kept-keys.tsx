@@ -29,8 +29,8 @@ export const KeptKeys = ({ model }: { model: Model }) => {
   };
   return (
     <section class="kept">
-      <h3>Yours, kept</h3>
-      {entries.length === 0 ? <p class="small soft">Nothing yet.</p> : (
+      <h3>Saved in this browser</h3>
+      {entries.length === 0 ? <p class="small soft">No keys yet.</p> : (
         <ul class="mono small">
           {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={typed(key)}><b>{readable(key)}</b> <span>{readable(value)}</span></li>)}
           {entries.length > SHOWN_MOST && <li class="soft">and {entries.length - SHOWN_MOST} more</li>}
@@ -39,8 +39,8 @@ export const KeptKeys = ({ model }: { model: Model }) => {
       <div class="do">
         <button type="button" class="button small" disabled={entries.length === 0} onClick={() => { attempt(save); }}>Export</button>
         <button type="button" class="button small" onClick={() => { file.current!.click(); }}>Import</button>
-        <button type="button" class="button small" disabled={entries.length === 0} onClick={() => { attempt(() => kept.clear()); }}>Forget all</button>
-        <input ref={file} type="file" accept=".rdb" hidden aria-label="An RDB file" onChange={() => { attempt(load); }} />
+        <button type="button" class="button small" disabled={entries.length === 0} onClick={() => { attempt(() => kept.clear()); }}>Clear saved keys</button>
+        <input ref={file} type="file" accept=".rdb" hidden aria-label="RDB file to import" onChange={() => { attempt(load); }} />
       </div>
     </section>
   );

@@ -11,7 +11,7 @@ export const Ask = ({ model }: { model: Model }) => {
   return (
     <>
       <h2>Command line</h2>
-      <p class="soft">Redis’s commands, asked of node {node}. Strings that you write are kept in this browser, and are here again after a reload.</p>
+      <p class="soft">Send Redis commands to node {node}. String keys that you write in database 0 are saved in this browser and restored after a reload.</p>
       <Terminal
         exchanges={model.session.exchanges.all.value}
         placeholder="SET my:name Alex"
@@ -21,7 +21,7 @@ export const Ask = ({ model }: { model: Model }) => {
         send={(words) => { model.session.ask(words, node).catch(() => {}); }}
       />
       {shown && (
-        <section class="decoded small" aria-label="The value">
+        <section class="decoded small" aria-label="Value">
           <h3 class="mono">{shown.key}</h3>
           <p class="soft">{textOfSummary(shown)}</p>
           <Elements contents={shown} />
@@ -29,7 +29,7 @@ export const Ask = ({ model }: { model: Model }) => {
       )}
       <KeptKeys model={model} />
       <p class="small soft">
-        The browser’s console has the same ring and store: <code>await trilith.ask('GET', 'my:name')</code>.
+        You can also use the cluster and your saved keys from the browser’s developer console: <code>await trilith.ask('GET', 'my:name')</code>.
       </p>
     </>
   );

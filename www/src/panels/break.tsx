@@ -22,7 +22,7 @@ const Scenarios = ({ model }: { model: Model }) => {
   );
   return (
     <section>
-      <h3>Watch one</h3>
+      <h3>Scenarios</h3>
       <ul class="scenarios">{SCENARIOS.map(button)}</ul>
     </section>
   );

@@ -8,7 +8,7 @@ import { Icon } from '../parts/icon.js';
 import { textOfStep, textOfValue } from '../source/explained.js';
 import type { Model } from '../state/model.js';
 
-const VERBS: readonly [Verb, string][] = [['SET', 'Put'], ['GET', 'Get'], ['DEL', 'Delete']];
+const VERBS: readonly [Verb, string][] = [['SET', 'SET'], ['GET', 'GET'], ['DEL', 'DEL']];
 /** How long the way is shown for, however short it was. */
 const PLAY_MS = 6000;
 
@@ -56,14 +56,14 @@ const usePlay = (way: Way | undefined): [number, (untilMs: number) => void, bool
 };
 
 const Decoded = ({ hop }: { hop: Hop }) => (
-  <section class="decoded small" aria-label="The message">
+  <section class="decoded small" aria-label="Message">
     <h3>{nameOf(hop)}: node {hop.from} to node {hop.to}</h3>
     {hop.packet?.messages.map((message, place) => (
       <dl key={place} class="mono">
         <div><dt>{message.kind}</dt><dd>range {message.range}, term {message.term}</dd></div>
         {message.fields.map(([name, text], at) => <div key={at}><dt>{name}</dt><dd>{text}</dd></div>)}
       </dl>
-    )) ?? <p class="soft">It is too long ago: only the last packets are kept.</p>}
+    )) ?? <p class="soft">This message is no longer available: only recent packets are kept.</p>}
   </section>
 );
 
@@ -84,17 +84,19 @@ const Shown = ({ way }: { way: Way }) => {
         ))}
       </ol>
       <div class="scrub">
-        <button type="button" class="button small" onClick={toggle} aria-label={isPlaying ? 'Hold' : 'Play again'}>
+        <button type="button" class="button small" onClick={toggle} aria-label={isPlaying ? 'Pause playback' : 'Play'}>
           <Icon name={isPlaying ? 'pause' : 'play'} />
         </button>
-        <input type="range" aria-label="Moment" min={0} max={Math.ceil(endOf(way) * 10) / 10} step={0.1} value={untilMs} onInput={(event) => { scrub(event.currentTarget.valueAsNumber); }} />
+        <input type="range" aria-label="Timeline" min={0} max={Math.ceil(endOf(way) * 10) / 10} step={0.1} value={untilMs} onInput={(event) => { scrub(event.currentTarget.valueAsNumber); }} />
         <output class="small soft">{untilMs.toFixed(0)} ms</output>
       </div>
       <SpaceTime way={way} untilMs={untilMs} chosen={hop} onChoose={setHop} />
-      {hop ? <Decoded hop={hop} /> : <p class="small soft">Choose an arrow to read the message.</p>}
+      {hop ? <Decoded hop={hop} /> : (
+        <p class="small soft">Select an arrow to see the message and its term, a number that increases with every election in the range.</p>
+      )}
       {way.explained.value && (
         <section class="layers">
-          <h3>Where node {way.master} finds the key now</h3>
+          <h3>Read path for this key on node {way.master || 1}</h3>
           <ol class="small">
             {way.explained.steps.map((step, place) => <li key={place}>{textOfStep(step)}</li>)}
             <li>{textOfValue(way.explained.value)}</li>
@@ -130,7 +132,7 @@ export const Follow = ({ model }: { model: Model }) => {
     <>
       <h2>Follow a request</h2>
       <form class="wish" onSubmit={(event) => { void send(event); }}>
-        <Choice name="What" options={VERBS} value={wish.verb} onChange={(verb) => { change({ verb }); }} />
+        <Choice name="Operation" options={VERBS} value={wish.verb} onChange={(verb) => { change({ verb }); }} />
         <label>
           <span class="small soft">Key</span>
           <input class="field mono" required value={wish.key} onInput={(event) => { change({ key: event.currentTarget.value }); }} />
@@ -150,7 +152,7 @@ export const Follow = ({ model }: { model: Model }) => {
         <button type="submit" class="button primary" disabled={isUnderWay || !model.isOpen.value}>{isUnderWay ? '…' : 'Send'}</button>
       </form>
       {way ? <Shown way={way} /> : (
-        <p class="soft">Send one, and see where it goes: to which place on the ring, to which nodes, and when it counts.</p>
+        <p class="soft">Send a request to any node and follow it: from the key’s hash to its range, to that range’s leader and followers, and back to the client.</p>
       )}
     </>
   );

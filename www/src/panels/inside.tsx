@@ -3,7 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { Disk } from '../inside/disk.js';
 import { Memory } from '../inside/memory.js';
 import { Choice } from '../parts/choice.js';
-import { count } from '../parts/units.js';
+import { count, counted } from '../parts/units.js';
 import type { NodeView, RunningView } from '../source/source.js';
 import type { Model } from '../state/model.js';
 import { LOAD } from '../state/start.js';
@@ -50,7 +50,7 @@ const Fill = ({ model }: { model: Model }) => {
   };
   return (
     <button type="button" class="button" disabled={isFilling} onClick={() => { void fill(); }}>
-      {isFilling ? 'Filling …' : 'Fill the ring with 100,000 keys'}
+      {isFilling ? 'Writing keys…' : 'Write 100,000 keys'}
     </button>
   );
 };
@@ -59,8 +59,8 @@ const Numbers = ({ view }: { view: RunningView }) => {
   const asked = view.cacheHits + view.cacheMisses;
   const numbers: [string, string][] = [
     ['keys', count(view.keys)],
-    ['flushes, compactions', `${count(view.flushes)}, ${count(view.compactions + view.moves)}`],
-    ['blocks found in the cache', asked === 0 ? '–' : `${Math.round((view.cacheHits / asked) * 100)} %`],
+    ['flushes / compactions', `${count(view.flushes)} / ${count(view.compactions + view.moves)}`],
+    ['block cache hit rate', asked === 0 ? '–' : `${Math.round((view.cacheHits / asked) * 100)} %`],
   ];
   return (
     <dl class="numbers">
@@ -77,7 +77,7 @@ const Archive = ({ view }: { view: RunningView }) => {
     <section class="layer">
       <header>
         <h3>Archive</h3>
-        <p class="small soft">every change again, for people and for Redis</p>
+        <p class="small soft">Redis-compatible AOF</p>
       </header>
       <ol class="tail mono small">{words.slice(-5).map((line, at) => <li key={at}>{line}</li>)}</ol>
     </section>
@@ -102,7 +102,7 @@ export const Inside = ({ model }: { model: Model }) => {
         </>
       )}
       {view && !running && (
-        <p class="soft">Node {number} is {view.state}. Its memory is gone; what it had written is still on its disk: {view.objects.length} files.</p>
+        <p class="soft">Node {number} is {view.state}. It has no state in memory, and {counted(view.objects.length, 'file')} on disk.</p>
       )}
       <Fill model={model} />
     </>

@@ -1,28 +1,30 @@
 // The first view: one sentence, one button, one counter.
+import { electors, promiseOf } from '../breaking/promise.js';
 import type { Model } from '../state/model.js';
 import { killOrRevive } from '../state/keys.js';
-import { list } from '../parts/units.js';
+import { counted, list } from '../parts/units.js';
 import { LogLines } from './log-lines.js';
 
 /** What the visitor sees at this moment, in words. */
 const story = (model: Model): string => {
   const down = model.alive.value.filter(({ state }) => state !== 'running' && state !== 'draining');
-  const w = model.quorum.value[1];
+  const [n, w, r] = model.quorum.value;
   if ((model.setting.value?.partition.length ?? 0) > 0) {
-    return 'The network is cut. Where most copies still hear each other, writes go on; elsewhere they are refused rather than risked.';
+    return 'The network is partitioned. A range stays writable only on a side that has a quorum of its replicas. Elsewhere, its writes fail.';
   }
   if (down.length === 0) {
-    const stored = w === 1 ? 'one has' : `${['no', 'one', 'two', 'three', 'four', 'five'][w] ?? w} have`;
-    return `Each dot is a write on its way to three of the nodes. Once ${stored} stored it, it counts. So no single node can take it away: try.`;
+    return `Each ring segment is a range of keys with ${counted(n, 'replica')}. A write is acknowledged once a quorum of ${w} has stored it. Try killing a node.`;
   }
   const [who, is] = [`Node${down.length > 1 ? 's' : ''} ${list(down.map(({ number }) => number))}`, down.length > 1 ? 'are' : 'is'];
   if (model.leaderless.value > 0 && down.length === 1) {
-    return `${who} ${is} down. The grey parts of the ring have nobody to lead them; nodes that hold a copy are voting for a new leader.`;
+    const next = electors(n, w, r) < n ? 'The other replicas are holding elections.' : 'With these quorums, they must wait for it to return.';
+    return `${who} ${is} down. Grey ranges have lost their leader, the replica that orders their writes. ${next}`;
   }
   if (down.length === 1) {
-    return `${who} ${is} down, and nothing is lost: other nodes lead what it led, from the copies they had all along. Writes go on.`;
+    const safety = promiseOf(n, w, r).isKept ? 'No acknowledged write is lost.' : 'These quorums allow lost writes or stale reads.';
+    return `${who} ${is} down. Other replicas were elected to lead its ranges. ${safety}`;
   }
-  return `${who} ${is} down. Where two of three copies are away, writes are refused rather than risked. Bring one back, and they go on.`;
+  return `${who} ${is} down. Ranges that have lost their quorum reject writes until enough replicas are back.`;
 };
 
 export const Counters = ({ model }: { model: Model }) => {
@@ -58,7 +60,7 @@ export const Watch = ({ model }: { model: Model }) => {
       </div>
       <div class="do">
         {dead ? (
-          <button type="button" class="button primary" onClick={() => { killOrRevive(model, dead.number); }}>Bring node {dead.number} back</button>
+          <button type="button" class="button primary" onClick={() => { killOrRevive(model, dead.number); }}>Restart node {dead.number}</button>
         ) : (
           <button type="button" class="button primary" disabled={running.length === 0} onClick={kill}>Kill a node</button>
         )}

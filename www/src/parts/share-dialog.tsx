@@ -17,12 +17,12 @@ const Run = ({ model }: { model: Model }) => {
   if (!run) return null;
   return (
     <>
-      <p>Whoever opens this link sees the same run, to the last packet: it holds the seed and all that was done.</p>
+      <p>This link replays the run exactly, packet for packet. It contains the random seed and every action.</p>
       <Copied name="Link" text={location.href} />
-      <p>A terminal does it as well, and judges it:</p>
+      <p>To replay the run in a terminal and check its consistency:</p>
       <Copied name="Command" text={`trilith sim --script '${run.script}'`} />
       <p class="small soft">
-        Equal runs have equal traces. This one's hash is <code data-trace-hash>{run.traceHash}</code>.
+        The simulation is deterministic, so every replay has the same trace hash: <code data-trace-hash>{run.traceHash}</code>.
       </p>
     </>
   );

@@ -11,3 +11,11 @@ export const count = (value: number): string => Math.round(value).toLocaleString
 
 /** `1, 2 and 5` */
 export const list = (numbers: readonly number[]): string => numbers.join(', ').replace(/, (\d+)$/, ' and $1');
+
+/** `1 range`, `1,024 ranges` */
+export const counted = (value: number, noun: string): string => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+
+/** `node 2`, `nodes 1, 2 and 5` */
+export const nodeList = (numbers: readonly number[]): string => `node${numbers.length === 1 ? '' : 's'} ${list(numbers)}`;
+
+export const quorumText = (n: number, w: number, r: number): string => `N=${n}, W=${w}, R=${r}`;

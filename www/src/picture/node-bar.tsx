@@ -1,4 +1,5 @@
 // What can be done to the chosen node; while none is chosen, what a scenario says, or what the signs in the picture mean.
+import { counted } from '../parts/units.js';
 import type { NodeNow } from '../source/frame.js';
 import type { Model } from '../state/model.js';
 import { remarkAt } from '../scenarios/scenarios.js';
@@ -14,17 +15,17 @@ const Sign = ({ children, says }: { children: preact.ComponentChildren; says: st
 
 const Legend = () => (
   <ul class="legend small soft">
-    <Sign says="a write on its way to a copy">
+    <Sign says="write sent to a follower">
       <circle r="5.5" fill="none" stroke="var(--node-1)" stroke-width="2.6" />
     </Sign>
-    <Sign says="stored there">
+    <Sign says="write stored">
       <circle r="6.5" fill="var(--node-1)" />
     </Sign>
-    <Sign says="waits for a second copy">
+    <Sign says="waiting for quorum">
       <circle r="7" fill="none" stroke="var(--idle)" stroke-width="3.6" pathLength="3" stroke-dasharray="0.84 0.16" />
       <circle r="7" fill="none" stroke="var(--node-1)" stroke-width="3.6" pathLength="3" stroke-dasharray="0.84 2.16" transform="rotate(-90)" />
     </Sign>
-    <Sign says="a vote for a new leader">
+    <Sign says="leader election">
       <path d="M0-8 6 0 0 8-6 0z" fill="var(--vote)" />
     </Sign>
   </ul>
@@ -36,7 +37,7 @@ const Actions = ({ model, node }: { model: Model; node: NodeNow }) => {
   const isCut = (model.setting.value?.partition.length ?? 0) > 0;
   const wipe = async (): Promise<void> => {
     const price = await model.source.price(`wipe ${number}`);
-    if (price === undefined || confirm(`Node ${number} loses its disk. This is more than the promise covers: ${price}.`)) {
+    if (price === undefined || confirm(`Wipe the disk of node ${number}?\n\nWarning: ${price}.`)) {
       await model.act(`wipe ${number}`);
     }
   };
@@ -44,21 +45,21 @@ const Actions = ({ model, node }: { model: Model; node: NodeNow }) => {
     <div class="node-bar" role="group" aria-label={`Node ${number}`}>
       <p class="small">
         <b style={{ '--colour': colourOf(number) }}>Node {number}</b>{' '}
-        <span class="soft">{state === 'running' ? `leads ${node.leads}, holds ${node.holds} of 256 ranges` : state}</span>
+        <span class="soft">{state === 'running' ? `leads ${counted(node.leads, 'range')}, holds ${counted(node.holds, 'replica')}` : state}</span>
       </p>
       <button type="button" class="button small" aria-keyshortcuts="K" onClick={() => { killOrRevive(model, number); }}>
-        {isDead ? 'Bring back' : 'Kill'}
+        {isDead ? 'Restart' : 'Kill'}
       </button>
       {!isDead && (
         <button type="button" class="button small" onClick={() => { void model.act(`${state === 'paused' ? 'resume' : 'pause'} ${number}`); }}>
-          {state === 'paused' ? 'Go on' : 'Freeze'}
+          {state === 'paused' ? 'Resume node' : 'Pause node'}
         </button>
       )}
       <button type="button" class="button small" aria-keyshortcuts="P" onClick={() => { cutOrHeal(model, number); }}>
-        {isCut ? 'Heal network' : 'Cut off'}
+        {isCut ? 'Heal network' : 'Isolate'}
       </button>
       <button type="button" class="button small" onClick={() => { void wipe(); }}>Wipe disk</button>
-      <button type="button" class="button small" onClick={() => { model.view.value = 'inside'; }}>Look inside</button>
+      <button type="button" class="button small" onClick={() => { model.view.value = 'inside'; }}>Inspect</button>
     </div>
   );
 };

@@ -1,5 +1,6 @@
 // The ring as a picture, and the same nodes as buttons above it.
 import { useEffect, useRef } from 'preact/hooks';
+import { counted } from '../parts/units.js';
 import type { Frame, NodeNow } from '../source/frame.js';
 import type { Source } from '../source/source.js';
 import type { Model } from '../state/model.js';
@@ -68,7 +69,7 @@ const draw = (canvas: HTMLCanvasElement, model: Pictured, cut: { line: [Point, P
 };
 
 const describe = ({ number, state, leads, holds }: NodeNow): string =>
-  state === 'running' ? `Node ${number}, running, leads ${leads} ranges, holds ${holds}` : `Node ${number}, ${state}`;
+  state === 'running' ? `Node ${number}, running, leads ${counted(leads, 'range')}, holds ${counted(holds, 'replica')}` : `Node ${number}, ${state}`;
 
 const NodeButton = ({ model, node, place, count }: { model: Pictured; node: NodeNow; place: number; count: number }) => {
   const { x, y } = pointAt(nodeAngle(place, count), NODES_AT);
@@ -118,7 +119,7 @@ export const Ring = ({ model, still = '' }: { model: Pictured; still?: string })
     <div class="ring">
       {!model.isOpen.value && <div dangerouslySetInnerHTML={{ __html: still }} />}
       <canvas ref={canvas} aria-hidden="true" onPointerDown={begin} onPointerMove={go} onPointerUp={end} onPointerCancel={end} />
-      <div role="group" aria-label="Nodes of the ring">
+      <div role="group" aria-label="Cluster nodes">
         {nodes.map((node, place) => (
           <NodeButton key={node.number} model={model} node={node} place={place} count={nodes.length} />
         ))}

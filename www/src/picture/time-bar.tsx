@@ -23,10 +23,10 @@ export const TimeBar = ({ model }: { model: Model }) => {
   const isShort = !isPaused && reached < wished * SHORT && wished > 0.5;
   const replay = model.replay.value;
   return (
-    <div class="time-bar" role="group" aria-label="Time">
+    <div class="time-bar" role="group" aria-label="Simulation time">
       <button type="button" class="button small" aria-keyshortcuts="Space" onClick={() => { model.pause(!isPaused); }}>
         <Icon name={isPaused ? 'play' : 'pause'} />
-        {isPaused ? 'Go on' : 'Pause'}
+        {isPaused ? 'Resume' : 'Pause'}
       </button>
       <button type="button" class="button small" disabled={!isPaused} aria-keyshortcuts="." onClick={() => { void model.source.step(); }}>
         <Icon name="step" />
@@ -45,7 +45,7 @@ export const TimeBar = ({ model }: { model: Model }) => {
         />
       </label>
       <output class="small soft clock">
-        <span class="speed-now">{isShort ? `${shown(reached)}, all this device can` : `${shown(wished)} real time`}</span>
+        <span class="speed-now">{isShort ? `${shown(reached)} (device limit)` : `${shown(wished)} real time`}</span>
         <span class="now">
           {(model.nowMs.value / 1000).toFixed(2)}
           {replay ? ` of ${(replay.endMs / 1000).toFixed(2)}` : ''} s

@@ -14,12 +14,12 @@ export interface Scenario {
 }
 
 export const SCENARIOS: readonly Scenario[] = [
-  { title: 'The leader dies in mid-write', says: 'Others take over, and nothing is lost', script: leaderDies },
-  { title: 'Split brain, attempted', says: 'The network is cut in two, and both sides want to go on', script: splitBrain },
-  { title: 'Rolling restart', says: 'Every node restarts, one after the other, under load', script: rollingRestart },
-  { title: 'A hot key', says: 'Half of all requests are for one key', script: hotKey },
-  { title: 'A disk is lost', says: 'A new node fills up from the copies of the others', script: diskLost },
-  { title: 'Too little agreement', says: 'With N 3, W 1, R 1 a write is lost: watch it happen', script: lostWrite },
+  { title: 'Leader failover', says: 'A leader crashes mid-write and a follower takes over', script: leaderDies },
+  { title: 'Network partition', says: 'The cluster splits in two, and quorums prevent split brain', script: splitBrain },
+  { title: 'Rolling restart', says: 'Each node restarts in turn, under load', script: rollingRestart },
+  { title: 'Hot key', says: 'Half of all requests are for one key', script: hotKey },
+  { title: 'Disk failure', says: 'A replacement node is rebuilt from the surviving replicas', script: diskLost },
+  { title: 'Weak quorums', says: 'With N=3, W=1, R=1, acknowledged writes are lost', script: lostWrite },
 ];
 
 /** What a script says at a moment. */

@@ -87,26 +87,26 @@ const keyOf = (reply: Reply): Explained => {
 /** The keys of the command that was explained, in its order. */
 export const explainedIn = (reply: Reply | undefined): Explained[] => listIn(reply).map(keyOf);
 
-const SOURCES = { 'open-table': 'kept in memory with the table', cache: 'from the block cache', disk: 'from disk' };
+const SOURCES = { 'open-table': 'held in memory', cache: 'from the block cache', disk: 'from disk' };
 const ANSWERS: Record<string, string> = {
-  hit: 'has it', miss: 'does not know it', deleted: 'knows that it was deleted', apart: 'has it; the value is in a file of its own', older: 'has a newer version only',
+  hit: 'hit', miss: 'miss', deleted: 'key is deleted', apart: 'hit, value stored separately', older: 'newer version only',
 };
 
 export const textOfStep = (step: Step): string => {
   switch (step.layer) {
-    case 'hash-table': return `the hash table ${ANSWERS[step.answer] ?? step.answer}`;
-    case 'memtable': return `memtable ${step.memtable} ${step.found ? 'has it' : 'does not have it'}`;
-    case 'table': return `table ${step.table} on level ${step.level} may have it`;
-    case 'filter': return step.found ? 'its filter does not rule it out' : 'its filter says no: the table is not read';
-    case 'block': return `${step.kind} block of ${step.bytes} bytes, ${SOURCES[step.source]}`;
+    case 'hash-table': return `hash table: ${ANSWERS[step.answer] ?? step.answer}`;
+    case 'memtable': return `memtable ${step.memtable}: ${step.found ? 'hit' : 'miss'}`;
+    case 'table': return `SSTable ${step.table}, level ${step.level}: key in range`;
+    case 'filter': return step.found ? 'Bloom filter: possible match' : 'Bloom filter: no match, SSTable skipped';
+    case 'block': return `${step.kind} block, ${step.bytes} bytes, ${SOURCES[step.source]}`;
   }
 };
 
 export const textOfValue = ({ found, bytes, ns, collection }: NonNullable<Explained['value']>): string => {
   // Within one moment of virtual time no time passes.
-  const took = ns > 0 ? `, after ${(ns / 1000).toFixed(ns < 10_000 ? 1 : 0)} µs` : '';
+  const took = ns > 0 ? `, in ${(ns / 1000).toFixed(ns < 10_000 ? 1 : 0)} µs` : '';
   if (collection) {
-    const layout = collection.isLarge ? 'in nodes below a header of' : 'packed into';
+    const layout = collection.isLarge ? 'stored as a tree with a header of' : 'packed into';
     return `found a ${collection.type} of length ${collection.elements}, ${layout} ${bytes} bytes${took}`;
   }
   return found ? `found, ${bytes} bytes${took}` : `not found${took}`;

@@ -36,7 +36,7 @@ export class PageRing implements Source {
     this.#onFailure = onFailure;
     this.#worker = new Worker(new URL('./ring.worker.ts', import.meta.url), { type: 'module' });
     this.#worker.onmessage = ({ data }: MessageEvent<FromWorker>) => { this.#hear(data); };
-    this.#worker.onerror = (event) => { onFailure(event.message || 'the worker does not start'); };
+    this.#worker.onerror = (event) => { onFailure(event.message || 'the Web Worker failed to start'); };
     const tick = (at: number): void => {
       this.#tick(at);
       requestAnimationFrame(tick);

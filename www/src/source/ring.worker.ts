@@ -21,7 +21,7 @@ let script: { steps: Step[]; endUs: number } | undefined;
 const usOf = (ring: Ring): number => Math.round(ring.nowMs * 1000);
 
 const running = (): Ring => {
-  if (!ring) throw new Error('no ring is open');
+  if (!ring) throw new Error('the cluster has not started yet');
   return ring;
 };
 

@@ -25,7 +25,7 @@ export const cutOrHeal = (model: Model, number: number | undefined): void => {
 export const KEYS: readonly Key[] = [
   {
     shown: '1 – 9',
-    says: 'choose a node',
+    says: 'select a node',
     is: (key) => /^[1-9]$/.test(key),
     press: (model, key) => {
       const number = Number(key);
@@ -34,7 +34,7 @@ export const KEYS: readonly Key[] = [
   },
   {
     shown: 'K',
-    says: 'kill the chosen node, or bring it back',
+    says: 'kill or restart the selected node',
     is: (key) => key === 'k',
     press: (model) => {
       const number = model.chosen.peek() ?? model.alive.peek().find(({ state }) => state === 'running')?.number;
@@ -45,14 +45,14 @@ export const KEYS: readonly Key[] = [
   },
   {
     shown: 'P',
-    says: 'cut the chosen node off, or heal the network',
+    says: 'isolate the selected node, or heal the network',
     is: (key) => key === 'p',
     press: (model) => { cutOrHeal(model, model.chosen.peek()); },
   },
-  { shown: 'Space', says: 'pause, and go on', is: (key) => key === ' ', press: (model) => { model.pause(!model.pace.peek().isPaused); } },
-  { shown: '.', says: 'one step, while paused', is: (key) => key === '.', press: (model) => { void model.source.step(); } },
-  { shown: 'Esc', says: 'choose no node', is: (key) => key === 'escape', press: (model) => { model.chosen.value = undefined; } },
-  { shown: '?', says: 'this help', is: (key) => key === '?', press: (model) => { model.isHelpOpen.value = true; } },
+  { shown: 'Space', says: 'pause or resume', is: (key) => key === ' ', press: (model) => { model.pause(!model.pace.peek().isPaused); } },
+  { shown: '.', says: 'step to the next event', is: (key) => key === '.', press: (model) => { void model.source.step(); } },
+  { shown: 'Esc', says: 'clear the selection', is: (key) => key === 'escape', press: (model) => { model.chosen.value = undefined; } },
+  { shown: '?', says: 'show this help', is: (key) => key === '?', press: (model) => { model.isHelpOpen.value = true; } },
 ];
 
 const isTyping = (target: EventTarget | null): boolean =>

@@ -1,6 +1,6 @@
 // What has happened, in sentences: for whoever reads beside the picture, or instead of it.
 import { signal } from '@preact/signals';
-import { list } from '../parts/units.js';
+import { counted, list, nodeList } from '../parts/units.js';
 import type { Frame } from '../source/frame.js';
 import type { TraceRow } from '../source/trace.js';
 
@@ -20,21 +20,21 @@ const CALM_MS = 250;
 const MOST = 0.3;
 
 const SAID: Partial<Record<string, [text: (node: number) => string, tone: Tone]>> = {
-  killed: [(node) => `Node ${node} is dead.`, 'bad'],
+  killed: [(node) => `Node ${node} was killed.`, 'bad'],
   started: [(node) => `Node ${node} is up.`, 'good'],
-  paused: [(node) => `Node ${node} stands still; what is sent to it waits.`, 'bad'],
-  resumed: [(node) => `Node ${node} goes on.`, 'good'],
-  wiped: [(node) => `The disk of node ${node} is lost. A new node takes its place.`, 'bad'],
-  gone: [(node) => `Node ${node} has given up what it held, and left.`, 'plain'],
+  paused: [(node) => `Node ${node} is paused. Messages to it are queued.`, 'bad'],
+  resumed: [(node) => `Node ${node} resumed.`, 'good'],
+  wiped: [(node) => `Node ${node} lost its disk. An empty node replaces it.`, 'bad'],
+  gone: [(node) => `Node ${node} was drained and left the cluster.`, 'plain'],
 };
 
 /** What is done to the network leaves no row of its own in the trace. */
-const DONE: [verb: RegExp, text: string][] = [
-  [/^partition (.*)/, 'The network is cut: $1 cannot hear the others.'],
-  [/^heal/, 'The network is whole again.'],
-  [/^quorum (\d) (\d) (\d)/, 'From now on N is $1, W is $2, R is $3.'],
-  [/^add/, 'A node joins.'],
-  [/^drain (\d+)/, 'Node $1 hands over what it holds.'],
+const DONE: [verb: RegExp, text: (...parts: string[]) => string][] = [
+  [/^partition ([\d,]+)/, (side) => `Network partition: ${nodeList(side.split(',').map(Number))} cannot reach the other nodes.`],
+  [/^heal/, () => 'Network partition healed.'],
+  [/^quorum (\d) (\d) (\d)/, (n, w, r) => `Replication set to N=${n}, W=${w}, R=${r}.`],
+  [/^add/, () => 'A new node is joining.'],
+  [/^drain (\d+)/, (node) => `Node ${node} is draining: its replicas move to other nodes.`],
 ];
 
 export class Log {
@@ -57,7 +57,8 @@ export class Log {
 
   did(action: string, atMs: number): void {
     for (const [verb, text] of DONE) {
-      if (verb.test(action)) this.say(atMs, action.replace(verb, text).replace(/(\d),(?=\d)/g, '$1, '));
+      const match = verb.exec(action);
+      if (match) this.say(atMs, text(...match.slice(1)));
     }
   }
 
@@ -90,7 +91,7 @@ export class Log {
     const seconds = ((taken.lastMs - taken.sinceMs) / 1000).toFixed(1);
     if (!taken.isTold) {
       taken.isTold = true;
-      this.say(taken.lastMs, `Node${taken.by.size > 1 ? 's' : ''} ${list([...taken.by].sort((one, other) => one - other))} took over ${taken.count} ranges within ${seconds} s.`, 'good');
+      this.say(taken.lastMs, `Node${taken.by.size > 1 ? 's' : ''} ${list([...taken.by].sort((one, other) => one - other))} took over ${counted(taken.count, 'range')} within ${seconds} s.`, 'good');
     }
     if (leaderless > 0 || nowMs - taken.lastMs < CALM_MS) return;
     this.#taken = undefined;

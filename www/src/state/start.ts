@@ -1,4 +1,5 @@
 // With which ring a visit begins: the one that the address tells, or a fresh one under a gentle load.
+import { counted } from '../parts/units.js';
 import { fromHash } from '../source/script.js';
 import type { RingOptions } from '../source/source.js';
 import type { Model } from './model.js';
@@ -39,5 +40,5 @@ export const openFromAddress = async (model: Model): Promise<void> => {
   const seed = Number(new URLSearchParams(location.search).get('seed'));
   await openFresh(model, seed > 0 ? { seed } : {});
   const restored = await model.session.restore();
-  if (restored > 0) model.log.say(model.nowMs.peek(), `Your ${restored === 1 ? 'key' : `${restored} keys`} from last time ${restored === 1 ? 'is' : 'are'} here again.`, 'good');
+  if (restored > 0) model.log.say(model.nowMs.peek(), `Restored ${counted(restored, 'key')} from your last visit.`, 'good');
 };

@@ -68,7 +68,7 @@ export class Client {
     const verb = keywordOf(words[0]);
     const transaction = this.transaction.peek();
     if (transaction && isLost(transaction)) return this.#answerLost(verb, transaction);
-    if (transaction && transaction.connection !== connection) throw new Error('not sent: a transaction has begun at another node');
+    if (transaction && transaction.connection !== connection) throw new Error('not sent: a transaction is in progress on another node');
     const settings = settingsOf(words);
     // The user may have signed in since the node asked for a password.
     if (connection.link.state.peek().is === 'locked') await connection.link.greet();
@@ -91,8 +91,8 @@ export class Client {
     if (ends || verb === 'EXEC') this.transaction.value = undefined;
     if (ends) return 'OK';
     const what = queued ? 'the open transaction' : 'the watched keys';
-    if (verb === 'EXEC') throw new Error(`nothing was executed: the connection was lost, and with it ${what}. Start again`);
-    throw new Error(`not sent: the connection was lost, and with it ${what}. Enter DISCARD, then start again`);
+    if (verb === 'EXEC') throw new Error(`nothing was executed: the connection was lost, which discarded ${what}; start again`);
+    throw new Error(`not sent: the connection was lost, which discarded ${what}; enter DISCARD, then start again`);
   }
 
   /** Sends the settings that this connection lacks, except those that the next command replaces. */
@@ -103,8 +103,8 @@ export class Client {
         await link.ask(...setting.words);
       } catch (cause) {
         if (!(cause instanceof Refusal)) throw cause;
-        const cure = 'Set it again, or enter RESET';
-        throw new Error(`not sent: the earlier ${setting.name} failed on a new connection (${cause.message}). ${cure}`, { cause });
+        const cure = 'run it again or enter RESET';
+        throw new Error(`not sent: the earlier ${setting.name} failed on a new connection (${cause.message}); ${cure}`, { cause });
       }
       applied.set(setting, link.losses);
     }

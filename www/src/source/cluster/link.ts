@@ -19,7 +19,8 @@ export interface LinkState {
 const MESSAGE_BYTES_MAX = 65_536;
 const RETRY_MS_MIN = 250;
 const RETRY_MS_MAX = 8_000;
-const LOST = 'the connection was lost before the answer came';
+const LOST = 'connection lost';
+const LOST_IN_FLIGHT = 'connection lost before the reply arrived; the outcome is unknown';
 
 interface Waiting {
   resolve(reply: Reply): void;
@@ -55,7 +56,7 @@ export class Link {
   async ask(...words: Word[]): Promise<Reply> {
     await this.#isKnown;
     const { is, why } = this.state.peek();
-    if (is !== 'open') throw new Error(why || 'the node wants a password');
+    if (is !== 'open') throw new Error(why || 'authentication required');
     return this.#send(words);
   }
 
@@ -123,11 +124,11 @@ export class Link {
 
   async #lose(url: URL, wasOpen: boolean): Promise<void> {
     this.losses += 1;
-    for (const { reject } of this.#waiting.splice(0)) reject(new Error(LOST));
+    for (const { reject } of this.#waiting.splice(0)) reject(new Error(LOST_IN_FLIGHT));
     if (this.#isEnded) return;
     this.#failures += 1;
     const known = this.state.peek().is === 'lost' ? this.state.peek().why : '';
-    this.state.value = { is: 'lost', why: wasOpen ? known || LOST : ((await refusalOf(url)) ?? 'nobody answers there') };
+    this.state.value = { is: 'lost', why: wasOpen ? known || LOST : ((await refusalOf(url)) ?? 'connection failed') };
     this.#tellKnown();
     // So that not all pages come back at the same moment.
     const waitMs = Math.min(RETRY_MS_MAX, RETRY_MS_MIN * 2 ** this.#failures) * (0.75 + Math.random() / 2);

@@ -117,7 +117,7 @@ export class Replies {
       case '=': return decoder.decode(this.#block(Number(rest))).slice(4);
       case '*': case '~': case '>': return rest === '-1' ? null : this.#list(Number(rest));
       case '%': return this.#list(2 * Number(rest));
-      default: throw new Error(`the node has sent what is no reply: ${line.slice(0, 40)}`);
+      default: throw new Error(`invalid RESP reply from the node: ${line.slice(0, 40)}`);
     }
   }
 }

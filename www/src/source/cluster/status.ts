@@ -43,6 +43,10 @@ export interface Copy {
   applied: number;
   voters: string[];
   learners: string[];
+  /** The quorums in effect for this range, which may differ from the cluster's setting. */
+  n: number;
+  w: number;
+  r: number;
   /** Since the node started, of clients that asked it. */
   writes: number;
   reads: number;

@@ -11,7 +11,7 @@ const PATIENCE_MS = 2500;
 
 const inTime = <T>(asked: Promise<T>): Promise<T> =>
   new Promise((resolve, reject) => {
-    const timer = setTimeout(() => { reject(new Error('it does not answer')); }, PATIENCE_MS);
+    const timer = setTimeout(() => { reject(new Error(`no reply from the node within ${PATIENCE_MS / 1000} s`)); }, PATIENCE_MS);
     asked.then(resolve, reject).finally(() => { clearTimeout(timer); });
   });
 
