@@ -1,210 +1,224 @@
-//! What can be said on the command line.
+//! Command-line arguments.
 
 use std::path::PathBuf;
 
 use super::time::parse_moment;
 use crate::server::parse_size;
 
-/// Back up all keys of a cluster that runs: a file for each range, in a format that Redis reads, and a manifest.
-///
-/// Each range is backed up as it is at one index of its log, with everything that was acknowledged before the backup
-/// began; all ranges of a lone node are of one moment. Ranges that have not changed since the last backup are linked from there. A backup that was broken off goes
-/// on when the same command is given again.
+const BACKUP_NOTES: &str = "\
+    The backup contains every write acknowledged before it started. Each range is a consistent\n\
+    snapshot; on a single node, all ranges are from the same point in time. Ranges unchanged\n\
+    since the previous backup are hard-linked from it, or copied if that is not possible.\n\
+    To resume an interrupted backup, run the same command again.";
+
+/// Back up a running cluster to a directory of RDB files, one per range.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_long_help = BACKUP_NOTES)]
 pub struct BackupArgs {
-    /// A node of the cluster; any will do. Without it the variable TRILITH_AT counts, and then 127.0.0.1:6379.
+    /// Address of any node in the cluster. Defaults to TRILITH_AT if set, otherwise 127.0.0.1:6379.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
     pub at: Option<String>,
 
-    /// The node's host, in place of --at.
+    /// Host of the node (alternative to --at).
     #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
     pub host: String,
 
-    /// The node's port for clients, in place of --at.
+    /// Client port of the node (alternative to --at).
     #[arg(long, value_name = "PORT", default_value_t = 6379)]
     pub port: u16,
 
-    /// The folder to make.
+    /// Backup directory to create.
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
 
-    /// The backup to take from it what has not changed; without it, the newest one beside DIR.
+    /// Previous backup to reuse unchanged ranges from. Defaults to the newest backup in the parent directory of --to.
     #[arg(long, value_name = "DIR", conflicts_with = "full")]
     pub from_last: Option<PathBuf>,
 
-    /// Take nothing from another backup.
+    /// Make a full backup without reusing files from a previous one.
     #[arg(long)]
     pub full: bool,
 
-    /// How many ranges are read at a time. Those of a lone node are read one after another.
+    /// Number of ranges to transfer concurrently. A single node is always read sequentially.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=16))]
     pub parallel: u8,
 
-    /// Say what was done in JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Say what files of the archive hold, and whether they are sound.
+/// Check AOF files, RDB snapshots or a backup for corruption, and list their contents.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CheckArchiveArgs {
-    /// A node's directory, a backup, a folder of append-only files, or one file.
+    /// Data directory, backup, AOF directory or single file to check.
     #[arg(value_name = "DIR|FILE")]
     pub path: PathBuf,
 
-    /// Answer in JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
 
-    /// Cut the newest file off where its tail is torn or damaged, and keep that beside the file. Nothing may be writing
-    /// to it.
-    #[arg(long)]
-    pub mend: bool,
+    /// Truncate the newest AOF at a torn tail or at the first corruption.
+    ///
+    /// The removed bytes are saved in FILE.cut-OFFSET. Stop any server that writes to the file first.
+    #[arg(long, alias = "mend")]
+    pub fix: bool,
 }
 
-/// Go back to any second that nodes' archives cover: into a new directory, or into a cluster that is empty.
-///
-/// A cluster is restored from the directories of its nodes, all that there are: each range comes from the archive that
-/// has most of it. It goes into a cluster of any size.
+const RESTORE_NOTES: &str = "\
+    When several data directories are given, each range is restored from its most complete\n\
+    archive. The target cluster can have any number of nodes.";
+
+/// Restore a backup, or archives at a point in time, into a new data directory or an empty cluster.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_long_help = RESTORE_NOTES)]
 pub struct RestoreArgs {
-    /// A node's directory; for a cluster those of all its nodes, each with a --from of its own, or the directory that
-    /// they lie in. Or a backup, or a folder with append-only files or a snapshot.
+    /// Data directory, backup, or directory with AOF files or an RDB snapshot to restore from.
+    ///
+    /// To restore a cluster from its archives, repeat --from for every node, or pass the parent of their data
+    /// directories.
     #[arg(long, value_name = "DIR", required = true)]
     pub from: Vec<PathBuf>,
 
-    /// The second whose end is wanted, such as 2026-11-22T10:00:00Z or 1795341600; the newest state without it.
+    /// Point in time to restore to, such as 2026-11-22T10:00:00Z or 1795341600. Defaults to the latest state.
+    ///
+    /// Writes made during that second are included. Requires an AOF with timestamps; a backup has no history.
     #[arg(long, value_name = "TIME", value_parser = parse_moment)]
     pub to: Option<u64>,
 
-    /// The directory to make: `trilith serve --data DIR` opens it, and others can join it.
+    /// Data directory to create. Start it with `trilith serve --data DIR`; other nodes can then join.
     #[arg(long, value_name = "DIR", required_unless_present = "port", conflicts_with_all = ["host", "port"])]
     pub into: Option<PathBuf>,
 
-    /// The host of a node of the cluster to restore into, which has to be empty.
+    /// Host of any node in the target cluster, which must be empty.
     #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
     pub host: String,
 
-    /// That node's port for clients.
+    /// Client port of any node in the target cluster (alternative to --into).
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
 
-    /// Restore what there is where some ranges cannot be had, and say which.
+    /// Restore the available ranges and list the missing ones, instead of failing.
     #[arg(long)]
     pub partial: bool,
 
-    /// What a backup has besides keys.
+    /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
     pub carried: CarriedArgs,
 
-    /// How it is loaded.
+    /// Options shared by `restore` and `import`.
     #[command(flatten)]
     pub loading: LoadingArgs,
 }
 
-/// What a backup has besides keys.
+/// Options for the ACL users and settings in a backup.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub struct CarriedArgs {
-    /// The users of a backup, with the passwords that they had. `auto` adds them to a new cluster; `yes` to any, where
-    /// they take the place of those with the same names; `no` leaves them out. In no case are you locked out, and a
-    /// password that is needed stays needed.
-    #[arg(long, value_name = "AUTO|YES|NO", value_enum, default_value_t = Take::Auto)]
+    /// When to restore a backup's ACL users and their passwords.
+    ///
+    /// `auto` keeps existing users; `yes` replaces users of the same name. A user is always skipped if restoring it
+    /// would lock you out, or allow access without a password to a cluster that requires one.
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = Take::Auto)]
     pub users: Take,
 
-    /// N, W and R, the rate of moving and other settings of a backup. `auto` sets them in a new cluster where it has
-    /// the defaults, `yes` in any case; `no` leaves them out.
-    #[arg(long, value_name = "AUTO|YES|NO", value_enum, default_value_t = Take::Auto)]
+    /// When to restore a backup's replication factor, quorums, rebalancing rate and runtime settings.
+    ///
+    /// `auto` changes only settings that still have their default values; `yes` overwrites all of them.
+    #[arg(long, value_name = "WHEN", value_enum, default_value_t = Take::Auto)]
     pub settings: Take,
 }
 
-/// Whether something is taken over.
+/// When to restore the users or settings in a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Take {
-    /// Where it does no harm.
+    /// Only if the target has no keys.
     Auto,
-    /// In any case.
+    /// Always.
     Yes,
-    /// Not at all.
+    /// Never.
     No,
 }
 
-/// How files are loaded, wherever they go.
+/// Options shared by `restore` and `import`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoadingArgs {
-    /// Pass over what Trilith does not hold, such as modules' values, and count it.
+    /// Skip unsupported data, such as module types, and list it in the report instead of failing.
     #[arg(long)]
     pub skip_unsupported: bool,
 
-    /// Memory to use, such as 512mb.
+    /// Memory budget for the data directory, such as 512mb or 2gb.
     #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_size)]
     pub memory: u64,
 
-    /// Say what was done in JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Load a file or a folder of Redis or Trilith into a new directory, or into a server.
+/// Load Redis or Trilith files into a new data directory or a running server.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ImportArgs {
-    /// A backup, an .rdb file, an .aof file, or a folder with append-only files or a snapshot.
+    /// Backup, .rdb file, .aof file, or directory with AOF files or an RDB snapshot to import.
     pub source: PathBuf,
 
-    /// The directory to make: `trilith serve --data DIR` opens it.
+    /// Data directory to create. Start it with `trilith serve --data DIR`.
     #[arg(long, value_name = "DIR", required_unless_present_any = ["at", "port"], conflicts_with_all = ["at", "host", "port"])]
     pub into: Option<PathBuf>,
 
-    /// The server to load it into: any node of a cluster.
+    /// Address of the target server, or of any node in the target cluster.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
     pub at: Option<String>,
 
-    /// The server's host, in place of --at.
+    /// Host of the target server (alternative to --at).
     #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
     pub host: String,
 
-    /// The server's port for clients, in place of --at.
+    /// Client port of the target server (alternative to --at).
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
 
-    /// Let a FLUSHALL or FLUSHDB in the source remove what the server holds.
+    /// Allow FLUSHALL and FLUSHDB commands in the source to delete existing keys on the target.
     #[arg(long, conflicts_with = "into")]
     pub allow_flush: bool,
 
-    /// What a backup has besides keys.
+    /// Options for the ACL users and settings in a backup.
     #[command(flatten)]
     pub carried: CarriedArgs,
 
-    /// How it is loaded.
+    /// Options shared by `restore` and `import`.
     #[command(flatten)]
     pub loading: LoadingArgs,
 }
 
-/// Write the keys of a directory that no node runs on to files that Redis reads.
+/// Export the keys of a stopped node to an RDB snapshot or an AOF directory that Redis can load.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ExportArgs {
-    /// The node's directory.
+    /// Data directory of a stopped node.
     #[arg(long, value_name = "DIR")]
     pub from: PathBuf,
 
-    /// A file that ends in .rdb, or a folder that becomes one of append-only files.
+    /// RDB file to create. A path that does not end in .rdb creates a directory containing appendonlydir instead.
     #[arg(long, value_name = "FILE.rdb|DIR")]
     pub to: PathBuf,
 
-    /// The version of the RDB format: Redis 5 and 6 read 9 (without streams), Redis 7.0 also 10, Redis 7.2 also 11.
+    /// RDB version to write: 9 (Redis 5 and later), 10 (7.0 and later) or 11 (7.2 and later).
+    ///
+    /// Streams and function libraries require Redis 7.0 or later in every version.
     #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = clap::value_parser!(u16).range(9..=11))]
     pub rdb_version: u16,
 
-    /// Memory to use, such as 512mb.
+    /// Memory budget for the data directory, such as 512mb or 2gb.
     #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_size)]
     pub memory: u64,
 
-    /// Say what was done in JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
 }
 
 impl BackupArgs {
-    /// The node to ask.
+    /// The address of the node to connect to.
     pub fn address(&self) -> String {
         let is_named = (self.host.as_str(), self.port) != ("127.0.0.1", 6379);
         let variable = || std::env::var("TRILITH_AT").ok().filter(|_| !is_named);
@@ -214,7 +228,7 @@ impl BackupArgs {
 }
 
 impl ImportArgs {
-    /// The server to load into, if it is one.
+    /// The address of the target server; unused with `--into`.
     pub fn address(&self) -> String {
         let by_port = || format!("{}:{}", self.host, self.port.unwrap_or(6379));
         self.at.clone().unwrap_or_else(by_port)
@@ -251,6 +265,20 @@ mod tests {
         ] {
             assert_eq!(address(words).as_deref(), Ok(wanted), "{words}");
         }
+    }
+
+    #[test]
+    fn fix_keeps_its_old_name_as_a_hidden_alias() {
+        let parse = |flag| Cli::try_parse_from(["trilith", "check-archive", "dir", flag]);
+        for flag in ["--fix", "--mend"] {
+            let action = parse(flag).unwrap().action;
+            assert!(
+                matches!(action, Some(Action::CheckArchive(args)) if args.fix),
+                "{flag}"
+            );
+        }
+        let help = parse("--help").err().unwrap().to_string();
+        assert!(help.contains("--fix") && !help.contains("--mend"), "{help}");
     }
 
     #[test]

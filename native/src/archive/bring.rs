@@ -105,10 +105,10 @@ impl Bringing<'_> {
         put_out(report)?;
         Err(Problem::incomplete(
             format!(
-                "{} was loaded without the keys that are too long.",
+                "{} was loaded, but keys over the maximum key length were skipped",
                 self.from.display()
             ),
-            "Shorten those keys in the source, or accept their loss with --skip-unsupported",
+            "shorten those keys in the source, or accept their loss with --skip-unsupported",
         ))
     }
 

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use trilith::archive::aof::Scan;
-use trilith::restore::{Depth, Found, Log, Mended, Survey, inspect, mend, sound_bytes};
+use trilith::restore::{
+    Depth, Found, Log, Mended, Survey, describe_skipped, inspect, mend, sound_bytes,
+};
 use trilith::{ErrorKind, Object, Reader as _, Result, Storage};
 
 use super::args::CheckArchiveArgs;
@@ -14,7 +16,7 @@ use super::show;
 use super::source::Source;
 use crate::block_on;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
-use crate::operate::{Problem, put_out};
+use crate::operate::{Problem, count, put_out};
 use crate::server::human;
 
 /// What was found in one file.
@@ -35,10 +37,10 @@ struct Place {
     survey: Option<Survey>,
 }
 
-/// Does what the command line asks for, and prints what was found.
+/// Runs `trilith check-archive` and prints the report.
 ///
 /// # Errors
-/// What is wrong with the files, or why they cannot be read.
+/// A file is corrupt, torn, unreadable or in a newer format.
 pub fn check(args: &CheckArchiveArgs) -> Result<(), Problem> {
     let sources = Source::all(&args.path)?;
     if sources.is_empty() {
@@ -50,7 +52,7 @@ pub fn check(args: &CheckArchiveArgs) -> Result<(), Problem> {
     }
     let mut places = Vec::new();
     for source in sources {
-        places.push(block_on(look(source, args.mend))?);
+        places.push(block_on(look(source, args.fix))?);
     }
     put_out(match args.json {
         true => places.iter().map(place_json).collect::<Value>().to_string(),
@@ -66,28 +68,31 @@ pub fn check(args: &CheckArchiveArgs) -> Result<(), Problem> {
     match (damaged, torn) {
         (0, _) if newer > 0 => Err(Problem::failed(
             format!(
-                "{newer} files are of a newer format than is known here, and not damaged for that."
+                "found {} in a newer format than this version can read",
+                count(newer as u64, "file")
             ),
-            "Use a newer Trilith, or have their server write an older format",
+            "upgrade Trilith, or have the source server write an older format",
         )),
         (0, 0) => Ok(()),
         (0, _) => Err(Problem::failed(
-            "The newest file has a torn tail, as a crash leaves it.",
+            "the newest AOF has a torn tail (an incomplete write, typically left by a crash)",
             format!(
-                "It does no harm: it is left out when the file is loaded. To cut it off: trilith check-archive --mend {}",
+                "the tail is ignored when the file is loaded; to truncate it, run: trilith check-archive --fix {}",
                 args.path.display()
             ),
         )),
         _ if ends_in_damage => Err(Problem::failed(
-            format!("{damaged} files are damaged."),
+            format!("found {}", count(damaged as u64, "corrupt file")),
             format!(
-                "Restore a time before the damage with trilith restore --to, or from another copy. To cut the newest file off where it is damaged, and keep what is behind: trilith check-archive --mend {}",
+                "restore to an earlier time with trilith restore --to, or use another copy of the archive; to \
+                 truncate the newest AOF at the corruption and save the rest to a separate file, run: trilith \
+                 check-archive --fix {}",
                 args.path.display()
             ),
         )),
         _ => Err(Problem::failed(
-            format!("{damaged} files are damaged."),
-            "Restore a time before the damage with trilith restore --to, or from another copy",
+            format!("found {}", count(damaged as u64, "corrupt file")),
+            "restore to an earlier time with trilith restore --to, or use another copy of the archive",
         )),
     }
 }
@@ -224,7 +229,7 @@ impl Checked {
     fn state(&self) -> Cell {
         if let Some(mended) = &self.mended {
             let text = format!(
-                "mended: {} bytes cut off, kept in {}",
+                "fixed: truncated {} bytes, saved in {}",
                 mended.cut,
                 name_of(&mended.kept)
             );
@@ -238,8 +243,8 @@ impl Checked {
             && let Some(tear) = scan.tear
         {
             let text = format!(
-                "{} at byte {}, {} bytes",
-                tear.name(),
+                "{} at byte {} ({} bytes)",
+                tear.describe(),
                 scan.whole,
                 self.bytes - scan.whole
             );
@@ -257,12 +262,12 @@ impl Checked {
             .as_ref()
             .and_then(|snapshot| snapshot.whole.as_ref());
         match (snapshot, &found.commands) {
-            (Some(whole), _) if !whole.checked => plain("sound, without a checksum"),
-            (Some(_), _) => Cell::new("sound, checksum right", Tone::Good),
+            (Some(whole), _) if !whole.checked => plain("OK, no checksum"),
+            (Some(_), _) => Cell::new("OK, checksum verified", Tone::Good),
             (None, Some(scan)) if !scan.gaps.is_empty() => {
-                Cell::new(format!("sound, with {} gaps", scan.gaps.len()), Tone::Warn)
+                Cell::new(format!("OK, gaps: {}", scan.gaps.len()), Tone::Warn)
             }
-            _ => Cell::new("sound", Tone::Good),
+            _ => Cell::new("OK", Tone::Good),
         }
     }
 
@@ -282,7 +287,7 @@ fn place_text(place: &Place) -> String {
         "#commands",
         "from",
         "to",
-        "state",
+        "status",
     ]);
     let or_blank =
         |number: Option<u64>| plain(number.map_or_else(String::new, |number| number.to_string()));
@@ -301,13 +306,17 @@ fn place_text(place: &Place) -> String {
     }
     text.push_str(&table.text(Paint::for_stdout()));
     for (what, count) in place.files.iter().flat_map(unsupported) {
-        text.push_str(&format!("Not held by Trilith: {what}, {count} times.\n"));
+        let what = describe_skipped(&what);
+        text.push_str(&format!("Unsupported: {what} ({count}).\n"));
     }
     if let Some(survey) = &place.survey {
         let covered = show::covered(&survey.covered());
         text.push_str(&match covered.is_empty() {
-            true => "No time is covered: only the newest state can be restored.\n".to_owned(),
-            false => format!("Covered: {covered}.\n"),
+            true => {
+                "Point-in-time restore is not available; only the latest state can be restored.\n"
+                    .to_owned()
+            }
+            false => format!("Restorable times: {covered}.\n"),
         });
     }
     text

@@ -73,7 +73,7 @@ impl<L: Read + Write> Connection<L> {
                 }
             }
         }
-        Err(unexpected("a line does not end"))
+        Err(unexpected("reply line is too long"))
     }
 
     /// The next bytes as they are: at least one, and at most `bytes_max`.

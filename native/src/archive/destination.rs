@@ -59,8 +59,8 @@ impl Installed {
         }
         put_out(report)?;
         Err(Problem::incomplete(
-            "The keys were loaded, but not all libraries of functions.",
-            "Load those with FUNCTION LOAD, or accept their loss with --skip-unsupported",
+            "the keys were loaded, but some function libraries were not",
+            "load them with FUNCTION LOAD, or accept their loss with --skip-unsupported",
         ))
     }
 }
@@ -116,10 +116,10 @@ impl Destination {
             0 => Ok(()),
             keys => Err(Problem::failed(
                 format!(
-                    "The cluster at {} is not empty: it has {keys} keys. Nothing was restored.",
+                    "the cluster at {} is not empty ({keys} keys); nothing was restored",
                     live.address()
                 ),
-                "Start a new one, as what is restored is to have the keys of that moment and no others",
+                "restore into a new, empty cluster, or use trilith import to add to existing data",
             )),
         }
     }
@@ -141,7 +141,7 @@ impl Destination {
             }
         };
         let refusals = refusals.unwrap_or_else(|why| vec![format!("libraries ({why})")]);
-        let mut said = vec![format!("Libraries of functions: {}.", names.join(", "))];
+        let mut said = vec![format!("Function libraries: {}.", names.join(", "))];
         said.extend(
             refusals
                 .iter()
@@ -173,8 +173,8 @@ impl Destination {
                     |map| last_map::write(draft.path(), map).map_err(|error| in_words(&error));
                 let closed = closed.and_then(|()| view.map.as_ref().map_or(Ok(()), write_map));
                 closed.map_err(|error| {
-                    let what = format!("{} cannot be completed: {error}.", draft.path().display());
-                    Problem::failed(what, "See that there is room, and try again")
+                    let what = format!("cannot finish writing {}: {error}", draft.path().display());
+                    Problem::failed(what, "check free disk space and try again")
                 })?;
                 drop(node);
                 draft.finish()?;
@@ -186,10 +186,7 @@ impl Destination {
 
 fn unreached(address: &str, error: &std::io::Error) -> Problem {
     Problem::failed(
-        format!(
-            "The server at {address} cannot be reached: {}.",
-            in_words(error)
-        ),
-        "See that it runs, and that --at, or --host and --port, is where it takes clients",
+        format!("cannot reach the server at {address}: {}", in_words(error)),
+        "check that the server is running and that this is its client address",
     )
 }

@@ -18,15 +18,15 @@ use crate::operate::{Problem, put_out};
 use crate::server::human;
 use crate::{NativeRuntime, block_on};
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith export` and prints the report.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next.
+/// The data directory cannot be read, or the destination cannot be created.
 pub fn export(args: &ExportArgs) -> Result<(), Problem> {
     if !args.from.join("META").is_file() {
         return Err(Problem::failed(
-            format!("{} is no node's directory.", args.from.display()),
-            "Name the directory that was given to trilith serve --data",
+            format!("{} is not a Trilith data directory", args.from.display()),
+            "specify the directory that was passed to trilith serve --data",
         ));
     }
     let to_file = args
@@ -35,8 +35,8 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
         .is_some_and(|extension| extension == "rdb");
     if to_file && args.to.exists() {
         return Err(Problem::failed(
-            format!("{} is there already.", args.to.display()),
-            "Name a file that is not there yet; nothing was changed",
+            format!("{} already exists", args.to.display()),
+            "choose a new file name; nothing was changed",
         ));
     }
     let exported = block_on(run(args, to_file))?;
@@ -50,7 +50,7 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
         })
         .to_string(),
         false => format!(
-            "Exported {keys} keys to {}: {}.",
+            "Exported {keys} keys to {} ({}).",
             args.to.display(),
             human(bytes)
         ),
@@ -71,8 +71,8 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     let closed = node.close().await;
     let fail = |error: Error| {
         Problem::failed(
-            format!("{} cannot be exported: {error}.", args.from.display()),
-            "Look at the room that is left, and at the permissions",
+            format!("cannot export {}: {error}", args.from.display()),
+            "check free disk space and permissions",
         )
     };
     let exported = exported.map_err(fail)?;
@@ -121,7 +121,7 @@ async fn to_log(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {
     fs::create_dir_all(&folder).map_err(|error| {
         Error::new(
             trilith::ErrorKind::Failed,
-            "making the folder",
+            "creating the AOF directory",
             error.to_string(),
         )
     })?;

@@ -33,8 +33,8 @@ impl Folder {
         match object {
             Object::Archive(name) => Ok(self.root.join(&**name)),
             _ => Err(invalid(
-                "naming an object",
-                "a folder holds files of the archive only",
+                "resolving the path",
+                "an archive directory holds only AOF and RDB files",
             )),
         }
     }
@@ -50,11 +50,17 @@ impl Storage for Folder {
     type Place = PathBuf;
 
     async fn load(&self) -> Result<Contents> {
-        Err(invalid("loading", "a folder is no store"))
+        Err(invalid(
+            "loading",
+            "an archive directory is not a data directory",
+        ))
     }
 
     async fn commit(&self, _meta: Bytes) -> Result<()> {
-        Err(invalid("committing", "a folder is no store"))
+        Err(invalid(
+            "committing",
+            "an archive directory is not a data directory",
+        ))
     }
 
     async fn create(&self, object: Object) -> Result<FolderWriter> {
@@ -70,7 +76,7 @@ impl Storage for Folder {
 
     async fn resume(&self, object: Object, cut_at: u64) -> Result<FolderWriter> {
         let path = self.path_of(&object)?;
-        let fail = |error: io::Error| failure("cutting the file", &error).on(object.clone());
+        let fail = |error: io::Error| failure("truncating the file", &error).on(object.clone());
         let file = File::options().write(true).open(&path).map_err(fail)?;
         file.set_len(cut_at).map_err(fail)?;
         file.sync_all().map_err(fail)?;
@@ -114,11 +120,14 @@ impl Storage for Folder {
         _objects: Vec<(Object, u64)>,
         _meta: Bytes,
     ) -> Result<()> {
-        Err(invalid("making a checkpoint", "a folder is no store"))
+        Err(invalid(
+            "creating a checkpoint",
+            "an archive directory is not a data directory",
+        ))
     }
 
     async fn room(&self) -> Result<Option<u64>> {
-        sys::room(&self.root).map_err(|error| failure("asking for free space", &error))
+        sys::room(&self.root).map_err(|error| failure("checking free disk space", &error))
     }
 }
 

@@ -7,10 +7,10 @@ use super::restore::Wanted;
 use crate::block_on;
 use crate::operate::{Problem, put_out};
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith import` and prints the report.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next.
+/// The source cannot be read, the target cannot be written, or some data was not loaded.
 pub fn import(args: &ImportArgs) -> Result<(), Problem> {
     let bringing = Bringing {
         from: &args.source,

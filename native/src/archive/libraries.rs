@@ -10,8 +10,8 @@ use super::connection::Connection;
 use crate::last_map;
 
 /// Reported when neither an archive nor a `cluster.json` says which libraries there were.
-pub const NOT_RECORDED: &str = "Libraries of functions are NOT restored, as these files do not record them: load them again \
-                                with FUNCTION LOAD.";
+pub const NOT_RECORDED: &str = "Function libraries were NOT restored because these files do not record them. \
+    Reload them with FUNCTION LOAD.";
 
 /// How far above a file of its archive a node's directory can be: `DIR/archive/appendonlydir/FILE`.
 const ARCHIVE_DEPTH: usize = 3;

@@ -1,8 +1,7 @@
-//! `trilith check-archive`, `restore`, `import` and `export`: what is done with files of the archive while no node runs
-//! on them, and the way from and to Redis. And `trilith backup`, of a cluster that runs.
+//! The `backup`, `check-archive`, `restore`, `import` and `export` subcommands.
 //!
-//! What is read is never changed, but by `check-archive --mend`. What is made is made beside its place, and moved there
-//! when it is complete.
+//! Source files are never modified, except by `check-archive --fix`. A new data directory is built under a temporary
+//! name and renamed when it is complete.
 
 pub(crate) mod alone;
 #[cfg(feature = "operate")]

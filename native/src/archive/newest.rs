@@ -68,12 +68,12 @@ impl Source {
             Newer::Snapshot => Ok(snapshot),
             Newer::Unclear => Err(Problem::failed(
                 format!(
-                    "{} holds a log and a snapshot, and it cannot be known which is newer: {} and {}.",
+                    "{} contains both an AOF ({}) and an RDB snapshot ({}); cannot determine which is newer",
                     path.display(),
                     first.path().display(),
                     snapshot.path().display()
                 ),
-                "Name one of the two: Redis loads the log with appendonly yes, and else the snapshot",
+                "specify one of the two files; Redis loads the AOF if appendonly is yes, and the snapshot otherwise",
             )),
         }
     }
@@ -175,7 +175,7 @@ async fn told(log: &Source) -> Result<Option<Told>> {
     let (folder, object) = log.open().map_err(|problem| {
         trilith::Error::new(
             trilith::ErrorKind::Failed,
-            "opening the log",
+            "opening the AOF",
             problem.to_string(),
         )
     })?;

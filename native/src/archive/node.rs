@@ -44,11 +44,13 @@ pub async fn open_in(storage: FileStorage, path: &Path, memory: u64) -> Result<N
 fn not_opened(error: &trilith::Error, path: &Path) -> Problem {
     let failure = Failure::of_open(error, path);
     let remedy = match error.kind() {
-        ErrorKind::Locked => "Stop that process, or name another directory",
+        ErrorKind::Locked => "stop that process, or specify another directory",
         ErrorKind::Full | ErrorKind::Corrupt | ErrorKind::Missing | ErrorKind::Newer => {
             return Problem::of(failure);
         }
-        _ => "See that the directory can be read and written by this user",
+        _ => {
+            "check that this user can read and write the directory, and check the open file limit (ulimit -n)"
+        }
     };
     Problem::failed(failure.what, remedy)
 }
@@ -70,10 +72,10 @@ impl Draft {
         if !is_free {
             return Err(Problem::failed(
                 format!(
-                    "{} is there already, and not an empty directory.",
+                    "{} already exists and is not an empty directory",
                     to.display()
                 ),
-                "Name a directory that is not there yet; nothing was changed",
+                "choose a new or empty directory; nothing was changed",
             ));
         }
         let name = to.file_name().unwrap_or_default().to_string_lossy();
@@ -81,11 +83,11 @@ impl Draft {
         if at.exists() {
             return Err(Problem::failed(
                 format!(
-                    "{} is there: what was begun before was not finished.",
+                    "{} already exists: another run is in progress or was interrupted",
                     at.display()
                 ),
                 format!(
-                    "If nothing is writing to it, remove it and try again: rm -r {}",
+                    "if no other process is writing to it, remove it and try again: rm -r {}",
                     at.display()
                 ),
             ));
@@ -127,7 +129,7 @@ impl Drop for Draft {
 
 fn cannot_make(path: &Path, error: &std::io::Error) -> Problem {
     Problem::failed(
-        format!("{} cannot be made: {error}.", path.display()),
-        "Look at the path, at the permissions, and at the room that is left",
+        format!("cannot create {}: {error}", path.display()),
+        "check the path, permissions and free disk space",
     )
 }

@@ -41,7 +41,8 @@ pub fn other_ways(from: &Path) -> String {
     match Origin::of(from).nodes() {
         0 | 1 => String::new(),
         nodes => format!(
-            ". It is of one node of a cluster of {nodes} nodes: name the directories of all, each with a --from, or restore the ranges that it has whole with --partial"
+            "; this node belongs to a cluster of {nodes} nodes, so you can also pass every node's data directory \
+             with its own --from, or restore only this node's complete ranges with --partial"
         ),
     }
 }
@@ -54,15 +55,15 @@ pub fn warning(from: &Path, missing: &[u32], moment: Option<&str>) -> Option<Str
         return None;
     }
     let of_nodes = match nodes {
-        0 => "of a cluster of several nodes".to_owned(),
+        0 => "of a multi-node cluster".to_owned(),
         nodes => format!("of a cluster of {nodes} nodes"),
     };
     let to = moment.map_or(String::new(), |moment| format!(" --to {moment}"));
     Some(format!(
-        "This is a part: {from} is of one node {of_nodes}, and has {held} of {RANGE_COUNT} ranges.\n\
-         Missing are all keys of {ranges}.\n\
-         To restore the whole cluster, name the directories of all its nodes: \
-         trilith restore --from {from} --from ANOTHER ...{to} --into NEW\n",
+        "Partial restore: {from} belongs to one node {of_nodes} and holds {held} of {RANGE_COUNT} ranges.\n\
+         MISSING: all keys of {ranges}.\n\
+         To restore the whole cluster, pass the data directories of all its nodes: trilith restore --from {from} \
+         --from OTHER_DIR ...{to} --into NEW_DIR\n",
         from = from.display(),
         held = usize::from(RANGE_COUNT) - missing.len(),
         ranges = name_ranges(missing),

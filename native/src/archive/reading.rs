@@ -68,10 +68,10 @@ impl Scratch {
         if let Some(Err(TryLockError::WouldBlock)) = lock.as_ref().map(File::try_lock) {
             return Err(Problem::failed(
                 format!(
-                    "The store in {} is in use by another process.",
+                    "data directory {} is in use by another process",
                     of.display()
                 ),
-                "Stop that process, or name another directory",
+                "stop that process, or specify another directory",
             ));
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
@@ -83,11 +83,11 @@ impl Scratch {
         let path = path.ok_or_else(|| {
             Problem::failed(
                 format!(
-                    "{} cannot be written to, and neither can {}.",
+                    "cannot create temporary files: neither {} nor {} is writable",
                     of.display(),
                     places[0].display()
                 ),
-                "Name a directory that can be written to in TMPDIR: opening a store takes some room",
+                "set TMPDIR to a writable directory; opening a read-only data directory requires temporary space",
             )
         })?;
         Ok(Self { path, _lock: lock })

@@ -18,10 +18,10 @@ use super::{backup, cluster, show, time};
 use crate::operate::{Problem, put_out};
 use crate::{NativeRuntime, block_on};
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith restore` and prints the report.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next.
+/// The source cannot be restored to the requested time, or the target is not empty or cannot be written.
 pub fn restore(args: &RestoreArgs) -> Result<(), Problem> {
     let wanted = Wanted {
         to: args.to,
@@ -106,11 +106,11 @@ pub async fn load<K: Sink>(
     if let (Some(to), Source::Rdb(path) | Source::Aof(path)) = (wanted.to, source) {
         return Err(Problem::failed(
             format!(
-                "{} is one file, which does not cover {}.",
+                "cannot restore {} to {}: point-in-time restore requires an AOF manifest",
                 path.display(),
                 time::show(to)
             ),
-            "Name a folder with a .manifest of append-only files, or leave out --to",
+            "specify a directory with an AOF manifest (*.manifest), or omit --to",
         ));
     }
     let reader = folder.open(object.clone()).await.map_err(fail)?;
@@ -118,7 +118,7 @@ pub async fn load<K: Sink>(
         let log = Log::open(folder, object).await.map_err(fail)?;
         let depth = wanted.to.map_or(Depth::Newest, |_| Depth::Times);
         let survey = {
-            let bar = Bar::new("Looking");
+            let bar = Bar::new("Scanning");
             log.survey(depth, wanted.to, |progress| bar.show(progress))
                 .await
                 .map_err(fail)?
@@ -155,31 +155,31 @@ fn has_newest(survey: &Survey) -> bool {
 
 fn not_covered(from: &Path, source: &Source, to: Option<u64>, survey: &Survey) -> Problem {
     let lacks = match to {
-        Some(to) => format!("does not cover {}", time::show(to)),
-        None => "does not have the newest state whole".to_owned(),
+        Some(to) => format!("to {}", time::show(to)),
+        None => "to the latest state because the AOF has a gap".to_owned(),
     };
     let covered = show::covered(&survey.covered());
     let (covers, remedy) = match (&covered[..], to) {
         ("", Some(_)) => (
-            "does not say at which time what was written".to_owned(),
-            "Leave out --to for the newest state",
+            "has no usable timestamps".to_owned(),
+            "omit --to to restore the latest state",
         ),
         ("", None) => (
-            "covers no time".to_owned(),
-            "See what is sound: trilith check-archive",
+            "has no restorable times".to_owned(),
+            "inspect the files with trilith check-archive",
         ),
         (covered, Some(_)) => (
             format!("covers {covered}"),
-            "Choose a --to within that, or leave it out for the newest state",
+            "set --to to a time in that interval, or omit it to restore the latest state",
         ),
         (covered, None) => (
             format!("covers {covered}"),
-            "Go back to a moment within that: trilith restore --to TIME",
+            "restore to a time in that interval with trilith restore --to TIME",
         ),
     };
     let path = source.path().display();
     Problem::failed(
-        format!("{path} {lacks}: it {covers}."),
+        format!("cannot restore {path} {lacks}; the archive {covers}"),
         format!("{remedy}{}", other_ways(from)),
     )
 }
@@ -190,20 +190,20 @@ pub fn failed(source: &Source, error: &Error) -> Problem {
     let remedy = match error.kind() {
         // Only an error in what is read has an offset.
         ErrorKind::Invalid if error.offset().is_some() => {
-            "Pass over what Trilith does not hold, and have it counted, with --skip-unsupported"
+            "use --skip-unsupported to skip unsupported data and list it in the report"
                 .to_owned()
         }
         ErrorKind::Corrupt | ErrorKind::Missing => {
-            format!("See what is sound: trilith check-archive {path}")
+            format!("inspect the files with: trilith check-archive {path}")
         }
-        ErrorKind::Newer => "Use a newer Trilith, or write the file in an older version".to_owned(),
-        ErrorKind::Full => "Free some space and try again".to_owned(),
+        ErrorKind::Newer => "upgrade Trilith, or have the source server write an older format".to_owned(),
+        ErrorKind::Full => "free some disk space and try again".to_owned(),
         ErrorKind::Failed if error.to_string().contains("CROSSSLOT") => {
-            "A cluster takes no command on keys of several slots: import a snapshot instead, \
-             which trilith import --into and trilith export make of this log"
+            "a cluster rejects commands with keys in different slots; convert this AOF to an RDB snapshot with \
+             trilith import --into and trilith export, then import the snapshot"
                 .to_owned()
         }
-        _ => "See what is said above, and try again".to_owned(),
+        _ => "fix the cause and try again".to_owned(),
     };
-    Problem::failed(format!("{path}: {error}."), remedy)
+    Problem::failed(format!("cannot process {path}: {error}"), remedy)
 }

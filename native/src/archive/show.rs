@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use trilith::archive::aof::Covered;
-use trilith::restore::{FileReport, Loaded, Report};
+use trilith::restore::{FileReport, Loaded, Report, describe_skipped};
 
 use super::source::Source;
 use super::time;
@@ -31,15 +31,18 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
         source.path().display()
     );
     if let Some(last) = report.last {
-        text.push_str(&format!("The newest change is of {}.\n", time::show(last)));
+        text.push_str(&format!("Last write: {}.\n", time::show(last)));
     }
     if !report.covered.is_empty() {
-        text.push_str(&format!("The log covers {}.\n", covered(&report.covered)));
+        text.push_str(&format!(
+            "Restorable times: {}.\n",
+            covered(&report.covered)
+        ));
     }
     let mut table = Table::new(&[
         "file",
-        "holds",
-        "#keys, commands",
+        "kind",
+        "#keys/commands",
         "#bytes",
         "from",
         "to",
@@ -58,17 +61,15 @@ pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> St
         ]);
     }
     match source {
-        Source::Backup(_) => text.push_str(&format!("{} files were loaded.\n", report.files.len())),
+        Source::Backup(_) => text.push_str(&format!("Loaded {} files.\n", report.files.len())),
         _ => text.push_str(&table.text(Paint::for_stdout())),
     }
     if report.expired > 0 {
-        text.push_str(&format!(
-            "{} keys had expired since, and are not there.\n",
-            report.expired
-        ));
+        text.push_str(&format!("Skipped {} expired keys.\n", report.expired));
     }
     for (what, count) in report.skipped() {
-        text.push_str(&format!("Passed over: {what}, {count} times.\n"));
+        let what = describe_skipped(&what);
+        text.push_str(&format!("Skipped: {what} ({count}).\n"));
     }
     text
 }
@@ -97,16 +98,16 @@ fn holds(file: &FileReport) -> &'static str {
 fn note(file: &FileReport) -> Cell {
     if let Some(torn) = file.torn {
         let text = format!(
-            "{} at byte {}: {} bytes were left out",
-            torn.tear.name(),
+            "{} at byte {}: ignored the last {} bytes",
+            torn.tear.describe(),
             torn.offset,
             torn.bytes
         );
         return Cell::new(text, Tone::Warn);
     }
     match (file.cut, file.loaded) {
-        (Some(cut), _) => plain(format!("read up to byte {cut}: what follows is later")),
-        (None, Loaded::Rdb { checked: false }) => plain("without a checksum"),
+        (Some(cut), _) => plain(format!("stopped at byte {cut} (restore point)")),
+        (None, Loaded::Rdb { checked: false }) => plain("no checksum"),
         _ => plain(""),
     }
 }

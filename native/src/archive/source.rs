@@ -43,7 +43,7 @@ impl Source {
             _ => Path::new("."),
         };
         let name = path.file_name().and_then(|name| name.to_str());
-        let name = name.ok_or_else(|| unreadable(path, "its name is no text"))?;
+        let name = name.ok_or_else(|| unreadable(path, "the file name is not valid UTF-8"))?;
         Ok((Folder::new(folder), Object::Archive(name.into())))
     }
 
@@ -53,8 +53,8 @@ impl Source {
         let mut found = Self::all(path)?;
         if found.is_empty() {
             return Err(Problem::failed(
-                format!("{} holds no archive.", path.display()),
-                "Name a node's directory, a backup, a folder with a .manifest of append-only files, an .rdb file or an .aof file",
+                format!("no AOF, RDB snapshot or backup found in {}", path.display()),
+                "specify a data directory, a backup, a directory with an AOF manifest, an .rdb file or an .aof file",
             ));
         }
         Ok(found.remove(0))
@@ -101,10 +101,10 @@ impl Source {
             (_, true) => Ok(Self::Aof(path.to_owned())),
             _ => Err(Problem::failed(
                 format!(
-                    "{} is neither an RDB file nor an append-only file.",
+                    "{} is neither an RDB file nor an append-only file",
                     path.display()
                 ),
-                "Name an .rdb file, an .aof file or a .manifest, or their folder",
+                "specify an .rdb, .aof or .manifest file, or the directory that contains it",
             )),
         }
     }
@@ -123,7 +123,7 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
 
 fn unreadable(path: &Path, why: &str) -> Problem {
     Problem::failed(
-        format!("{} cannot be read: {why}.", path.display()),
-        "Look at the path, and at the permissions",
+        format!("cannot read {}: {why}", path.display()),
+        "check the path and permissions",
     )
 }

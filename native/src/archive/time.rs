@@ -1,16 +1,17 @@
 //! Seconds of Unix time, read and written as RFC 3339.
 
-/// Reads a moment as RFC 3339 has it (`2026-11-22T10:00:00Z`, `2026-11-22 11:00:00+01:00`) or as seconds of Unix time.
-/// Fractions of a second are left out.
+/// Parses an RFC 3339 time (`2026-11-22T10:00:00Z`, `2026-11-22 11:00:00+01:00`) or a Unix timestamp into Unix
+/// seconds. Fractional seconds are discarded.
 pub fn parse_moment(text: &str) -> Result<u64, String> {
     let text = text.trim();
     if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
         return text
             .parse()
-            .map_err(|_| "that second is too far off".to_owned());
+            .map_err(|_| "Unix timestamp is out of range".to_owned());
     }
     rfc3339(text).ok_or_else(|| {
-        "a time is like 2026-11-22T10:00:00Z, 2026-11-22T11:00:00+01:00 or 1795341600".to_owned()
+        "expected an RFC 3339 time or Unix timestamp, such as 2026-11-22T10:00:00Z, 2026-11-22T11:00:00+01:00 or \
+         1795341600".to_owned()
     })
 }
 
@@ -82,7 +83,7 @@ fn days_since_1970(year: i64, month: i64, day: i64) -> i64 {
         - 719_468
 }
 
-/// A second as RFC 3339 has it, in UTC.
+/// Formats Unix seconds as an RFC 3339 time in UTC.
 pub fn show(seconds: u64) -> String {
     let (days, rest) = (seconds / 86_400, seconds % 86_400);
     // Beyond this, years have more than four digits.

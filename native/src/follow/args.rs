@@ -2,47 +2,50 @@
 
 use std::path::PathBuf;
 
-/// Copy everything from a Redis or Valkey that runs, keep up with it, and take over on request.
+/// Replicate from a running Redis or Valkey server, and take over from it on request.
 #[derive(Clone, Debug, clap::Args)]
 pub struct FollowArgs {
-    /// The source: `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS.
+    /// Source server: `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS.
     ///
-    /// The variables TRILITH_SOURCE_USER, TRILITH_SOURCE_PASSWORD and TRILITH_SOURCE_TLS_CA have what it asks for.
+    /// Set its credentials in TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD. TLS requires TRILITH_SOURCE_TLS_CA,
+    /// the path of a PEM file with the trusted CA certificates.
     #[arg(value_name = "URL", value_parser = parse_source)]
     pub source: String,
 
-    /// The server to copy to: any node of a cluster.
+    /// Address of the target server, or of any node in the target cluster.
     #[arg(long, value_name = "HOST:PORT")]
     pub at: String,
 
-    /// Directory for the position that a later run resumes from, and for what is received before it can be applied.
+    /// Directory for the replication offset to resume from, and for buffering received data.
     #[arg(long, value_name = "DIR", default_value = "trilith-follow")]
     pub state: PathBuf,
 
-    /// Once it has caught up: make the source refuse writes, copy the rest, and end.
+    /// After catching up, block writes on the source, copy the remaining writes, and exit.
     ///
-    /// If another trilith follow runs on the same --state, that one does it, and this one waits for it. Ending this
-    /// one withdraws the request.
+    /// If another trilith follow is running with the same --state, this command asks it to take over and waits.
+    /// Stopping this command cancels the request.
     #[arg(long)]
     pub take_over: bool,
 
-    /// Nothing writes to the source any more: take over without changing its settings.
+    /// Take over without blocking writes on the source. Use only after stopping all writers.
     #[arg(long, requires = "take_over")]
     pub writers_stopped: bool,
 
-    /// Use SCAN, DUMP and keyspace events, even if the source allows PSYNC.
+    /// Use SCAN, DUMP and keyspace notifications even if the source allows PSYNC.
     #[arg(long)]
     pub scan: bool,
 
-    /// Remove all keys and libraries of functions of the server at --at, if there is nothing to resume.
+    /// Delete the target's keys and function libraries if a full copy is required.
     #[arg(long)]
     pub allow_flush: bool,
 
-    /// Pass over what Trilith does not hold, such as modules' values, and count it. The exit code is then 3.
+    /// Skip unsupported data, such as module types, and list it in the report instead of failing.
+    ///
+    /// The exit code after the takeover is 3 if data was skipped.
     #[arg(long)]
     pub skip_unsupported: bool,
 
-    /// Report in JSON, one object a line.
+    /// Print progress and events as JSON, one object per line.
     #[arg(long)]
     pub json: bool,
 }
@@ -55,20 +58,21 @@ fn parse_source(url: &str) -> Result<String, &'static str> {
         Some(("rediss" | "valkeys", rest)) => {
             let authority = std::env::var_os("TRILITH_SOURCE_TLS_CA");
             authority.ok_or(
-                "TLS needs TRILITH_SOURCE_TLS_CA, a PEM file with the authorities to believe",
+                "TLS requires TRILITH_SOURCE_TLS_CA, the path of a PEM file with the trusted CA certificates",
             )?;
             rest
         }
-        Some(_) => return Err("it begins with redis:// or rediss://"),
+        Some(_) => return Err("the URL must start with redis:// or rediss://"),
     };
     let address = address.trim_end_matches('/');
     if address.contains('@') {
         return Err(
-            "others can read a command line: use TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD",
+            "credentials in the URL are visible to other users; set TRILITH_SOURCE_USER and \
+             TRILITH_SOURCE_PASSWORD instead",
         );
     }
     if address.is_empty() || address.contains(['/', '?']) {
-        return Err("it names a host and a port, and nothing else: all databases are copied");
+        return Err("the URL must contain only a host and port; all databases are copied");
     }
     let has_port = address.contains(':') && !address.ends_with(']');
     Ok(format!("{address}{}", if has_port { "" } else { ":6379" }))

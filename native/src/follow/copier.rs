@@ -10,7 +10,7 @@ use trilith::command::{
     Command, DATABASES, Deadline, Expire, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply,
     parse,
 };
-use trilith::restore::Libraries;
+use trilith::restore::{Libraries, describe_skipped};
 
 use super::source::{Found, fields_of};
 use super::{Outcome, Run, Source, Trouble};
@@ -80,17 +80,17 @@ impl<'a> Copier<'a> {
             || fields_of(&info).get("run_id") == source.run_id.as_ref()
         {
             let what = format!(
-                "The server at {} is not a Trilith, or is the source itself.",
+                "the target {} is not a Trilith server, or is the source itself",
                 run.args.at
             );
             return Err(Trouble::lasting(
                 what,
-                "Name the old server first, and the new one by --at",
+                "pass the source as the URL and the Trilith server as --at",
             ));
         }
         if target.databases() < DATABASES {
             return Err(Trouble::Passing(format!(
-                "{} does not serve all databases: is every node upgraded?",
+                "the target {} does not support all databases; check that every node has been upgraded",
                 run.args.at
             )));
         }
@@ -121,10 +121,10 @@ impl<'a> Copier<'a> {
         }
         Err(Trouble::lasting(
             format!(
-                "A full copy is needed, and the server at {} has {keys} keys.",
+                "a full copy is required, but the target {} is not empty ({keys} keys)",
                 self.run.args.at
             ),
-            "Give --allow-flush to have them removed; nothing was changed",
+            "use --allow-flush to delete the target's keys; nothing was changed",
         ))
     }
 
@@ -158,7 +158,8 @@ impl<'a> Copier<'a> {
     pub fn pass_over(&mut self, what: String, count: u64) {
         let Run { folder, output, .. } = &mut *self.run;
         if !folder.state.skipped.contains_key(&what) {
-            output.note("passed over", &format!("Passed over: {what}."));
+            let label = describe_skipped(&what);
+            output.note("passed over", &format!("Skipped: {label}."));
         }
         *folder.state.skipped.entry(what).or_default() += count;
     }
@@ -172,7 +173,9 @@ impl<'a> Copier<'a> {
                     key.name[..key.name.len().min(SHOWN_KEY_BYTES)].escape_ascii()
                 )
             });
-            return Err(Trouble::unsupported(&(what + &key.unwrap_or_default())));
+            return Err(Trouble::unsupported(
+                &(describe_skipped(&what) + &key.unwrap_or_default()),
+            ));
         }
         self.run.folder.state.incomplete = true;
         self.pass_over(what, 1);

@@ -126,7 +126,10 @@ impl Directory {
     }
 
     fn unusable(&self, error: &io::Error) -> Problem {
-        let what = format!("{} cannot be written: {error}.", self.0.display());
-        Problem::failed(what, "Name a directory with room by --state")
+        let what = format!(
+            "cannot write to state directory {}: {error}",
+            self.0.display()
+        );
+        Problem::failed(what, "set --state to a writable directory with free space")
     }
 }

@@ -23,7 +23,7 @@ const SETTING: &str = "min-replicas-to-write";
 const REPLICAS: &str = "1000000";
 /// The file that has the setting's previous value.
 const RECORD: &str = "fence";
-const REMEDY: &str = "Stop everything that writes to it, and add --writers-stopped";
+const REMEDY: &str = "stop all clients that write to the source, then add --writers-stopped";
 
 /// See the module. Clones share one fence.
 #[derive(Clone)]
@@ -103,8 +103,8 @@ impl Fence {
             .enable_all()
             .build();
         let runtime = runtime.map_err(|error| {
-            let what = format!("Signals cannot be handled during the takeover: {error}.");
-            Trouble::lasting(what, "Check the limit on open files, and try again")
+            let what = format!("cannot install signal handlers for the takeover: {error}");
+            Trouble::lasting(what, "check the open file limit (ulimit -n) and try again")
         })?;
         let (first, hangup) = {
             let _context = runtime.enter();
@@ -132,12 +132,16 @@ impl Fence {
         let mut is_up = self.is_up.lock();
         let _ = self.lift_locked(&mut is_up);
         let before = self.directory.read::<String>(RECORD);
-        let rest =
-            before.map(|before| format!(" The source refuses writes until: {}", undo(&before)));
+        let rest = before.map(|before| {
+            format!(
+                "; the source still rejects writes; to allow them, run on the source: {}",
+                undo(&before)
+            )
+        });
         // The terminal may be gone.
         let _ = writeln!(
             io::stderr(),
-            "trilith: Interrupted.{}",
+            "trilith: interrupted{}",
             rest.unwrap_or_default()
         );
         process::exit(1);
@@ -173,8 +177,8 @@ fn undo(before: &str) -> String {
 pub fn check_possible(source: &mut Source) -> Outcome<String> {
     if !stops_scripts(&source.version) {
         let what = format!(
-            "The source cannot be made to refuse writes: scripts obey {SETTING} only from Redis 6.0.17 and 6.2.7 on, \
-             and its version is \"{}\".",
+            "cannot block writes on the source: scripts ignore {SETTING} before Redis 6.0.17 and 6.2.7, and the \
+             source reports version \"{}\"",
             source.version
         );
         return Err(Trouble::lasting(what, REMEDY));
@@ -187,7 +191,10 @@ pub fn check_possible(source: &mut Source) -> Outcome<String> {
     {
         return Ok(before);
     }
-    let what = format!("The source cannot be made to refuse writes by CONFIG SET {SETTING}.");
+    let what = format!(
+        "cannot block writes on the source: CONFIG GET and CONFIG SET {SETTING} must be allowed, and \
+         min-replicas-max-lag must not be 0"
+    );
     Err(Trouble::lasting(what, REMEDY))
 }
 
@@ -202,7 +209,7 @@ pub fn check_holds(source: &mut Source) -> Outcome<()> {
         (&["EVAL", script, "1", &key], "scripts"),
     ] {
         if !matches!(source.ask(words)?, Reply::Error(_)) {
-            let what = format!("The source accepts writes from {writer} in spite of {SETTING}.");
+            let what = format!("the source still accepts writes from {writer} despite {SETTING}");
             return Err(Trouble::lasting(what, REMEDY));
         }
     }

@@ -77,10 +77,10 @@ impl Run {
     }
 }
 
-/// Does what the command line asks for, and prints how it goes.
+/// Runs `trilith follow` and prints the report.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next.
+/// Replication cannot start or continue, or the takeover fails or skips data.
 pub fn follow(args: &FollowArgs) -> Result<(), Problem> {
     let mut folder = Folder::open(args)?;
     if args.take_over && !args.writers_stopped {
@@ -109,12 +109,12 @@ fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
         run.fence.forget()?;
         if !run.args.allow_flush {
             let what = format!(
-                "{} has taken over from {} already.",
+                "{} has already taken over from {}",
                 run.args.at, run.args.source
             );
             return Err(Problem::failed(
                 what,
-                "To discard what it holds and begin again, give --allow-flush",
+                "use --allow-flush to delete the target's data and start over",
             ));
         }
         // A process that waits for this one must not mistake the summary for that of its own takeover.
@@ -130,7 +130,7 @@ fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
         match trouble {
             Trouble::Passing(what) if run.owns_target => {
                 run.output
-                    .note("interrupted", &format!("{what} Trying again."));
+                    .note("interrupted", &format!("Interrupted: {what}. Retrying."));
                 sleep(RETRY_AFTER);
             }
             trouble => return Err(trouble.into()),
@@ -142,18 +142,19 @@ fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
 fn await_other(run: &mut Run) -> Result<Summary, Problem> {
     let Some(takeover) = Takeover::of(&run.args) else {
         let what = format!(
-            "Another trilith follow runs on {}.",
+            "another trilith follow is using state directory {}",
             run.args.state.display()
         );
         return Err(Problem::failed(
             what,
-            "Add --take-over to have it take over, or name another --state",
+            "add --take-over to request a takeover from it, or use a different --state",
         ));
     };
     let _request = run.folder.directory.request(takeover)?;
     run.output.note(
         "requested",
-        "The running trilith follow takes over once it has caught up. Ending this process withdraws the request.",
+        "Takeover requested. The running trilith follow will perform it once it has caught up. Stop this process \
+         to cancel.",
     );
     while !run.folder.try_lock()? {
         sleep(Duration::from_millis(10));
@@ -163,8 +164,8 @@ fn await_other(run: &mut Run) -> Result<Summary, Problem> {
     }
     run.fence.lift()?;
     Err(Problem::failed(
-        "It has ended without taking over.",
-        "See what it has said, and try again",
+        "the other trilith follow exited without taking over",
+        "check its output and try again",
     ))
 }
 
@@ -189,7 +190,7 @@ fn session(run: &mut Run) -> Outcome<Summary> {
             copier.run.fence.lift()?;
             copier.run.output.note(
                 "withdrawn",
-                "The takeover was withdrawn. Following continues.",
+                "Takeover cancelled; still following the source.",
             );
         }
         lag_before = lag;

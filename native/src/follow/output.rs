@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use trilith::restore::describe_skipped;
 
 use super::FollowArgs;
 use crate::operate::Problem;
@@ -93,7 +94,8 @@ impl Output {
     /// How long a write of the source takes to get to the target.
     pub fn lag(&mut self, phase: &'static str, lag: Duration) {
         let (lag_ms, commands, copied) = (lag.as_millis() as u64, self.commands, self.copied);
-        let text = format!("{lag_ms} ms behind; {commands} commands, {copied} keys by DUMP");
+        let text =
+            format!("lag {lag_ms} ms; {commands} commands applied, {copied} keys copied with DUMP");
         self.progress(
             phase,
             &text,
@@ -111,34 +113,30 @@ impl Output {
         } = summary;
         let mut lines = vec![
             format!(
-                "Taken over in {takeover_ms} ms. Point the clients at {} now.",
+                "Takeover completed in {takeover_ms} ms. Point your clients at {} now.",
                 args.at
             ),
             format!(
-                "It has {keys} keys, the source {source_keys}; both may count some that have expired."
+                "Keys: {keys} on the target, {source_keys} on the source (both counts may include expired keys)."
             ),
         ];
         lines.extend(
             summary
                 .skipped
                 .iter()
-                .map(|(what, count)| format!("Passed over: {what}, {count} times.")),
+                .map(|(what, count)| format!("Skipped: {} ({count}).", describe_skipped(what))),
         );
-        lines.extend(
-            summary
-                .undo
-                .iter()
-                .map(|undo| format!("The source refuses writes until: {undo}")),
-        );
+        lines.extend(summary.undo.iter().map(|undo| {
+            format!(
+                "The source still rejects writes. To allow them again, run on the source: {undo}"
+            )
+        }));
         self.event("taken over", &lines.join("\n"), json!(summary));
         match summary.incomplete {
             false => Ok(()),
             true => Err(Problem::incomplete(
-                format!(
-                    "{} has taken over, but without the data that was skipped.",
-                    args.at
-                ),
-                "Check the list in the output before you discard the source",
+                format!("{} has taken over, but some data was skipped", args.at),
+                "review the skipped items in the output before decommissioning the source",
             )),
         }
     }

@@ -77,7 +77,7 @@ impl Receiver {
         let (mut messages, mut at) = (Vec::new(), 0);
         while let Some((message, len)) = read_reply(&self.input[at..]).map_err(unexpected)? {
             let Reply::Array(words) = message else {
-                return Err(unexpected("a message is no list"));
+                return Err(unexpected("expected a RESP array"));
             };
             messages.push((words_of(words), len as u64));
             at += len;
@@ -101,7 +101,7 @@ fn receive(
             snapshot.close(why);
             return Err(kind.into());
         }
-        snapshot.close(unexpected("its snapshot ends too early"));
+        snapshot.close(unexpected("the snapshot is truncated"));
     }
     connection.link.set_read_timeout(ACKNOWLEDGE_EVERY)?;
     let mut due = Instant::now();

@@ -105,10 +105,10 @@ impl Replica {
         if copier.run.args.scan {
             return Ok(None);
         }
-        copier
-            .run
-            .output
-            .note("connected", "Asking the source for what is missing.");
+        copier.run.output.note(
+            "connected",
+            "Requesting replication from the source (PSYNC).",
+        );
         Self::attach(from, copier)
     }
 
@@ -117,8 +117,8 @@ impl Replica {
         match synchronize(&mut connection, from).map_err(Trouble::of_source)? {
             Answer::Continues(position) if !covers_target(&position, copier)? => {
                 drop(connection);
-                let text = "The source was promoted or restarted, and may lack writes that the target has. \
-                            This takes a full copy.";
+                let text = "The source was promoted or restarted and may lack writes that the target has. A full \
+                    copy is required.";
                 copier.run.output.note("diverged", text);
                 copier.check_replaceable()?;
                 Self::attach(None, copier)
@@ -134,7 +134,7 @@ impl Replica {
                 copier
                     .run
                     .output
-                    .note("refused", &format!("The source refuses PSYNC: {why}"));
+                    .note("refused", &format!("The source rejected PSYNC: {why}"));
                 Ok(None)
             }
         }
@@ -198,7 +198,7 @@ impl Replica {
         let source = Source::connect(&copier.run.args.source)?;
         if source.run_id != copier.source.run_id {
             return Err(Trouble::Passing(
-                "Another server now answers at the source's address.".into(),
+                "a different server process is now running at the source address".into(),
             ));
         }
         copier.source = source;
@@ -222,7 +222,7 @@ impl Replica {
         if command.is("swapdb") {
             copier.run.folder.reset()?;
             return Err(Trouble::Passing(
-                "The source has swapped databases, which takes a full copy.".into(),
+                "the source ran SWAPDB, which requires a full copy".into(),
             ));
         }
         if command.is("function") {

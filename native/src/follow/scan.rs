@@ -15,10 +15,11 @@ use crate::archive::connection::unexpected;
 use crate::archive::libraries;
 
 const EVENTS: &str = "__keyevent@";
-const LIMITS: &str = "Copying by SCAN, DUMP and keyspace events. Each write copies its whole key. An interruption takes a \
-                      full copy, as do FLUSHALL, FLUSHDB and SWAPDB, which are missed unless INFO commandstats counts them.";
-const UNCHECKED: &str = "The source does not tell whether notify-keyspace-events has E and A. \
-                         Without them, writes from now on are MISSED.";
+const LIMITS: &str = "Copying with SCAN, DUMP and keyspace notifications. Every write copies the whole key. An \
+    interruption requires a new full copy. So do FLUSHALL, FLUSHDB and SWAPDB, which are detected only if the source \
+    counts them in INFO commandstats.";
+const UNCHECKED: &str = "Cannot read notify-keyspace-events on the source. Unless it includes E and A, new writes \
+    will be MISSED.";
 
 /// See the module.
 pub struct Events {
@@ -107,11 +108,11 @@ fn check_events(copier: &mut Copier<'_>) -> Outcome<()> {
         Some(classes) if classes.contains('E') && classes.contains('A') => {}
         Some(classes) => {
             let remedy = format!(
-                "Set notify-keyspace-events to {classes}EA there; or stop its writers, and give --take-over \
+                "set notify-keyspace-events to {classes}EA on the source, or stop all writers and use --take-over \
                  --writers-stopped"
             );
             return Err(Trouble::lasting(
-                "The source does not announce which keys change.",
+                "the required keyspace notifications are not enabled on the source",
                 remedy,
             ));
         }
@@ -139,9 +140,7 @@ fn scan(source: &mut Source, cursor: &[u8]) -> Outcome<(Bytes, Vec<Bytes>)> {
     {
         return Ok((next, words_of(names)));
     }
-    Err(Trouble::of_source(unexpected(
-        "its reply to SCAN has no cursor",
-    )))
+    Err(Trouble::of_source(unexpected("unexpected reply to SCAN")))
 }
 
 /// The database in the name of an event's channel.
@@ -154,7 +153,7 @@ impl Feed for Events {
     fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
         source.require(&["PUBLISH", &self.channel, "mark"])?;
         if source.silent_changes()? != self.silent_changes {
-            let what = "The source has flushed or swapped databases, which takes a full copy.";
+            let what = "the source ran FLUSHALL, FLUSHDB or SWAPDB, which requires a full copy";
             return Err(Trouble::Passing(what.into()));
         }
         self.marks_sent += 1;

@@ -98,11 +98,11 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> Outcome<()> {
 }
 
 fn unreadable(error: &Error) -> Trouble {
-    let what = format!("The source's snapshot cannot be loaded: {error}.");
+    let what = format!("cannot load the source's snapshot: {error}");
     match error.kind() {
         ErrorKind::Invalid => Trouble::unsupported(&error.to_string()),
         ErrorKind::Failed => Trouble::Passing(what),
-        _ => Trouble::lasting(what, "Try --scan, or a newer Trilith"),
+        _ => Trouble::lasting(what, "try --scan, or upgrade Trilith"),
     }
 }
 
@@ -168,7 +168,7 @@ impl Sink for Pipeline<'_> {
             Some(_) => Err(Error::new(
                 ErrorKind::Failed,
                 "loading",
-                "the target has failed",
+                "writing to the target failed",
             )),
         }
     }

@@ -94,9 +94,9 @@ impl Source {
             .is_some_and(|value| value == "1")
         {
             let remedy =
-                "Stop the writers, and load the snapshot of each primary with trilith import";
+                "stop all writers, then load each primary's RDB snapshot with trilith import";
             return Err(Trouble::lasting(
-                "The source is a node of a cluster, which cannot be followed.",
+                "the source runs in cluster mode, which trilith follow does not support",
                 remedy,
             ));
         }
@@ -109,8 +109,8 @@ impl Source {
     pub fn check_is_primary(&mut self) -> Outcome<()> {
         match fields_of(&self.require(&["INFO"])?).get("master_host") {
             Some(host) => Err(Trouble::lasting(
-                "The source is a replica.",
-                format!("Follow its primary, on {host}"),
+                "the source is a replica",
+                format!("follow its primary on {host} instead"),
             )),
             None => Ok(()),
         }
@@ -163,7 +163,10 @@ impl Source {
     pub fn offset(&mut self) -> Outcome<u64> {
         let offset = offset_in(&self.require(&["INFO", "replication"])?);
         offset.ok_or_else(|| {
-            Trouble::lasting("The source tells no replication offset.", "Try --scan")
+            Trouble::lasting(
+                "the source does not report master_repl_offset in INFO",
+                "try --scan",
+            )
         })
     }
 

@@ -57,7 +57,9 @@ impl Spool {
         }
         let written = sys::write_all_at(&content.file, bytes, content.written);
         written.map_err(|error| {
-            io::Error::other(format!("what it sends cannot be kept in --state ({error})"))
+            io::Error::other(format!(
+                "cannot buffer received data in the --state directory: {error}"
+            ))
         })?;
         content.written += bytes.len() as u64;
         changed.notify_one();

@@ -73,14 +73,14 @@ impl Folder {
         if let Some(mut state) = self.directory.read::<State>(STATE) {
             if (&state.source, &state.target) != (&self.state.source, &self.state.target) {
                 let what = format!(
-                    "{} is about {} and {}.",
+                    "state directory {} belongs to source {} and target {}",
                     self.directory.path().display(),
                     state.source,
                     state.target
                 );
                 return Err(Problem::failed(
                     what,
-                    "Name these servers, or another --state",
+                    "use the same source and target, or a different --state",
                 ));
             }
             if state.boot_id.is_none() || state.boot_id != self.state.boot_id {

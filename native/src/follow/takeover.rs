@@ -42,8 +42,9 @@ impl Takeover {
         }
         let undo = fence.raise(&mut copier.source)?;
         fence::check_holds(&mut copier.source)?;
-        let text =
-            format!("The source refuses writes from now on. This lets it take them again: {undo}");
+        let text = format!(
+            "Writes to the source are now blocked. To allow them again, run on the source: {undo}"
+        );
         copier
             .run
             .output

@@ -16,8 +16,8 @@ const LASTING: [&str; 6] = [
     "WRONGTYPE",
 ];
 
-const SOURCE_REMEDY: &str =
-    "TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD name its user; see what that may do";
+const SOURCE_REMEDY: &str = "check TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD, and that user's ACL \
+    permissions on the source";
 
 /// See the module.
 #[derive(Debug)]
@@ -38,34 +38,34 @@ impl Trouble {
         let error = error.into();
         match error.kind() {
             io::ErrorKind::PermissionDenied => Self::source_refuses(&error.to_string()),
-            _ => Self::Passing(format!("The source cannot be read: {}.", in_words(&error))),
+            _ => Self::Passing(format!("cannot read from the source: {}", in_words(&error))),
         }
     }
 
     /// The connection to the target has failed.
     pub fn of_target(error: impl Into<io::Error>) -> Self {
         Self::Passing(format!(
-            "The server at --at cannot be reached: {}.",
+            "cannot reach the target (--at): {}",
             in_words(&error.into())
         ))
     }
 
     /// The source has answered with an error.
     pub fn source_refuses(why: &str) -> Self {
-        Self::refusal("The source", why, SOURCE_REMEDY)
+        Self::refusal("the source", why, SOURCE_REMEDY)
     }
 
     /// The target has answered with an error.
     pub fn target_refuses(why: &str) -> Self {
         Self::refusal(
-            "The server at --at",
+            "the target (--at)",
             why,
-            "Mend that, and give the same command again",
+            "fix the cause and run the same command again",
         )
     }
 
     fn refusal(server: &str, why: &str, remedy: &str) -> Self {
-        let what = format!("{server} answers: {}.", why.trim_end_matches(['.', ' ']));
+        let what = format!("{server} replied: {}", why.trim_end_matches(['.', ' ']));
         match LASTING.iter().any(|word| why.starts_with(word)) {
             true => Self::lasting(what, remedy),
             false => Self::Passing(what),
@@ -74,8 +74,8 @@ impl Trouble {
 
     /// The source has something that cannot be copied.
     pub fn unsupported(what: &str) -> Self {
-        let remedy = "Remove it there, or have it passed over and counted with --skip-unsupported";
-        Self::lasting(format!("This cannot be copied: {what}."), remedy)
+        let remedy = "remove it from the source, or use --skip-unsupported to skip it and list it in the report";
+        Self::lasting(format!("cannot copy unsupported data: {what}"), remedy)
     }
 }
 
@@ -88,9 +88,10 @@ impl From<Problem> for Trouble {
 impl From<Trouble> for Problem {
     fn from(trouble: Trouble) -> Self {
         match trouble {
-            Trouble::Passing(what) => {
-                Self::failed(what, "See that both servers run at these addresses")
-            }
+            Trouble::Passing(what) => Self::failed(
+                what,
+                "check that the source and the target are running at these addresses",
+            ),
             Trouble::Lasting(problem) => problem,
         }
     }

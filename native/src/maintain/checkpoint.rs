@@ -8,13 +8,15 @@ use crate::block_on;
 use crate::last_map;
 use crate::operate::{Problem, put_out};
 
-/// Copy a node's store to a new directory: by links, where it is on the same disk, so that it takes no time and no
-/// room.
-///
-/// No node may run on the directory. Of a cluster that runs, `trilith backup` makes a copy.
+const NOTES: &str = "\
+    On the same file system, hard links make a checkpoint fast and save disk space.\n\
+    To copy a running node or cluster, use trilith backup.";
+
+/// Copy the data directory of a stopped node, using hard links where possible.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_long_help = NOTES)]
 pub struct CheckpointArgs {
-    /// The node's directory.
+    /// Data directory of a stopped node.
     #[arg(
         long,
         value_name = "DIR",
@@ -23,21 +25,21 @@ pub struct CheckpointArgs {
     )]
     pub data: PathBuf,
 
-    /// The directory to make: `trilith serve --data DIR` opens it.
+    /// Checkpoint directory to create. Start it with `trilith serve --data DIR`.
     #[arg(long, value_name = "DIR")]
     pub to: PathBuf,
 }
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith checkpoint` and prints the result.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next.
+/// The destination exists, the data directory is in use, or the copy fails.
 pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
     let (from, to) = (args.data.display(), args.to.display());
     if args.to.exists() {
         return Err(Problem::failed(
-            format!("{to} is there already."),
-            "Name a directory that is not there yet; nothing was changed",
+            format!("{to} already exists"),
+            "choose a new directory; nothing was changed",
         ));
     }
     block_on(async {
@@ -48,8 +50,8 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         let closed = node.close().await;
         let fail = |error: trilith::Error| {
             Problem::failed(
-                format!("{from} cannot be copied to {to}: {error}."),
-                "Look at the room that is left, and at the permissions",
+                format!("cannot create a checkpoint of {from} in {to}: {error}"),
+                "check free disk space and permissions",
             )
         };
         made.map_err(fail)?;
@@ -57,10 +59,11 @@ pub fn checkpoint(args: &CheckpointArgs) -> Result<(), Problem> {
         let copied = last_map::copy(&args.data, &args.to);
         copied.map_err(|error| {
             Problem::failed(
-                format!("{to} does not say who the users are, as a file cannot be copied there: {error}."),
-                "See that this user may write there, remove it, and try again",
+                format!("checkpoint {to} is incomplete: cannot copy the cluster map, which holds the ACL users: \
+                    {error}"),
+                "check free disk space and permissions, then remove the checkpoint and try again",
             )
         })
     })?;
-    put_out(format!("Copied {from} to {to}."))
+    put_out(format!("Created a checkpoint of {from} in {to}."))
 }

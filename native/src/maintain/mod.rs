@@ -1,4 +1,4 @@
-//! `trilith verify` and `trilith checkpoint`: what is done with a node's directory while no node runs on it.
+//! `trilith verify` and `trilith checkpoint`, which work on the data directory of a stopped node.
 
 mod checkpoint;
 mod verify;
@@ -16,8 +16,8 @@ const MEMORY_BYTES: u64 = 256 << 20;
 fn check_directory(path: &Path) -> Result<(), Problem> {
     if !path.join("META").is_file() {
         return Err(Problem::failed(
-            format!("{} is no node's directory.", path.display()),
-            "Name the directory that was given to trilith serve --data",
+            format!("{} is not a Trilith data directory", path.display()),
+            "specify the directory that was passed to trilith serve --data",
         ));
     }
     Ok(())

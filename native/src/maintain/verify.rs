@@ -7,12 +7,14 @@ use crate::archive::Reading;
 use crate::block_on;
 use crate::operate::{Problem, put_out};
 
-/// Read all that a node has stored, and say whether every checksum and every invariant holds.
-///
-/// No node may run on the directory. The exit code is 0 if all is well.
+const NOTES: &str = "\
+    The exit code is 0 if the data directory is intact, and 1 if it is corrupt or cannot be read.";
+
+/// Verify all checksums and invariants in the data directory of a stopped node.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_long_help = NOTES)]
 pub struct VerifyArgs {
-    /// The node's directory.
+    /// Data directory of a stopped node.
     #[arg(
         value_name = "DIR",
         default_value = "trilith-data",
@@ -20,15 +22,15 @@ pub struct VerifyArgs {
     )]
     pub data: PathBuf,
 
-    /// Answer in JSON.
+    /// Print the report as JSON.
     #[arg(long)]
     pub json: bool,
 }
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith verify` and prints the report.
 ///
 /// # Errors
-/// What is damaged, or why the directory cannot be read.
+/// The data directory is corrupt, in use or unreadable.
 pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
     let shown = args.data.display();
     let verified = block_on(async {
@@ -39,8 +41,8 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         let closed = node.close().await;
         let fail = |error: trilith::Error| {
             Problem::failed(
-                format!("{shown} cannot be read: {error}."),
-                "Look at the disk, and at the permissions",
+                format!("cannot read {shown}: {error}"),
+                "check the disk and permissions",
             )
         };
         let verified = verified.map_err(fail)?;
@@ -63,7 +65,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         )?;
     } else {
         put_out(format!(
-            "Read {} records in {} tables, {} files of large values, and {} entries in {} segments of the log.",
+            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.",
             verified.records,
             verified.tables,
             verified.values_files,
@@ -75,7 +77,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         return Ok(());
     }
     Err(Problem::failed(
-        format!("{shown} is damaged: {}.", problems.join("; ")),
-        "Replace the node if its cluster has others, or recover it: trilith serve --recover-from-archive",
+        format!("{shown} is corrupt: {}", problems.join("; ")),
+        "in a multi-node cluster, replace this node; on a single node, run trilith serve --recover-from-archive",
     ))
 }

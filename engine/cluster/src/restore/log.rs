@@ -12,7 +12,7 @@ use trilith_redis::archive::rdb;
 use trilith_store::storage::{Object, Reader as _};
 use trilith_store::{Error, ErrorKind, MaybeSend, Result, Storage};
 
-const DOING: &str = "restoring from the append-only files";
+const DOING: &str = "restoring from the AOF";
 /// The longest manifest that is read.
 const MANIFEST_BYTES_MAX: u64 = 16 << 20;
 
@@ -45,7 +45,7 @@ impl<S: Storage> Log<S> {
         let reader = storage.open(manifest.clone()).await?;
         let bytes = reader.len();
         if bytes > MANIFEST_BYTES_MAX {
-            let detail = format!("{bytes} bytes are no manifest");
+            let detail = format!("the manifest is too large ({bytes} bytes)");
             return Err(Error::corrupt("reading the manifest", detail).on(manifest));
         }
         let text = reader.read_at(0, bytes as u32).await?;
@@ -154,7 +154,7 @@ impl<S: Storage> Log<S> {
         progress: impl FnMut(Progress) + MaybeSend,
     ) -> Result<Report> {
         if options.to != survey.until {
-            let detail = "the survey was made for another second";
+            let detail = "the archive was scanned for a different restore point";
             return Err(Error::new(ErrorKind::Invalid, DOING, detail));
         }
         let Some(chain) = survey.chain(options.to) else {
@@ -194,7 +194,7 @@ impl<S: Storage> Log<S> {
             let mut start = 0;
             let found = survey.of(&file.name).map(|surveyed| &surveyed.found);
             let Some(Ok(found)) = found else {
-                let detail = format!("{object} was not looked at");
+                let detail = format!("{object} was not scanned");
                 return Err(Error::new(ErrorKind::Invalid, DOING, detail));
             };
             if found.snapshot.is_some() {
@@ -206,7 +206,7 @@ impl<S: Storage> Log<S> {
             let end = scan.end();
             if let Some(gap) = scan.gaps.iter().find(|gap| gap.offset < end) {
                 let why = format!(
-                    "from second {} on it is incomplete, until there is a new base; covered is {}",
+                    "the AOF has a gap from Unix time {} until the next base file; restorable times: {}",
                     gap.seconds,
                     listed(&survey.covered())
                 );
@@ -247,7 +247,7 @@ impl<S: Storage> Log<S> {
             let reader = self.storage.open(object.clone()).await?;
             let found = survey.of(&file.name).map(|surveyed| &surveyed.found);
             let Some(Ok(found)) = found else {
-                let detail = format!("{object} was not looked at");
+                let detail = format!("{object} was not scanned");
                 return Err(Error::new(ErrorKind::Invalid, DOING, detail));
             };
             let mut start = if place == first { from } else { 0 };
@@ -319,15 +319,18 @@ fn scan_of<'a>(survey: &'a Survey, file: &File) -> Option<&'a Scan> {
 
 fn not_covered(to: Option<u64>, covered: &[Covered]) -> Error {
     let detail = match to {
-        Some(to) => format!("second {to} is not covered; covered is {}", listed(covered)),
-        None => "there is nothing to restore from".to_owned(),
+        Some(to) => format!(
+            "cannot restore to Unix time {to}; restorable times: {}",
+            listed(covered)
+        ),
+        None => "no files to restore from".to_owned(),
     };
     Error::new(ErrorKind::Invalid, DOING, detail)
 }
 
 fn listed(covered: &[Covered]) -> String {
     if covered.is_empty() {
-        return "nothing".to_owned();
+        return "none".to_owned();
     }
     let each = covered.iter();
     let each: Vec<String> = each

@@ -37,7 +37,7 @@ pub use log::{Depth, Log};
 pub use ranges::Ranges;
 pub use recovery::{PassedOver, Recovery};
 pub use repair::{Mended, mend, sound_bytes};
-pub use report::{FileReport, Loaded, Progress, Report, Torn};
+pub use report::{FileReport, Loaded, Progress, Report, Torn, describe_skipped};
 pub use sink::Sink;
 pub use standing::{Standing, covered_by_all};
 pub use survey::{Found, SnapshotCounts, SnapshotFound, Survey, Surveyed, inspect};

@@ -52,8 +52,8 @@ pub async fn mend<S: Storage>(storage: &S, object: Object, offset: u64) -> Resul
     let reader = storage.open(object.clone()).await?;
     let cut = reader.len().saturating_sub(offset);
     if cut == 0 {
-        let detail = "nothing lies behind that";
-        let error = Error::new(ErrorKind::Invalid, "cutting off a torn tail", detail);
+        let detail = "no data after this offset";
+        let error = Error::new(ErrorKind::Invalid, "truncating the tail", detail);
         return Err(error.on(object).at(offset));
     }
     let kept = names::cut(&object, offset);

@@ -116,3 +116,25 @@ impl Report {
         files.find_map(|file| Some((&file.object, file.torn?)))
     }
 }
+
+/// Display names for kinds of skipped data. The keys appear in JSON reports and state files, so they cannot change.
+#[rustfmt::skip]
+const SKIPPED_NAMES: [(&str, &str); 7] = [
+    (super::survey::ELEMENT_DEADLINES, "TTLs on fields or members"),
+    ("library of functions", "function library"),
+    ("libraries of functions", "function libraries"),
+    ("what modules keep with a key", "module key metadata"),
+    ("slots that were being imported", "slot import state"),
+    ("command that did not find its key as it was", "command that failed on a missing key or wrong type"),
+    ("skipped key beyond 10,000,000", "untracked skipped key (over the limit of 10,000,000)"),
+];
+
+/// The display name for a key of [`Report::skipped`].
+pub fn describe_skipped(what: &str) -> String {
+    for (key, name) in SKIPPED_NAMES {
+        if let Some(rest) = what.strip_prefix(key) {
+            return format!("{name}{rest}");
+        }
+    }
+    what.to_owned()
+}

@@ -30,7 +30,7 @@ impl Survey {
             let begins = self.covered_by(chain).map(|covered| covered.from);
             seconds.is_none_or(|seconds| begins.is_some_and(|begins| begins <= seconds))
         };
-        let is_sound = |chain: &&Chain| self.fault(chain, "looking at an archive").is_none();
+        let is_sound = |chain: &&Chain| self.fault(chain, "scanning an archive").is_none();
         self.chains.iter().filter(reaches).find(is_sound)
     }
 

@@ -199,7 +199,7 @@ impl Survey {
             if let Some(tear) = scan.tear
                 && last != Some(file)
             {
-                let why = format!("it {}, but is not the newest file", tear.name());
+                let why = format!("the file {} but is not the newest AOF", tear.describe());
                 return Some(Error::corrupt(doing, why).at(scan.whole));
             }
         }

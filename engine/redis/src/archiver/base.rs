@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             Ok(Some(room)) => room,
             Ok(None) => return Ok(()),
             Err(error) => {
-                tracing::warn!(%error, "cannot tell how much room there is");
+                tracing::warn!(%error, "cannot determine free disk space");
                 return Ok(());
             }
         };
@@ -88,7 +88,9 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if room >= needed + MIN_FREE_BYTES {
             return Ok(());
         }
-        let detail = format!("there is room for {room} bytes, and it may take {needed}");
+        let detail = format!(
+            "not enough disk space: {room} bytes free, but the snapshot may need {needed} bytes plus a reserve"
+        );
         Err(Error::new(ErrorKind::Full, "writing a snapshot", detail))
     }
 
@@ -103,7 +105,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if written.is_err()
             && let Err(error) = self.context.storage().remove(vec![draft_of(name)]).await
         {
-            tracing::debug!(%error, "could not remove a draft");
+            tracing::debug!(%error, "cannot remove temporary snapshot file");
         }
         written
     }
@@ -299,7 +301,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// The base could not be written: the AOF goes on as it was, if it can.
     async fn give_base_up(&self, base: Object, was_on: bool, breaks: u64, error: &Error) {
         if let Err(error) = self.context.storage().remove(vec![base]).await {
-            tracing::debug!(%error, "could not remove a base that is not used");
+            tracing::debug!(%error, "cannot remove unused AOF base file");
         }
         if self.status.lock().breaks != breaks {
             return;
@@ -321,6 +323,6 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 }
 
 fn broken_off() -> Error {
-    let detail = "the AOF could not be written meanwhile";
+    let detail = "an AOF write failed during the rewrite";
     Error::new(ErrorKind::Failed, "rewriting the AOF", detail)
 }

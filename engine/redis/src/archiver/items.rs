@@ -105,7 +105,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
         };
         let dump = Dump::open(of, context, stored).map_err(|halt| match halt {
             Halt::Failed(error) => error,
-            _ => Error::corrupt("writing a snapshot", "a collection's record cannot be read"),
+            _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;
         strings.put_key(out, dump.value_type(), record.key, record.deadline_ms);
         dump.put_head(out);

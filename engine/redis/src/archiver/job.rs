@@ -129,8 +129,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             && !self.context.is_stopping()
         {
             match kind {
-                Kind::Save => tracing::error!(%error, "no snapshot could be written"),
-                Kind::Rewrite => tracing::error!(%error, "the AOF could not be rewritten"),
+                Kind::Save => tracing::error!(%error, "cannot write RDB snapshot"),
+                Kind::Rewrite => tracing::error!(%error, "cannot rewrite the AOF"),
             }
         }
         if let Some(next) = next

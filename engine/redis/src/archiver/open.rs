@@ -50,7 +50,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.feed.begin(at, found.time_s * 1000);
         self.libraries.lock().may_be_stale = true;
         if is_incomplete {
-            tracing::warn!("the AOF does not have what the store has: a new base is written");
+            tracing::warn!("AOF does not match the store; writing a new base file");
             self.feed.gap(self.context.runtime().wall_ms(), None);
         }
         is_incomplete || found.has_gap
@@ -62,14 +62,14 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         if has(&draft)
             && let Err(error) = self.context.storage().remove(vec![draft]).await
         {
-            tracing::warn!(%error, "could not remove the draft of a snapshot");
+            tracing::warn!(%error, "cannot remove temporary snapshot file");
         }
         let now_s = self.context.runtime().wall_ms() / 1000;
         let mut saved = None;
         if has(&Object::Archive(DUMP.into())) {
             match self.read_dump().await {
                 Ok(dumped) => saved = Some(dumped),
-                Err(error) => tracing::warn!(%error, "the snapshot cannot be read"),
+                Err(error) => tracing::warn!(%error, "cannot read RDB snapshot"),
             }
         }
         let known = reaches

@@ -110,7 +110,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     /// Called when the AOF cannot be written: the store goes on without it.
     pub(super) async fn break_archive(&self, error: Error) {
         if !self.context.is_stopping() {
-            tracing::error!(%error, "the AOF cannot be written; the store goes on without it until a new one can be begun");
+            tracing::error!(%error, "cannot write the AOF; continuing without it until a rewrite succeeds");
         }
         self.feed.stop();
         self.clears.lock().clear();
@@ -138,7 +138,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             let _begun = self.begin_job(Kind::Save, false);
         }
         if let Some(Err(error)) = self.retain_history().await {
-            tracing::warn!(%error, "could not remove what the AOF no longer needs");
+            tracing::warn!(%error, "cannot remove old AOF files");
         }
     }
 

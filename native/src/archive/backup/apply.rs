@@ -60,7 +60,7 @@ impl Carried {
             // Backups that were broken by hand may say anything.
             if let Ok(known) = Quorum::new(quorum.n, quorum.w, quorum.r) {
                 node.propose(Proposal::Quorum(known)).await?;
-                said.push(format!("Set: {quorum}."));
+                said.push(format!("Applied: {quorum}."));
             }
             if let Some(moving) = self.manifest.moving {
                 let rate = meta::Moving {
@@ -74,7 +74,7 @@ impl Carried {
                 let options = self.manifest.config.iter();
                 let options = options.map(|(name, value)| format!("--{name} {value:?}"));
                 said.push(format!(
-                    "To be given to trilith serve, or to CONFIG SET: {}.",
+                    "Pass these settings to trilith serve, or apply them with CONFIG SET: {}.",
                     options.collect::<Vec<_>>().join(" ")
                 ));
             }
@@ -87,7 +87,7 @@ impl Carried {
             });
             node.propose(Proposal::Users(changes.collect())).await?;
             said.push(format!(
-                "Users, with the passwords that they had: {}.",
+                "Restored users and their passwords: {}.",
                 names(self.users.keys())
             ));
         }
@@ -105,7 +105,7 @@ impl Carried {
             self.add_users(address, args.users == Take::Yes, &mut said);
         } else if args.users == Take::Auto && !self.users.is_empty() {
             said.push(
-                "The backup's users were left out, as the cluster was not empty; --users yes takes them over."
+                "Skipped the backup's users because the cluster was not empty; use --users yes to restore them."
                     .to_owned(),
             );
         }
@@ -118,14 +118,17 @@ impl Carried {
             json: false,
         };
         let Ok(status) = Cluster::at(&at).status() else {
-            said.push("Settings were left out: the server is no node of a cluster.".to_owned());
+            said.push(
+                "Skipped the backup's settings: cannot read the cluster status from the server."
+                    .to_owned(),
+            );
             return;
         };
         let mut order = |nodes: &[String], words: &[&str], what: String| {
             let refused = nodes.iter().find_map(|node| refusal(node, words));
             said.push(match refused {
-                None => format!("Set: {what}."),
-                Some(why) => format!("NOT set: {what} ({why})."),
+                None => format!("Applied: {what}."),
+                Some(why) => format!("NOT applied: {what} ({why})."),
             });
         };
         let here = [address.to_owned()];
@@ -145,7 +148,7 @@ impl Carried {
             let bytes = moving.bytes_per_second.to_string();
             let at_once = moving.at_once.to_string();
             let what = format!(
-                "copies are moved at {}",
+                "rebalancing rate {}",
                 speed(&Moving {
                     paused: false,
                     ..moving
@@ -180,7 +183,7 @@ impl Carried {
         let there = match super::settings::users(address) {
             Ok(there) => there,
             Err(why) => {
-                said.push(format!("The backup's users were left out: {why}."));
+                said.push(format!("Skipped the backup's users: {why}."));
                 return;
             }
         };
@@ -200,12 +203,12 @@ impl Carried {
             let words: Vec<&str> = words.chain(rules.split_ascii_whitespace()).collect();
             match refusal(address, &words) {
                 None => taken.push(name),
-                Some(why) => said.push(format!("User {name} was left out: {why}.")),
+                Some(why) => said.push(format!("Skipped user {name}: {why}.")),
             }
         }
         if !taken.is_empty() {
             said.push(format!(
-                "Users, with the passwords that they had: {}.",
+                "Restored users and their passwords: {}.",
                 names(taken.into_iter())
             ));
         }
@@ -245,9 +248,7 @@ fn fate(
     replaces: bool,
 ) -> Fate {
     let Ok(user) = User::read(name, rules) else {
-        return Fate::Left(format!(
-            "User {name} was left out: its rules are not understood."
-        ));
+        return Fate::Left(format!("Skipped user {name}: its ACL rules are invalid."));
     };
     let default = there
         .get(DEFAULT)
@@ -255,22 +256,25 @@ fn fate(
     let is_open = default.is_none_or(|user| user.is_on && user.needs_no_password);
     let is_founded = name == DEFAULT && is_open;
     if there.contains_key(name) && !replaces && !is_founded {
-        return Fate::Left(format!("User {name} is there already, and stays as it is."));
+        return Fate::Left(format!(
+            "Skipped user {name}: it already exists; use --users yes to replace it."
+        ));
     }
     if user.is_on && user.needs_no_password && !is_open {
         return Fate::Left(format!(
-            "User {name} was not taken over: it needs no password, and this cluster asks for one. It had: {}",
+            "Skipped user {name}: it has no password, but this cluster requires one. Its rules in the backup: {}",
             without_passwords(rules)
         ));
     }
     match importer.goes_on_as(&user) {
         false if is_founded => Fate::Left(
-            "User default needs NO PASSWORD here, unlike in the backup: it was left as it is, as you might be locked out. \
-             Give it one: CONFIG SET requirepass. With the old one in TRILITH_PASSWORD, the import takes it over."
+            "User default has NO PASSWORD in this cluster. Its rules in the backup were skipped because they \
+             could lock you out. Set a password with CONFIG SET requirepass, or import again with the backup's \
+             password in TRILITH_PASSWORD."
                 .to_owned(),
         ),
         false if name == importer.user => Fate::Left(format!(
-            "User {name} was left as it is: you come as this user, and would be locked out by what the backup says of it."
+            "Skipped user {name}: you are connected as this user, and its rules in the backup would lock you out."
         )),
         _ => Fate::Taken,
     }
@@ -289,7 +293,7 @@ fn answer(address: &str, words: &[&str]) -> Result<Reply, String> {
 /// Why a node does not do something; `None` if it does.
 fn refusal(address: &str, words: &[&str]) -> Option<String> {
     match answer(address, words) {
-        Ok(Reply::Error(why)) => Some(format!("{address} answers: {why}")),
+        Ok(Reply::Error(why)) => Some(format!("{address} replied: {why}")),
         Ok(_) => None,
         Err(why) => Some(why),
     }
@@ -307,10 +311,10 @@ pub fn carried(folder: &std::path::Path, args: CarriedArgs) -> Result<Carried, P
     let users = super::settings::read(folder, &manifest).map_err(|why| {
         Problem::failed(
             format!(
-                "The users in {} cannot be read: {why}. Nothing was loaded.",
+                "cannot read the users in backup {}: {why}; nothing was loaded",
                 folder.display()
             ),
-            "Put the file of another copy of the backup there, or leave the users out: --users no",
+            "restore the users file from another copy of the backup, or skip the users with --users no",
         )
     })?;
     Ok(Carried {

@@ -30,15 +30,19 @@ pub fn check(folder: &Path, in_json: bool) -> Result<(), Problem> {
     super::libraries::read(folder, &manifest)?;
     if let Err(why) = users {
         return Err(Problem::failed(
-            format!("The file of users is damaged: {why}."),
-            "Put that of another copy of the backup there; trilith import --users no does without it",
+            format!("the backup's users file is missing or corrupt: {why}"),
+            "restore it from another copy of the backup, or skip it with trilith import --users no",
         ));
     }
     match checked.iter().filter(|file| file.error.is_some()).count() {
         0 => Ok(()),
         count => Err(Problem::failed(
-            format!("{count} of {} files are damaged.", checked.len()),
-            "Put those of another copy of the backup there, or use another backup; trilith import takes each sound file by itself",
+            format!(
+                "the backup is corrupt: {count} of {} files failed the check",
+                checked.len()
+            ),
+            "restore these files from another copy of the backup, or use another backup; intact files can be \
+             loaded one by one with trilith import",
         )),
     }
 }
@@ -50,7 +54,7 @@ fn text_of(
     users: &BTreeMap<String, String>,
 ) -> String {
     let mut text = format!(
-        "{}: a backup of {} ranges, {} keys, {}.\nBegun {}, complete {}.\n",
+        "{}: backup of {} ranges, {} keys, {}.\nStarted {}, finished {}.\n",
         folder.display(),
         manifest.ranges.len(),
         manifest.keys(),
@@ -58,7 +62,7 @@ fn text_of(
         time::show(manifest.begun_ms / 1000),
         time::show(manifest.ended_ms / 1000),
     );
-    let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "state"]);
+    let mut table = Table::new(&["#range", "file", "#index", "#keys", "#bytes", "status"]);
     let mut any = false;
     for Checked { file, error } in checked {
         let Some(error) = error else { continue };
@@ -74,10 +78,10 @@ fn text_of(
     }
     match any {
         true => text.push_str(&table.text(Paint::for_stdout())),
-        false => text.push_str("All files are sound, their checksums right.\n"),
+        false => text.push_str("All range files are intact; checksums OK.\n"),
     }
     text.push_str(&format!(
-        "N {}, W {}, R {}.\n",
+        "Replication: N={}, W={}, R={}.\n",
         manifest.n, manifest.w, manifest.r
     ));
     for (name, value) in &manifest.config {

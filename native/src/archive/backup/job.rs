@@ -128,7 +128,7 @@ impl<'a> Job<'a> {
     }
 
     fn range(&self, range: u32, clients: &mut BTreeMap<String, Client>) -> Result<(), Problem> {
-        let mut why = "no node that answers has a copy".to_owned();
+        let mut why = "no reachable node has a replica".to_owned();
         let mut failing_since = None;
         while !self.ends.load(Relaxed) {
             for node in self.holders.of(range) {
@@ -160,7 +160,7 @@ impl<'a> Job<'a> {
             clients.insert(node.to_owned(), connect(node)?);
         }
         let Some(client) = clients.get_mut(node) else {
-            return Err(Trouble::Node("there is no connection".to_owned()));
+            return Err(Trouble::Node("not connected".to_owned()));
         };
         self.take(range, State::Newest, client)
     }
@@ -207,9 +207,10 @@ impl<'a> Job<'a> {
     fn nobody_gives(&self, range: u32, why: &str) -> Problem {
         let done = self.done.lock().len();
         Problem::failed(
-            format!("Range {range} cannot be had from any node ({why}), so there is no backup."),
+            format!("backup failed: cannot read range {range} from any node ({why})"),
             format!(
-                "See how the cluster is with trilith cluster status, then give the same command: it goes on with the {done} ranges that are in {}",
+                "check trilith cluster status, then run the same command again to resume; {done} ranges are \
+                 already in {}",
                 self.target.folder().display()
             ),
         )

@@ -20,11 +20,7 @@ pub fn write(
     folder: &Path,
     manifest: &mut Manifest,
 ) -> Result<Option<String>, Problem> {
-    let remark = |why: &str| {
-        Some(format!(
-            "Libraries of functions are NOT in the backup: {why}."
-        ))
-    };
+    let remark = |why: &str| Some(format!("Function libraries are NOT in the backup: {why}."));
     let client = Client::connect(address, Patience::default());
     let payload = match client.and_then(|mut client| client.ask(&["FUNCTION", "DUMP"])) {
         Ok(Reply::Bulk(payload)) => payload,
@@ -62,7 +58,8 @@ pub fn read(folder: &Path, manifest: &Manifest) -> Result<Libraries, Problem> {
         return Ok(libraries);
     }
     Err(Problem::failed(
-        format!("{} is missing or damaged.", path.display()),
-        "Put that of another copy of the backup there; or do without, by \"libraries\": 0 in manifest.json",
+        format!("{} is missing or corrupt", path.display()),
+        "restore this file from another copy of the backup, or skip the function libraries by setting \
+         \"libraries\": 0 in manifest.json",
     ))
 }

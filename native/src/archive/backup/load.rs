@@ -48,23 +48,23 @@ async fn check_file(folder: &Path, file: &RangeFile) -> Result<(), String> {
     let reader = reader.map_err(|error| error.to_string())?;
     if reader.len() != file.bytes {
         return Err(format!(
-            "it has {} bytes, and the manifest says {}",
+            "size is {} bytes, but the manifest lists {}",
             reader.len(),
             file.bytes
         ));
     }
     let sum = ending(&file.path(folder)).map_err(|error| error.to_string())?;
     if sum != file.crc64 {
-        return Err("its checksum is not the one that the manifest says".to_owned());
+        return Err("checksum does not match the manifest".to_owned());
     }
     let found = inspect(reader, object, true, |_| {}).await;
     let found = found.map_err(|error| error.to_string())?;
     let whole = found.snapshot.and_then(|snapshot| snapshot.whole);
     let whole = whole.filter(|whole| whole.checked && whole.end == file.bytes);
-    let whole = whole.ok_or("it has no checksum where one should be")?;
+    let whole = whole.ok_or("checksum is missing or not at the end of the file")?;
     if whole.keys != file.keys || !whole.unsupported.is_empty() {
         return Err(format!(
-            "it has {} keys, and the manifest says {}",
+            "contains {} keys, but the manifest lists {}",
             whole.keys, file.keys
         ));
     }
@@ -76,11 +76,11 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
     if let Some(to) = wanted.to {
         return Err(Problem::failed(
             format!(
-                "{} is a backup, which does not cover {}.",
+                "cannot restore {} to {}: a backup has no history",
                 folder.display(),
                 time::show(to)
             ),
-            "Leave out --to; going back in time takes a node's own archive",
+            "omit --to; point-in-time restore requires the archives in the nodes' data directories",
         ));
     }
     let manifest = Manifest::read(folder)?;
@@ -127,11 +127,12 @@ pub async fn load<K: Sink>(folder: &Path, wanted: Wanted, sink: &mut K) -> Resul
 fn damaged(folder: &Path, file: &RangeFile, why: &str) -> Problem {
     Problem::failed(
         format!(
-            "{} is damaged ({why}), so nothing was loaded.",
+            "{} is corrupt ({why}); nothing was loaded",
             file.path(folder).display()
         ),
         format!(
-            "Put the file of another copy of the backup there, or load another backup; trilith check-archive {} says what else is damaged, and trilith import takes each sound file by itself",
+            "restore this file from another copy of the backup, or use another backup; trilith check-archive {} \
+             lists all corrupt files, and intact files can be loaded one by one with trilith import",
             folder.display()
         ),
     )

@@ -128,9 +128,10 @@ impl Manifest {
         let path = folder.join(NAME);
         let bytes = fs::read(&path).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => Problem::failed(
-                format!("{} is no complete backup: it has no {NAME}.", folder.display()),
+                format!("{} is not a complete backup: {NAME} is missing", folder.display()),
                 format!(
-                    "If it was broken off, `trilith backup --to {}` with the same node goes on with it; else name another one",
+                    "if the backup was interrupted, resume it by running `trilith backup --to {}` against the \
+                     same cluster; otherwise use another backup",
                     folder.display()
                 ),
             ),
@@ -147,7 +148,8 @@ impl Manifest {
         let Form { format } = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
         if !(1..=FORMAT).contains(&format) {
             return Err(format!(
-                "its form is {format}, and this program knows those up to {FORMAT}: use the version that wrote it"
+                "backup format {format} is not supported (this version reads 1 to {FORMAT}); use the version of \
+                 Trilith that wrote it"
             ));
         }
         let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
@@ -160,13 +162,13 @@ impl Manifest {
         let mut seen = BTreeSet::new();
         for file in &self.ranges {
             if file.range >= u32::from(RANGE_COUNT) {
-                return Err(format!("there is no range {}", file.range));
+                return Err(format!("invalid range {}", file.range));
             }
             if !seen.insert(file.range) {
-                return Err(format!("it has range {} twice", file.range));
+                return Err(format!("range {} is listed twice", file.range));
             }
             if !is_plain(&file.file) {
-                return Err(format!("{:?} is no name of a range's file", file.file));
+                return Err(format!("invalid range file name {:?}", file.file));
             }
         }
         let total =
@@ -175,10 +177,10 @@ impl Manifest {
             .and(total(|file| file.bytes))
             .is_none()
         {
-            return Err("its numbers of keys or bytes are impossibly large".into());
+            return Err("key or byte counts are impossibly large".into());
         }
         if let Some(users) = self.users.as_ref().filter(|users| !is_plain(&users.file)) {
-            return Err(format!("{:?} is no name of a file of users", users.file));
+            return Err(format!("invalid users file name {:?}", users.file));
         }
         match (0..u32::from(RANGE_COUNT)).find(|range| !seen.contains(range)) {
             Some(range) => Err(format!("range {range} is missing")),
@@ -225,8 +227,8 @@ impl RangeFile {
 
 fn unreadable(path: &Path, why: &str) -> Problem {
     Problem::failed(
-        format!("{} cannot be used: {why}.", path.display()),
-        "Use another backup; the files in its folder `ranges` are whole by themselves, and `trilith import` takes each",
+        format!("cannot read backup manifest {}: {why}", path.display()),
+        "use another backup, or load the RDB files in its `ranges` directory one by one with `trilith import`",
     )
 }
 
@@ -277,9 +279,9 @@ mod tests {
         let missing = refused(|manifest| drop(manifest.ranges.remove(17)));
         assert_eq!(missing, "range 17 is missing");
         let twice = refused(|manifest| manifest.ranges[17].range = 16);
-        assert_eq!(twice, "it has range 16 twice");
+        assert_eq!(twice, "range 16 is listed twice");
         let more = refused(|manifest| manifest.ranges.push(file(256)));
-        assert_eq!(more, "there is no range 256");
+        assert_eq!(more, "invalid range 256");
     }
 
     #[test]
@@ -300,17 +302,17 @@ mod tests {
             "a\\b.rdb",
         ] {
             let why = refused(|manifest| manifest.ranges[0].file = name.into());
-            assert!(why.contains("no name"), "{name}: {why}");
+            assert!(why.contains("invalid range file name"), "{name}: {why}");
         }
     }
 
     #[test]
     fn another_form_is_told_from_damage() {
         let newer = refused(|manifest| manifest.format = 3);
-        assert!(newer.contains("its form is 3"), "{newer}");
+        assert!(newer.contains("backup format 3"), "{newer}");
         // A later form may have nothing else in common with this one.
         let newer = Manifest::decode(b"{\"format\": 4, \"parts\": []}").unwrap_err();
-        assert!(newer.contains("its form is 4"), "{newer}");
+        assert!(newer.contains("backup format 4"), "{newer}");
         let bytes = complete().encode();
         assert!(Manifest::decode(&bytes[..bytes.len() / 2]).is_err());
         assert!(Manifest::decode(b"").is_err());

@@ -45,13 +45,13 @@ use previous::{Previous, Taken};
 use settings::Settings;
 use target::Target;
 
-const NOT_ONE_MOMENT: &str = "The ranges are NOT of one moment, so a transaction that ran meanwhile may be in the backup in \
-                              part: the node runs an older version, or another node has joined it.";
+const NOT_ONE_MOMENT: &str = "The backup is NOT a single point-in-time snapshot and may contain part of a \
+    concurrent transaction: the node runs an older version, or another node has joined it.";
 
-/// Does what the command line asks for, and prints what came of it.
+/// Runs `trilith backup` and prints the report.
 ///
 /// # Errors
-/// What was being done, to what, and what to do next. There is no manifest then.
+/// A range cannot be read or a file cannot be written. No manifest is written in that case.
 pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
     let (begun, began) = (NativeRuntime::new().wall_ms(), Instant::now());
     let address = args.address();
@@ -130,7 +130,7 @@ impl<'a> Summary<'a> {
 
     fn text(&self, args: &BackupArgs, manifest: &Manifest, took: Duration) -> String {
         let mut text = format!(
-            "Backed up {} keys of {} ranges to {}: {}, in {:.1} s.\n",
+            "Backed up {} keys in {} ranges to {} ({}, {:.1} s).\n",
             manifest.keys(),
             manifest.ranges.len(),
             args.to.display(),
@@ -140,16 +140,13 @@ impl<'a> Summary<'a> {
         let before = self.previous.map(|folder| folder.display().to_string());
         let before = before.unwrap_or_default();
         for (count, how) in [
-            (self.transferred, "came from nodes".to_owned()),
+            (self.transferred, "transferred from the cluster".to_owned()),
+            (self.linked, format!("unchanged, hard-linked from {before}")),
+            (self.copied, format!("unchanged, copied from {before}")),
             (
-                self.linked,
-                format!("have not changed since {before} and are linked from there"),
+                self.earlier,
+                "reused from an interrupted attempt".to_owned(),
             ),
-            (
-                self.copied,
-                format!("have not changed since {before} and are copied from there"),
-            ),
-            (self.earlier, "were there from an attempt before".to_owned()),
         ] {
             if count.ranges > 0 {
                 text.push_str(&format!(
@@ -161,7 +158,7 @@ impl<'a> Summary<'a> {
         }
         if let Some(users) = &manifest.users {
             text.push_str(&format!(
-                "The cluster's settings and {} are in it.\n",
+                "The backup includes the cluster settings and {}.\n",
                 crate::operate::count(users.users as u64, "user")
             ));
         }

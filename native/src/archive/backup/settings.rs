@@ -38,7 +38,7 @@ impl Settings {
         match users(address) {
             Ok(users) => this.users = Some(users),
             Err(why) => this.remarks.push(format!(
-                "The cluster's users are NOT in the backup: {why}. The backup's user needs +acl|list."
+                "ACL users are NOT in the backup: {why}. The user running the backup needs +acl|list."
             )),
         }
         let defaults = defaults();
@@ -57,7 +57,8 @@ impl Settings {
                 },
                 Err(why) => {
                     this.remarks.push(format!(
-                        "What CONFIG SET has changed is not in the backup: {why}. The backup's user needs +config|get."
+                        "Runtime settings (CONFIG SET) are NOT in the backup: {why}. The user running the backup \
+                         needs +config|get."
                     ));
                     return this;
                 }
@@ -105,7 +106,7 @@ pub fn read(
     let path = folder.join(&file.file);
     let bytes = fs::read(&path).map_err(|error| error.to_string())?;
     if sum(&bytes) != file.sha256 {
-        return Err("it is not as the backup was made".to_owned());
+        return Err("checksum does not match the manifest".to_owned());
     }
     read_users(&path).map(Some)
 }
@@ -116,7 +117,7 @@ pub fn without_passwords(rules: &str) -> String {
     let (passwords, rules): (Vec<&str>, Vec<&str>) = words.partition(|word| word.starts_with('#'));
     match passwords.len() {
         0 => rules.join(" "),
-        1 => format!("{} (a password)", rules.join(" ")),
+        1 => format!("{} (1 password)", rules.join(" ")),
         count => format!("{} ({count} passwords)", rules.join(" ")),
     }
 }
@@ -131,8 +132,8 @@ fn ask(address: &str, words: &[&str]) -> Result<Vec<String>, String> {
             .into_iter()
             .flat_map(|(name, value)| [name, value])
             .collect(),
-        Reply::Error(why) => return Err(format!("{address} answers: {why}")),
-        _ => return Err(format!("what {address} says is not understood")),
+        Reply::Error(why) => return Err(format!("{address} replied: {why}")),
+        _ => return Err(format!("unexpected reply from {address}")),
     };
     let text = |word: Reply| match word {
         Reply::Bulk(text) => String::from_utf8_lossy(&text).into_owned(),
@@ -151,7 +152,7 @@ pub fn users(address: &str) -> Result<BTreeMap<String, String>, String> {
         Some((name.to_owned(), rules.to_owned()))
     });
     let users: Option<BTreeMap<String, String>> = users.collect();
-    users.ok_or_else(|| format!("what {address} says of users is not understood"))
+    users.ok_or_else(|| format!("unexpected reply to ACL LIST from {address}"))
 }
 
 fn config(

@@ -33,8 +33,8 @@ impl Target {
         let fail = |error: io::Error| cannot_write(folder, &error);
         if folder.join(NAME).exists() {
             return Err(Problem::failed(
-                format!("{} is a complete backup already.", folder.display()),
-                "Name another folder; beside it, the new backup takes from it what has not changed",
+                format!("{} already contains a complete backup", folder.display()),
+                "choose another directory; a new backup in the same parent directory reuses the unchanged ranges",
             ));
         }
         let is_begun = folder.join(LIST).exists();
@@ -44,8 +44,11 @@ impl Target {
         };
         if !is_begun && !is_empty {
             return Err(Problem::failed(
-                format!("{} is there already, and not empty.", folder.display()),
-                "Name a folder that is not there yet; nothing was changed",
+                format!(
+                    "{} already exists and is not an empty directory",
+                    folder.display()
+                ),
+                "choose a new or empty directory; nothing was changed",
             ));
         }
         fs::create_dir_all(folder.join(RANGES)).map_err(fail)?;
@@ -59,8 +62,8 @@ impl Target {
         let list = list.map_err(fail)?;
         if list.try_lock().is_err() {
             return Err(Problem::failed(
-                format!("Another backup is being written to {}.", folder.display()),
-                "Wait until it has ended, or name another folder",
+                format!("another backup is being written to {}", folder.display()),
+                "wait for it to finish, or choose another directory",
             ));
         }
         // It may have been torn within a line.
@@ -160,8 +163,8 @@ pub fn ending(path: &Path) -> io::Result<String> {
 /// The folder cannot be written to.
 pub fn cannot_write(folder: &Path, error: &io::Error) -> Problem {
     Problem::failed(
-        format!("{} cannot be written: {error}.", folder.display()),
-        "Look at the room that is left, and at the permissions; the same command goes on with what is there",
+        format!("cannot write to {}: {error}", folder.display()),
+        "check free disk space and permissions, then run the same command again to resume",
     )
 }
 
@@ -196,7 +199,7 @@ mod tests {
         target.note(&file(3)).unwrap();
         target.note(&file(4)).unwrap();
         let refused = Target::open(&folder).err().unwrap();
-        assert!(refused.failure.what.contains("Another backup"), "{refused}");
+        assert!(refused.failure.what.contains("another backup"), "{refused}");
         drop(target);
         // As a crash leaves it, within a line.
         let path = folder.join(LIST);

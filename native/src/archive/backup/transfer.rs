@@ -61,10 +61,10 @@ fn silent(error: &io::Error) -> Trouble {
 fn refused(reply: &Reply) -> Trouble {
     Trouble::Node(match reply {
         Reply::Error(text) if text.contains("unknown subcommand") => {
-            "it is of a version that cannot be backed up".to_owned()
+            "this version of the server does not support backups".to_owned()
         }
         Reply::Error(text) => text.strip_prefix("ERR ").unwrap_or(text).to_owned(),
-        _ => "what it says is not understood".to_owned(),
+        _ => "unexpected reply".to_owned(),
     })
 }
 

@@ -48,10 +48,10 @@ pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, Problem> {
         if let Some(node) = archive.origin.node.filter(|node| !is_known(node)) {
             return Err(Problem::failed(
                 format!(
-                    "{} is of another cluster than the others: they know of no node {node:016x}.",
+                    "{} belongs to a different cluster: node {node:016x} is not in the newest cluster map",
                     archive.directory.display()
                 ),
-                "Name the directories of the nodes of one cluster",
+                "specify only data directories from the same cluster",
             ));
         }
     }
@@ -68,7 +68,8 @@ pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, Problem> {
         return Ok(Vec::new());
     }
     Ok(vec![format!(
-        "Not among the directories are those of {}: writes that only they had archived by then, at most the last second's, are missing.",
+        "No data directory was given for these nodes: {}. Writes that only they had archived are missing (at most \
+         the last second).",
         absent.join(", ")
     )])
 }

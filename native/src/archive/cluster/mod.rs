@@ -45,16 +45,16 @@ impl Archive {
         let Source::Log(_) = &source else {
             return Err(Problem::failed(
                 format!(
-                    "{} has no append-only files, which a cluster is restored from.",
+                    "cannot restore a cluster from {}: no AOF manifest found",
                     directory.display()
                 ),
-                "Name the directories of the cluster's nodes; a backup is restored by itself, with one --from",
+                "specify the data directories of the cluster's nodes; to restore a backup, pass it as the only --from",
             ));
         };
         let fail = |error: Error| failed(&source, &error);
         let (folder, object) = source.open()?;
         let log = Log::open(folder, object).await.map_err(fail)?;
-        let bar = Bar::new(&format!("Looking at {}", directory.display()));
+        let bar = Bar::new(&format!("Scanning {}", directory.display()));
         let survey = log.survey(Depth::Times, to, |progress| bar.show(progress));
         let survey = survey.await.map_err(fail)?;
         Ok(Self {
@@ -104,7 +104,7 @@ impl Plan {
         if let Some(to) = wanted.to
             && last.is_none_or(|last| last < to)
         {
-            return Err(not_covered(to, &archives, "goes as far as that"));
+            return Err(not_covered(to, &archives));
         }
         for archive in &mut archives {
             archive.compare(wanted.to, last);
@@ -125,7 +125,8 @@ impl Plan {
             let entries: u64 = gathered.behind.values().sum();
             let ranges: Vec<u32> = gathered.behind.keys().copied().collect();
             remarks.push(format!(
-                "Of {}, which were being moved to other nodes, up to {entries} of the last writes before that moment are missing.",
+                "Up to {entries} of the last writes before the restore point are missing from ranges that were \
+                 moving between nodes ({}).",
                 name_ranges(&ranges)
             ));
         }
@@ -205,29 +206,40 @@ fn covered(archives: &[Archive]) -> (Vec<Covered>, String) {
     (covered, text)
 }
 
-fn not_covered(to: u64, archives: &[Archive], what: &str) -> Problem {
+fn not_covered(to: u64, archives: &[Archive]) -> Problem {
     let (covered, text) = covered(archives);
     let remedy = match covered.is_empty() {
-        true => "Leave out --to for the newest state".to_owned(),
-        false => format!("Choose a --to within {text}, or leave it out for the newest state"),
-    };
-    Problem::failed(format!("No archive {what}: {}.", time::show(to)), remedy)
-}
-
-fn missing(ranges: &str, to: Option<u64>, archives: &[Archive]) -> Problem {
-    let moment = to.map_or("now".to_owned(), |to| format!("at {}", time::show(to)));
-    let (covered, text) = covered(archives);
-    let other = match covered.is_empty() {
-        true => String::new(),
-        false => format!(" All ranges are covered {text}: choose a --to within that."),
+        true => "omit --to to restore the latest state".to_owned(),
+        false => format!(
+            "set --to to a restorable time ({text}), or omit it to restore the latest state"
+        ),
     };
     Problem::failed(
         format!(
-            "No archive of the {} that were named has all keys of {ranges} as they were {moment}. Nothing was restored.",
+            "cannot restore to {}: all archives end before that time",
+            time::show(to)
+        ),
+        remedy,
+    )
+}
+
+fn missing(ranges: &str, to: Option<u64>, archives: &[Archive]) -> Problem {
+    let moment = to.map_or("at the latest state".to_owned(), |to| {
+        format!("at {}", time::show(to))
+    });
+    let (covered, text) = covered(archives);
+    let other = match covered.is_empty() {
+        true => String::new(),
+        false => format!(" set --to to a time that all ranges cover ({text}),"),
+    };
+    Problem::failed(
+        format!(
+            "none of the {} archives has complete data {moment} for {ranges}; nothing was restored",
             archives.len()
         ),
         format!(
-            "Name the directories of all nodes that the cluster had then, each with a --from.{other} To restore the rest without them: the same with --partial"
+            "add a --from for every node that was in the cluster at that time,{other} or use --partial to restore \
+             the other ranges"
         ),
     )
 }

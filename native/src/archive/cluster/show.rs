@@ -11,12 +11,12 @@ use crate::operate::table::{Paint, Table, plain};
 /// For people. `where_to` is said behind "restored".
 pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
     let moment = match plan.wanted.to {
-        Some(to) => format!("as of the end of {}", time::show(to)),
-        None => "in its newest state".to_owned(),
+        Some(to) => format!("as of {}", time::show(to)),
+        None => "at its latest state".to_owned(),
     };
     let mut text = format!("Restored the cluster {moment} {where_to}: {keys} keys.\n");
     if let Some(last) = report.last {
-        text.push_str(&format!("The newest change is of {}.\n", time::show(last)));
+        text.push_str(&format!("Last write: {}.\n", time::show(last)));
     }
     let mut table = Table::new(&["archive", "node", "#ranges", "covers from", "to"]);
     for (archive, ranges) in plan.archives.iter().zip(&plan.gathered.from) {
@@ -32,10 +32,7 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
     }
     text.push_str(&table.text(Paint::for_stdout()));
     if report.expired > 0 {
-        text.push_str(&format!(
-            "{} keys had expired since, and are not there.\n",
-            report.expired
-        ));
+        text.push_str(&format!("Skipped {} expired keys.\n", report.expired));
     }
     for remark in &plan.remarks {
         text.push_str(remark);

@@ -79,7 +79,7 @@ impl Live {
                 Some(Reply::Error(_)) if database > 0 => break,
                 other => {
                     return Err(io::Error::other(format!(
-                        "it answered DBSIZE with {other:?}"
+                        "unexpected reply to DBSIZE: {other:?}"
                     )));
                 }
             }
@@ -164,8 +164,8 @@ impl Live {
                 "the source uses database {database}, which the server does not have"
             )),
             _ if is_clear(command) && !self.may_flush => Some(
-                "the source has a FLUSHALL or a FLUSHDB, and the server is not empty: \
-                 give --allow-flush to let it remove what the server holds"
+                "the source contains FLUSHALL or FLUSHDB and the server is not empty; use --allow-flush to let it \
+                 delete the server's keys"
                     .to_owned(),
             ),
             _ => None,

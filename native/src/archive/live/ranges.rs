@@ -51,7 +51,7 @@ impl Live {
             if began.elapsed() >= LEADER_TIMEOUT {
                 let ranges = name_ranges(&Vec::from_iter(missing));
                 return Err(io::Error::other(format!(
-                    "no node that answers leads {ranges}"
+                    "no reachable leader for {ranges}"
                 )));
             }
             std::thread::sleep(RETRY_AFTER);
@@ -104,10 +104,8 @@ impl Live {
             }
             Reply::Error(why) if why.starts_with("ERR") => Ok(None),
             Reply::Error(why) if why.starts_with("NOPERM") && self.is_alone()? => Ok(None),
-            Reply::Error(why) => Err(io::Error::other(format!(
-                "it does not say which ranges it leads ({why})"
-            ))),
-            _ => Err(unexpected("its reply to RING RANGES is not text")),
+            Reply::Error(why) => Err(io::Error::other(format!("RING RANGES failed: {why}"))),
+            _ => Err(unexpected("unexpected reply to RING RANGES")),
         }
     }
 

@@ -144,7 +144,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
             Ok(Parsed::Store(command)) if !command.is_write() => Ok(()),
             Ok(Parsed::Store(command)) => self.write(command).await,
             Ok(Parsed::Session(_)) => {
-                self.skip_command(&kept, &Reply::error("it is not about keys"))
+                self.skip_command(&kept, &Reply::error("not a data command"))
                     .await
             }
             Err(why) => self.skip_command(&kept, &why).await,
@@ -192,7 +192,8 @@ impl<'a, K: Sink> Interpreter<'a, K> {
     /// Counts something unsupported, or returns an error.
     pub(super) fn unsupported(&mut self, what: &str, why: &str) -> Result<()> {
         if !self.skip_unsupported {
-            return Err(self.error(ErrorKind::Invalid, format!("{what}: {why}")));
+            let what = super::describe_skipped(what);
+            return Err(self.error(ErrorKind::Invalid, format!("unsupported {what}: {why}")));
         }
         self.lost += 1;
         self.pass_over(what);

@@ -60,7 +60,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let mut replies = self.ask_all(vec![read.in_database(database as u8)]).await?;
         replies
             .pop()
-            .ok_or_else(|| self.error(ErrorKind::Failed, "it was not answered"))
+            .ok_or_else(|| self.error(ErrorKind::Failed, "no reply to the command"))
     }
 
     /// The replies to reads, after all commands so far.

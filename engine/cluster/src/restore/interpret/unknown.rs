@@ -24,7 +24,7 @@ impl<K: Sink> Interpreter<'_, K> {
             self.lost += 1;
             self.pass_over(&format!("key of more than {KEY_BYTES_MAX} bytes"));
         } else if !key.fits() {
-            let why = format!("there are databases 0 to {}", DATABASES - 1);
+            let why = format!("only databases 0 to {} are supported", DATABASES - 1);
             self.unsupported(&format!("database {}", key.database), &why)?;
         }
         Ok(key.fits())
@@ -71,7 +71,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let name = String::from_utf8_lossy(&words[0]).to_ascii_uppercase();
         let shown = match why {
             Reply::Error(why) => why,
-            _ => "its words do not fit it",
+            _ => "invalid arguments",
         };
         self.unsupported(&format!("command {name}"), shown)?;
         match self.without_element_deadlines(&name, words, why).await? {

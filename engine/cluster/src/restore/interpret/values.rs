@@ -88,7 +88,7 @@ impl<K: Sink> Interpreter<'_, K> {
         match parse(&mut words) {
             Ok(Parsed::Store(command)) => Ok(command),
             Err(Reply::Error(why)) => Err(self.error(ErrorKind::Corrupt, why)),
-            _ => Err(self.error(ErrorKind::Corrupt, "no command makes this value")),
+            _ => Err(self.error(ErrorKind::Corrupt, "cannot convert the value to a command")),
         }
     }
 
@@ -151,7 +151,7 @@ impl<K: Sink> Interpreter<'_, K> {
     fn unreadable(&self, why: NotRestored) -> Error {
         self.error(
             ErrorKind::Failed,
-            format!("a dumped value cannot be read: {why}"),
+            format!("cannot decode a DUMP payload: {why}"),
         )
     }
 

@@ -218,7 +218,7 @@ impl Choice {
         self.left.extend(rest.map(|file| PassedOver {
             object: names::in_folder(&file.name),
             offset: None,
-            why: "what comes before it is missing or damaged".to_owned(),
+            why: "an earlier file is missing or corrupt".to_owned(),
         }));
     }
 }

@@ -55,11 +55,14 @@ impl Looked {
         let why = match commands.stop.as_ref()? {
             Stop::Torn(tear) => {
                 let bytes = self.bytes.saturating_sub(commands.upto);
-                format!("it {}: {bytes} bytes are left out", tear.name())
+                format!(
+                    "the file {}; ignored the last {bytes} bytes",
+                    tear.describe()
+                )
             }
             Stop::Damaged(error) => error.to_string(),
             Stop::Gap(second) => {
-                format!("something changed in second {second} that commands do not tell")
+                format!("the AOF has a gap at Unix time {second}")
             }
         };
         Some(PassedOver {
@@ -165,7 +168,7 @@ impl<S: Storage> Recovery<S> {
         progress: impl FnMut(Progress) + MaybeSend,
     ) -> Result<Report> {
         if options.to.is_some() {
-            let detail = "what is recovered is the newest state, not that of a second";
+            let detail = "recovery restores only the latest state, not a point in time";
             return Err(Error::new(ErrorKind::Invalid, "recovering", detail));
         }
         let steps = &self.choice.steps;
@@ -239,7 +242,7 @@ impl<S: Storage, P: FnMut(Progress) + MaybeSend> Looking<'_, S, P> {
                 self.passed_over.push(PassedOver {
                     object,
                     offset: None,
-                    why: "the manifest names it, and it is missing".to_owned(),
+                    why: "listed in the manifest but missing".to_owned(),
                 });
                 return Ok(None);
             }

@@ -221,7 +221,7 @@ pub(super) async fn look<R: storage::Reader>(
             continue;
         };
         if sum != checksum::of_bytes(&reader, summed, offset).await? {
-            let error = Error::corrupt(DOING, "its checksum differs");
+            let error = Error::corrupt(DOING, "checksum mismatch");
             return Ok(looking.differs(error.on(object).at(summed)));
         }
         summed = commands.offset();

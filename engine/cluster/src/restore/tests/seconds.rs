@@ -181,7 +181,7 @@ fn ten_thousand_timed_writes_are_restored_as_they_were_at_fifty_seconds() {
     for second in [0, first - 1, last + 1, u64::MAX] {
         let error = error_of(load(&storage, Some(second), last * 1000));
         assert_eq!(error.kind(), ErrorKind::Invalid);
-        let covered = format!("covered is {first} to {last}");
+        let covered = format!("restorable times: {first} to {last}");
         assert!(error.to_string().contains(&covered), "{error}");
     }
     let (newest, _) = load(&storage, None, last * 1000).unwrap();

@@ -101,7 +101,10 @@ fn from_a_gap_on_nothing_is_covered_until_there_is_a_new_base() {
     let first = names::increment(1);
     let storage = folder(&manifest(&[1]), &[(&first, &gap)]);
     let error = error_of(load(&storage, None, NOW_MS));
-    assert!(error.to_string().contains("covered is 10 to 13"), "{error}");
+    assert!(
+        error.to_string().contains("restorable times: 10 to 13"),
+        "{error}"
+    );
     assert_eq!(load(&storage, Some(13), NOW_MS).unwrap().0.len(), 2);
     assert_eq!(
         error_of(load(&storage, Some(14), NOW_MS)).kind(),

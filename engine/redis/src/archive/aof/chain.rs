@@ -4,7 +4,7 @@ use super::manifest::{File, Manifest};
 use trilith_store::sorted::sort_short;
 use trilith_store::{Error, ErrorKind, Result};
 
-const DOING: &str = "choosing files of the append-only log";
+const DOING: &str = "selecting AOF files";
 
 /// A base and the commands since.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -104,7 +104,7 @@ fn check_whole(chain: &Chain) -> Result<()> {
         if let Some(next) = next
             && file.seq != next
         {
-            let detail = format!("the manifest does not name incremental file {next}");
+            let detail = format!("incremental file {next} is not listed in the manifest");
             return Err(Error::new(ErrorKind::Missing, DOING, detail));
         }
         next = file.seq.checked_add(1);

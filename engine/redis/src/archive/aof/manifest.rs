@@ -12,7 +12,7 @@
 use trilith_store::storage::Object;
 use trilith_store::{Error, Result};
 
-const DOING: &str = "reading the manifest of the append-only files";
+const DOING: &str = "reading the AOF manifest";
 /// The longest line, as Redis has it.
 const LINE_BYTES_MAX: usize = 1023;
 const FACTS: &str = "# of ";
@@ -155,9 +155,9 @@ impl Manifest {
         for line in text.split_inclusive(|&byte| byte == b'\n') {
             let wrong = |why: &str| Error::corrupt(DOING, why).at(offset);
             if line.len() > LINE_BYTES_MAX {
-                return Err(wrong("a line is too long"));
+                return Err(wrong("line is too long"));
             }
-            let line = std::str::from_utf8(line).map_err(|_| wrong("a line is no text"))?;
+            let line = std::str::from_utf8(line).map_err(|_| wrong("line is not valid UTF-8"))?;
             if line.starts_with('#') {
                 facts.extend(read_facts(line.trim()));
             } else {
@@ -172,14 +172,14 @@ impl Manifest {
             offset += line.len() as u64;
         }
         if manifest.files().next().is_none() {
-            return Err(Error::corrupt(DOING, "it names no file"));
+            return Err(Error::corrupt(DOING, "no files are listed"));
         }
         Ok(manifest)
     }
 
     fn add(&mut self, file: File) -> Result<(), &'static str> {
         match file.kind {
-            Kind::Base if self.base.is_some() => return Err("there are two bases"),
+            Kind::Base if self.base.is_some() => return Err("more than one base file"),
             Kind::Base => self.base = Some(file),
             Kind::History => self.history.push(file),
             Kind::Increment => {
@@ -188,7 +188,7 @@ impl Manifest {
                     .last()
                     .is_some_and(|last| last.seq >= file.seq)
                 {
-                    return Err("incremental files are not in order");
+                    return Err("incremental files are out of order");
                 }
                 self.increments.push(file);
             }
@@ -221,9 +221,9 @@ fn read_facts(line: &str) -> Option<(String, Vec<(String, u64)>)> {
 }
 
 fn read_file(line: &str) -> Result<File, &'static str> {
-    let words = words(line).ok_or("a line's quotes do not end")?;
+    let words = words(line).ok_or("unbalanced quotes")?;
     if words.len() < 6 || !words.len().is_multiple_of(2) {
-        return Err("a line has to have pairs of words");
+        return Err("expected at least three key-value pairs");
     }
     let value = |key: &str| {
         let mut pairs = words.chunks(2);
@@ -231,21 +231,21 @@ fn read_file(line: &str) -> Result<File, &'static str> {
             .find(|pair| pair[0].eq_ignore_ascii_case(key))
             .map(|pair| pair[1].as_str())
     };
-    let name = value("file").ok_or("a line without a file")?;
+    let name = value("file").ok_or("missing file name")?;
     let is_plain = !name.contains('/') && Object::Archive(name.into()).check_name().is_ok();
     if !is_plain {
-        return Err("a file's name has to be plain");
+        return Err("invalid file name");
     }
-    let seq = value("seq").ok_or("a line without a number")?;
-    let seq = seq.parse().map_err(|_| "a file's number is none")?;
-    let kind = match value("type").ok_or("a line without a type")? {
+    let seq = value("seq").ok_or("missing sequence number")?;
+    let seq = seq.parse().map_err(|_| "invalid sequence number")?;
+    let kind = match value("type").ok_or("missing file type")? {
         "b" => Kind::Base,
         "i" => Kind::Increment,
         "h" => Kind::History,
-        _ => return Err("an unknown type of file"),
+        _ => return Err("unknown file type"),
     };
     if seq == 0 {
-        return Err("a file's number is none");
+        return Err("invalid sequence number");
     }
     Ok(File::new(name, seq, kind))
 }

@@ -80,7 +80,15 @@ pub enum Tear {
 }
 
 impl Tear {
-    /// A description that continues "it".
+    /// A description for messages, which follows "the file".
+    pub fn describe(self) -> &'static str {
+        match self {
+            Self::Checksum => "ends without a valid checksum",
+            other => other.name(),
+        }
+    }
+
+    /// The value in JSON reports, which must not change.
     pub fn name(self) -> &'static str {
         match self {
             Self::Command => "ends within a command",
@@ -239,7 +247,7 @@ impl<R: storage::Reader> Reader<R> {
             args: words.collect(),
         };
         if command.is("multi") && self.multi.replace(offset).is_some() {
-            return Err(self.corrupt(offset, "MULTI within a transaction"));
+            return Err(self.corrupt(offset, "nested MULTI"));
         }
         if command.is("exec") && self.multi.take().is_none() {
             return Err(self.corrupt(offset, "EXEC without MULTI"));
@@ -253,7 +261,7 @@ impl<R: storage::Reader> Reader<R> {
         let text = self.window.slice(self.at..self.at + text);
         let line = Line::of(&text);
         if line == Line::Damaged {
-            return Err(self.corrupt(offset, "an annotation without its number"));
+            return Err(self.corrupt(offset, "invalid timestamp in an annotation"));
         }
         self.at += bytes;
         Ok(Item::Annotation { offset, text, line })
@@ -262,7 +270,7 @@ impl<R: storage::Reader> Reader<R> {
     /// Fills the window so that it begins with the next item and holds `needed` bytes of the `left` that there are.
     async fn refill(&mut self, needed: u64, left: u64) -> Result<()> {
         if needed > COMMAND_BYTES_MAX {
-            return Err(self.corrupt(self.offset(), "a command of more than 1 GiB"));
+            return Err(self.corrupt(self.offset(), "command exceeds 1 GiB"));
         }
         // At least doubled, so that a command of many words is not parsed again for each window.
         let before = (self.window.len() - self.at) as u64;
@@ -304,7 +312,7 @@ fn front(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Front {
         None => Front::Needs(1),
         Some(b'*') => command(bytes, words),
         Some(b'#') => line(bytes),
-        Some(_) => Front::Wrong(0, "neither a command nor an annotation begins here"),
+        Some(_) => Front::Wrong(0, "expected a command ('*') or an annotation ('#')"),
     }
 }
 
@@ -314,14 +322,12 @@ fn line(bytes: &[u8]) -> Front {
         .iter()
         .position(|&byte| byte == b'\n' || byte == 0);
     match end {
-        Some(end) if bytes[end] == 0 => Front::Wrong(end, "a zero within an annotation"),
+        Some(end) if bytes[end] == 0 => Front::Wrong(end, "NUL byte in an annotation"),
         Some(end) => Front::Line {
             bytes: end + 1,
             text: end - usize::from(bytes[end - 1] == b'\r'),
         },
-        None if bytes.len() >= LINE_BYTES_MAX => {
-            Front::Wrong(0, "an annotation longer than Redis reads")
-        }
+        None if bytes.len() >= LINE_BYTES_MAX => Front::Wrong(0, "annotation is too long"),
         None => Front::Needs(bytes.len() as u64 + 1),
     }
 }
@@ -333,7 +339,7 @@ fn command(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Front {
         Err(front) => return front,
     };
     if count == 0 {
-        return Front::Wrong(0, "a command without words");
+        return Front::Wrong(0, "empty command");
     }
     for done in 0..count {
         let (length, start) = match self::count(bytes, at, b'$') {
@@ -355,7 +361,7 @@ fn command(bytes: &[u8], words: &mut Vec<Range<usize>>) -> Front {
         };
         if bytes[end..end + 2] != *b"\r\n" {
             let wrong = end + usize::from(bytes[end] == b'\r');
-            return Front::Wrong(wrong, "a word does not end where it should");
+            return Front::Wrong(wrong, "expected CRLF after an argument");
         }
         words.push(start..end);
         at = end + 2;
@@ -369,7 +375,7 @@ fn count(bytes: &[u8], at: usize, mark: u8) -> Result<(u64, usize), Front> {
         return Err(Front::Needs(at as u64 + 1));
     };
     if line[0] != mark {
-        return Err(Front::Wrong(at, "a word's length is missing"));
+        return Err(Front::Wrong(at, "expected an argument length ('$')"));
     }
     let looked_at = &line[..line.len().min(COUNT_BYTES_MAX)];
     let is_digit = |byte: &&u8| byte.is_ascii_digit();
@@ -378,15 +384,12 @@ fn count(bytes: &[u8], at: usize, mark: u8) -> Result<(u64, usize), Front> {
         [] | [b'\r'] if looked_at.len() < COUNT_BYTES_MAX => {
             Err(Front::Needs((at + end) as u64 + 2))
         }
-        [] | [b'\r'] => Err(Front::Wrong(at, "a length that is no number")),
+        [] | [b'\r'] => Err(Front::Wrong(at, "invalid length")),
         [b'\r', b'\n', ..] => match number::parse(&line[1..end]) {
             Some(number) => Ok((number, at + end + 2)),
-            None => Err(Front::Wrong(at, "a length that is no number")),
+            None => Err(Front::Wrong(at, "invalid length")),
         },
-        [b'\r', ..] => Err(Front::Wrong(
-            at + end + 1,
-            "a line does not end where it should",
-        )),
-        _ => Err(Front::Wrong(at + end, "a length that is no number")),
+        [b'\r', ..] => Err(Front::Wrong(at + end + 1, "expected CRLF after a length")),
+        _ => Err(Front::Wrong(at + end, "invalid length")),
     }
 }

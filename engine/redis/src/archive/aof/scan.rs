@@ -146,7 +146,7 @@ impl<R: storage::Reader> Scanner<R> {
         let is_right = sum == self.reader.checksum(self.summed, offset).await?;
         match (is_right, self.wrong) {
             (true, Some(wrong)) => {
-                let error = Error::corrupt(DOING, "its checksum differs");
+                let error = Error::corrupt(DOING, "checksum mismatch");
                 return Err(error.on(self.reader.object().clone()).at(wrong));
             }
             (false, None) => self.wrong = Some(self.summed),

@@ -235,7 +235,7 @@ impl<S: Storage> Appender<S> {
         if current.is_hidden {
             drop(current);
             if let Err(error) = self.storage.remove(vec![object]).await {
-                tracing::warn!(%error, "could not remove a file of the AOF that is not used");
+                tracing::warn!(%error, "cannot remove unused AOF file");
             }
             return;
         }
@@ -268,7 +268,7 @@ impl<S: Storage> Appender<S> {
         match ended {
             Ok(bytes) => _ = self.sizes.insert(file.name, bytes),
             Err(error) => {
-                tracing::debug!(%error, "the AOF's last file cannot be ended");
+                tracing::debug!(%error, "cannot finalize the last AOF file");
                 self.unended = Some(file);
             }
         }
@@ -343,7 +343,7 @@ impl<S: Storage> Appender<S> {
             return Ok(());
         };
         if current.whole < current.bytes {
-            let detail = "a transaction is partly written";
+            let detail = "a transaction is partially written";
             return Err(Error::new(ErrorKind::Failed, "marking a gap", detail));
         }
         self.gap = Missing::joined(self.gap_before.take(), self.gap.take());

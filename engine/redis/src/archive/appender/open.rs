@@ -54,7 +54,7 @@ impl<S: Storage> Appender<S> {
                 Err(_) => this.lay_aside().await,
             }
             if let Err(error) = opened {
-                tracing::error!(%error, "the AOF cannot be gone on with: a new base is written");
+                tracing::error!(%error, "cannot resume the AOF; writing a new base file");
             }
         }
         let found = Found {
@@ -71,7 +71,7 @@ impl<S: Storage> Appender<S> {
         self.sizes.clear();
         let aside = names::in_folder(ASIDE);
         if let Err(error) = self.storage.replace(names::manifest(), aside).await {
-            tracing::warn!(%error, "could not lay the AOF's manifest aside");
+            tracing::warn!(%error, "cannot rename the unusable AOF manifest");
         }
     }
 
@@ -88,7 +88,7 @@ impl<S: Storage> Appender<S> {
     async fn read_manifest(&mut self, there: &SortedMap<&str, u64>) -> Result<()> {
         let reader = self.storage.open(names::manifest()).await?;
         let len = u32::try_from(reader.len())
-            .map_err(|_| Error::corrupt("opening the AOF", "its manifest is too long"))?;
+            .map_err(|_| Error::corrupt("opening the AOF", "the manifest is too large"))?;
         let text = match len {
             0 => bytes::Bytes::new(),
             len => reader.read_at(0, len).await?,
@@ -96,7 +96,7 @@ impl<S: Storage> Appender<S> {
         let manifest = Manifest::decode(&text).map_err(|error| error.on(names::manifest()))?;
         for file in manifest.base.iter().chain(&manifest.increments) {
             if !there.contains_key(file.name.as_str()) {
-                let detail = "the manifest of the AOF names it, and it is missing";
+                let detail = "listed in the AOF manifest but missing";
                 return Err(Error::new(ErrorKind::Missing, "opening the AOF", detail)
                     .on(names::in_folder(&file.name)));
             }
@@ -180,12 +180,12 @@ impl<S: Storage> Appender<S> {
             }
         }
         let Some(found) = found else {
-            tracing::warn!(%object, "the AOF is not one of this store's; a new base is written");
+            tracing::warn!(%object, "AOF has no valid Trilith checksum; writing a new base file");
             return Ok(());
         };
         let len = there.get(file.name.as_str()).copied().unwrap_or(whole);
         if len > whole {
-            tracing::warn!(%object, offset = whole, bytes = len - whole, "the torn tail of the AOF is cut off");
+            tracing::warn!(%object, offset = whole, bytes = len - whole, "truncating torn AOF tail");
         }
         let writer = self.storage.resume(object, whole).await?;
         self.at = found.at.iter().collect();

@@ -20,8 +20,8 @@ const NODE_PACKED: u64 = 2;
 /// Valkey's deadline of a field that has none.
 const NO_DEADLINE: i64 = -1;
 
-const NO_SCORE: Stop = Stop::Damage("a score is not a number");
-pub(super) const NO_TEMPLATE: Stop = Stop::Damage("a hash without its template");
+const NO_SCORE: Stop = Stop::Damage("sorted set score is not a number");
+pub(super) const NO_TEMPLATE: Stop = Stop::Damage("hash refers to a missing template");
 
 /// The fields that hashes have in common, by the number of their template.
 pub(super) type Templates = SortedMap<u64, Vec<Bytes>>;
@@ -146,7 +146,7 @@ impl Elements {
             Layout::Nodes => match scan.number()? {
                 NODE_PLAIN => self.strings.push(scan.string()?),
                 NODE_PACKED => self.add_packed(listpack::read(&scan.string()?)?)?,
-                _ => return Err(Stop::Damage("no such node of a list")),
+                _ => return Err(Stop::Damage("unknown list node type")),
             },
             Layout::FieldsWithDeadlines { .. } => {
                 let deadline_ms = self.deadline_of(scan.number()?);
@@ -176,7 +176,7 @@ impl Elements {
                 self.strings
                     .extend([field.ok_or(NO_TEMPLATE)?.clone(), scan.string()?]);
             }
-            _ => return Err(Stop::Damage("the value has no elements")),
+            _ => return Err(Stop::Damage("value is not a collection")),
         }
         Ok(())
     }

@@ -49,9 +49,9 @@ impl fmt::Display for NotRestored {
         match self {
             Self::Damaged => f.write_str("DUMP payload version or checksum are wrong"),
             Self::Nonsense => f.write_str("Bad data format"),
-            Self::Other(kind) => write!(f, "Bad data format: values of type {kind} are not held"),
+            Self::Other(kind) => write!(f, "Bad data format: type {kind} is not supported"),
             Self::Deadlines => {
-                f.write_str("Bad data format: deadlines of fields and members are not held")
+                f.write_str("Bad data format: TTLs on fields and members are not supported")
             }
         }
     }

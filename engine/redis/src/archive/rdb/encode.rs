@@ -71,8 +71,9 @@ impl Encoder {
         let EncodeOptions { version, compress } = options;
         if !VERSIONS_WRITTEN.contains(&version) {
             let (from, to) = VERSIONS_WRITTEN.into_inner();
-            let detail =
-                format!("version {version} is not written, but those from {from} to {to} are");
+            let detail = format!(
+                "cannot write RDB version {version}; supported versions are {from} to {to}"
+            );
             return Err(Error::new(
                 ErrorKind::Invalid,
                 "writing an RDB file",

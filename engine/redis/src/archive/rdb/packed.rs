@@ -16,7 +16,7 @@ pub(super) const END: u8 = 255;
 /// In place of a length of one byte: four bytes follow.
 const LONG: u8 = 254;
 
-pub(super) const DAMAGED: Stop = Stop::Damage("a packed collection is damaged");
+pub(super) const DAMAGED: Stop = Stop::Damage("invalid listpack, ziplist, zipmap or intset");
 
 /// A packed encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -87,7 +87,7 @@ impl<'a> Scan<'a> {
     pub(super) fn number(&mut self) -> Result<u64, Stop> {
         match self.length()? {
             Length::Plain(number) => Ok(number),
-            _ => Err(Stop::Damage("a string where a number should be")),
+            _ => Err(Stop::Damage("expected a number, found a string")),
         }
     }
 
@@ -112,7 +112,7 @@ impl<'a> Scan<'a> {
             length::INT_16 => Length::Number(2),
             length::INT_32 => Length::Number(4),
             length::LZF => Length::Compressed,
-            _ => return Err(Stop::Damage("no such length")),
+            _ => return Err(Stop::Damage("unknown length encoding")),
         })
     }
 
@@ -177,7 +177,7 @@ impl<'a> Scan<'a> {
             return Ok(len as usize);
         }
         if end > self.left {
-            return Err(Stop::Damage("the file ends within a string"));
+            return Err(Stop::Damage("unexpected end of file in a string"));
         }
         if len > VALUE_BYTES_MAX as u64 {
             return Err(Stop::TooLong(len));
@@ -213,7 +213,7 @@ impl Text {
             Self::Compressed { from, stored, len } => {
                 scratch.clear();
                 lzf::decompress(&bytes[from..from + stored], len, scratch)
-                    .ok_or(Stop::Damage("a compressed string does not decompress"))?;
+                    .ok_or(Stop::Damage("invalid LZF-compressed string"))?;
             }
         }
         Ok(())

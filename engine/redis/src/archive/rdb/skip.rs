@@ -128,7 +128,7 @@ async fn array<R: Reader>(window: &mut Window<R>) -> Result<()> {
             0 | 3 => text(window).await?,
             // A whole number, a fraction.
             1 | 2 => window.skip(WORD_BYTES).await?,
-            _ => return Err(window.corrupt("no such element of an array")),
+            _ => return Err(window.corrupt("unknown array element type")),
         }
     }
     Ok(())
@@ -203,7 +203,7 @@ async fn module<R: Reader>(window: &mut Window<R>) -> Result<()> {
             3 => window.skip(4).await?,
             4 => window.skip(WORD_BYTES).await?,
             5 => text(window).await?,
-            _ => return Err(window.corrupt("no such part of a module's value")),
+            _ => return Err(window.corrupt("unknown opcode in a module value")),
         }
     }
 }
@@ -255,13 +255,13 @@ pub(super) async fn resolve<R: Reader>(window: &mut Window<R>, stop: Stop) -> Re
         Stop::Needs(bytes) => window.fill(bytes).await,
         Stop::Damage(detail) => Err(window.corrupt(detail)),
         Stop::TooLong(len) => {
-            let detail = format!("a string of {len} bytes: at most {VALUE_BYTES_MAX} are taken");
+            let detail =
+                format!("string of {len} bytes exceeds the limit of {VALUE_BYTES_MAX} bytes");
             Err(window.error(ErrorKind::Invalid, detail))
         }
         Stop::Unknown(number) => Err(unknown(window, number).await?),
         Stop::Sealed => {
-            let detail =
-                "a value of a module from before Redis 4.0, which only that module can pass over";
+            let detail = "module value in the pre-4.0 Redis format cannot be read or skipped without the module";
             Err(window.error(ErrorKind::Invalid, detail))
         }
     }
@@ -270,10 +270,10 @@ pub(super) async fn resolve<R: Reader>(window: &mut Window<R>, stop: Stop) -> Re
 /// The error for an item of unknown type. If the checksum at the end of the file is right, that is no damage, but the
 /// file of another server or of a newer one.
 async fn unknown<R: Reader>(window: &mut Window<R>, number: u8) -> Result<trilith_store::Error> {
-    let damaged = window.corrupt(format!("there is no item of type {number}"));
+    let damaged = window.corrupt(format!("invalid item type {number}"));
     let foreign = window.error(
         ErrorKind::Newer,
-        format!("an item of type {number}, which is not known here, in a file that is sound"),
+        format!("unsupported item type {number}; the file is intact but was written by a newer or different server"),
     );
     let Some(rest) = window.left().checked_sub(CHECKSUM_BYTES as u64) else {
         return Ok(damaged);

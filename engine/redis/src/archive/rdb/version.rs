@@ -45,7 +45,7 @@ pub(super) fn read_header(header: &[u8; HEADER_BYTES]) -> Result<(Dialect, u16),
             version if known.contains(&version) => Ok((dialect, version)),
             version if version < *known.start() => Err(Unread::Alien),
             version => Err(Unread::Newer(format!(
-                "version {version} of {dialect:?}'s format, and those up to {} are known here",
+                "{dialect:?} RDB version {version} is not supported; the newest supported version is {}",
                 known.end()
             ))),
         })

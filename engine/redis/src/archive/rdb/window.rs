@@ -71,7 +71,7 @@ impl<R: Reader> Window<R> {
     /// Reads on until this many bytes are in memory. They have to be in the file.
     pub(super) async fn fill(&mut self, bytes: usize) -> Result<()> {
         if bytes as u64 > self.left() {
-            return Err(self.corrupt("the file ends too early"));
+            return Err(self.corrupt("unexpected end of file"));
         }
         self.forget();
         while self.buffer.len() < bytes {
@@ -82,7 +82,7 @@ impl<R: Reader> Window<R> {
                 None => self.reader.read_at(offset, piece).await?,
             };
             if read.is_empty() {
-                return Err(self.corrupt("the file ends too early"));
+                return Err(self.corrupt("unexpected end of file"));
             }
             self.buffer.extend_from_slice(&read);
         }
@@ -92,7 +92,7 @@ impl<R: Reader> Window<R> {
     /// Skips bytes, in memory or not.
     pub(super) async fn skip(&mut self, mut bytes: u64) -> Result<()> {
         if bytes > self.left() {
-            return Err(self.corrupt("the file ends too early"));
+            return Err(self.corrupt("unexpected end of file"));
         }
         loop {
             let here = (self.rest().len() as u64).min(bytes);

@@ -86,7 +86,7 @@ impl<R: storage::Reader> Reader<R> {
         window.fill(HEADER_BYTES).await?;
         let header = window.rest().first_chunk().copied().unwrap_or_default();
         let (dialect, version) = read_header(&header).map_err(|unread| match unread {
-            Unread::Alien => window.corrupt("this is no RDB file"),
+            Unread::Alien => window.corrupt("not an RDB file"),
             Unread::Newer(what) => window.error(ErrorKind::Newer, what),
         })?;
         window.take(HEADER_BYTES);
@@ -146,9 +146,10 @@ impl<R: storage::Reader> Reader<R> {
             return Ok(None);
         }
         if self.is_within_value {
-            return Err(self
-                .window
-                .error(ErrorKind::Invalid, "a collection was not read to its end"));
+            return Err(self.window.error(
+                ErrorKind::Invalid,
+                "the previous collection was not fully read",
+            ));
         }
         self.collection = None;
         // Releases the memory of a long string.
@@ -372,8 +373,7 @@ impl<R: storage::Reader> Reader<R> {
             let said = self.window.rest().first_chunk().copied();
             let said = u64::from_le_bytes(said.unwrap_or_default());
             if said != 0 && said != made {
-                let detail =
-                    format!("the checksum is {said:016x}, but what was read comes to {made:016x}");
+                let detail = format!("checksum mismatch: stored {said:016x}, computed {made:016x}");
                 return Err(self.window.corrupt(detail));
             }
             checked = said != 0;

@@ -105,11 +105,11 @@ impl Decoder {
 
     fn read_listpack(&mut self, scan: &mut Scan<'_>) -> Result<Option<Piece>, Stop> {
         let base = <[u8; 16]>::try_from(&scan.string()?[..]);
-        let base = base.map_err(|_| Stop::Damage("the key of a stream's listpack is not an ID"))?;
+        let base = base.map_err(|_| Stop::Damage("stream listpack key is not a valid ID"))?;
         let entries = entries::decode(Id::from_bytes(base), &scan.string()?)?;
         for entry in &entries {
             if entry.id <= self.top_id {
-                return Err(Stop::Damage("a stream's IDs do not ascend"));
+                return Err(Stop::Damage("stream IDs are out of order"));
             }
             if self.len == 0 {
                 self.first_id = entry.id;
@@ -128,7 +128,7 @@ impl Decoder {
         };
         self.groups_left = scan.number()?;
         if len != self.len || last_id < self.top_id || added < len {
-            return Err(Stop::Damage("a stream's counters contradict its entries"));
+            return Err(Stop::Damage("stream counters do not match the entries"));
         }
         let counters = Counters {
             last_id,
@@ -158,7 +158,7 @@ impl Decoder {
         };
         let next = Next::Pending(scan.number()?);
         if !self.group_names.insert(name.clone()) {
-            return Err(Stop::Damage("two consumer groups have one name"));
+            return Err(Stop::Damage("duplicate consumer group name"));
         }
         self.groups_left -= 1;
         self.group = name.clone();
@@ -178,7 +178,7 @@ impl Decoder {
         let (time_ms, count) = (read_time(scan)?, clamp(scan.number()?));
         match self.pending.insert(id, Delivery { id, time_ms, count }) {
             None => Ok(Next::Pending(left - 1)),
-            Some(_) => Err(Stop::Damage("an entry is pending twice")),
+            Some(_) => Err(Stop::Damage("duplicate pending entry")),
         }
     }
 

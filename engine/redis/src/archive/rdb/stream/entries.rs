@@ -17,7 +17,7 @@ const SHARES_FIELDS: i64 = 2;
 /// The flags and both parts of the ID.
 const HEAD_ELEMENTS: usize = 3;
 
-const MALFORMED: Stop = Stop::Damage("a stream's entries are malformed");
+const MALFORMED: Stop = Stop::Damage("malformed stream entries");
 
 /// The listpack of `entries`. The ID of `first` is the base, and its fields are the shared ones.
 pub(super) fn encode(first: &Entry, entries: &[Entry]) -> Vec<u8> {
