@@ -96,11 +96,11 @@ impl<T> Kept<T> {
         match contents.and_then(|contents| (self.make)(&contents)) {
             Ok(value) => {
                 latest.value = Arc::new(value);
-                tracing::info!(files = ?self.files, "{} credentials were read anew", self.whose);
+                tracing::info!(files = ?self.files, "reloaded {} credentials", self.whose);
             }
             Err(Failure { what, remedy }) => {
                 tracing::warn!(
-                    "{} credentials stay what they were: {what} {remedy}",
+                    "cannot reload {} credentials, keeping the previous ones: {what}; {remedy}",
                     self.whose
                 );
             }
@@ -117,8 +117,8 @@ impl Content {
     pub(crate) fn read(file: &Path) -> Result<Self, Failure> {
         let bytes = std::fs::read(file).map_err(|error| {
             Failure::new(
-                format!("{} cannot be read: {error}.", file.display()),
-                "Check that the file exists and that this user may read it",
+                format!("cannot read {}: {error}", file.display()),
+                "check that the file exists and is readable by this user",
             )
         })?;
         Ok(Self {
@@ -150,7 +150,7 @@ pub(crate) fn warn_if_open_to_others(file: &std::path::Path) {
     if mode.is_ok_and(|mode| mode & 0o077 != 0) {
         tracing::warn!(
             file = %file.display(),
-            "credentials can be read by other users of this machine: chmod 600 the file"
+            "credentials file is accessible to other users; restrict it with chmod 600"
         );
     }
 }

@@ -27,7 +27,7 @@ impl Purpose {
         let found = CertificateDer::pem_slice_iter(&content.bytes).collect::<Result<Vec<_>, _>>();
         let found = found.map_err(|error| self.unusable("certificate", content, &error))?;
         if found.is_empty() {
-            return Err(self.unusable("certificate", content, &"there is none in it"));
+            return Err(self.unusable("certificate", content, &"no PEM certificate found"));
         }
         Ok(found)
     }
@@ -43,7 +43,7 @@ impl Purpose {
         let mut roots = RootCertStore::empty();
         for root in self.certificates(content)? {
             let added = roots.add(root);
-            added.map_err(|error| self.unusable("authority's certificate", content, &error))?;
+            added.map_err(|error| self.unusable("CA certificate", content, &error))?;
         }
         Ok(roots)
     }
@@ -57,7 +57,7 @@ impl Purpose {
     ) -> Failure {
         Failure::new(
             format!(
-                "The {what} for {} in {} cannot be used: {error}.",
+                "cannot load the {what} for {} from {}: {error}",
                 self.user,
                 content.file.display()
             ),

@@ -13,107 +13,193 @@ use super::membership::Membership;
 use super::tls::TlsSettings;
 use super::units::{parse_seconds, parse_some_size};
 
-/// A key-value store that speaks the Redis protocol.
+/// A distributed, persistent key-value store compatible with Redis.
 #[derive(Debug, Parser)]
 #[command(name = "trilith", version, args_conflicts_with_subcommands = true)]
 pub struct Cli {
-    /// What to do; without one, `serve`.
+    /// The subcommand; `serve` if none is given.
     #[command(subcommand)]
     pub action: Option<Action>,
-    /// Options of `serve`.
+    /// Options of `serve`, accepted without the subcommand.
     #[command(flatten)]
     pub serve: Config,
 }
 
-/// What the program can do.
+/// The subcommands of `trilith`.
 #[expect(clippy::large_enum_variant, reason = "there is one, for a moment")]
 #[derive(Debug, Subcommand)]
 pub enum Action {
-    /// Starts a node (the default).
+    /// Start a node (default command).
     Serve(Config),
-    /// Measures the engine with the workloads of db_bench and YCSB.
+    /// Benchmark the storage engine with db_bench and YCSB workloads.
     #[cfg(feature = "bench")]
     Bench(crate::bench::BenchArgs),
-    /// Simulates a cluster with everything that can go wrong, and judges what its clients see.
+    /// Simulate a cluster under faults and check consistency.
     #[cfg(feature = "sim")]
     Sim(crate::sim::SimArgs),
-    /// Starts a cluster on this machine, and looks after one anywhere.
+    /// Start a local cluster, or inspect and manage a running one.
     #[cfg(feature = "operate")]
     Cluster(crate::operate::ClusterArgs),
-    /// Backs up all keys of a cluster that runs: a file for each range, in a format that Redis reads.
+    /// Back up a running cluster to RDB files, one per range.
     #[cfg(feature = "operate")]
     Backup(crate::archive::BackupArgs),
-    /// Says what files of the archive hold, and whether they are sound.
+    /// Check AOF and RDB files and summarize their contents.
     #[cfg(feature = "operate")]
     CheckArchive(crate::archive::CheckArchiveArgs),
-    /// Makes a node's directory from its archive, as it was at any second that the archive covers.
+    /// Restore a backup, or an archive to a point in time.
     #[cfg(feature = "operate")]
     Restore(crate::archive::RestoreArgs),
-    /// Loads a file or a folder of Redis or Trilith into a new directory, or into a server.
+    /// Load RDB or AOF files into a new data directory or a server.
     #[cfg(feature = "operate")]
     Import(crate::archive::ImportArgs),
-    /// Copies everything from a Redis or Valkey that runs, keeps up with it, and takes over on request.
+    /// Replicate a running Redis or Valkey server until cutover.
     #[cfg(feature = "operate")]
     Follow(crate::follow::FollowArgs),
-    /// Writes the keys of a directory that no node runs on to files that Redis reads.
+    /// Export a stopped node's data to files that Redis can load.
     #[cfg(feature = "operate")]
     Export(crate::archive::ExportArgs),
-    /// Reads all that a node has stored, and says whether it is sound.
+    /// Check a stopped node's data for corruption.
     #[cfg(feature = "operate")]
     Verify(crate::maintain::VerifyArgs),
-    /// Copies a node's store to a new directory, by links where it can.
+    /// Copy a stopped node's data directory, using hard links.
     #[cfg(feature = "operate")]
     Checkpoint(crate::maintain::CheckpointArgs),
-    /// Prints a file with every setting of `serve`, for `serve --config FILE`.
+    /// Print a configuration file template with all settings.
     Config,
-    /// Prints what a shell needs to complete words of this command line.
+    /// Print a shell completion script.
     Completions(CompletionsArgs),
-    /// Prints the manual, for `man -l -`.
+    /// Print the man page (view it with `trilith man | man -l -`).
     Man,
 }
 
-/// How a node runs.
+/// The settings of a node.
 #[derive(Args, Clone, Debug)]
 pub struct Config {
-    /// Directory that holds the store; made if there is none.
+    /// Configuration file, in TOML or redis.conf format. `trilith config` prints a template.
+    #[arg(long, value_name = "FILE", env = "TRILITH_CONFIG")]
+    pub config: Option<PathBuf>,
+    /// Data directory, created if it does not exist.
     #[arg(
         long,
         value_name = "DIR",
         default_value = "trilith-data",
-        env = "TRILITH_DATA"
+        env = "TRILITH_DATA",
+        help_heading = "Storage"
     )]
     pub data: PathBuf,
-    /// Port for Redis clients; 0 takes any that is free.
-    #[arg(long, default_value_t = 6379, env = "TRILITH_PORT")]
-    pub port: u16,
-    /// Port for the console, /healthz, /readyz and /metrics; 0 turns them off.
-    #[arg(long, default_value_t = 6380, env = "TRILITH_HTTP_PORT")]
-    pub http_port: u16,
-    /// Address to listen on.
+    /// When to fsync the write-ahead log (WAL). In every mode, acknowledged writes survive a crash of the process.
+    #[arg(
+        long,
+        value_name = "WHEN",
+        value_enum,
+        default_value_t = AppendFsync::Everysec,
+        env = "TRILITH_APPENDFSYNC",
+        help_heading = "Storage"
+    )]
+    pub appendfsync: AppendFsync,
+    /// Interval for saving the list of hot keys, which is also saved at shutdown. After a restart, these keys are
+    /// loaded into memory in the background. 0 disables both.
+    #[arg(
+        long,
+        value_name = "SECONDS",
+        default_value_t = 300,
+        value_parser = parse_seconds::<u64>,
+        env = "TRILITH_WARM_RESTART",
+        help_heading = "Storage"
+    )]
+    pub warm_restart: u64,
+    /// Memory budget for the hash table, memtables and caches, such as 512mb or 4gb. Data that does not fit is read
+    /// from disk; no keys are evicted.
+    #[arg(
+        long,
+        value_name = "SIZE",
+        default_value = "512mb",
+        value_parser = parse_some_size,
+        env = "TRILITH_MEMORY",
+        help_heading = "Resources"
+    )]
+    pub memory: u64,
+    /// Number of threads that serve clients and other nodes. 0 uses one less than the number of CPUs, and at least
+    /// one. If several nodes share a machine, divide its CPUs among them.
+    #[arg(
+        long,
+        value_name = "COUNT",
+        default_value_t = 0,
+        value_parser = clap::value_parser!(u16).range(..=1024),
+        env = "TRILITH_THREADS",
+        help_heading = "Resources"
+    )]
+    pub threads: u16,
+    /// IP address to listen on for clients and the cluster bus.
     #[arg(
         long,
         value_name = "ADDRESS",
         default_value = "127.0.0.1",
-        env = "TRILITH_BIND"
+        env = "TRILITH_BIND",
+        help_heading = "Network"
     )]
     pub bind: IpAddr,
-    /// Address to listen on for the console, /healthz, /readyz and /metrics.
+    /// Port for Redis clients. The cluster bus uses this port plus 10000. 0 picks a free port or, with --tls-port,
+    /// disables plaintext connections.
+    #[arg(
+        long,
+        default_value_t = 6379,
+        env = "TRILITH_PORT",
+        help_heading = "Network"
+    )]
+    pub port: u16,
+    /// IP address to listen on for HTTP.
     #[arg(
         long,
         value_name = "ADDRESS",
         default_value = "127.0.0.1",
-        env = "TRILITH_HTTP_BIND"
+        env = "TRILITH_HTTP_BIND",
+        help_heading = "Network"
     )]
     pub http_bind: IpAddr,
-    /// What an acknowledged write survives.
-    #[arg(long, value_name = "WHEN", value_enum, default_value_t = AppendFsync::Everysec, env = "TRILITH_APPENDFSYNC")]
-    pub appendfsync: AppendFsync,
-    /// The archive: AOF and snapshots.
+    /// HTTP port for the web console, /healthz, /readyz and /metrics. 0 disables HTTP.
+    #[arg(
+        long,
+        value_name = "PORT",
+        default_value_t = 6380,
+        env = "TRILITH_HTTP_PORT",
+        help_heading = "Network"
+    )]
+    pub http_port: u16,
+    /// Path of a Unix socket to listen on, in addition to TCP.
+    #[cfg(unix)]
+    #[arg(
+        long,
+        value_name = "PATH",
+        env = "TRILITH_UNIXSOCKET",
+        help_heading = "Network"
+    )]
+    pub unixsocket: Option<PathBuf>,
+    /// Permissions of the Unix socket, in octal.
+    #[cfg(unix)]
+    #[arg(
+        long,
+        value_name = "MODE",
+        default_value = "700",
+        value_parser = parse_mode,
+        env = "TRILITH_UNIXSOCKETPERM",
+        help_heading = "Network"
+    )]
+    pub unixsocketperm: u32,
+    /// Cluster membership and security.
+    #[command(flatten)]
+    pub membership: Membership,
+    /// Authentication and ACLs.
+    #[command(flatten)]
+    pub access: AccessSettings,
+    /// TLS for client connections.
+    #[command(flatten)]
+    pub tls: TlsSettings,
+    /// The archive: AOF and RDB snapshots.
     #[command(flatten)]
     pub archive: ArchiveSettings,
-    /// Recover the store from its archive, if it does not open because its files are gone or damaged; with `=verify`
-    /// everything is read at the start, and it is recovered if anything is damaged. What was there is laid aside. A
-    /// node that is one of several is not recovered: the others have its copies.
+    /// Rebuild a missing or corrupt store from its archive. The old files are moved aside, not deleted. Single nodes
+    /// only: a cluster member gets its data back from the other replicas.
     #[arg(
         long,
         value_name = "WHEN",
@@ -121,88 +207,66 @@ pub struct Config {
         num_args = 0..=1,
         require_equals = true,
         default_missing_value = "open",
-        env = "TRILITH_RECOVER_FROM_ARCHIVE"
+        env = "TRILITH_RECOVER_FROM_ARCHIVE",
+        help_heading = "Archive (AOF and RDB)"
     )]
     pub recover_from_archive: Option<RecoverWhen>,
-    /// Memory for the hash table, memtables and caches together, such as 512mb or 4gb.
-    #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_some_size, env = "TRILITH_MEMORY")]
-    pub memory: u64,
-    /// Threads that serve clients and other nodes; 0 for the processors' count minus one. Where several nodes share a
-    /// machine, each does best with its share of them.
-    #[arg(long, value_name = "COUNT", default_value_t = 0, value_parser = clap::value_parser!(u16).range(..=1024), env = "TRILITH_THREADS")]
-    pub threads: u16,
-    /// Every so many seconds, and when the node is stopped, the keys in use are noted, if they have changed, and when
-    /// it is started again they are read back into memory beside everything else; 0 for neither.
-    #[arg(
-        long,
-        value_name = "SECONDS",
-        default_value_t = 300,
-        value_parser = parse_seconds::<u64>,
-        env = "TRILITH_WARM_RESTART"
-    )]
-    pub warm_restart: u64,
-    /// Socket for clients of this machine.
-    #[cfg(unix)]
-    #[arg(long, value_name = "PATH", env = "TRILITH_UNIXSOCKET")]
-    pub unixsocket: Option<PathBuf>,
-    /// Its permissions, in octal digits.
-    #[cfg(unix)]
-    #[arg(long, value_name = "MODE", default_value = "700", value_parser = parse_mode, env = "TRILITH_UNIXSOCKETPERM")]
-    pub unixsocketperm: u32,
-    /// File of settings, as `trilith config` prints it. Options and variables count before it.
-    #[arg(long, value_name = "FILE", env = "TRILITH_CONFIG")]
-    pub config: Option<PathBuf>,
-    /// How much is logged.
-    #[arg(long, value_name = "LEVEL", value_enum, default_value_t = LogLevel::Info, env = "TRILITH_LOG_LEVEL")]
-    pub log_level: LogLevel,
-    /// How it is written: for people, or an object of JSON a line.
-    #[arg(long, value_name = "FORMAT", value_enum, default_value_t = LogFormat::Text, env = "TRILITH_LOG_FORMAT")]
-    pub log_format: LogFormat,
-    /// TLS for clients.
-    #[command(flatten)]
-    pub tls: TlsSettings,
-    /// What a client may ask of the node.
+    /// Limits on clients and scripts.
     #[command(flatten)]
     pub limits: LimitSettings,
-    /// What is noted of the commands that are run.
+    /// Minimum severity of log messages.
+    #[arg(
+        long,
+        value_name = "LEVEL",
+        value_enum,
+        default_value_t = LogLevel::Info,
+        env = "TRILITH_LOG_LEVEL",
+        help_heading = "Logging and monitoring"
+    )]
+    pub log_level: LogLevel,
+    /// Format of the log, which is written to standard error.
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        value_enum,
+        default_value_t = LogFormat::Text,
+        env = "TRILITH_LOG_FORMAT",
+        help_heading = "Logging and monitoring"
+    )]
+    pub log_format: LogFormat,
+    /// Slow log, latency monitor, ACL log and keyspace notifications.
     #[command(flatten)]
     pub watch: WatchSettings,
-    /// Redis's thresholds between its encodings.
+    /// Redis encoding thresholds, accepted for compatibility.
     #[command(flatten)]
     pub encodings: EncodingSettings,
-    /// Access control.
-    #[command(flatten)]
-    pub access: AccessSettings,
-    /// Whether and how the node is one of a cluster.
-    #[command(flatten)]
-    pub membership: Membership,
-    /// What is to be logged of the settings once there is a log.
+    /// Warnings about the settings, to be logged once logging has started.
     #[arg(skip)]
     pub notes: Vec<String>,
 }
 
-/// What a store has to fail so that it is recovered from its archive.
+/// When a store is rebuilt from its archive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum RecoverWhen {
-    /// To open.
+    /// Recover if the store fails to open or reports corruption (default if the flag has no value).
     Open,
-    /// To open, or to be read whole.
+    /// Also read all data at startup, and recover if any is corrupt.
     Verify,
 }
 
-/// When the log is synced.
+/// When the WAL is synced to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum AppendFsync {
-    /// Before each acknowledgement: survives a power loss.
+    /// Before acknowledging a write. Acknowledged writes survive a power failure.
     Always,
-    /// Each second: a power loss may take the last second's.
+    /// Once per second. A power failure can lose the last second of writes.
     Everysec,
-    /// When the operating system sees fit.
+    /// Leave it to the operating system. A power failure can lose any writes it has not flushed.
     No,
 }
 
 impl AppendFsync {
-    /// The setting's text.
+    /// The value as written in flags and configuration files.
     pub fn name(self) -> &'static str {
         match self {
             Self::Always => "always",
@@ -212,7 +276,7 @@ impl AppendFsync {
     }
 }
 
-/// The least that is logged.
+/// The minimum severity of log messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum LogLevel {
@@ -223,12 +287,12 @@ pub enum LogLevel {
     Trace,
 }
 
-/// How the log is written.
+/// The format of the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// For people.
+    /// Human-readable text.
     Text,
-    /// An object a line, for programs.
+    /// One JSON object per line.
     Json,
 }
 
@@ -249,7 +313,7 @@ impl From<LogLevel> for tracing::Level {
 fn parse_mode(text: &str) -> Result<u32, String> {
     let mode = u32::from_str_radix(text, 8).ok();
     mode.filter(|mode| *mode <= 0o777)
-        .ok_or_else(|| "it is three octal digits, such as 770".to_owned())
+        .ok_or_else(|| "expected octal permissions, such as 770".to_owned())
 }
 
 /// How many processors this process may use.
@@ -258,7 +322,7 @@ pub(crate) fn processors() -> usize {
 }
 
 impl Config {
-    /// How many threads serve clients and other nodes.
+    /// The number of threads that serve clients and other nodes.
     pub fn thread_count(&self) -> usize {
         match self.threads {
             // One is left to syncs, flushes and compactions.
@@ -267,7 +331,7 @@ impl Config {
         }
     }
 
-    /// The settings that CONFIG GET answers.
+    /// The immutable settings, as CONFIG GET reports them.
     pub fn settings(&self) -> Vec<(&'static str, String)> {
         let mut settings = vec![
             ("appendfsync", self.appendfsync.name().to_owned()),

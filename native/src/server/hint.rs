@@ -5,16 +5,16 @@ use std::net::SocketAddr;
 use super::config::Config;
 use super::tls::ClientCertificates;
 
-/// How a node is reached whose clients' port is `port`.
+/// Example commands for connecting to a node, printed at startup.
 pub struct Hint {
-    /// A command of redis-cli's.
+    /// A `redis-cli` command that writes a key.
     pub redis_cli: String,
-    /// The tool that looks at the cluster.
+    /// The `trilith cluster status` command for this node.
     pub status: String,
 }
 
 impl Hint {
-    /// For clients of the machine that the node runs on.
+    /// Builds the commands for a local client of the node listening on `at`.
     pub fn new(config: &Config, at: SocketAddr) -> Self {
         let port = at.port();
         let set = "set greeting hello";
@@ -28,14 +28,14 @@ impl Hint {
         // There is no port without TLS.
         let (shown, variables) = match config.tls.tls_auth_clients {
             ClientCertificates::Yes => (
-                " --cert YOURS.crt --key YOURS.key",
-                " TRILITH_TLS_CERT=YOURS.crt TRILITH_TLS_KEY=YOURS.key",
+                " --cert client.crt --key client.key",
+                " TRILITH_TLS_CERT=client.crt TRILITH_TLS_KEY=client.key",
             ),
             _ => ("", ""),
         };
         Self {
-            redis_cli: format!("redis-cli --tls --cacert AUTHORITY.crt{shown} -p {port} {set}"),
-            status: format!("TRILITH_TLS_CA=AUTHORITY.crt{variables} {status}"),
+            redis_cli: format!("redis-cli --tls --cacert ca.crt{shown} -p {port} {set}"),
+            status: format!("TRILITH_TLS_CA=ca.crt{variables} {status}"),
         }
     }
 }
@@ -56,13 +56,13 @@ mod tests {
         let only = hint(&["--tls-port", "6379"]);
         assert!(
             only.redis_cli
-                .starts_with("redis-cli --tls --cacert AUTHORITY.crt --cert")
+                .starts_with("redis-cli --tls --cacert ca.crt --cert")
         );
         assert!(only.status.starts_with("TRILITH_TLS_CA="));
         let open = hint(&["--tls-port", "6379", "--tls-auth-clients", "no"]);
         assert_eq!(
             open.redis_cli,
-            "redis-cli --tls --cacert AUTHORITY.crt -p 6379 set greeting hello"
+            "redis-cli --tls --cacert ca.crt -p 6379 set greeting hello"
         );
     }
 

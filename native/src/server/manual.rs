@@ -1,33 +1,50 @@
-//! What shells and manuals are told of the command line.
+//! Documentation generated from the command line definition: `--help`, shell completions and the man page.
 
 use std::io::{self, Write};
 
-use clap::{Args, CommandFactory};
+use clap::{Arg, Args, Command, CommandFactory};
 use clap_complete::Shell;
 
 use super::config::Cli;
 
-/// Print what a shell needs to complete words of the command line.
+/// Width of a description in `serve --help`. clap indents it by 10, which makes 80 columns.
+const HELP_WIDTH: usize = 70;
+
+const USAGE: &str = "trilith <COMMAND> [OPTIONS]
+       trilith [OPTIONS]    (same as `trilith serve [OPTIONS]`)";
+
+const AFTER_HELP: &str = "\
+Run `trilith serve --help` for the options of a node, and
+`trilith <COMMAND> --help` for those of any other command.";
+
+const AFTER_SERVE_HELP: &str = "\
+Options can also be set in environment variables (--http-port is
+TRILITH_HTTP_PORT) or in the configuration file (http-port = 6380). Flags
+override environment variables, which override the file.
+
+Sizes accept a unit (64mb, 1.5gb), and so do durations (500ms, 30s, 5m, 24h).";
+
+/// Print a shell completion script.
 #[derive(Args, Clone, Debug)]
 pub struct CompletionsArgs {
-    /// The shell.
+    /// Shell to generate completions for.
     pub shell: Shell,
 }
 
-/// The completions for a shell.
+/// Generates the completion script for a shell.
 pub fn completions(args: &CompletionsArgs) -> Vec<u8> {
     let mut page = Vec::new();
     clap_complete::generate(args.shell, &mut Cli::command(), "trilith", &mut page);
     page
 }
 
-/// The manual: one page, subcommands behind one another.
+/// Generates the man page, with a section for each subcommand.
 ///
 /// # Errors
-/// None, as memory takes all that is written.
+/// None in practice: the page is written to memory.
 pub fn man() -> io::Result<Vec<u8>> {
     let mut page = Vec::new();
-    let command = Cli::command();
+    let command = without_serve_options(Cli::command());
     clap_mangen::Man::new(command.clone()).render(&mut page)?;
     for subcommand in command.get_subcommands() {
         let name = subcommand.get_name().to_uppercase();
@@ -39,9 +56,150 @@ pub fn man() -> io::Result<Vec<u8>> {
     Ok(page)
 }
 
+/// Hides the options of `serve` at the top level, where they are still accepted.
+fn without_serve_options(command: Command) -> Command {
+    command.mut_args(|arg| arg.hide(true))
+}
+
+/// Lays out `trilith --help` and `trilith serve --help`. Parsing is not affected.
+pub(super) fn with_compact_help(command: Command) -> Command {
+    without_serve_options(command)
+        .override_usage(USAGE)
+        .after_help(AFTER_HELP)
+        .mut_subcommand("serve", |serve| {
+            serve
+                .next_line_help(true)
+                .after_help(AFTER_SERVE_HELP)
+                .mut_args(compact)
+        })
+}
+
+/// Folds an option's values and default into its wrapped description. clap would spread them over several paragraphs.
+fn compact(arg: Arg) -> Arg {
+    let mut text = description(&arg);
+    text.extend(value_list(&arg).map(|values| format!(" One of: {values}.")));
+    let mut lines = wrap(&text, HELP_WIDTH);
+    if let Some(default) = default_of(&arg) {
+        let default = format!("[default: {default}]");
+        match lines.last_mut() {
+            Some(last) if last.len() + 1 + default.len() <= HELP_WIDTH => {
+                last.push(' ');
+                last.push_str(&default);
+            }
+            _ => lines.push(default),
+        }
+    }
+    lines.extend(value_lines(&arg, HELP_WIDTH));
+    arg.help(lines.join("\n"))
+        .hide_env(true)
+        .hide_default_value(true)
+        .hide_possible_values(true)
+}
+
+/// An option's help text, with the final full stop that clap removes.
+pub(super) fn description(arg: &Arg) -> String {
+    let help = arg.get_help().map(ToString::to_string);
+    format!("{}.", help.unwrap_or_default())
+}
+
+/// An option's default value, with `""` for an empty one.
+pub(super) fn default_of(arg: &Arg) -> Option<String> {
+    let default = arg.get_default_values().first()?.to_string_lossy();
+    Some(match default.is_empty() {
+        true => "\"\"".to_owned(),
+        false => default.into_owned(),
+    })
+}
+
+/// An option's possible values, separated by commas, unless they have descriptions or are just yes and no.
+pub(super) fn value_list(arg: &Arg) -> Option<String> {
+    let values = arg.get_possible_values();
+    let names: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
+    let is_evident = names.is_empty() || names == ["yes", "no"];
+    (!is_evident && described_values(arg).is_empty()).then(|| names.join(", "))
+}
+
+/// The possible values of an option that have a description, each with that description.
+pub(super) fn described_values(arg: &Arg) -> Vec<(String, String)> {
+    let values = arg.get_possible_values();
+    values
+        .iter()
+        .filter_map(|value| {
+            let help = value.get_help()?;
+            Some((value.get_name().to_owned(), format!("{help}.")))
+        })
+        .collect()
+}
+
+/// [`described_values`] as an indented table of at most `width` columns.
+pub(super) fn value_lines(arg: &Arg, width: usize) -> Vec<String> {
+    let values = described_values(arg);
+    let longest = values.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+    let mut lines = Vec::new();
+    for (name, help) in &values {
+        let wrapped = wrap(help, width.saturating_sub(longest + 4));
+        for (index, line) in wrapped.iter().enumerate() {
+            let name = if index == 0 { name.as_str() } else { "" };
+            lines.push(format!("  {name:longest$}  {line}"));
+        }
+    }
+    lines
+}
+
+/// Breaks ASCII text into lines of at most `width` columns.
+pub(super) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split_whitespace() {
+        match lines.last_mut() {
+            Some(line) if line.len() + 1 + word.len() <= width => {
+                line.push(' ');
+                line.push_str(word);
+            }
+            _ => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn help(words: &[&str]) -> String {
+        let parsed = with_compact_help(Cli::command()).try_get_matches_from(words);
+        parsed.unwrap_err().to_string()
+    }
+
+    #[test]
+    fn top_level_help_lists_commands_and_hides_serve_options() {
+        let page = help(&["trilith", "--help"]);
+        assert!(page.contains("completions"), "{page}");
+        assert!(page.contains("trilith serve --help"), "{page}");
+        assert!(!page.contains("--requirepass"), "{page}");
+        let command = with_compact_help(Cli::command());
+        let matches = command.try_get_matches_from(["trilith", "--port", "7000"]);
+        assert_eq!(matches.unwrap().get_one::<u16>("port"), Some(&7000));
+    }
+
+    #[test]
+    fn serve_help_lists_every_option_within_80_columns() {
+        let page = help(&["trilith", "serve", "--help"]);
+        for long in Cli::command().get_arguments().filter_map(Arg::get_long) {
+            assert!(page.contains(&format!("\n      --{long}")), "{long}");
+        }
+        assert!(page.contains("[default: 6379]"), "{page}");
+        assert!(page.lines().all(|line| line.len() <= 80), "{page}");
+    }
+
+    /// The help states this rule once instead of naming each variable.
+    #[test]
+    fn environment_variables_are_named_after_flags() {
+        for arg in Cli::command().get_arguments() {
+            let name = arg.get_long().unwrap().to_uppercase().replace('-', "_");
+            let variable = arg.get_env().and_then(|variable| variable.to_str());
+            assert_eq!(variable, Some(format!("TRILITH_{name}").as_str()));
+        }
+    }
 
     #[test]
     fn shells_and_manuals_know_the_subcommands() {

@@ -6,18 +6,30 @@ use clap::Args;
 
 use super::archive::Switch;
 
-/// How a node is part of a cluster. Without `--join` it founds one, which others can join.
+/// Cluster settings. Without `--join`, a new node creates a cluster that other nodes can join.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster")]
 pub struct Membership {
-    /// Join the cluster of the node that clients reach there; several may be named, with commas. A node that belongs to
-    /// a cluster goes on in it, and asks there for members that it does not find where they were.
+    /// Comma-separated client addresses of nodes in the cluster to join. Without this flag, a new node creates its own
+    /// cluster. A node that is already a member stays in its cluster, and uses these addresses to find members that
+    /// have moved.
     #[arg(long, value_name = "HOST:PORT,...", env = "TRILITH_JOIN")]
     pub join: Option<String>,
-    /// Found the cluster, once all nodes at --join answer and none of them belongs to one; join it if one does.
+    /// Bootstrap a new cluster once every node in --join is reachable and none belongs to a cluster. If one does, join
+    /// that cluster. Set this on one node only.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_FOUNDER")]
     pub founder: Switch,
-    /// What fails together with this node: copies are spread over zones.
+    /// Replication factor for a new cluster: replicas per range (1 to 9).
+    #[arg(long, default_value_t = 3, env = "TRILITH_N")]
+    pub n: u8,
+    /// Write quorum for a new cluster: replicas that must store a write before it is acknowledged (1 to N).
+    #[arg(long, default_value_t = 2, env = "TRILITH_W")]
+    pub w: u8,
+    /// Read quorum for a new cluster: replicas that a read consults (1 to N).
+    #[arg(long, default_value_t = 2, env = "TRILITH_R")]
+    pub r: u8,
+    /// Failure domain of this node, such as a rack or an availability zone. The replicas of a range are spread across
+    /// zones.
     #[arg(
         long,
         value_name = "NAME",
@@ -25,72 +37,72 @@ pub struct Membership {
         env = "TRILITH_ZONE"
     )]
     pub zone: String,
-    /// This node's share of copies, relative to other nodes'.
+    /// Share of replicas placed on this node, relative to the weights of other nodes (1 to 1000).
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000), env = "TRILITH_WEIGHT")]
     pub weight: u32,
-    /// Where clients and other nodes reach this node, if that is not --bind and --port. The bus is 10000 above. A node
-    /// that listens on every address learns its own from other nodes' connections.
+    /// Client address to advertise to clients and other nodes, if it differs from --bind and --port. The cluster bus
+    /// is advertised on this port plus 10000. Without this flag, a node bound to all interfaces learns its address
+    /// from other nodes.
     #[arg(long, value_name = "HOST:PORT", env = "TRILITH_ANNOUNCE")]
     pub announce: Option<String>,
-    /// What clients are told as the host of every node, each with its own port, where they do not reach the hosts that
-    /// nodes know each other by: for containers whose ports one machine publishes.
+    /// Host to advertise to clients for every node, each with its own port. Use it when clients cannot reach the
+    /// nodes' own addresses, as with containers that publish their ports on one machine.
     #[arg(long, value_name = "HOST", env = "TRILITH_CLIENT_HOST")]
     pub client_host: Option<String>,
-    /// File with the secret that all nodes of the cluster share, and below it others to accept, one a line. Without
-    /// it and without certificates, the bus listens on loopback only.
-    #[arg(long, value_name = "FILE", env = "TRILITH_SECRET_FILE")]
+    /// File with the shared secret that authenticates nodes to each other. Further lines list other secrets to accept
+    /// during rotation. Without a secret or bus certificates, the cluster bus is restricted to loopback.
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "TRILITH_SECRET_FILE",
+        help_heading = "Cluster security"
+    )]
     pub secret_file: Option<PathBuf>,
-    /// This node's certificate, in PEM: nodes speak TLS to each other, and both sides show theirs.
+    /// Certificate of this node (PEM). Enables mutual TLS on the cluster bus. Requires --bus-tls-key and --bus-tls-ca.
     #[arg(
         long,
         value_name = "FILE",
         requires = "bus_tls_key",
         requires = "bus_tls_ca",
-        env = "TRILITH_BUS_TLS_CERT"
+        env = "TRILITH_BUS_TLS_CERT",
+        help_heading = "Cluster security"
     )]
     pub bus_tls_cert: Option<PathBuf>,
-    /// The certificate's key, in PEM, without a passphrase.
+    /// Private key for --bus-tls-cert (PEM, unencrypted).
     #[arg(
         long,
         value_name = "FILE",
         requires = "bus_tls_cert",
-        env = "TRILITH_BUS_TLS_KEY"
+        env = "TRILITH_BUS_TLS_KEY",
+        help_heading = "Cluster security"
     )]
     pub bus_tls_key: Option<PathBuf>,
-    /// The authority that signs the certificates of this cluster's nodes and nothing else; several while it is
-    /// replaced.
+    /// CA certificate for verifying other nodes (PEM). Use a CA that signs only this cluster's nodes. The file may
+    /// hold several certificates during rotation.
     #[arg(
         long,
         value_name = "FILE",
         requires = "bus_tls_cert",
-        env = "TRILITH_BUS_TLS_CA"
+        env = "TRILITH_BUS_TLS_CA",
+        help_heading = "Cluster security"
     )]
     pub bus_tls_ca: Option<PathBuf>,
-    /// Copies of each range, of a cluster that is founded.
-    #[arg(long, default_value_t = 3, env = "TRILITH_N")]
-    pub n: u8,
-    /// Copies that store a write before it is acknowledged, of a cluster that is founded.
-    #[arg(long, default_value_t = 2, env = "TRILITH_W")]
-    pub w: u8,
-    /// Copies that a read hears, of a cluster that is founded.
-    #[arg(long, default_value_t = 2, env = "TRILITH_R")]
-    pub r: u8,
 }
 
 impl Membership {
-    /// The nodes that `--join` names.
+    /// The addresses given with `--join`.
     pub fn contacts(&self) -> Vec<String> {
         let named = self.join.iter().flat_map(|named| named.split(','));
         let named = named.map(|contact| contact.trim().to_owned());
         named.filter(|contact| !contact.is_empty()).collect()
     }
 
-    /// Whether there is nothing by which other nodes could know this one, nor it them.
+    /// Whether the cluster bus has neither a secret nor a certificate.
     pub fn has_no_credentials(&self) -> bool {
         self.secret_file.is_none() && self.bus_tls_cert.is_none()
     }
 
-    /// The files of certificate, key and authority; clap sees to it that there are all or none.
+    /// The certificate, key and CA files for the cluster bus, if all three are set.
     pub fn bus_tls(&self) -> Option<[&Path; 3]> {
         let files = [&self.bus_tls_cert, &self.bus_tls_key, &self.bus_tls_ca];
         let [Some(certificate), Some(key), Some(authority)] = files else {

@@ -85,13 +85,13 @@ fn diagnosis(stats: &Stats, shared: &Shared) -> String {
     let asked = (stats.hits + stats.misses).max(shared.counters.commands.load(Relaxed));
     if is_short(cold, asked) {
         return format!(
-            "Keys had to be looked up on the disk {cold} times, by reads and by writes: what is in use does not fit into the \
-             {budget} bytes of --memory.\n"
+            "{cold} key lookups by reads and writes went to disk: the working set does not fit in the memory budget \
+             of {budget} bytes. Consider raising --memory.\n"
         );
     }
     format!(
-        "{} of {budget} bytes of --memory are in use, and what is read is found in them. What does not fit is on disk: \
-         nothing is evicted for good.\n",
+        "No memory problems found: {} of {budget} bytes (--memory) are in use, and few lookups go to disk. Data \
+         that does not fit in memory is kept on disk; no keys are evicted.\n",
         stats.memory_bytes
     )
 }
@@ -126,7 +126,7 @@ mod tests {
     fn look_ups_of_writes_are_no_share_of_the_reads() {
         let said = said(8_637, 0);
         assert!(
-            said.starts_with("Keys had to be looked up on the disk 8637 times, by reads"),
+            said.starts_with("8637 key lookups by reads and writes went to disk"),
             "{said}"
         );
     }

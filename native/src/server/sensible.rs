@@ -23,14 +23,14 @@ impl Config {
         // The command line sees to it for options, and not for what a file says.
         if !matches!(given, 0 | 3) {
             return Err(Failure::new(
-                "Only some of the files for TLS between nodes are named.",
-                "Give all of --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or none",
+                "incomplete TLS settings for the cluster bus",
+                "set all of --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or none",
             ));
         }
         self.check_protection()?;
         let mut notes = Vec::from_iter(memory_note(self.memory, machine_bytes()));
         if self.access.has_empty_password() {
-            notes.push("--requirepass is empty: it sets no password and removes none".to_owned());
+            notes.push("--requirepass is empty and has no effect".to_owned());
         }
         Ok(notes)
     }
@@ -41,16 +41,17 @@ impl Config {
         let files = [&tls.tls_cert_file, &tls.tls_key_file, &tls.tls_ca_cert_file];
         if tls.tls_port.is_none() && files.iter().any(|file| file.is_some()) {
             return Err(Failure::new(
-                "TLS files for clients are set without --tls-port, so no connection would use TLS.",
-                "Set --tls-port, to the value of --port if all clients must use TLS, or remove the files",
+                "client TLS files are set without --tls-port, so no connection would use TLS",
+                "set --tls-port (to the value of --port to require TLS), or remove the TLS settings",
             ));
         }
         let is_local =
             self.bind.is_loopback() && (self.http_port == 0 || self.http_bind.is_loopback());
         if self.access.has_empty_password() && self.access.is_open_to_all() && !is_local {
             return Err(Failure::new(
-                "The password (--requirepass, TRILITH_REQUIREPASS or the file of settings) is empty and protected mode is off, so anyone could connect.",
-                "Give it a value, or remove it to run without a password",
+                "the password (--requirepass, TRILITH_REQUIREPASS or configuration file) is empty and protected mode \
+                 is off, so anyone could connect",
+                "set a password, or remove the setting to run without one",
             ));
         }
         Ok(())
@@ -68,12 +69,12 @@ impl Config {
 fn memory_note(budget: u64, machine: Option<u64>) -> Option<String> {
     if budget < MEMORY_USUAL_MIN {
         return Some(format!(
-            "--memory is {budget} bytes, and the store will be slow: a number without a unit, such as mb, is one of bytes"
+            "--memory is only {budget} bytes, so the node will be slow; did you omit a unit such as mb?"
         ));
     }
     let machine = machine.filter(|machine| budget > *machine)?;
     Some(format!(
-        "--memory {} is more than the {} that this process may use: it may be ended for it once the store has grown",
+        "--memory {} exceeds the {} available to this process, which may be killed as the data grows",
         human(budget),
         human(machine)
     ))

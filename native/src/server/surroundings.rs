@@ -74,7 +74,8 @@ fn page(shared: &Shared) -> String {
         // Writing to a String cannot fail.
         let _ = writeln!(
             page,
-            "# HELP {name} Bytes that the file system of the data directory has left.\n# TYPE {name} gauge\n{name} {bytes}"
+            "# HELP {name} Free space on the file system of the data directory, in bytes.\n\
+             # TYPE {name} gauge\n{name} {bytes}"
         );
     }
     let (clients, nodes) = (&shared.config.tls, &shared.config.membership);
@@ -93,7 +94,8 @@ fn page(shared: &Shared) -> String {
         let name = "trilith_certificate_expiry_time_seconds";
         let _ = writeln!(
             page,
-            "# HELP {name} When the first certificate in the file of a setting expires, in Unix time.\n# TYPE {name} gauge"
+            "# HELP {name} Earliest expiry of the certificates in each configured file, as a Unix timestamp.\n\
+             # TYPE {name} gauge"
         );
         for (setting, expiry_s) in expiries {
             let _ = writeln!(page, "{name}{{setting=\"{setting}\"}} {expiry_s}");

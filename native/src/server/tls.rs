@@ -19,40 +19,46 @@ use crate::stream::Stream;
 const HANDSHAKE: Duration = Duration::from_secs(10);
 
 const FILES: Purpose = Purpose {
-    user: "clients",
-    remedy: "Give PEM files: --tls-cert-file the node's certificate, --tls-key-file its key, without a passphrase, \
-             --tls-ca-cert-file the authority that signs clients' certificates",
+    user: "client TLS",
+    remedy: "provide PEM files: the server certificate (--tls-cert-file), its unencrypted key (--tls-key-file) \
+             and the CA that signs client certificates (--tls-ca-cert-file)",
 };
 
-/// TLS for clients.
+/// TLS settings for client connections.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "TLS for clients")]
+#[command(next_help_heading = "Client TLS")]
 pub struct TlsSettings {
-    /// Port for clients that speak TLS; the same as --port if all have to.
+    /// Port for TLS connections. Set it to the value of --port to require TLS for all TCP clients.
     #[arg(long, value_name = "PORT", env = "TRILITH_TLS_PORT")]
     pub tls_port: Option<u16>,
-    /// The node's certificate for clients, in PEM, with intermediate ones behind it.
+    /// Server certificate, followed by any intermediate certificates (PEM).
     #[arg(long, value_name = "FILE", env = "TRILITH_TLS_CERT_FILE")]
     pub tls_cert_file: Option<PathBuf>,
-    /// The certificate's key, in PEM, without a passphrase.
+    /// Private key for --tls-cert-file (PEM, unencrypted).
     #[arg(long, value_name = "FILE", env = "TRILITH_TLS_KEY_FILE")]
     pub tls_key_file: Option<PathBuf>,
-    /// The authority that signs clients' certificates.
+    /// CA certificate for verifying client certificates (PEM). Required for TLS unless --tls-auth-clients is `no`.
     #[arg(long, value_name = "FILE", env = "TRILITH_TLS_CA_CERT_FILE")]
     pub tls_ca_cert_file: Option<PathBuf>,
-    /// Whether clients have to show a certificate; `optional`: one that they show has to be right.
-    #[arg(long, value_name = "WHETHER", value_enum, default_value_t = ClientCertificates::Yes, env = "TRILITH_TLS_AUTH_CLIENTS")]
+    /// Whether TLS clients must present a certificate.
+    #[arg(
+        long,
+        value_name = "MODE",
+        value_enum,
+        default_value_t = ClientCertificates::Yes,
+        env = "TRILITH_TLS_AUTH_CLIENTS"
+    )]
     pub tls_auth_clients: ClientCertificates,
 }
 
-/// Whether clients have to show a certificate.
+/// Whether TLS clients must present a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum ClientCertificates {
-    /// They have to.
+    /// Require a valid client certificate.
     Yes,
-    /// They are not asked.
+    /// Do not request a client certificate.
     No,
-    /// One that they show has to be right.
+    /// Verify a client certificate if one is presented.
     Optional,
 }
 
@@ -72,7 +78,7 @@ impl ClientTls {
         let (Some(certificate), Some(key)) = (&settings.tls_cert_file, &settings.tls_key_file)
         else {
             return Err(Failure::new(
-                "There is a port for TLS, and no certificate to show there.",
+                "--tls-port requires --tls-cert-file and --tls-key-file",
                 FILES.remedy,
             ));
         };
@@ -81,8 +87,8 @@ impl ClientTls {
             (ClientCertificates::No, _) => acceptor_for_all,
             (_, None) => {
                 return Err(Failure::new(
-                    "Clients have to show a certificate, and there is no authority that signs them.",
-                    "Name it with --tls-ca-cert-file, or let everybody in with --tls-auth-clients no",
+                    "cannot verify client certificates: no CA certificate is configured",
+                    "set --tls-ca-cert-file, or disable client certificates with --tls-auth-clients no",
                 ));
             }
             (wanted, Some(authority)) => {
@@ -93,7 +99,7 @@ impl ClientTls {
                 }
             }
         };
-        let kept = Kept::read("clients'", files, make)?;
+        let kept = Kept::read("client TLS", files, make)?;
         warn_if_open_to_others(key);
         Ok(Some(Self(kept)))
     }
@@ -125,7 +131,7 @@ fn acceptor(contents: &[Content], wanted: ClientCertificates) -> Result<TlsAccep
         unreachable!("two files at least are read")
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let of_pair = |error| FILES.unusable("certificate or its key", certificate, &error);
+    let of_pair = |error| FILES.unusable("certificate or key", certificate, &error);
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(of_pair)?;
@@ -140,7 +146,7 @@ fn acceptor(contents: &[Content], wanted: ClientCertificates) -> Result<TlsAccep
             };
             let verifier = verifier
                 .build()
-                .map_err(|error| FILES.unusable("authority's certificate", authority, &error))?;
+                .map_err(|error| FILES.unusable("CA certificate", authority, &error))?;
             builder.with_client_cert_verifier(verifier)
         }
     };

@@ -31,11 +31,11 @@ const TIMES: [Unit; 6] = [
     (&["d", "day", "days"], 86_400 * SECOND),
 ];
 
-const TOO_LARGE: &str = "too large";
+const TOO_LARGE: &str = "value is too large";
 
 /// A number of bytes, such as 512mb, 512 MiB, 1.5gb or 1024.
 pub(crate) fn parse_size(text: &str) -> Result<u64, String> {
-    let how = "a size is a number and k, kb, m, mb, g, gb, t or tb, such as 512mb";
+    let how = "expected a size such as 512mb (units: k, kb, m, mb, g, gb, t, tb)";
     let (number, unit) = split(text);
     let unit = unit_of(unit, &SIZES).ok_or(how)?;
     let bytes = multiply(number, unit).ok_or(how)??;
@@ -58,7 +58,7 @@ pub(crate) fn parse_size_or_share(text: &str) -> Result<i64, String> {
 /// The same of something that there has to be some of.
 pub(crate) fn parse_some_size(text: &str) -> Result<u64, String> {
     match parse_size(text)? {
-        0 => Err("a node can take no data without any".to_owned()),
+        0 => Err("must be greater than 0".to_owned()),
         bytes => Ok(bytes),
     }
 }
@@ -89,9 +89,9 @@ pub(crate) fn parse_time_with_unit(text: &str) -> Result<u64, String> {
 /// A time in `wanted`, of which a number without a unit is so many of `bare`.
 fn parse_time<T: TryFrom<u128>>(text: &str, bare: Option<u128>, wanted: u128) -> Result<T, String> {
     let how = match bare {
-        Some(SECOND) => "a time is a number of seconds, or has a unit, such as 300, 300s or 5m",
-        Some(_) => "a time is a number, or has a unit, such as 10ms or 1s",
-        None => "a time is a number and s, m, h or d, such as 24h",
+        Some(SECOND) => "expected seconds or a duration with a unit, such as 300, 300s or 5m",
+        Some(_) => "expected a number or a duration with a unit, such as 10ms or 1s",
+        None => "expected a duration such as 24h (units: s, m, h, d)",
     };
     let (number, unit) = split(text);
     let unit = match unit {
@@ -100,7 +100,12 @@ fn parse_time<T: TryFrom<u128>>(text: &str, bare: Option<u128>, wanted: u128) ->
     };
     let time = multiply(number, unit.ok_or(how)?).ok_or(how)??;
     if !time.is_multiple_of(wanted) {
-        return Err("it is too short or too exact for this setting".to_owned());
+        let unit = match wanted {
+            SECOND => "seconds",
+            MILLISECOND => "milliseconds",
+            _ => "microseconds",
+        };
+        return Err(format!("must be a whole number of {unit}"));
     }
     T::try_from(time / wanted).map_err(|_| TOO_LARGE.to_owned())
 }

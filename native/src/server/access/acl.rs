@@ -41,7 +41,7 @@ pub fn load(shared: &Shared) -> Result<UserEdit, Reply> {
 pub fn save(shared: &Shared) -> Result<Reply, Reply> {
     let path = shared.config.access.aclfile.as_deref().ok_or(NO_FILE)?;
     file::write(path, &shared.hub.access.rules()).map_err(|error| {
-        tracing::warn!(path = %path.display(), %error, "the file of users cannot be written");
+        tracing::warn!(path = %path.display(), %error, "cannot write the ACL file");
         failed("There was an error trying to save the ACLs. Please check the server logs for more information")
     })?;
     Ok(Reply::OK)
@@ -83,12 +83,12 @@ async fn change_all(shared: &Shared, member: &Member, edit: &UserEdit) -> Result
                 continue;
             }
             return Err(failed(
-                "the users were not changed, as no majority confirms them: see with RING STATUS which nodes are silent, and try again",
+                "users were not changed: cannot reach a majority of nodes; check RING STATUS and retry",
             ));
         }
         if let Some(rule) = (view.map.as_ref()).and_then(|map| upgrade::too_new(&changes, map)) {
             return Err(failed(format!(
-                "the rule '{rule}' is unknown to older members of the cluster: upgrade all nodes first"
+                "ACL rule '{rule}' is not supported by older nodes in the cluster; upgrade all nodes first"
             )));
         }
         let proposed = member.propose(Proposal::Users(changes)).await;
@@ -104,16 +104,18 @@ async fn change_all(shared: &Shared, member: &Member, edit: &UserEdit) -> Result
             Err(_) if unsure.is_some() => break,
             Err(error) => {
                 return Err(failed(format!(
-                    "the users were not changed: see with RING STATUS which nodes are silent, and try again ({error})"
+                    "users were not changed: {error}; check RING STATUS for unreachable nodes and retry"
                 )));
             }
         }
     }
     Err(match unsure {
-        Some(_) => {
-            Reply::error("UNKNOWN whether the users were changed is not known: look with ACL LIST")
+        Some(_) => Reply::error(
+            "UNKNOWN the ACL change may or may not have been applied; check with ACL LIST",
+        ),
+        None => {
+            failed("users were not changed: too many concurrent changes to the same users; retry")
         }
-        None => failed("others keep changing the same users: try again"),
     })
 }
 

@@ -96,15 +96,15 @@ async fn remember(member: &Member, shared: &Shared) {
     }
     if !member.remembers_map() {
         tracing::warn!(
-            "no client is served yet: cluster.json, which tells who the users are, is missing or damaged, and no other \
-             node has told. Start the other nodes; if they are gone for good, see trilith cluster password --help"
+            "not serving clients yet: cannot load ACL users because cluster.json is missing or corrupt and no other \
+             node has replied; start the other nodes or, if they are lost, see trilith cluster password --help"
         );
         return shared.hub.access.known().await;
     }
     while member.view().map.is_none() && !shared.hub.access.are_known() {
         tokio::time::sleep(LOOK_EVERY).await;
     }
-    tracing::info!("the users are those that this node remembers: no other node has told yet");
+    tracing::info!("using locally stored ACL users until other nodes reply");
 }
 
 /// Ready once the map known here has the users that the node was started with, as far as they apply.
@@ -126,7 +126,9 @@ async fn offer(member: &Member, startup: &StartupUsers) {
             if upgrade::too_new(&changes, map).is_none() {
                 match member.propose(Proposal::Users(changes)).await {
                     Ok(()) => continue,
-                    Err(error) => tracing::debug!(%error, "the cluster was not told of users yet"),
+                    Err(error) => {
+                        tracing::debug!(%error, "cannot store the initial ACL users in the cluster, retrying")
+                    }
                 }
             }
         }

@@ -47,13 +47,13 @@ pub(crate) fn request_password(data: &Path, password: Option<String>) -> io::Res
     if !data.join("META").exists() {
         return Err(io::Error::new(
             io::ErrorKind::NotFound,
-            "no node has its data there",
+            "not a Trilith data directory",
         ));
     }
     let password = match password {
         Some(password) => password,
         None => random_password(&SystemHost::new(), BITS)
-            .ok_or_else(|| io::Error::other("the system gives no randomness"))?,
+            .ok_or_else(|| io::Error::other("the system random number generator failed"))?,
     };
     let path = data.join(NAME);
     let new = path.with_extension("new");
@@ -89,7 +89,7 @@ fn read(path: &Path) -> Option<Result<String, String>> {
     let users = file::read(path);
     Some(users.and_then(|users| {
         let rules = users.get(DEFAULT).cloned();
-        rules.ok_or_else(|| format!("{} does not name the user {DEFAULT}", path.display()))
+        rules.ok_or_else(|| format!("{} does not define user '{DEFAULT}'", path.display()))
     }))
 }
 
@@ -103,13 +103,13 @@ pub(super) async fn follow(member: &Member, shared: &Shared) {
                 if let Err(error) = carry_out(member, shared, &path, &rules).await {
                     tracing::error!(
                         path = %path.display(), %error,
-                        "the password was replaced, and will be again when the node is started: remove this file"
+                        "cannot remove the password reset file; delete it, or a restart resets the password again"
                     );
                     return;
                 }
             }
             Some(Err(what)) if mistake.as_ref() != Some(&what) => {
-                tracing::error!("the password is not replaced: {what}");
+                tracing::error!("cannot reset the password: {what}");
                 mistake = Some(what);
             }
             _ => {}
@@ -122,8 +122,8 @@ pub(super) async fn follow(member: &Member, shared: &Shared) {
 async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -> io::Result<()> {
     tracing::warn!(
         path = %path.display(),
-        "the password of the user default is replaced, as a file in the node's directory asks for: here now, on all nodes \
-         as soon as the cluster takes changes"
+        "resetting the default user's password: effective on this node now, and on the others once the cluster \
+         accepts the change"
     );
     shared.hub.access.set_reset(Some(rules.to_owned()));
     match shared.hub.access.are_known() {
@@ -138,7 +138,7 @@ async fn carry_out(member: &Member, shared: &Shared, path: &Path, rules: &str) -
     }
     shared.hub.access.set_reset(None);
     take_users(member, shared, UsersStatus::Remembered);
-    tracing::warn!("the password of the user default was replaced on all nodes");
+    tracing::warn!("the default user's password was reset on all nodes");
     match fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
@@ -157,7 +157,7 @@ async fn is_taken(member: &Member, rules: &str) -> bool {
     };
     let proposed = member.propose(Proposal::Users(vec![change])).await;
     if let Err(error) = &proposed {
-        tracing::info!(%error, "the cluster has not taken the new password yet");
+        tracing::info!(%error, "cannot store the new password in the cluster, retrying");
     }
     proposed.is_ok()
 }

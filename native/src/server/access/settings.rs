@@ -11,12 +11,12 @@ use zeroize::Zeroizing;
 
 use crate::server::archive::Switch;
 
-/// Access control.
+/// Authentication and ACL settings.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Access")]
+#[command(next_help_heading = "Authentication")]
 pub struct AccessSettings {
-    /// Password of the user `default`. Applies if the cluster has none yet, and at every start of a node that is alone.
-    /// An empty value sets none and removes none.
+    /// Password of the `default` user. A single node applies it at every start; a cluster applies it only if it has no
+    /// password yet. An empty value neither sets nor removes a password.
     #[arg(
         long,
         value_name = "PASSWORD",
@@ -24,21 +24,21 @@ pub struct AccessSettings {
         hide_env_values = true
     )]
     pub requirepass: Option<Password>,
-    /// File of users, one per line as ACL LIST shows them. Applies if the cluster has no users or no password yet, and
-    /// on ACL LOAD; written by ACL SAVE. An invalid file prevents the start.
+    /// ACL file with one user per line, in the format of ACL LIST. Applied at startup if the cluster has no users or
+    /// no password yet, and by ACL LOAD; written by ACL SAVE. The node does not start if the file is invalid.
     #[arg(long, value_name = "FILE", env = "TRILITH_ACLFILE")]
     pub aclfile: Option<PathBuf>,
-    /// Without a password, clients on this machine alone are let in.
+    /// Accept only local clients while the `default` user has no password.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_PROTECTED_MODE")]
     pub protected_mode: Switch,
 }
 
-/// A password that is never shown. An empty one is none.
+/// A password that is redacted in debug output. An empty one means no password.
 #[derive(Clone)]
 pub struct Password(Zeroizing<String>);
 
 impl Password {
-    /// What a client has sent. Bytes that are not UTF-8 become U+FFFD.
+    /// Converts a password sent by a client. Invalid UTF-8 becomes U+FFFD.
     pub fn of_bytes(bytes: &[u8]) -> Self {
         Self(Zeroizing::new(String::from_utf8_lossy(bytes).into()))
     }
@@ -64,7 +64,7 @@ impl fmt::Debug for Password {
 }
 
 impl AccessSettings {
-    /// Whether a node that is new lets every client in.
+    /// Whether a new node with these settings accepts any client without authentication.
     pub fn is_open_to_all(&self) -> bool {
         self.protected_mode == Switch::No && self.password().is_none() && self.aclfile.is_none()
     }

@@ -49,10 +49,10 @@ impl StartupUsers {
         }
         Err(Failure::new(
             format!(
-                "The ACL file {} does not exist, and this node has neither stored users nor a password.",
+                "ACL file {} does not exist, and this node has no stored users or password",
                 path.display()
             ),
-            "Check --aclfile. To start without users and write the file with ACL SAVE, create it empty",
+            "check --aclfile; to start without users and run ACL SAVE later, create an empty file",
         ))
     }
 
@@ -85,8 +85,8 @@ impl StartupUsers {
     pub(super) fn warn(&self, users: &Users) {
         if self.changes(users, true).contains_key(DEFAULT) {
             tracing::warn!(
-                "the cluster's user default has another password than --requirepass, and keeps it: CONFIG SET \
-                 requirepass changes it on all nodes"
+                "ignoring --requirepass: the cluster already has a different password; use CONFIG SET requirepass \
+                 to change it on all nodes"
             );
         }
         let Some(path) = self.settings.aclfile.as_deref().map(Path::display) else {
@@ -102,15 +102,15 @@ impl StartupUsers {
                 .any(|name| name != DEFAULT && !file.contains_key(name))
         };
         match &self.file {
-            None => tracing::warn!(%path, "the ACL file does not exist: ACL SAVE creates it"),
+            None => tracing::warn!(%path, "ACL file does not exist; run ACL SAVE to create it"),
             Some(file) if file.iter().any(differs) || lacks_one(file) => tracing::warn!(
                 %path,
-                "the ACL file differs from the stored users, which stay in effect: ACL LOAD applies it"
+                "ACL file differs from the stored users, which remain in effect; run ACL LOAD to apply it"
             ),
             Some(_) => {}
         }
         if is_open(users) {
-            tracing::warn!(%path, "the user default needs no password: set one in the ACL file, or turn it off");
+            tracing::warn!(%path, "the default user has no password; set one in the ACL file or disable the user");
         }
     }
 }
@@ -122,11 +122,11 @@ impl InitialUsers for StartupUsers {
 }
 
 fn read_file(path: &Path) -> Result<Users, Failure> {
-    let remedy = "Correct the file, or check --aclfile";
-    let users = file::read(path).map_err(|what| Failure::new(format!("{what}."), remedy))?;
+    let remedy = "correct the file, or check --aclfile";
+    let users = file::read(path).map_err(|what| Failure::new(what, remedy))?;
     if rules_bytes(&users) > RULES_BYTES_MAX {
         let path = path.display();
-        let what = format!("{path}: the rules exceed {RULES_BYTES_MAX} bytes.");
+        let what = format!("{path}: ACL rules exceed the limit of {RULES_BYTES_MAX} bytes");
         return Err(Failure::new(what, remedy));
     }
     Ok(users)

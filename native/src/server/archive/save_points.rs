@@ -7,12 +7,12 @@ use trilith::archive::SavePoint;
 
 use crate::server::units::parse_seconds;
 
-/// Pairs of seconds and changes, as Redis has them; none for only when asked.
+/// Pairs of seconds and changes, as in Redis. An empty list disables automatic snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavePoints(Vec<SavePoint>);
 
 impl SavePoints {
-    /// Reads pairs. A single number is seconds, and any change counts.
+    /// Parses pairs of seconds and changes. A single number means that many seconds and one change.
     pub fn parse(text: &str) -> Result<Self, String> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         let points = match &words[..] {
@@ -25,17 +25,17 @@ impl SavePoints {
                 .collect(),
         };
         let points = points.ok_or(
-            "Invalid save parameters: they are pairs of seconds and changes, such as 3600 1 300 100, or nothing at all (\"\")",
+            "Invalid save parameters: expected pairs of seconds and changes, such as 3600 1 300 100, or \"\"",
         )?;
         Ok(Self(points))
     }
 
-    /// As the engine takes them.
+    /// The save points, for the engine.
     pub fn points(&self) -> Vec<SavePoint> {
         self.0.clone()
     }
 
-    /// The longest time of all; none where snapshots are written only when asked for.
+    /// The longest interval, or `None` if automatic snapshots are disabled.
     pub fn longest(&self) -> Option<Duration> {
         self.0.iter().map(|point| point.after).max()
     }

@@ -6,22 +6,29 @@ use clap::{Args, ValueEnum};
 use trilith::archive::{ArchiveOptions, Fsync};
 
 use super::SavePoints;
-use crate::server::AppendFsync;
 use crate::server::units::{parse_size, parse_time_with_unit};
 
-/// Which files the archive consists of, and when they are written.
+/// Settings of the archive: the AOF and RDB snapshots.
 #[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Archive (AOF and RDB)")]
 pub struct ArchiveSettings {
-    /// Whether commands are also appended to files that Redis reads (AOF), in the store's directory.
+    /// Write a Redis-compatible append-only file (AOF) in the data directory. Durability comes from the WAL and does
+    /// not depend on this setting.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_APPENDONLY")]
     pub appendonly: Switch,
-    /// When these files are synced; no answer waits for it.
-    #[arg(long, value_name = "WHEN", value_enum, default_value_t = AppendFsync::Everysec, env = "TRILITH_ARCHIVE_FSYNC")]
-    pub archive_fsync: AppendFsync,
-    /// How long, and how much of, what a rewrite of them has replaced is kept for going back in time; 0 for not at all.
+    /// When to fsync the AOF. Replies never wait for it; see --appendfsync for the durability of writes.
+    #[arg(
+        long,
+        value_name = "WHEN",
+        value_enum,
+        default_value_t = ArchiveFsync::Everysec,
+        env = "TRILITH_ARCHIVE_FSYNC"
+    )]
+    pub archive_fsync: ArchiveFsync,
+    /// Maximum age and total size of the old files kept after an AOF rewrite, for point-in-time restore. 0 keeps none.
     #[arg(long, value_name = "TIME,SIZE", default_value = "24h,1gb", value_parser = Retain::parse, env = "TRILITH_ARCHIVE_RETAIN")]
     pub archive_retain: Retain,
-    /// They are rewritten when they have grown by this many percent; 0 for only when asked.
+    /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
     #[arg(
         long,
         value_name = "PERCENT",
@@ -29,11 +36,11 @@ pub struct ArchiveSettings {
         env = "TRILITH_AUTO_AOF_REWRITE_PERCENTAGE"
     )]
     pub auto_aof_rewrite_percentage: u32,
-    /// Below this size they are not rewritten by themselves.
+    /// Minimum AOF size for an automatic rewrite.
     #[arg(long, value_name = "SIZE", default_value = "64mb", value_parser = parse_size, env = "TRILITH_AUTO_AOF_REWRITE_MIN_SIZE")]
     pub auto_aof_rewrite_min_size: u64,
-    /// A snapshot that Redis reads (RDB) is written once so many seconds have passed and so many keys have changed
-    /// since the last one: pairs, such as "3600 1 300 100"; seconds alone are for any change; "" for only when asked.
+    /// Write an RDB snapshot after SECONDS if there were at least CHANGES changes since the last one. Accepts several
+    /// pairs, such as "3600 1 300 100". SECONDS alone means any change; "" disables automatic snapshots.
     #[arg(
         long,
         value_name = "SECONDS CHANGES",
@@ -44,18 +51,39 @@ pub struct ArchiveSettings {
     pub save: SavePoints,
 }
 
-/// On or off.
+/// When the AOF is synced to disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Switch {
-    /// On.
-    #[value(aliases = ["true", "on", "1"])]
-    Yes,
-    /// Off.
-    #[value(aliases = ["false", "off", "0"])]
+pub enum ArchiveFsync {
+    /// After every append, in the background.
+    Always,
+    /// Once per second.
+    Everysec,
+    /// Only before the WAL drops the same writes; otherwise leave it to the operating system.
     No,
 }
 
-/// How long what was replaced is kept, and how much of it.
+impl ArchiveFsync {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Always => "always",
+            Self::Everysec => "everysec",
+            Self::No => "no",
+        }
+    }
+}
+
+/// A boolean setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    /// Enabled.
+    #[value(aliases = ["true", "on", "1"], help = None)]
+    Yes,
+    /// Disabled.
+    #[value(aliases = ["false", "off", "0"], help = None)]
+    No,
+}
+
+/// The maximum age and total size of archive files that a rewrite has replaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Retain {
     time: Duration,
@@ -64,7 +92,7 @@ pub struct Retain {
 
 impl Retain {
     fn parse(text: &str) -> Result<Self, String> {
-        const HOW: &str = "it is a time and a size, such as 24h,1gb, or 0";
+        const HOW: &str = "expected a duration and a size, such as 24h,1gb, or 0";
         if text.trim() == "0" {
             return Ok(Self {
                 time: Duration::ZERO,
@@ -85,9 +113,9 @@ impl ArchiveSettings {
         ArchiveOptions {
             aof: self.appendonly == Switch::Yes,
             fsync: match self.archive_fsync {
-                AppendFsync::Always => Fsync::Always,
-                AppendFsync::Everysec => Fsync::EverySecond,
-                AppendFsync::No => Fsync::No,
+                ArchiveFsync::Always => Fsync::Always,
+                ArchiveFsync::Everysec => Fsync::EverySecond,
+                ArchiveFsync::No => Fsync::No,
             },
             rewrite_percent: self.auto_aof_rewrite_percentage,
             rewrite_least_bytes: self.auto_aof_rewrite_min_size,

@@ -55,16 +55,17 @@ fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) -> Option<S
     let is_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
     match name {
         "include" => {
-            Some("`include`: other files are not read: put what it says into this one".to_owned())
+            Some("`include` is not supported: copy the included settings into this file".to_owned())
         }
-        _ if !name.bytes().all(is_name) => {
-            Some(format!("`{}` is no name of a setting", name.escape_debug()))
-        }
+        _ if !name.bytes().all(is_name) => Some(format!(
+            "`{}` is not a valid setting name",
+            name.escape_debug()
+        )),
         // Settings of Redis 7.2, which look like slips of those for sorted sets.
         "set-max-listpack-entries" | "set-max-listpack-value" => None,
         _ if known.contains(&name) || OF_REDIS.contains(&name) => None,
         _ => misspelt(name, known)
-            .map(|meant| format!("there is no setting `{name}`; `{meant}` is one"))
+            .map(|meant| format!("unknown setting `{name}`; did you mean `{meant}`?"))
             .or_else(|| security::refusal(directive, all, known)),
     }
 }
@@ -87,10 +88,7 @@ fn user(directive: &Directive, all: &[Directive]) -> Result<(), String> {
     if rules.join(" ") == format!("default {known}") {
         return Ok(());
     }
-    Err(
-        "`user`: put the lines of users into a file of their own, and name it with `aclfile`"
-            .to_owned(),
-    )
+    Err("`user` is not supported here: move the users to an ACL file and set `aclfile`".to_owned())
 }
 
 /// The port for clients, which there always is: without one beside that for TLS, the two are the same.
@@ -103,7 +101,7 @@ fn port(
     let is_off = |port: &Directive| port.words == ["0"];
     let [value] = &directive.words[..] else {
         let (name, words) = (&directive.name, directive.words.len());
-        return Err(format!("`{name}` takes one value, and has {words}"));
+        return Err(format!("`{name}` takes one value, got {words}"));
     };
     if directive.name == "tls-port" {
         if last("port").is_some_and(is_off) && !is_off(directive) {
@@ -115,7 +113,9 @@ fn port(
     match (is_off(directive), tls_port) {
         (false, _) => Ok(Some(("port", value.clone()))),
         (true, Some(tls_port)) => Ok(Some(("port", tls_port.words.join(" ")))),
-        (true, None) => Err("`port` cannot be 0: a node needs one for its clients".to_owned()),
+        (true, None) => {
+            Err("`port 0` requires `tls-port`: a node must listen on a TCP port".to_owned())
+        }
     }
 }
 
@@ -131,7 +131,10 @@ impl Translated {
             ("bind", [first, rest @ ..]) => {
                 if !rest.is_empty() {
                     let rest = rest.join(" ");
-                    self.leave_out(directive, &format!("{rest}: a node listens on one address"));
+                    self.leave_out(
+                        directive,
+                        &format!("{rest}: only the first address is used"),
+                    );
                 }
                 ("bind", address(first))
             }
@@ -143,15 +146,12 @@ impl Translated {
             ("loglevel", [level]) => ("log-level", log_level(level)),
             ("maxmemory", [size]) if size != "0" => ("memory", size.clone()),
             ("maxmemory", [_]) => {
-                self.leave_out(
-                    directive,
-                    "0: a node always has a budget, and what does not fit is on disk",
-                );
+                self.leave_out(directive, "0: the memory budget cannot be unlimited");
                 return Ok(None);
             }
             (name, [value]) if known.contains(&name) => (name, value.clone()),
             (name, words) if known.contains(&name) => {
-                return Err(format!("`{name}` takes one value, and has {}", words.len()));
+                return Err(format!("`{name}` takes one value, got {}", words.len()));
             }
             _ => {
                 self.leave_out(directive, "");
@@ -312,7 +312,7 @@ mod tests {
         let (_, left_out) = translated("bind 127.0.0.1 -::1\nhz 10\n\ndaemonize yes").unwrap();
         assert_eq!(
             left_out,
-            "bind -::1: a node listens on one address (line 1); hz (line 2); daemonize (line 4)"
+            "bind -::1: only the first address is used (line 1); hz (line 2); daemonize (line 4)"
         );
     }
 
@@ -320,13 +320,13 @@ mod tests {
     fn what_would_change_access_is_refused_and_not_left_out() {
         for (text, what) in [
             ("user default on >pw ~* +@all", "`aclfile`"),
-            ("include other.conf", "put what it says"),
-            ("port 0", "a node needs one"),
-            ("requirepas pw", "`requirepass` is one"),
-            ("rqeuirepass pw", "`requirepass` is one"),
-            ("requirepass a b", "takes one value, and has 2"),
+            ("include other.conf", "copy the included settings"),
+            ("port 0", "requires `tls-port`"),
+            ("requirepas pw", "did you mean `requirepass`?"),
+            ("rqeuirepass pw", "did you mean `requirepass`?"),
+            ("requirepass a b", "takes one value, got 2"),
             ("save 300", "pairs of seconds"),
-            ("port\u{a0}7000 1", "`port\\u{a0}7000` is no name"),
+            ("port\u{a0}7000 1", "`port\\u{a0}7000` is not a valid"),
         ] {
             let refusal = translated(text).unwrap_err();
             assert!(refusal.contains(what), "{text}: {refusal}");

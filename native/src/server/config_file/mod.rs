@@ -21,6 +21,7 @@ use clap::{Arg, Command, CommandFactory, FromArgMatches, Id};
 
 use super::config::{Action, Cli, Config};
 use super::failure::Failure;
+use super::manual::with_compact_help;
 
 pub use template::template;
 pub use text::Text;
@@ -71,8 +72,8 @@ impl Wrong {
 
     fn failure(&self, path: &Path) -> Failure {
         Failure::new(
-            format!("{}, {self}.", path.display()),
-            "`trilith config` prints all settings there are, with their defaults",
+            format!("{}, {self}", path.display()),
+            "run `trilith config` to list all settings and their defaults",
         )
     }
 }
@@ -84,14 +85,14 @@ impl fmt::Display for Wrong {
 }
 
 impl Cli {
-    /// Reads the command line, and the file of settings that it or a variable names. Ends the program where the words
-    /// make no sense.
+    /// Parses the command line, the environment and the configuration file. Exits the process on a usage error, and
+    /// after printing help or the version.
     ///
     /// # Errors
-    /// The file cannot be read, or has something in it that is no setting; or the settings contradict each other.
+    /// The configuration file is unreadable or invalid, or settings conflict.
     pub fn read() -> Result<Self, Failure> {
         let words: Vec<OsString> = std::env::args_os().collect();
-        let command = in_any_case(Self::command());
+        let command = in_any_case(with_compact_help(Self::command()));
         let mut cli = parse(command.clone(), &words);
         let mut notes = Vec::new();
         if let Some(path) = cli.served().and_then(|config| config.config.clone()) {
@@ -142,11 +143,8 @@ fn in_any_case(command: Command) -> Command {
 fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Failure> {
     let text = Text::read(path).map_err(|error| {
         Failure::new(
-            format!(
-                "The settings in {} cannot be read: {error}.",
-                path.display()
-            ),
-            "Check --config; `trilith config` prints a file to begin with",
+            format!("cannot read configuration file {}: {error}", path.display()),
+            "check --config; `trilith config` prints a template",
         )
     })?;
     let args: Vec<Arg> = settings_of(&command).cloned().collect();
@@ -168,7 +166,7 @@ fn with_file(command: Command, path: &Path) -> Result<(Command, Vec<String>), Fa
     if !content.left_out.is_empty() {
         let left_out = content.left_out.join("; ");
         notes.push(format!(
-            "not applied of {}, as it has no counterpart: {left_out}",
+            "ignoring unsupported directives in {}: {left_out}",
             path.display()
         ));
     }
@@ -199,7 +197,7 @@ pub fn read(text: &str) -> Result<Content, Wrong> {
             .iter()
             .find(|first| first.name == entry.name)
         {
-            let what = format!("`{}` was set in line {} already", entry.name, first.line);
+            let what = format!("`{}` is already set on line {}", entry.name, first.line);
             return Err(Wrong::at(entry.line, what));
         }
     }
@@ -227,7 +225,7 @@ pub(super) fn with_known_line_ends(text: &str) -> String {
 fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a str)>, String> {
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
-    let arg = arg.ok_or_else(|| format!("there is no setting `{name}`"))?;
+    let arg = arg.ok_or_else(|| format!("unknown setting `{name}`"))?;
     // An empty password is checked like an empty flag: it is often a variable that was not set.
     if value.is_empty() && arg.get_default_values().is_empty() && name != "requirepass" {
         return Ok(None);
@@ -235,7 +233,7 @@ fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a s
     // Such as the tab in "C:\temp".
     if value.contains(char::is_control) {
         return Err(format!(
-            "`{name}` has a control character in it: put paths with \\ into single quotes"
+            "`{name}` contains a control character; use single quotes for paths with backslashes"
         ));
     }
     // The option by itself, so that nothing else can be what is wrong.
@@ -246,7 +244,10 @@ fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a s
     let command = Command::new("setting").no_binary_name(true).arg(alone);
     match command.try_get_matches_from([format!("--{name}={value}")]) {
         Ok(_) => Ok(Some((arg, value))),
-        Err(error) => Err(format!("`{name}` cannot be `{value}`: {}", reason(&error))),
+        Err(error) => Err(format!(
+            "invalid value `{value}` for `{name}`: {}",
+            reason(&error)
+        )),
     }
 }
 
@@ -254,10 +255,10 @@ fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a s
 fn reason(error: &clap::Error) -> String {
     match (error.get(ContextKind::ValidValue), error.source()) {
         (Some(ContextValue::Strings(values)), _) if !values.is_empty() => {
-            format!("it is one of {}", values.join(", "))
+            format!("expected one of {}", values.join(", "))
         }
         (_, Some(source)) => source.to_string(),
-        _ => "a value is wanted".to_owned(),
+        _ => "a value is required".to_owned(),
     }
 }
 
@@ -326,37 +327,37 @@ mod tests {
     #[test]
     fn what_is_wrong_is_named_with_its_file_and_line() {
         for (text, what) in [
-            (
-                "\nprot = 1",
-                "settings, line 2: there is no setting `prot`.",
-            ),
-            ("config = \"x\"", ", line 1: there is no setting `config`."),
-            ("port = [1]", ", line 1: `port` is neither"),
+            ("\nprot = 1", "settings, line 2: unknown setting `prot`"),
+            ("config = \"x\"", ", line 1: unknown setting `config`"),
+            ("port = [1]", ", line 1: `port` must be a string"),
             ("port = ", ", line 1: `port`: "),
             (
                 "\n\nport = \"many\"",
-                ", line 3: `port` cannot be `many`: invalid digit",
+                ", line 3: invalid value `many` for `port`: invalid digit",
             ),
-            ("port = 70000", "`port` cannot be `70000`"),
+            ("port = 70000", "invalid value `70000` for `port`"),
             (
                 "appendfsync = \"often\"",
-                "it is one of always, everysec, no.",
+                "expected one of always, everysec, no",
             ),
-            ("memory = 5.5", "a size is a number and"),
+            ("memory = 5.5", "expected a size"),
             (
                 "\nmemory = 0",
-                ", line 2: `memory` cannot be `0`: a node can take no data",
+                ", line 2: invalid value `0` for `memory`: must be greater than 0",
             ),
-            ("data = \"C:\\temp\"", "`data` has a control character"),
+            ("data = \"C:\\temp\"", "`data` contains a control character"),
             (
                 "port = 1\nPort = 2",
-                ", line 2: `port` was set in line 1 already.",
+                ", line 2: `port` is already set on line 1",
             ),
             (
                 "save 60 1\nport 1 2",
-                ", line 2: `port` takes one value, and has 2",
+                ", line 2: `port` takes one value, got 2",
             ),
-            ("save 60 1\nport many", ", line 2: `port` cannot be `many`"),
+            (
+                "save 60 1\nport many",
+                ", line 2: invalid value `many` for `port`",
+            ),
         ] {
             let failure = served(text, &[]).unwrap_err();
             assert!(failure.contains(what), "{failure}");
@@ -371,7 +372,8 @@ mod tests {
             panic!("{:?}", config.notes);
         };
         assert!(
-            note.ends_with("counterpart: hz (line 2); daemonize (line 3)"),
+            note.starts_with("ignoring unsupported directives")
+                && note.ends_with("settings: hz (line 2); daemonize (line 3)"),
             "{note}"
         );
         assert!(served("port = 1", &[]).unwrap().notes.is_empty());

@@ -64,7 +64,7 @@ fn entries(text: &str, start: usize, table: &DeTable<'_>) -> Result<Vec<Entry>, 
             DeValue::Boolean(true) => "yes".to_owned(),
             DeValue::Boolean(false) => "no".to_owned(),
             _ => {
-                let what = format!("`{}` is neither a text nor a number", name.get_ref());
+                let what = format!("`{}` must be a string, number or boolean", name.get_ref());
                 return Err(Wrong::at(line, what));
             }
         };

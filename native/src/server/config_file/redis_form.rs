@@ -85,14 +85,14 @@ fn split(line: &str) -> Result<Vec<(String, Range<usize>)>, String> {
                 at += rest.take_while(|byte| !byte.is_ascii_whitespace()).count();
                 let word = &bytes[start..at];
                 if word.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
-                    return Err("there is a quote within a word".to_owned());
+                    return Err("unexpected quote in an unquoted value".to_owned());
                 }
                 word.to_vec()
             }
         };
-        let word = String::from_utf8(word).map_err(|_| "a value is not UTF-8".to_owned())?;
+        let word = String::from_utf8(word).map_err(|_| "value is not valid UTF-8".to_owned())?;
         if word.starts_with(['“', '”', '„', '‘', '’']) {
-            return Err("it has typographic quotes: type plain ones (\")".to_owned());
+            return Err("typographic quotes are not allowed; use straight quotes (\")".to_owned());
         }
         words.push((word, start..at));
     }
@@ -103,13 +103,13 @@ fn quoted(bytes: &[u8], at: &mut usize, quote: u8) -> Result<Vec<u8>, String> {
     let mut word = Vec::new();
     *at += 1;
     loop {
-        let byte = *bytes.get(*at).ok_or("a quote is not closed")?;
+        let byte = *bytes.get(*at).ok_or("unterminated quoted string")?;
         *at += 1;
         match (byte, bytes.get(*at)) {
             (byte, next) if byte == quote => {
                 return match next {
                     Some(next) if !next.is_ascii_whitespace() => {
-                        Err("there is no blank behind a closing quote".to_owned())
+                        Err("closing quote must be followed by a space".to_owned())
                     }
                     _ => Ok(word),
                 };

@@ -43,16 +43,16 @@ pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) 
         }
         "tls-auth-clients-user" if is("off") => return None,
         "tls-auth-clients-user" => "certificates do not select a user, so clients must send AUTH",
-        "unixsocketgroup" => "the socket belongs to the group that the node runs as",
+        "unixsocketgroup" => "the socket is owned by the group of the node's process",
         _ if has(HARMLESS, name) => return None,
         _ if known.contains(&plain.as_str()) => {
-            return Some(format!("there is no setting `{name}`; `{plain}` is one"));
+            return Some(format!("unknown setting `{name}`; did you mean `{plain}`?"));
         }
         _ if plain
             .split('-')
             .any(|word| has(KEYWORDS, word) || STEMS.iter().any(|stem| word.starts_with(stem))) =>
         {
-            "it looks like a security setting, so correct or remove it"
+            "it looks like a security setting and cannot be ignored; correct or remove it"
         }
         _ => return None,
     };
@@ -77,10 +77,10 @@ pub(super) fn check_password_is_kept(
     }
     Err(Failure::new(
         format!(
-            "An empty --requirepass or TRILITH_REQUIREPASS would override the password in {}.",
+            "an empty --requirepass or TRILITH_REQUIREPASS would override the password in {}",
             path.display()
         ),
-        "Give it a value, or remove it",
+        "set a password, or remove the flag or environment variable",
     ))
 }
 
@@ -105,8 +105,8 @@ pub(super) fn check_variables(
         };
         if let Some((known, _)) = settings.iter().find(is_meant) {
             return Err(Failure::new(
-                format!("The variable {name} has no effect, and {known} is not set."),
-                "Correct its name, or remove it",
+                format!("unknown environment variable {name}; did you mean {known}?"),
+                "rename or unset it",
             ));
         }
     }
@@ -125,7 +125,7 @@ mod tests {
             ("tls-replication yes", "`bus-tls-cert`"),
             ("tls-auth-clients-user CN", "AUTH"),
             ("unixsocketgroup app", "group"),
-            ("bus_tls_cert node.crt", "`bus-tls-cert` is one"),
+            ("bus_tls_cert node.crt", "did you mean `bus-tls-cert`?"),
             ("password river", "security setting"),
             ("requirepassword river", "security setting"),
             ("passwd river", "security setting"),

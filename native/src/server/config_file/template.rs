@@ -6,16 +6,18 @@ use clap::CommandFactory;
 
 use super::settings_of;
 use crate::server::config::Cli;
+use crate::server::manual::{description, value_lines, value_list, wrap};
 
 /// Comments are wrapped so that lines have no more columns.
 const COLUMNS: usize = 100;
 
-/// The file with every setting, its default, and what it is for; each is a comment, so that defaults stay defaults.
+/// Returns a configuration file that describes every setting. All settings are commented out and show their defaults.
 pub fn template() -> String {
-    let mut page = "# Settings of a node: trilith serve --config FILE\n\
+    let mut page = "# Trilith configuration file. Load it with: trilith serve --config FILE\n\
         #\n\
-        # All of them are here with their defaults. Options of the command line count before variables, and these\n\
-        # before this file. CONFIG SET changes some while the node runs, and CONFIG REWRITE writes them here.\n"
+        # Every setting is listed with its default; uncomment a line to change it. Flags and environment\n\
+        # variables override this file. CONFIG SET changes some settings at runtime, and CONFIG REWRITE\n\
+        # saves those changes here.\n"
         .to_owned();
     let command = Cli::command();
     let serve = command.find_subcommand("serve");
@@ -25,21 +27,16 @@ pub fn template() -> String {
         if arg.get_help_heading() != heading {
             heading = arg.get_help_heading();
             // Writing to a String cannot fail.
-            let _ = write!(page, "\n\n## {}\n", heading.unwrap_or("The node"));
-        }
-        let help = arg.get_long_help().or_else(|| arg.get_help());
-        let mut about = help.map(ToString::to_string).unwrap_or_default();
-        let values = arg.get_possible_values();
-        let values: Vec<_> = values.iter().map(|value| value.get_name()).collect();
-        if !values.is_empty() {
-            // clap takes the last full stop away.
-            if !about.ends_with('.') {
-                about.push('.');
-            }
-            about += &format!(" One of: {}.", values.join(", "));
+            let _ = write!(page, "\n\n## {}\n", heading.unwrap_or("General"));
         }
         page.push('\n');
-        page += &comment(&about);
+        let width = COLUMNS - "# ".len();
+        let mut about = description(arg);
+        about.extend(value_list(arg).map(|values| format!(" One of: {values}.")));
+        let lines = wrap(&about, width).into_iter();
+        for line in lines.chain(value_lines(arg, width)) {
+            let _ = writeln!(page, "# {line}");
+        }
         let default = arg.get_default_values().first();
         let default =
             default.map_or_else(String::new, |value| value.to_string_lossy().into_owned());
@@ -50,21 +47,6 @@ pub fn template() -> String {
         let _ = writeln!(page, "# {name} = {value}");
     }
     page
-}
-
-fn comment(text: &str) -> String {
-    let mut lines = String::new();
-    let mut line = "#".to_owned();
-    for word in text.split_whitespace() {
-        if line.len() + 1 + word.len() > COLUMNS {
-            lines += &line;
-            lines.push('\n');
-            line = "#".to_owned();
-        }
-        line.push(' ');
-        line += word;
-    }
-    lines + &line + "\n"
 }
 
 #[cfg(test)]

@@ -35,7 +35,7 @@ impl Text {
                 .map(|pair| Some(unit(pair.try_into().ok()?)))
                 .collect();
             let text = units.and_then(|units| String::from_utf16(&units).ok());
-            text.ok_or_else(|| wrong("it is not whole UTF-16".to_owned()))
+            text.ok_or_else(|| wrong("invalid UTF-16; save the file as UTF-8".to_owned()))
         };
         let (text, encoding) = match &bytes[..] {
             [0xff, 0xfe, rest @ ..] => (units(rest, u16::from_le_bytes)?, Encoding::Utf16Le),
@@ -44,7 +44,7 @@ impl Text {
                 let text = String::from_utf8(bytes).map_err(|error| {
                     let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
                     let line = 1 + good.iter().filter(|byte| **byte == b'\n').count();
-                    wrong(format!("line {line} is not UTF-8: save the file as UTF-8"))
+                    wrong(format!("line {line} is not UTF-8; save the file as UTF-8"))
                 })?;
                 match text.strip_prefix(MARK) {
                     Some(text) => (text.to_owned(), Encoding::MarkedUtf8),

@@ -97,7 +97,7 @@ fn keep(name: &str, value: &Bytes, shared: &Shared) -> Result<(), Reply> {
     let what = match name {
         _ if value.eq_ignore_ascii_case(&present) => return Ok(()),
         "maxmemory-policy" => {
-            format!("argument must be {present}: what does not fit into memory stays on disk")
+            format!("argument must be {present}: data that does not fit in memory is kept on disk")
         }
         _ => "can't set immutable config".to_owned(),
     };
@@ -128,7 +128,7 @@ async fn set(
             // What CONFIG GET shows of a password is none.
             password = (pair[1] != HIDDEN).then_some(&pair[1]);
             if password.is_none() && shared.hub.access.is_open() {
-                let what = "that is the placeholder shown by CONFIG GET: give the password itself";
+                let what = "(hidden) is the placeholder shown by CONFIG GET, not a password";
                 return Err(failed(&name, what));
             }
             continue;
@@ -190,7 +190,8 @@ impl Shared {
         if most < clients {
             tracing::warn!(
                 maxclients = most,
-                "there is room for fewer clients than {clients}: the system allows too few open files (ulimit -n, LimitNOFILE)"
+                "open file limit is too low for {clients} clients, reducing maxclients; \
+                 raise it with ulimit -n or LimitNOFILE"
             );
             self.live.set(Setting::MaxClients, most);
         }

@@ -2,6 +2,9 @@
 
 mod command;
 mod options;
+#[cfg(test)]
+#[cfg(unix)] // Some settings exist only on Unix.
+mod reference;
 mod rewrite;
 
 use std::collections::{BTreeMap, BTreeSet};

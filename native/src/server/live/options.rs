@@ -8,14 +8,15 @@ use crate::server::units::{
     parse_some_size,
 };
 
-/// What a client may ask of the node.
+/// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Limits")]
+#[command(next_help_heading = "Limits and timeouts")]
 pub struct LimitSettings {
-    /// How many clients may be connected at once.
+    /// Maximum number of connected clients. Lowered automatically if the open file limit is too small.
     #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=1_000_000), env = "TRILITH_MAXCLIENTS")]
     pub maxclients: u32,
-    /// Connections that have asked for nothing for so long are closed; 0 for never.
+    /// Close a connection after it has been idle for this long. Subscribers and blocked clients are exempt. 0 disables
+    /// the timeout.
     #[arg(
         long,
         value_name = "SECONDS",
@@ -24,7 +25,7 @@ pub struct LimitSettings {
         env = "TRILITH_TIMEOUT"
     )]
     pub timeout: u32,
-    /// Connections whose client takes nothing of what it has asked for, for so long, are closed; 0 for never.
+    /// Close a connection whose client reads none of its pending replies for this long. 0 disables the timeout.
     #[arg(
         long,
         value_name = "SECONDS",
@@ -33,7 +34,7 @@ pub struct LimitSettings {
         env = "TRILITH_WRITE_TIMEOUT"
     )]
     pub write_timeout: u32,
-    /// A silent client is asked this often whether it is still there; 0 for never.
+    /// Idle time before TCP keepalive probes are sent to a client. 0 disables keepalive.
     #[arg(
         long,
         value_name = "SECONDS",
@@ -42,35 +43,37 @@ pub struct LimitSettings {
         env = "TRILITH_TCP_KEEPALIVE"
     )]
     pub tcp_keepalive: u32,
-    /// What clients have sent and not read, all of them together; beyond it the largest is cut off; 0 for no limit. It
-    /// may be a share of the memory budget, such as 5%.
+    /// Maximum total size of client input and output buffers, as a size or a percentage of --memory, such as 5%. When
+    /// it is exceeded, the client with the largest buffers is disconnected. 0 means no limit.
     #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_size_or_share, env = "TRILITH_MAXMEMORY_CLIENTS")]
     pub maxmemory_clients: i64,
-    /// The longest request.
+    /// Maximum size of a request.
     #[arg(long, value_name = "SIZE", default_value = "1gb", value_parser = parse_some_size, env = "TRILITH_CLIENT_QUERY_BUFFER_LIMIT")]
     pub client_query_buffer_limit: u64,
-    /// The longest word of a request, and so the longest value.
+    /// Maximum size of one argument in a request, such as a value.
     #[arg(long, value_name = "SIZE", default_value = "512mb", value_parser = parse_some_size, env = "TRILITH_PROTO_MAX_BULK_LEN")]
     pub proto_max_bulk_len: u64,
-    /// Messages that wait for a subscriber; beyond it the subscriber is cut off.
+    /// Maximum size of the messages queued for one subscriber, MONITOR client or tracking client. A client that
+    /// exceeds it is disconnected.
     #[arg(long, value_name = "SIZE", default_value = "32mb", value_parser = parse_size, env = "TRILITH_PUBSUB_BUFFER_LIMIT")]
     pub pubsub_buffer_limit: u64,
-    /// A script that uses more processor time is stopped, and writes nothing; 0 for never.
+    /// Maximum CPU time of a script. A script that exceeds it is aborted and writes nothing. 0 means no limit.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
     pub script_time_limit: u32,
-    /// A script that takes more memory is stopped, and writes nothing.
+    /// Maximum memory of a script. A script that exceeds it is aborted and writes nothing.
     #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_some_size, env = "TRILITH_SCRIPT_MEMORY_LIMIT")]
     pub script_memory_limit: u64,
-    /// Other clients are answered BUSY while a script runs for longer; 0 for never.
+    /// Reply BUSY to other clients once a script has run for this long. Has no effect unless it is shorter than the
+    /// script time limit. 0 disables BUSY replies.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_BUSY_REPLY_THRESHOLD")]
     pub busy_reply_threshold: u32,
 }
 
-/// What is noted of the commands that are run.
+/// Settings of the slow log, latency monitor, ACL log and keyspace notifications.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Watching")]
+#[command(next_help_heading = "Logging and monitoring")]
 pub struct WatchSettings {
-    /// Commands that take longer are noted for SLOWLOG; 0 for all, -1 for none.
+    /// Record commands slower than this in the slow log (SLOWLOG). 0 records every command; -1 disables the slow log.
     #[arg(
         long,
         value_name = "MICROSECONDS",
@@ -80,7 +83,7 @@ pub struct WatchSettings {
         env = "TRILITH_SLOWLOG_LOG_SLOWER_THAN"
     )]
     pub slowlog_log_slower_than: i64,
-    /// How many of them are kept.
+    /// Maximum number of entries in the slow log.
     #[arg(
         long,
         value_name = "COUNT",
@@ -88,7 +91,7 @@ pub struct WatchSettings {
         env = "TRILITH_SLOWLOG_MAX_LEN"
     )]
     pub slowlog_max_len: u32,
-    /// Commands that take so long are noted for LATENCY; 0 for none.
+    /// Record commands that take at least this long in the latency monitor (LATENCY). 0 disables the monitor.
     #[arg(
         long,
         value_name = "MILLISECONDS",
@@ -97,7 +100,7 @@ pub struct WatchSettings {
         env = "TRILITH_LATENCY_MONITOR_THRESHOLD"
     )]
     pub latency_monitor_threshold: u32,
-    /// How many refusals are kept for ACL LOG.
+    /// Maximum number of entries in the log of denied commands and failed logins (ACL LOG).
     #[arg(
         long,
         value_name = "COUNT",
@@ -105,7 +108,7 @@ pub struct WatchSettings {
         env = "TRILITH_ACLLOG_MAX_LEN"
     )]
     pub acllog_max_len: u32,
-    /// Which changes of keys are published on which channels, in Redis's letters, such as KEA; "" for none.
+    /// Keyspace notifications to publish, as Redis event class letters, such as KEA. "" disables notifications.
     #[arg(
         long,
         value_name = "LETTERS",
@@ -115,100 +118,89 @@ pub struct WatchSettings {
     pub notify_keyspace_events: Events,
 }
 
-/// Redis's thresholds between its encodings. They are kept for programs that set them, and decide nothing about how a
-/// collection is stored.
+/// Redis encoding thresholds. They are accepted for compatibility and do not affect how data is stored.
 #[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Redis's encodings (no effect on how data is stored)")]
+#[command(next_help_heading = "Redis compatibility (accepted, but without effect)")]
 pub struct EncodingSettings {
-    /// The most fields of a hash in the encoding `listpack`.
+    /// Redis limit on the number of fields in a listpack hash.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "COUNT",
         default_value_t = 512,
         env = "TRILITH_HASH_MAX_LISTPACK_ENTRIES"
     )]
     pub hash_max_listpack_entries: u64,
-    /// The longest field or value of such a hash.
+    /// Redis limit on field and value size in a listpack hash.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "SIZE",
         default_value_t = 64,
         value_parser = parse_size,
         env = "TRILITH_HASH_MAX_LISTPACK_VALUE"
     )]
     pub hash_max_listpack_value: u64,
-    /// The most members of a set in the encoding `intset`.
+    /// Redis limit on the number of members in an intset.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "COUNT",
         default_value_t = 512,
         env = "TRILITH_SET_MAX_INTSET_ENTRIES"
     )]
     pub set_max_intset_entries: u64,
-    /// The most members of a sorted set in the encoding `listpack`.
+    /// Redis limit on the number of members in a listpack sorted set.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "COUNT",
         default_value_t = 128,
         env = "TRILITH_ZSET_MAX_LISTPACK_ENTRIES"
     )]
     pub zset_max_listpack_entries: u64,
-    /// The longest member of such a sorted set.
+    /// Redis limit on member size in a listpack sorted set.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "SIZE",
         default_value_t = 64,
         value_parser = parse_size,
         env = "TRILITH_ZSET_MAX_LISTPACK_VALUE"
     )]
     pub zset_max_listpack_value: u64,
-    /// The size of a list's nodes in Redis.
+    /// Redis limit on the size of a list node.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "NUMBER",
         default_value_t = -2,
         allow_negative_numbers = true,
         env = "TRILITH_LIST_MAX_LISTPACK_SIZE"
     )]
     pub list_max_listpack_size: i32,
-    /// The nodes at each end of a list that Redis does not compress.
+    /// Number of nodes that Redis leaves uncompressed at each end of a list.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "COUNT",
         default_value_t = 0,
         env = "TRILITH_LIST_COMPRESS_DEPTH"
     )]
     pub list_compress_depth: u64,
-    /// The most entries of a stream's node in Redis.
+    /// Redis limit on the number of entries in a stream node.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "COUNT",
         default_value_t = 100,
         env = "TRILITH_STREAM_NODE_MAX_ENTRIES"
     )]
     pub stream_node_max_entries: u64,
-    /// The size of such a node.
+    /// Redis limit on the size of a stream node.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "SIZE",
         default_value_t = 4096,
         value_parser = parse_size,
         env = "TRILITH_STREAM_NODE_MAX_BYTES"
     )]
     pub stream_node_max_bytes: u64,
-    /// The largest sparse HyperLogLog in Redis.
+    /// Redis limit on the size of a sparse HyperLogLog.
     #[arg(
         long,
-        hide_short_help = true,
         value_name = "SIZE",
         default_value_t = 3000,
         value_parser = parse_size,

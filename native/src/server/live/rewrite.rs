@@ -36,7 +36,7 @@ pub fn rewrite(shared: &Shared, is_alone: bool) -> Result<Reply, Reply> {
         write(path, &rewritten_in(&shared.config.data), &all)
     });
     written.map_err(|error| {
-        tracing::warn!(path = %path.display(), %error, "the settings cannot be written");
+        tracing::warn!(path = %path.display(), %error, "cannot rewrite the configuration file");
         Reply::Error(format!("ERR Rewriting config file: {error}").into())
     })?;
     rewritten.extend(changed.iter().map(|(name, _)| *name));
@@ -58,8 +58,8 @@ fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<
     }
     if is_alone && has_password(path)? {
         return Err(io::Error::other(
-            "its requirepass was revoked and would be valid again after a restart, \
-             so set the new password with CONFIG SET requirepass, or remove it from the file",
+            "the requirepass in the file was revoked and would be valid again after a restart; \
+             set the new password with CONFIG SET requirepass, or remove requirepass from the file",
         ));
     }
     Ok(None)
@@ -89,7 +89,7 @@ fn password_entry(
         character.is_control() || character == char::REPLACEMENT_CHARACTER
     }) {
         return Err(io::Error::other(
-            "the new password is not printable text, so remove requirepass from the file",
+            "the new password has unprintable characters and cannot be saved; remove requirepass from the file",
         ));
     }
     Ok(Some((
@@ -106,11 +106,14 @@ fn write(path: &Path, beside: &Path, changed: &[(&str, String)]) -> io::Result<(
             Err(error) if is_read_only(&error) => {}
             outcome => return outcome,
         }
-        tracing::info!(path = %beside.display(), "the file of settings is read-only: changes are kept beside the store");
+        tracing::info!(
+            path = %beside.display(),
+            "configuration file is read-only, saving changes in the data directory"
+        );
         Text::begin(
             beside,
             &format!(
-                "# Written by CONFIG REWRITE, and read after {}: what is here counts.\n",
+                "# Written by CONFIG REWRITE. These settings override {}.\n",
                 path.display()
             ),
         )?;
