@@ -6,51 +6,62 @@ use std::time::Duration;
 use super::id::RangeName;
 use crate::server::{AppendFsync, parse_size};
 
-/// Start a cluster on this machine, look at one, change one.
+const AFTER_HELP: &str = "\
+Environment variables:
+  TRILITH_PASSWORD  Password to authenticate with (or REDISCLI_AUTH)
+  TRILITH_USER      User name, if not `default`
+  TRILITH_TLS_CA    CA certificate (PEM); connect with TLS
+  TRILITH_TLS_CERT  Client certificate (PEM), if the nodes require one
+  TRILITH_TLS_KEY   Private key (PEM) of the client certificate
+
+Exit status: 0 on success, 1 on failure, 2 for invalid usage or a missing --yes.";
+
+/// Start a local cluster, or inspect and manage a running one.
 #[derive(Clone, Debug, clap::Args)]
+#[command(after_help = AFTER_HELP)]
 pub struct ClusterArgs {
-    /// What to do.
+    /// The subcommand.
     #[command(subcommand)]
     pub action: ClusterAction,
 }
 
-/// What can be done with a cluster.
+/// The subcommands of `trilith cluster`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum ClusterAction {
-    /// Run a whole cluster on this machine, until Ctrl-C.
+    /// Run a cluster on this machine until Ctrl-C, for development and testing.
     Start(StartArgs),
-    /// Say how the cluster is: its members, what is moving, what is wrong.
+    /// Show members, replication, rebalancing progress and warnings.
     Status(StatusArgs),
-    /// List the members.
+    /// List the members with their full IDs.
     Nodes(At),
-    /// List the ranges and where their copies are.
+    /// List the ranges with their leaders and replicas.
     Ranges(RangesArgs),
-    /// Move everything away from a node, so that it can be removed without loss.
+    /// Move all replicas off a node, so that it can be removed safely.
     Drain(DrainArgs),
-    /// Take a node that is drained, or dead for good, out of the cluster.
+    /// Permanently remove a drained or failed node from the cluster.
     Remove(RemoveArgs),
-    /// Go on moving if that was paused, and wait until every copy is where it belongs.
+    /// Wait for rebalancing to finish, resuming it if it is paused.
     Rebalance(RebalanceArgs),
-    /// Begin no more moves of copies.
+    /// Pause rebalancing; moves in progress still finish.
     Pause(At),
-    /// Go on moving copies.
+    /// Resume rebalancing.
     Resume(At),
-    /// Hand a range to another leader for now; which copies there are does not change.
+    /// Temporarily transfer the leadership of a range to another replica.
     Transfer(TransferArgs),
-    /// Change N, W and R.
+    /// Change the replication factor, write quorum or read quorum.
     Set(SetArgs),
-    /// Change how fast copies are moved.
+    /// Change the rate limits for rebalancing.
     Rate(RateArgs),
-    /// Make one copy of a range the whole range, after too many of the others were lost.
+    /// Force recovery of ranges that have lost their quorum (can lose data).
     Recover(RecoverArgs),
-    /// Replace the password of the user `default` where it is lost: on the machine of any node.
+    /// Reset a lost password of the `default` user; run this on a node's machine.
     Password(PasswordArgs),
 }
 
 /// Which node to ask, and how to answer.
 #[derive(Clone, Debug, clap::Args)]
 pub struct At {
-    /// A node of the cluster; any will do.
+    /// Address of any node in the cluster.
     #[arg(
         long,
         value_name = "HOST:PORT",
@@ -59,7 +70,7 @@ pub struct At {
     )]
     pub at: String,
 
-    /// Answer in JSON.
+    /// Print the result as JSON.
     #[arg(long)]
     pub json: bool,
 }
@@ -67,11 +78,11 @@ pub struct At {
 /// Whether to wait until the cluster has done what it was told.
 #[derive(Clone, Copy, Debug, Default, clap::Args)]
 pub struct Wait {
-    /// Return as soon as the cluster knows; it goes on by itself.
+    /// Return once the change is accepted, without waiting for rebalancing.
     #[arg(long)]
     pub no_wait: bool,
 
-    /// Wait no longer than this, and fail then; what was begun goes on.
+    /// Fail if rebalancing takes longer than this; it continues in the background.
     #[arg(long, value_name = "SECONDS", conflicts_with = "no_wait")]
     pub timeout: Option<u32>,
 }
@@ -87,44 +98,43 @@ impl Wait {
 /// A cluster on this machine.
 #[derive(Clone, Debug, clap::Args)]
 pub struct StartArgs {
-    /// How many nodes.
+    /// Number of nodes (1-64).
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=64))]
     pub nodes: u16,
 
-    /// Where the data is (`node-1`, `node-2`, ...) and what the nodes print (`node-1.log`, ...). A cluster that is
-    /// there already goes on.
+    /// Directory for the nodes' data (`node-1`, ...) and logs (`node-1.log`, ...); an existing cluster is restarted.
     #[arg(long, value_name = "DIR", default_value = "trilith-cluster")]
     pub dir: PathBuf,
 
-    /// The first node's port; the others follow. Nodes speak to each other 10000 higher.
+    /// Client port of the first node; the others count up from it. The cluster bus uses each port plus 10000.
     #[arg(long, value_name = "PORT", default_value_t = 7001)]
     pub base_port: u16,
 
-    /// Copies of each range, of a new cluster.
+    /// Replication factor for a new cluster.
     #[arg(long, default_value_t = 3)]
     pub n: u8,
 
-    /// Copies that store a write before it is acknowledged, of a new cluster.
+    /// Write quorum for a new cluster.
     #[arg(long, default_value_t = 2)]
     pub w: u8,
 
-    /// Copies that a read hears, of a new cluster.
+    /// Read quorum for a new cluster.
     #[arg(long, default_value_t = 2)]
     pub r: u8,
 
-    /// What an acknowledged write survives.
+    /// When to fsync the WAL.
     #[arg(long, value_name = "WHEN", value_enum, default_value_t = AppendFsync::Everysec)]
     pub appendfsync: AppendFsync,
 
-    /// Zones, such as a,b,c: the nodes take turns.
+    /// Comma-separated zone names, assigned to the nodes round-robin.
     #[arg(long, value_name = "ZONES", value_delimiter = ',')]
     pub zones: Vec<String>,
 
-    /// Serve the console and /metrics as well, 100 ports above each node's.
+    /// Serve the web console and /metrics on each node's client port plus 100.
     #[arg(long)]
     pub http: bool,
 
-    /// More options of `trilith serve`, for every node.
+    /// Extra flags to pass to `trilith serve` on every node.
     #[arg(last = true, value_name = "OPTIONS")]
     pub serve: Vec<String>,
 }
@@ -136,7 +146,7 @@ pub struct StatusArgs {
     #[command(flatten)]
     pub at: At,
 
-    /// Look every second, until everything is in place, every member is there and no copy is behind.
+    /// Refresh every second until rebalancing is done, all members are up and all replicas have caught up.
     #[arg(long)]
     pub watch: bool,
 }
@@ -144,22 +154,22 @@ pub struct StatusArgs {
 /// The ranges.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RangesArgs {
-    /// Only this one, copy by copy: its number, or `meta`.
+    /// Show each replica of this range (a number, or `meta`).
     pub range: Option<RangeName>,
 
     /// The node to ask.
     #[command(flatten)]
     pub at: At,
 
-    /// Only those that this node has a copy of.
+    /// List only ranges with a replica on this node (ID, ID prefix or address).
     #[arg(long, value_name = "ID")]
     pub node: Option<String>,
 
-    /// Only those with something wrong.
+    /// List only ranges that have no leader or an unavailable voter.
     #[arg(long)]
     pub troubled: bool,
 
-    /// The busiest first.
+    /// Sort by request count, busiest first.
     #[arg(long)]
     pub hot: bool,
 }
@@ -167,7 +177,7 @@ pub struct RangesArgs {
 /// A node that is to go.
 #[derive(Clone, Debug, clap::Args)]
 pub struct DrainArgs {
-    /// The node: its id or the beginning of it, or its address.
+    /// Node to drain (ID, ID prefix or address).
     #[arg(value_name = "ID")]
     pub node: String,
 
@@ -183,11 +193,11 @@ pub struct DrainArgs {
 /// A node that has gone.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RemoveArgs {
-    /// The node: its id or the beginning of it, or its address.
+    /// Node to remove (ID, ID prefix or address).
     #[arg(value_name = "ID")]
     pub node: String,
 
-    /// Do it. Without this, only say what would be lost.
+    /// Confirm the removal; without this flag, only report what would be lost.
     #[arg(long)]
     pub yes: bool,
 
@@ -215,11 +225,10 @@ pub struct RebalanceArgs {
 /// Another leader for a range.
 #[derive(Clone, Debug, clap::Args)]
 pub struct TransferArgs {
-    /// The range: its number, or `meta`.
+    /// Range number, or `meta`.
     pub range: RangeName,
 
-    /// The node that is to be its leader: an id or the beginning of one, or an address. Without it, any node that is
-    /// fit.
+    /// New leader (ID, ID prefix or address); by default, any eligible voter.
     #[arg(value_name = "ID")]
     pub to: Option<String>,
 
@@ -231,19 +240,19 @@ pub struct TransferArgs {
 /// Other quorums; what is not named stays as it is.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SetArgs {
-    /// Copies of each range.
+    /// Replication factor: number of replicas of each range (1-9).
     #[arg(long, required_unless_present_any = ["w", "r"])]
     pub n: Option<u8>,
 
-    /// Copies that store a write before it is acknowledged.
+    /// Write quorum: replicas that must store a write before it is acknowledged (1-N).
     #[arg(long)]
     pub w: Option<u8>,
 
-    /// Copies that a read hears.
+    /// Read quorum (1-N); reads are linearizable if W + R > N.
     #[arg(long)]
     pub r: Option<u8>,
 
-    /// At a terminal, do not wait before a choice by which acknowledged writes may be lost that are safe now.
+    /// Skip the 5-second delay, on a terminal, before a change that puts acknowledged writes at risk.
     #[arg(long)]
     pub yes: bool,
 
@@ -259,11 +268,13 @@ pub struct SetArgs {
 /// Another speed; what is not named stays as it is.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RateArgs {
-    /// What a node sends in a second to make copies of, at most, such as 64mb; less while clients' writes wait.
+    /// Maximum bytes per second that each node sends to new replicas, such as 64mb; also limits backups.
+    ///
+    /// Nodes slow rebalancing down further when client writes are delayed.
     #[arg(long, value_name = "SIZE", value_parser = parse_size, required_unless_present = "at_once")]
     pub bytes_per_second: Option<u64>,
 
-    /// Ranges that a node moves at a time, at most.
+    /// Maximum number of ranges that each node moves concurrently.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub at_once: Option<u16>,
 
@@ -275,16 +286,15 @@ pub struct RateArgs {
 /// A range that has lost too many copies.
 #[derive(Clone, Debug, clap::Args)]
 pub struct RecoverArgs {
-    /// The range: its number, `meta`, or `all` that have no leader.
+    /// Range number, `meta`, or `all` for every range without a leader.
     #[arg(value_name = "RANGE", value_parser = parse_lost)]
     pub range: Lost,
 
-    /// The node whose copy is to be the range: an id or the beginning of one, or an address. Without it, the one
-    /// that has most, if that can be told.
+    /// Node whose replica to keep (ID, ID prefix or address); by default, the most up-to-date replica.
     #[arg(long, value_name = "ID")]
     pub keep: Option<String>,
 
-    /// Do it. Without this, only say what would be lost.
+    /// Confirm the recovery; without this flag, only report what would be lost.
     #[arg(long)]
     pub yes: bool,
 
@@ -296,7 +306,7 @@ pub struct RecoverArgs {
 /// Another password, for a user who may write in a node's directory.
 #[derive(Clone, Debug, clap::Args)]
 pub struct PasswordArgs {
-    /// The directory of a node of the cluster, as `serve` has it; any node will do, whether it runs or not.
+    /// Data directory of any node in the cluster, running or stopped.
     #[arg(
         long,
         value_name = "DIR",
@@ -305,7 +315,7 @@ pub struct PasswordArgs {
     )]
     pub data: PathBuf,
 
-    /// Read the new password from standard input. Without this, one is made and printed.
+    /// Read the new password from standard input instead of generating one.
     #[arg(long)]
     pub stdin: bool,
 }
@@ -325,7 +335,7 @@ fn parse_lost(word: &str) -> Result<Lost, String> {
         _ => word
             .parse()
             .map(Lost::One)
-            .map_err(|_| "a range is a number, `meta` or `all`".to_owned()),
+            .map_err(|_| "expected a range number, `meta` or `all`".to_owned()),
     }
 }
 

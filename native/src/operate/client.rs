@@ -59,7 +59,7 @@ impl Client {
                 return Ok(reply);
             }
             if self.input.len() > REPLY_BYTES_MAX {
-                return Err(io::Error::other("the answer does not end"));
+                return Err(io::Error::other("the reply is too large"));
             }
             let mut piece = [0; 64 * 1024];
             match self.stream.read(&mut piece) {
@@ -75,15 +75,16 @@ impl Client {
 /// What an error of the connection means, in words.
 pub fn in_words(error: &io::Error) -> String {
     match error.kind() {
-        io::ErrorKind::ConnectionRefused => "nobody listens there".to_owned(),
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "it does not answer".to_owned(),
+        io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "timed out".to_owned(),
         io::ErrorKind::UnexpectedEof
         | io::ErrorKind::ConnectionReset
-        | io::ErrorKind::BrokenPipe => "it closed the connection".to_owned(),
-        io::ErrorKind::PermissionDenied => {
-            format!("it does not know the password in TRILITH_PASSWORD: {error}")
+        | io::ErrorKind::BrokenPipe => "connection closed by peer".to_owned(),
+        // One from the operating system is about a file or a firewall.
+        io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
+            format!("authentication failed, check TRILITH_PASSWORD: {error}")
         }
-        io::ErrorKind::InvalidData => format!("it does not speak the Redis protocol: {error}"),
+        io::ErrorKind::InvalidData => format!("invalid RESP reply: {error}"),
         _ => error.to_string(),
     }
 }

@@ -67,6 +67,8 @@ mod tests {
     #[test]
     fn a_clock_that_is_off_is_told_with_what_it_means() {
         let text = remark("1a", -60_000);
-        assert!(text.starts_with("1a's clock is 60.0 s behind the others': it leads no ranges"));
+        assert!(
+            text.starts_with("1a's clock is 60.0 s behind the other nodes; the node cannot lead")
+        );
     }
 }

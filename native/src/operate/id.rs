@@ -47,7 +47,7 @@ impl<'de> Deserialize<'de> for Id {
             Written::Number(number) => Ok(Self(number)),
             Written::Text(text) => u64::from_str_radix(digits_of(&text), 16)
                 .map(Self)
-                .map_err(|_| D::Error::custom(format!("{text:?} is no id"))),
+                .map_err(|_| D::Error::custom(format!("invalid node ID {text:?}"))),
         }
     }
 }
@@ -98,7 +98,7 @@ impl FromStr for RangeName {
         match word.parse() {
             _ if word == "meta" => Ok(Self::META),
             Ok(number) => Ok(Self(number)),
-            Err(_) => Err("a range is a number or `meta`".to_owned()),
+            Err(_) => Err("expected a range number or `meta`".to_owned()),
         }
     }
 }
@@ -126,12 +126,12 @@ pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> 
     if let Some(member) = members.iter().find(|member| member.address == word) {
         return Ok(member.id);
     }
-    let list = format!("List the members: trilith cluster nodes --at {at}");
+    let list = format!("list the members: trilith cluster nodes --at {at}");
     let lower = word.to_ascii_lowercase();
     let prefix = digits_of(&lower);
     if prefix.is_empty() || !prefix.bytes().all(|digit| digit.is_ascii_hexdigit()) {
         return Err(Problem::usage(
-            format!("{word:?} is neither a member's address nor the beginning of an id."),
+            format!("{word:?} is not a member's address, ID or ID prefix"),
             list,
         ));
     }
@@ -143,14 +143,17 @@ pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> 
     match begins[..] {
         [id] => Ok(id),
         [] => Err(Problem::usage(
-            format!("No member's id begins with {prefix}."),
+            format!("no member has an ID that starts with {prefix}"),
             list,
         )),
         _ => {
             let ids: Vec<String> = begins.iter().map(ToString::to_string).collect();
             Err(Problem::usage(
-                format!("The ids of {} members begin with {prefix}.", ids.len()),
-                format!("Write more digits of one of {}", ids.join(", ")),
+                format!(
+                    "ID prefix {prefix} is ambiguous: it matches {} members",
+                    ids.len()
+                ),
+                format!("use a longer prefix of one of {}", ids.join(", ")),
             ))
         }
     }
@@ -199,9 +202,12 @@ mod tests {
         assert_eq!(resolved("10.0.0.2:6379"), Ok("4f2b000000000001".into()));
         assert_eq!(
             resolved("4f2"),
-            Err("The ids of 2 members begin with 4f2.".into())
+            Err("ID prefix 4f2 is ambiguous: it matches 2 members".into())
         );
-        assert_eq!(resolved("5"), Err("No member's id begins with 5.".into()));
+        assert_eq!(
+            resolved("5"),
+            Err("no member has an ID that starts with 5".into())
+        );
         assert!(resolved("").is_err());
         assert!(resolved("node-1").is_err());
         assert!(resolved("4f2a9c01d3e58b760").is_err());

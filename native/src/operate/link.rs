@@ -34,8 +34,8 @@ const KEY: &str = "TRILITH_TLS_KEY";
 
 const FILES: Purpose = Purpose {
     user: "this connection",
-    remedy: "Give PEM files: TRILITH_TLS_CA the authority that signs nodes' certificates, TRILITH_TLS_CERT and \
-             TRILITH_TLS_KEY one's own certificate and its key, if nodes ask for one",
+    remedy: "set TRILITH_TLS_CA to the PEM file of the CA that signed the nodes' certificates and, if they require a \
+         client certificate, set TRILITH_TLS_CERT and TRILITH_TLS_KEY",
 };
 
 /// The server that a connection goes to. Each has variables of its own, so that none sees another's password.
@@ -115,7 +115,7 @@ impl Link {
                 Err(error) => last = Some(error),
             }
         }
-        Err(last.unwrap_or_else(|| io::Error::other("the name has no address")))
+        Err(last.unwrap_or_else(|| io::Error::other("the host name resolves to no address")))
     }
 
     /// From now on reading fails after `limit`.
@@ -172,7 +172,7 @@ fn tls(peer: Peer, authority: &Path) -> Result<ClientConfig, Failure> {
     let authority = Content::read(authority)?;
     let roots = FILES.authorities(&authority)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let unusable = |error| FILES.unusable("certificate or its key", &authority, &error);
+    let unusable = |error| FILES.unusable("certificate or key", &authority, &error);
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(unusable)?
@@ -183,7 +183,7 @@ fn tls(peer: Peer, authority: &Path) -> Result<ClientConfig, Failure> {
     let certificate = Content::read(Path::new(&certificate))?;
     let key = Content::read(Path::new(&key))?;
     let shown = config.with_client_auth_cert(FILES.certificates(&certificate)?, FILES.key(&key)?);
-    shown.map_err(|error| FILES.unusable("certificate or its key", &certificate, &error))
+    shown.map_err(|error| FILES.unusable("certificate or key", &certificate, &error))
 }
 
 impl Read for Link {

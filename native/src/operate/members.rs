@@ -7,7 +7,7 @@ use super::Answer;
 use super::args::{DrainArgs, RemoveArgs};
 use super::id::{Id, RangeName, resolve};
 use super::problem::Problem;
-use super::ranges::{Ranges, name_some};
+use super::ranges::{Ranges, name_all};
 use super::show::{self, count};
 use super::status::Member;
 use super::survey::{Cluster, Survey};
@@ -18,16 +18,16 @@ pub fn drain(args: &DrainArgs) -> Result<Answer, Problem> {
     let cluster = Cluster::at(&args.at);
     let status = cluster.status()?;
     let id = resolve(&args.node, &status.members, &cluster.at)?;
-    let doing = format!("Draining {id}");
+    let doing = format!("draining node {id}");
     cluster.order(&cluster.at, &["RING", "DRAIN", &id.to_string()], &doing)?;
     let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
     let mut text = match &survey {
         Some(_) => format!(
-            "{id} holds nothing any more. Stop it, and then: trilith cluster remove {id} --yes --at {}\n",
+            "Node {id} is drained. Stop it, then run: trilith cluster remove {id} --yes --at {}\n",
             cluster.at
         ),
         None => format!(
-            "{id} is being drained. See how far it is: trilith cluster status --watch --at {}\n",
+            "Draining node {id}. To follow progress: trilith cluster status --watch --at {}\n",
             cluster.at
         ),
     };
@@ -43,11 +43,8 @@ pub fn remove(args: &RemoveArgs) -> Result<Answer, Problem> {
     let id = resolve(&args.node, &survey.status.members, &cluster.at)?;
     if id == survey.status.me {
         return Err(Problem::usage(
-            format!(
-                "The node at {} is the one that is to be removed.",
-                cluster.at
-            ),
-            "Ask one that stays, with --at HOST:PORT",
+            format!("cannot remove the node at {} through itself", cluster.at),
+            "connect to another member with --at HOST:PORT",
         ));
     }
     if !args.yes {
@@ -55,20 +52,20 @@ pub fn remove(args: &RemoveArgs) -> Result<Answer, Problem> {
         return Err(Problem::usage(
             Loss::of(&survey, &ranges, id).text(),
             format!(
-                "To do it: trilith cluster remove {id} --yes --at {}",
+                "to confirm: trilith cluster remove {id} --yes --at {}",
                 cluster.at
             ),
         ));
     }
-    let doing = format!("Removing {id}");
+    let doing = format!("removing node {id}");
     cluster.order(&cluster.at, &["RING", "REMOVE", &id.to_string()], &doing)?;
     let settled = until_settled(&cluster, survey.status.version, &doing, args.wait)?;
     let mut text = match &settled {
         Some(_) => {
-            format!("{id} is removed, and every range has the copies that it should have.\n")
+            format!("Removed node {id}. Rebalancing is complete.\n")
         }
         None => format!(
-            "{id} is removed. Its copies are made anew: trilith cluster status --watch --at {}\n",
+            "Removed node {id}. To follow rebalancing: trilith cluster status --watch --at {}\n",
             cluster.at
         ),
     };
@@ -131,40 +128,41 @@ impl<'a> Loss<'a> {
     fn text(&self) -> String {
         let address = self.member.map_or("", |member| &member.address);
         let mut text = format!(
-            "Nothing was done. Removing {} ({address}) is for good: ",
+            "removing node {} ({address}) requires --yes; nothing was changed\n",
             self.id
         );
-        text.push_str("it cannot come back under this id, and what is on its disk alone is lost. ");
+        text.push_str("Removal is permanent: the node cannot rejoin under this ID, ");
+        text.push_str("and data stored only on it is lost.\n");
         let copies = count(self.held as u64, "range");
         match self.held {
-            0 => text.push_str("It has no copies."),
+            0 => text.push_str("It holds no replicas."),
             _ => text.push_str(&format!(
-                "It has copies of {copies}; new ones are made from the copies of others."
+                "It holds replicas of {copies}; they will be rebuilt from the remaining replicas."
             )),
         }
         let is_drained = self.held == 0 && self.member.is_some_and(Member::is_draining);
         if self.is_alive && !is_drained {
             text.push_str(&format!(
-                "\nIt is alive: `trilith cluster drain {}` first loses nothing.",
+                "\nIt is still running. To avoid data loss, drain it first: trilith cluster drain {}",
                 self.id
             ));
         }
         if !self.alone.is_empty() {
             text.push_str(&format!(
-                "\nLOST WITH IT: range {}, of which no other voter is at hand.",
-                name_some(&self.alone)
+                "\nDATA LOSS: it is the only available voter of {}.",
+                name_all(&self.alone)
             ));
         }
         if !self.stuck.is_empty() {
             text.push_str(&format!(
-                "\nOut of service without it: range {}, of which too few others are at hand to elect a leader.",
-                name_some(&self.stuck)
+                "\nUNAVAILABLE: too few voters would remain to elect a leader for {}.",
+                name_all(&self.stuck)
             ));
         }
         if !self.unknown.is_empty() {
             text.push_str(&format!(
-                "\nNo node that answers has a copy of range {}.",
-                name_some(self.unknown)
+                "\nNo reachable node has a replica of {}.",
+                name_all(self.unknown)
             ));
         }
         text
@@ -199,9 +197,7 @@ mod tests {
         assert_eq!(cluster.orders(), ["0: RING DRAIN 3c00000000000003"]);
         assert_eq!(cluster.unsettled(), 0, "it has not waited");
         assert!(
-            answer
-                .text
-                .starts_with("3c00000000000003 holds nothing any more."),
+            answer.text.starts_with("Node 3c00000000000003 is drained."),
             "{}",
             answer.text
         );
@@ -234,7 +230,7 @@ mod tests {
         let problem = drain(&DrainArgs { node, at, wait }).map(drop).unwrap_err();
         assert_eq!(problem.exit_code(), 1);
         assert!(
-            problem.failure.what.contains("not done after 1 s"),
+            problem.failure.what.contains("did not finish within 1 s"),
             "{problem}"
         );
     }
@@ -246,12 +242,12 @@ mod tests {
         assert_eq!(problem.exit_code(), 2);
         assert_eq!(cluster.orders(), [""; 0]);
         let what = &problem.failure.what;
-        assert!(what.contains("It has copies of 3 ranges"), "{what}");
+        assert!(what.contains("It holds replicas of 3 ranges"), "{what}");
         assert!(
-            what.contains("It is alive: `trilith cluster drain 3c00000000000003` first"),
+            what.contains("drain it first: trilith cluster drain 3c00000000000003"),
             "{what}"
         );
-        assert!(!what.contains("LOST"), "{what}");
+        assert!(!what.contains("DATA LOSS"), "{what}");
         assert!(problem.failure.remedy.contains("--yes"), "{problem}");
     }
 
@@ -265,7 +261,7 @@ mod tests {
             .failure
             .what;
         assert!(
-            what.contains("Out of service without it: range 0, 1, meta"),
+            what.contains("would remain to elect a leader for ranges 0, 1, meta"),
             "{what}"
         );
     }

@@ -97,8 +97,8 @@ pub(crate) fn put_out(mut text: String) -> Result<(), Problem> {
         // The reader of the output has closed it.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => Ok(()),
         Err(error) => Err(Problem::failed(
-            format!("The answer cannot be printed: {error}."),
-            "Look at where the output goes",
+            format!("cannot write to standard output: {error}"),
+            "check the file or pipe that the output is redirected to",
         )),
         Ok(()) => Ok(()),
     }
@@ -171,9 +171,9 @@ fn ranges(args: &RangesArgs) -> Result<Answer, Problem> {
     ranges.keep(|range| range.name == name);
     let range = ranges.of_name(name).ok_or_else(|| {
         Problem::failed(
-            format!("No node that answers has a copy of range {name}."),
+            format!("no reachable node has a replica of range {name}"),
             format!(
-                "See which nodes answer: trilith cluster nodes --at {}",
+                "check which nodes are reachable: trilith cluster nodes --at {}",
                 args.at.at
             ),
         )

@@ -15,19 +15,17 @@ pub fn replace(args: &PasswordArgs) -> Result<(), Problem> {
     let data = args.data.display();
     let request = request_password(&args.data, given).map_err(|error| {
         Problem::failed(
-            format!("No new password can be put into {data}: {error}."),
-            "Give the directory of a node with --data, and run this as a user who may write there",
+            format!("cannot write the password reset file in {data}: {error}"),
+            "pass a node's data directory with --data, and run as a user who can write to it",
         )
     })?;
     let mut text = String::new();
     if is_made {
-        text = format!(
-            "The new password of the user default: {}\n",
-            request.password
-        );
+        text = format!("New password for user default: {}\n", request.password);
     }
     text += &format!(
-        "The node takes it within a second, or when it is started, and has all others take it. Then {} is gone.",
+        "The node applies the password within a second, or at its next start, and propagates it to the other \
+         nodes. It then deletes {}.",
         request.path.display()
     );
     put_out(text)
@@ -38,15 +36,15 @@ fn read_password() -> Result<String, Problem> {
     let read = io::stdin().read_line(&mut line);
     read.map_err(|error| {
         Problem::failed(
-            format!("The new password cannot be read: {error}."),
-            "Give it as a line on standard input",
+            format!("cannot read the new password from standard input: {error}"),
+            "provide the password as one line of UTF-8 text",
         )
     })?;
     let password = line.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         return Err(Problem::usage(
-            "There is no password on standard input.",
-            "Give it as a line, or leave --stdin out to have one made",
+            "the password on standard input is empty",
+            "provide it as one line, or omit --stdin to generate one",
         ));
     }
     Ok(password.to_owned())

@@ -107,19 +107,20 @@ pub fn plan(args: &StartArgs, present: &[u16]) -> Result<Vec<Plan>, Problem> {
 fn check(args: &StartArgs, present: &[u16]) -> Result<(), Problem> {
     Quorum::new(args.n, args.w, args.r).map_err(|_| {
         Problem::usage(
-            format!("N {}, W {}, R {} cannot be.", args.n, args.w, args.r),
-            "W and R go from 1 to N, and N from 1 to 9: --n 3 --w 2 --r 2",
+            format!("invalid quorums N={}, W={}, R={}", args.n, args.w, args.r),
+            "N must be between 1 and 9, and W and R between 1 and N, as in --n 3 --w 2 --r 2",
         )
     })?;
     let last = u32::from(args.base_port) + u32::from(args.nodes) - 1;
     if args.base_port == 0 || last + BUS_OFFSET > u32::from(u16::MAX) {
         return Err(Problem::usage(
             format!(
-                "Ports {} to {last} and those {BUS_OFFSET} above cannot be.",
+                "client ports {} to {last} are out of range (the cluster bus also needs each port plus \
+                 {BUS_OFFSET})",
                 args.base_port
             ),
             format!(
-                "Choose --base-port from 1 to {}",
+                "choose a --base-port between 1 and {}",
                 u32::from(u16::MAX) - BUS_OFFSET - u32::from(args.nodes) + 1
             ),
         ));
@@ -132,11 +133,12 @@ fn check(args: &StartArgs, present: &[u16]) -> Result<(), Problem> {
     if let Some(most) = present.last().filter(|most| **most > args.nodes) {
         return Err(Problem::usage(
             format!(
-                "There are more nodes than are to be started: {}.",
+                "the directory has data for more nodes than --nodes would start: {}",
                 left_out.join(", ")
             ),
             format!(
-                "Start them too with --nodes {most}, or, if they were removed from the cluster, delete them"
+                "start them all with --nodes {most}, or delete these directories if their nodes were removed \
+                 from the cluster"
             ),
         ));
     }

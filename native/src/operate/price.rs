@@ -1,4 +1,4 @@
-//! What a choice of N, W and R promises and costs, in the words of docs/internals/ring.md: all of it follows from
+//! What a choice of N, W and R promises and costs, in the words of docs/guarantees.md: all of it follows from
 //! [`Quorum::tolerates`].
 
 use trilith::ring::Quorum;
@@ -9,8 +9,8 @@ use super::show::count;
 pub fn promise(quorum: Quorum) -> &'static str {
     match (quorum.reads_are_strong(), quorum.writes_survive()) {
         (true, _) => "linearizable: reads see every acknowledged write",
-        (false, true) => "acknowledged writes outlive their leader; reads may be stale",
-        (false, false) => "speed; reads may be stale",
+        (false, true) => "reads may be stale; acknowledged writes survive a failover",
+        (false, false) => "reads may be stale",
     }
 }
 
@@ -18,8 +18,8 @@ pub fn promise(quorum: Quorum) -> &'static str {
 pub fn price(quorum: Quorum) -> String {
     let may = quorum.tolerates();
     let followers = |away: u8| match away {
-        0 => "wait while any follower is away".to_owned(),
-        away => format!("go on with {} away", count(away.into(), "follower")),
+        0 => "need every follower".to_owned(),
+        away => format!("tolerate {} down", count(away.into(), "follower")),
     };
     let served = match may.writes == may.reads {
         true => format!("writes and reads {}", followers(may.writes)),
@@ -30,17 +30,20 @@ pub fn price(quorum: Quorum) -> String {
         ),
     };
     let elected = match may.elections {
-        0 => "no other leader is elected while any node is away, so that a range whose leader is away answers nothing until it is back".to_owned(),
-        away => format!("another leader is elected with {} away", count(away.into(), "node")),
+        0 => "failover needs every node, so a range is unavailable while its leader is down"
+            .to_owned(),
+        away => format!("failover tolerates {} down", count(away.into(), "node")),
     };
     let lost = match may.disks {
-        0 if quorum.writes_survive() => "a lost disk takes acknowledged writes with it".to_owned(),
-        0 => "acknowledged writes may be lost with a leader, even if its disk is not".to_owned(),
-        1 => "a lost disk takes no acknowledged write with it".to_owned(),
-        disks => format!("{disks} lost disks take no acknowledged write with them"),
+        0 if quorum.writes_survive() => "losing 1 disk can lose acknowledged writes".to_owned(),
+        0 => "a failover can lose acknowledged writes even if no disk is lost".to_owned(),
+        disks => format!(
+            "acknowledged writes survive the loss of {}",
+            count(disks.into(), "disk")
+        ),
     };
     if quorum.replicas() == 1 {
-        return format!("a range answers nothing while its node is away; {lost}");
+        return format!("a range is unavailable while its node is down; {lost}");
     }
     format!("{served}; {elected}; {lost}")
 }
@@ -55,19 +58,20 @@ pub fn loses_more(now: Option<Quorum>, wanted: Quorum) -> bool {
 mod tests {
     use super::*;
 
-    /// The page that states the same for people who choose.
-    const PAGE: &str = include_str!("../../../docs/internals/ring.md");
+    const GUARANTEES: &str = include_str!("../../../docs/guarantees.md");
+    const RING: &str = include_str!("../../../docs/internals/ring.md");
 
     #[test]
-    fn the_page_about_the_ring_says_of_each_choice_what_the_program_says() {
+    fn the_manual_says_of_each_choice_what_the_program_says() {
         for (n, w, r) in [(3, 2, 2), (3, 3, 1), (3, 1, 3), (3, 1, 1)] {
             let quorum = Quorum::new(n, w, r).unwrap();
-            let row = format!("| {n} {w} {r} |");
-            let row = PAGE.lines().find(|line| line.starts_with(&row));
+            let start = format!("| {n}, {w}, {r} |");
+            let row = GUARANTEES.lines().find(|line| line.starts_with(&start));
             let cells: Vec<&str> = row.unwrap().split('|').map(str::trim).collect();
-            let numbers = [quorum.elect(), quorum.commit(), quorum.confirm()];
-            let numbers = numbers.map(|number| number.to_string()).join(" ");
-            assert_eq!(cells[3..6], [&numbers, promise(quorum), &price(quorum)]);
+            assert_eq!(cells[3..5], [promise(quorum), price(quorum).as_str()]);
+            let (e, c, k) = (quorum.elect(), quorum.commit(), quorum.confirm());
+            let row = format!("{start} {e} | {c} | {k} |");
+            assert!(RING.contains(&row), "{row}");
         }
     }
 

@@ -140,8 +140,8 @@ impl Ranges {
     /// One line a range.
     pub fn table(&self, paint: Paint) -> String {
         let mut table = Table::new(&[
-            "range", "#slots", "master", "#term", "voters", "learners", "quorum", "#commit",
-            "#behind", "#writes", "#reads", "",
+            "range", "#slots", "leader", "#term", "voters", "learners", "quorum", "#commit",
+            "#lag", "#writes", "#reads", "",
         ]);
         for range in &self.all {
             let told = range.told();
@@ -179,12 +179,12 @@ impl Ranges {
         let mut remarks: Vec<String> = self
             .silent
             .iter()
-            .map(|(id, why)| format!("{} was not asked: {why}", self.short(*id)))
+            .map(|(id, why)| format!("cannot query node {}: {why}", self.short(*id)))
             .collect();
         if !self.lost.is_empty() {
             remarks.push(format!(
-                "no node that answers has a copy of {}",
-                name_some(&self.lost)
+                "no reachable node has a replica of {}",
+                name_all(&self.lost)
             ));
         }
         remarks
@@ -201,7 +201,8 @@ impl Ranges {
                 "voters": range.voters(),
                 "learners": range.learners(),
                 "quorum": told.map(|told| told.quorum),
-                "trouble": range.trouble(),
+                // Programs compare this value.
+                "trouble": range.leader().map_or(Some("no master".to_owned()), |_| range.trouble()),
                 "copies": range.copies.iter().map(|(node, copy)| json!({
                     "node": node,
                     "role": copy.role,
@@ -261,11 +262,11 @@ impl RangeView {
     /// What is wrong with it, if anything.
     pub fn trouble(&self) -> Option<String> {
         if self.leader().is_none() {
-            return Some("no master".to_owned());
+            return Some("no leader".to_owned());
         }
         let at_hand = self.voters_at_hand().len();
         let voters = self.voters().len();
-        (at_hand < voters).then(|| format!("{at_hand} of {voters} voters at hand"))
+        (at_hand < voters).then(|| format!("{at_hand} of {voters} voters available"))
     }
 
     /// Entries that the slowest voter at hand has not applied.
@@ -296,7 +297,7 @@ impl RangeView {
         }
         text.push('\n');
         let mut table = Table::new(&[
-            "node", "role", "#term", "#last", "#commit", "#applied", "follows", "#writes", "#reads",
+            "node", "role", "#term", "#last", "#commit", "#applied", "leader", "#writes", "#reads",
         ]);
         for (node, copy) in &self.copies {
             let tone = if copy.is_void() {
@@ -304,16 +305,21 @@ impl RangeView {
             } else {
                 Tone::Plain
             };
+            let role = if copy.is_leader() {
+                "leader"
+            } else {
+                copy.role.as_str()
+            };
             table.row(vec![
                 plain(node),
-                Cell::new(&copy.role, tone),
+                Cell::new(role, tone),
                 plain(copy.term),
                 plain(copy.last),
                 plain(copy.commit),
                 plain(copy.applied),
                 plain(
                     copy.leader
-                        .map_or_else(|| "nobody".to_owned(), |id| ranges.short(id)),
+                        .map_or_else(|| "none".to_owned(), |id| ranges.short(id)),
                 ),
                 plain(copy.writes),
                 plain(copy.reads),
@@ -324,7 +330,7 @@ impl RangeView {
             .iter()
             .filter(|node| !self.copies.contains_key(node))
         {
-            let mut row = vec![plain(node), Cell::new("not asked", Tone::Bad)];
+            let mut row = vec![plain(node), Cell::new("unavailable", Tone::Bad)];
             row.resize_with(9, || plain(""));
             table.row(row);
         }
@@ -334,7 +340,7 @@ impl RangeView {
 }
 
 /// The first few of them.
-pub fn name_some(names: &[RangeName]) -> String {
+fn name_some(names: &[RangeName]) -> String {
     let some = names.iter().take(NAMED_MOST).map(ToString::to_string);
     let mut text = some.collect::<Vec<_>>().join(", ");
     if names.len() > NAMED_MOST {
@@ -343,13 +349,19 @@ pub fn name_some(names: &[RangeName]) -> String {
     text
 }
 
-/// `range 3, 17` or `102 ranges: 3, 5, ... and 94 more`.
+/// `range 3`, `ranges 3, 17` or `102 ranges: 3, 5, ... and 94 more`.
+pub fn name_all(names: &[RangeName]) -> String {
+    match names.len() {
+        0 | 1 => format!("range {}", name_some(names)),
+        2..=NAMED_MOST => format!("ranges {}", name_some(names)),
+        count => format!("{count} ranges: {}", name_some(names)),
+    }
+}
+
+/// As [`name_all`], by number.
 pub fn name_ranges(ranges: &[u32]) -> String {
     let names: Vec<RangeName> = ranges.iter().copied().map(RangeName).collect();
-    match names.len() {
-        0..=NAMED_MOST => format!("range {}", name_some(&names)),
-        count => format!("{count} ranges: {}", name_some(&names)),
-    }
+    name_all(&names)
 }
 
 #[cfg(test)]
@@ -382,12 +394,12 @@ mod tests {
         assert_eq!(
             lines[..2],
             [
-                "range    slots  master  term  voters                learners  quorum  commit  behind  writes  reads",
-                "0      0-16383  1a0000     3  1a0000,2b0000,3c0000            3,2,2       12       2       3      6",
+                "range    slots  leader  term  voters                learners  quorum  commit  lag  writes  reads",
+                "0      0-16383  1a0000     3  1a0000,2b0000,3c0000            3,2,2       12    2       3      6",
             ]
         );
         assert!(lines[2].starts_with("meta"), "{text}");
-        assert!(lines[2].ends_with("1 of 3 voters at hand"), "{text}");
+        assert!(lines[2].ends_with("1 of 3 voters available"), "{text}");
     }
 
     #[test]
@@ -395,7 +407,7 @@ mod tests {
         let ranges = ranges(|answers| {
             let mut begun = copy(0, "learner", 0);
             begun.voters.clear();
-            answers.insert(NODES[0], Err("nobody listens there".into()));
+            answers.insert(NODES[0], Err("connection refused".into()));
             answers.insert(NODES[1], Ok(vec![begun]));
             answers.insert(NODES[2], Ok(Vec::new()));
         });
@@ -405,28 +417,29 @@ mod tests {
     #[test]
     fn a_range_without_a_leader_is_in_trouble() {
         let ranges = ranges(|answers| {
-            answers.insert(NODES[0], Err("nobody listens there".into()));
+            answers.insert(NODES[0], Err("connection refused".into()));
         });
         let range = ranges.of_name(RangeName(0)).unwrap();
-        assert_eq!(range.trouble().as_deref(), Some("no master"));
+        assert_eq!(range.trouble().as_deref(), Some("no leader"));
+        assert_eq!(ranges.json()[0]["trouble"], "no master");
         assert_eq!(range.voters_at_hand().len(), 2);
         assert!(!ranges.are_caught_up());
         let text = ranges.table(Paint::OFF);
         assert!(
-            text.contains("\n1a0000 was not asked: nobody listens there\n"),
+            text.contains("\ncannot query node 1a0000: connection refused\n"),
             "{text}"
         );
         assert!(
-            text.ends_with("\nno node that answers has a copy of meta\n"),
+            text.ends_with("\nno reachable node has a replica of range meta\n"),
             "{text}"
         );
         let detail = range.detail(Paint::OFF, &ranges);
         assert!(
-            detail.starts_with("range 0 (slots 0-16383), N 3, W 2, R 2: no master\n"),
+            detail.starts_with("range 0 (slots 0-16383), N=3, W=2, R=2: no leader\n"),
             "{detail}"
         );
         assert!(
-            detail.ends_with("\n1a00000000000001  not asked\n"),
+            detail.ends_with("\n1a00000000000001  unavailable\n"),
             "{detail}"
         );
     }

@@ -14,7 +14,7 @@ use super::Answer;
 use super::args::{Lost, RecoverArgs};
 use super::id::{Id, RangeName, resolve};
 use super::problem::Problem;
-use super::ranges::{RangeView, Ranges, name_some};
+use super::ranges::{RangeView, Ranges, name_all};
 use super::show::count;
 use super::status::Status;
 use super::survey::Cluster;
@@ -48,12 +48,12 @@ pub fn recover(args: &RecoverArgs) -> Result<Answer, Problem> {
         if !args.yes {
             return Err(Problem::usage(
                 loss(&plans, &ranges, &status),
-                "If the missing nodes will not come back: the same with --yes",
+                "if the missing nodes are permanently lost, run the same command with --yes",
             ));
         }
         for plan in &plans {
             let number = plan.name.0.to_string();
-            let doing = format!("Recovering {}", ranges.title(plan.name));
+            let doing = format!("recovering {}", ranges.title(plan.name));
             let address = address_of(&cluster, &status, plan.keep);
             let words = ["RING", "RECOVER", &number, "ANEW"];
             let words = if plan.range.is_some() {
@@ -101,13 +101,12 @@ fn leaderless(ranges: &Ranges) -> impl Iterator<Item = RangeName> + '_ {
 fn summary(cluster: &Cluster, status: &Status, ranges: &Ranges, recovered: &[RangeName]) -> Answer {
     let json = json!({"recovered": recovered});
     if recovered.is_empty() {
-        let text =
-            "Every range that was found has a leader: there is nothing to recover.".to_owned();
+        let text = "Nothing to recover: every range has a leader.".to_owned();
         return Answer { text, json };
     }
     let mut text = format!(
-        "Recovered, from one copy each: range {}.\n",
-        name_some(recovered)
+        "Recovered {}, with one replica each.\n",
+        name_all(recovered)
     );
     let gone: BTreeSet<Id> = ranges.silent().collect();
     let gone = status
@@ -117,14 +116,14 @@ fn summary(cluster: &Cluster, status: &Status, ranges: &Ranges, recovered: &[Ran
     let mut is_any = false;
     for member in gone {
         if !std::mem::replace(&mut is_any, true) {
-            text.push_str("Now remove the nodes that will not come back:\n");
+            text.push_str("Next, remove the nodes that are permanently lost:\n");
         }
         text.push_str(&format!(
             "  trilith cluster remove {} --yes --no-wait --at {}\n",
             member.id, cluster.at
         ));
     }
-    text.push_str("Then start new ones with --join: copies are made by themselves.");
+    text.push_str("Start replacement nodes with --join; the cluster rebuilds the missing replicas automatically.");
     Answer { text, json }
 }
 
@@ -167,10 +166,10 @@ impl<'a> Planner<'a> {
                 if let Some((leader, _)) = range.leader() {
                     return Err(Problem::failed(
                         format!(
-                            "{} has a leader, {leader}: there is nothing to recover.",
+                            "nothing to recover: {} has a leader, node {leader}",
                             self.ranges.title(name)
                         ),
-                        "Nothing has to be done",
+                        "no action is needed",
                     ));
                 }
                 Ok(vec![self.plan_from_copies(range)?])
@@ -183,8 +182,11 @@ impl<'a> Planner<'a> {
         let title = self.ranges.title(name);
         if !self.ranges.lost.contains(&name) {
             return Err(Problem::usage(
-                format!("There is no {title}."),
-                format!("List them: trilith cluster ranges --at {}", self.cluster.at),
+                format!("{title} does not exist"),
+                format!(
+                    "list the ranges: trilith cluster ranges --at {}",
+                    self.cluster.at
+                ),
             ));
         }
         let is_silent = |id: Id| {
@@ -194,9 +196,11 @@ impl<'a> Planner<'a> {
         if let Some(other) = self.ranges.silent().find(|&id| !is_silent(id)) {
             return Err(Problem::failed(
                 format!(
-                    "{title} cannot be recovered: no node that answers has a copy, but {other} is heard of in the cluster, and may have one."
+                    "cannot recover {title}: no reachable node has a replica, but node {other} is still in \
+                     contact with the cluster and may have one"
                 ),
-                "Give the command where all nodes can be reached, or wait until the cluster has noticed that the node is gone",
+                "run the command from a machine that can reach all nodes, or wait until the cluster reports that \
+                 node as unreachable",
             ));
         }
         let survey = self.cluster.survey()?;
@@ -227,7 +231,7 @@ impl<'a> Planner<'a> {
             keep,
         };
         let see = format!(
-            "See its copies: trilith cluster ranges {} --at {}",
+            "inspect the replicas: trilith cluster ranges {} --at {}",
             range.name, self.cluster.at
         );
         let whole: BTreeMap<Id, (u64, u64)> = range
@@ -240,9 +244,7 @@ impl<'a> Planner<'a> {
             return match whole.contains_key(&keep) {
                 true => Ok(plan(keep)),
                 false => Err(Problem::failed(
-                    format!(
-                        "{title} cannot be recovered from {keep}, which has no copy to rely on."
-                    ),
+                    format!("cannot recover {title} from node {keep}: it has no usable replica"),
                     see,
                 )),
             };
@@ -255,14 +257,18 @@ impl<'a> Planner<'a> {
         match best {
             Some((&keep, _)) => Ok(plan(keep)),
             None if whole.is_empty() => Err(Problem::failed(
-                format!("{title} cannot be recovered: every copy at hand is void."),
-                "Start a node that has a good one, or restore the keys from a backup",
+                format!(
+                    "cannot recover {title}: every reachable replica is void (waiting to be replaced by a \
+                     snapshot)"
+                ),
+                "start a node that has an intact replica, or restore the keys from a backup",
             )),
             None => Err(Problem::usage(
                 format!(
-                    "Of {title} no copy has both the longest log and the most that is committed."
+                    "cannot choose a replica of {title}: none has both the longest log and the highest commit \
+                     index"
                 ),
-                format!("{see}; then name the one to keep, with --keep ID"),
+                format!("choose one with --keep ID; {see}"),
             )),
         }
     }
@@ -270,7 +276,7 @@ impl<'a> Planner<'a> {
 
 /// What would be lost, for a call without `--yes`.
 fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
-    let mut text = String::from("Nothing was done. ");
+    let mut text = String::from("recovery requires --yes; nothing was changed\n");
     match plans {
         [
             Plan {
@@ -280,7 +286,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
             let told = range.told();
             let voters = told.map_or(0, |told| told.voters.len() as u64);
             text.push_str(&format!(
-                "{} has no leader; at hand: {} of {}.",
+                "No leader for {}; {} of {} available.",
                 ranges.title(range.name),
                 range.voters_at_hand().len(),
                 count(voters, "voter")
@@ -288,7 +294,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
         }
         _ => {
             let names: Vec<RangeName> = plans.iter().map(|plan| plan.name).collect();
-            text.push_str(&format!("Without a leader: range {}.", name_some(&names)));
+            text.push_str(&format!("No leader for {}.", name_all(&names)));
         }
     }
     let mut kept: BTreeMap<Id, u64> = BTreeMap::new();
@@ -298,13 +304,14 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
     for (node, number) in kept {
         let member = status.members.iter().find(|member| member.id == node);
         text.push_str(&format!(
-            "\nThe copy on {node} ({}) would be all there is of {}.",
+            "\nNode {node} ({}) would hold the only replica of {}.",
             member.map_or("", |member| &member.address),
             count(number, "range")
         ));
     }
     text.push_str(
-        "\nLOST, for good: every write that only the missing copies have, acknowledged ones among them. They do not bring it back when they return.",
+        "\nDATA LOSS: writes stored only on the missing replicas, including acknowledged writes, will be lost \
+         permanently, even if those nodes return.",
     );
     let (meta, empty): (Vec<RangeName>, Vec<RangeName>) = plans
         .iter()
@@ -313,18 +320,21 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
         .partition(|name| *name == RangeName::META);
     if !empty.is_empty() {
         text.push_str(&format!(
-            "\nNO COPY is at hand of range {}: ALL KEYS in them are lost, and they begin anew without any. A backup, or the archives of the lost nodes (trilith restore), may have them.",
-            name_some(&empty)
+            "\nDATA LOSS: no replica is available for {}. ALL KEYS there will be lost, as recovery creates empty \
+             ranges. A backup, or the archives of the lost nodes (trilith restore), may still have them.",
+            name_all(&empty)
         ));
     }
     if !meta.is_empty() {
-        text.push_str("\nNo copy is at hand of the list of members: it begins anew, as the newest that a node here knows.");
+        text.push_str("\nNo replica of the meta range is available. ");
+        text.push_str("It will be recreated from the newest cluster map on a reachable node.");
     }
     let copies = plans.iter().filter_map(|plan| plan.range);
     let electable = copies.filter(|range| could_elect(range)).count();
     if electable > 0 {
         text.push_str(&format!(
-            "\nOf {} enough voters are at hand to elect a leader without loss: wait some seconds first, and read what their logs say.",
+            "\nEnough voters are available in {} to elect a leader without data loss. Wait a few seconds and \
+             check the nodes' logs before you confirm.",
             count(electable as u64, "range")
         ));
     }
@@ -374,12 +384,12 @@ mod tests {
         assert_eq!(problem.exit_code(), 2);
         let what = problem.failure.what;
         assert!(
-            what.contains("range 1 (slots 8192-16383) has no leader; at hand: 2 of 3 voters."),
+            what.contains("No leader for range 1 (slots 8192-16383); 2 of 3 voters available."),
             "{what}"
         );
-        assert!(what.contains("LOST, for good"), "{what}");
+        assert!(what.contains("will be lost permanently"), "{what}");
         assert!(
-            what.contains("Of 1 range enough voters are at hand"),
+            what.contains("Enough voters are available in 1 range"),
             "{what}"
         );
         assert_eq!(cluster.orders(), [""; 0]);
@@ -410,7 +420,11 @@ mod tests {
                 "0: RING RECOVER 1"
             ]
         );
-        assert!(answer.text.contains("range meta, 0, 1."), "{}", answer.text);
+        assert!(
+            answer.text.contains("ranges meta, 0, 1, with"),
+            "{}",
+            answer.text
+        );
     }
 
     #[test]

@@ -28,7 +28,8 @@ pub fn set(args: &SetArgs) -> Result<Answer, Problem> {
         let (input, output) = (std::io::stdin(), std::io::stderr());
         if loses_more && !args.yes && input.is_terminal() && output.is_terminal() {
             say(&format!(
-                "Acknowledged writes that are safe now may then be lost. Ctrl-C within {} s stops it; --yes does not wait.",
+                "Warning: with these quorums, the failure of one node can lose acknowledged writes. Continuing \
+                 in {} s; press Ctrl-C to cancel, or pass --yes to skip this delay.",
                 RECONSIDER.as_secs()
             ));
             sleep(RECONSIDER);
@@ -54,26 +55,27 @@ fn set_for(args: &SetArgs, tell: impl FnOnce(&str, bool)) -> Result<Answer, Prob
     };
     let quorum = Quorum::new(wanted.n, wanted.w, wanted.r).map_err(|_| {
         Problem::usage(
-            format!("{wanted} cannot be: W and R go from 1 to N, and N from 1 to 9."),
-            format!("Name all three; the cluster has {now}"),
+            format!(
+                "invalid quorums {wanted}: N must be between 1 and 9, and W and R between 1 and N"
+            ),
+            format!(
+                "omitted values keep their current setting ({now}); pass --n, --w and --r together"
+            ),
         )
     })?;
     let (promise, price) = (price::promise(quorum), price::price(quorum));
-    let told = format!("{wanted}: {promise}.\nThe price: {price}.");
+    let told = format!("{wanted}\nConsistency: {promise}\nFault tolerance: {price}");
     let before = Quorum::new(now.n, now.w, now.r).ok();
     tell(&told, price::loses_more(before, quorum));
     let [n, w, r] = [wanted.n, wanted.w, wanted.r].map(|number| number.to_string());
-    let doing = format!("Setting {wanted}");
+    let doing = format!("setting {wanted}");
     cluster.order(&cluster.at, &["RING", "QUORUM", &n, &w, &r], &doing)?;
     let survey = until_settled(&cluster, status.version, &doing, args.wait)?;
-    let mut text = match &survey {
-        Some(_) => format!("{wanted} holds for every range.\n"),
-        None => format!("{wanted} is set, and the ranges follow.\n"),
+    let text = match survey.map(|survey| show::shortage(&survey.status)) {
+        Some(None) => format!("{wanted} is now in effect for every range.\n"),
+        Some(Some(shortage)) => format!("{wanted} is configured, but not in effect.\n{shortage}\n"),
+        None => format!("{wanted} is configured; the ranges switch to it in the background.\n"),
     };
-    if let Some(shortage) = survey.and_then(|survey| show::shortage(&survey.status)) {
-        text.push_str(&shortage);
-        text.push('\n');
-    }
     let json = json!({
         "quorum": wanted,
         "done": !args.wait.no_wait,
@@ -88,8 +90,11 @@ pub fn rate(args: &RateArgs) -> Result<Answer, Problem> {
     let cluster = Cluster::at(&args.at);
     if args.bytes_per_second == Some(0) {
         return Err(Problem::usage(
-            "At no bytes a second nothing would ever be moved.",
-            format!("To stop moving: trilith cluster pause --at {}", cluster.at),
+            "--bytes-per-second must be greater than 0",
+            format!(
+                "to stop rebalancing: trilith cluster pause --at {}",
+                cluster.at
+            ),
         ));
     }
     let now = cluster.status()?.moving;
@@ -101,9 +106,9 @@ pub fn rate(args: &RateArgs) -> Result<Answer, Problem> {
     let bytes = moving.bytes_per_second.to_string();
     let at_once = moving.at_once.to_string();
     let words = ["RING", "MOVING", "RATE", &bytes, &at_once];
-    cluster.order(&cluster.at, &words, "Changing how fast copies are moved")?;
+    cluster.order(&cluster.at, &words, "changing the rebalancing limits")?;
     Ok(Answer {
-        text: format!("copies are moved at {}", show::speed(&moving)),
+        text: format!("Rebalancing is limited to {}.", show::speed(&moving)),
         json: json!({"moving": moving}),
     })
 }
@@ -111,10 +116,14 @@ pub fn rate(args: &RateArgs) -> Result<Answer, Problem> {
 /// Begins no more moves.
 pub fn pause(at: &At) -> Result<Answer, Problem> {
     let cluster = Cluster::at(at);
-    cluster.order(&cluster.at, &["RING", "MOVING", "PAUSE"], "Pausing")?;
+    cluster.order(
+        &cluster.at,
+        &["RING", "MOVING", "PAUSE"],
+        "pausing rebalancing",
+    )?;
     Ok(Answer {
         text: format!(
-            "No more moves are begun; what was begun ends. To go on: trilith cluster resume --at {}",
+            "Rebalancing is paused; moves in progress will finish. To resume: trilith cluster resume --at {}",
             cluster.at
         ),
         json: json!({"paused": true}),
@@ -124,10 +133,14 @@ pub fn pause(at: &At) -> Result<Answer, Problem> {
 /// Goes on.
 pub fn resume(at: &At) -> Result<Answer, Problem> {
     let cluster = Cluster::at(at);
-    cluster.order(&cluster.at, &["RING", "MOVING", "RESUME"], "Resuming")?;
+    cluster.order(
+        &cluster.at,
+        &["RING", "MOVING", "RESUME"],
+        "resuming rebalancing",
+    )?;
     Ok(Answer {
         text: format!(
-            "Copies are moved again. See how far it is: trilith cluster status --watch --at {}",
+            "Rebalancing resumed. To follow progress: trilith cluster status --watch --at {}",
             cluster.at
         ),
         json: json!({"paused": false}),
@@ -143,14 +156,18 @@ pub fn rebalance(args: &RebalanceArgs) -> Result<Answer, Problem> {
     let mut before = newest.saturating_sub(1);
     // A node that has not heard the latest news may not know of a pause.
     if survey.status.moving.paused || survey.status.version < newest {
-        cluster.order(&cluster.at, &["RING", "MOVING", "RESUME"], "Resuming")?;
+        cluster.order(
+            &cluster.at,
+            &["RING", "MOVING", "RESUME"],
+            "resuming rebalancing",
+        )?;
         before = newest;
     }
-    let survey = until_settled(&cluster, before, "Rebalancing", args.wait)?;
+    let survey = until_settled(&cluster, before, "rebalancing", args.wait)?;
     let text = match &survey {
         Some(survey) => format!("{}\n", show::verdict(survey).0),
         None => format!(
-            "Copies are moved. See how far it is: trilith cluster status --watch --at {}\n",
+            "Rebalancing runs in the background. To follow progress: trilith cluster status --watch --at {}\n",
             cluster.at
         ),
     };
@@ -193,8 +210,8 @@ mod tests {
         let (told, loses_more, _) = set_by(&cluster, [1, 3]).unwrap();
         assert!(loses_more);
         for part in [
-            "no other leader is elected while any node is away",
-            "a lost disk takes acknowledged writes with it",
+            "failover needs every node",
+            "losing 1 disk can lose acknowledged writes",
         ] {
             assert!(told.contains(part), "{told}");
         }
@@ -207,7 +224,10 @@ mod tests {
         let answer = setting(&cluster, 1, 1).unwrap();
         assert_eq!(cluster.orders(), ["0: RING QUORUM 3 1 1"]);
         let price = answer.json["price"].as_str().unwrap();
-        assert!(price.contains("may be lost with a leader"), "{price}");
+        assert!(
+            price.contains("a failover can lose acknowledged writes"),
+            "{price}"
+        );
         let speed = RateArgs {
             bytes_per_second: None,
             at_once: Some(9),
@@ -224,7 +244,7 @@ mod tests {
         assert_eq!(problem.exit_code(), 2);
         assert_eq!(
             problem.failure.what,
-            "N 3, W 4, R 1 cannot be: W and R go from 1 to N, and N from 1 to 9."
+            "invalid quorums N=3, W=4, R=1: N must be between 1 and 9, and W and R between 1 and N"
         );
         assert_eq!(cluster.orders(), [""; 0]);
     }
@@ -236,7 +256,7 @@ mod tests {
         cluster.unsettle(1000);
         let problem = setting(&cluster, 2, 2).map(drop).unwrap_err();
         assert!(
-            problem.failure.what.starts_with("Moving is paused"),
+            problem.failure.what.starts_with("rebalancing is paused"),
             "{problem}"
         );
         assert!(
@@ -270,15 +290,34 @@ mod tests {
         assert_eq!(
             problem.failure.what,
             format!(
-                "Pausing was refused by {}: ERR not now.",
+                "pausing rebalancing failed: {} replied: ERR not now",
                 cluster.address(0)
             )
         );
         cluster.refuse("ERR unknown command 'RING'");
         let problem = pause(&cluster.at()).map(drop).unwrap_err();
         assert!(
-            problem.failure.what.contains("is in no cluster"),
+            problem
+                .failure
+                .what
+                .contains("is not a Trilith cluster node"),
             "{problem}"
         );
+    }
+
+    #[test]
+    fn an_unknown_outcome_is_not_reported_as_a_failure() {
+        let cluster = FakeCluster::new(3);
+        cluster.refuse("UNKNOWN timed out");
+        let problem = pause(&cluster.at()).map(drop).unwrap_err();
+        let what = problem.failure.what;
+        assert!(what.ends_with("is unknown: UNKNOWN timed out"), "{what}");
+    }
+
+    #[test]
+    fn quorums_that_need_more_members_are_not_reported_as_in_effect() {
+        let cluster = FakeCluster::new(2);
+        let text = setting(&cluster, 2, 2).unwrap().text;
+        assert!(text.contains("configured, but not in effect"), "{text}");
     }
 }

@@ -19,14 +19,21 @@ pub fn status(survey: &Survey, paint: Paint) -> String {
     // Writing to a String cannot fail.
     let _ = writeln!(
         text,
-        "{}; {}; map {}",
+        "{}, cluster map version {}",
         count(status.members.len() as u64, "member"),
-        status.quorum,
         survey.version()
     );
+    let _ = match in_effect(status) {
+        quorum if quorum == status.quorum => writeln!(text, "replication: {quorum}"),
+        quorum => writeln!(
+            text,
+            "replication: {} configured; {quorum} in effect",
+            status.quorum
+        ),
+    };
+    let _ = writeln!(text, "rebalancing limit: {}", speed(&status.moving));
     let (verdict, tone) = verdict(survey);
     let _ = writeln!(text, "{}", paint.text(&verdict, tone));
-    let _ = writeln!(text, "moves copies at {}", speed(&status.moving));
     text.push('\n');
     text.push_str(&brief_table(survey).text(paint));
     let remarks = remarks(survey);
@@ -46,12 +53,16 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
     let troubled = survey.troubled();
     let but = match troubled {
         0 => String::new(),
-        1 => "; 1 member takes no writes".to_owned(),
-        _ => format!("; {troubled} members take no writes"),
+        1 => "; 1 member is rejecting writes".to_owned(),
+        _ => format!("; {troubled} members are rejecting writes"),
     };
     if survey.is_settled() {
-        let tone = if troubled > 0 { Tone::Bad } else { Tone::Good };
-        return (format!("all {ranges} ranges are in place{but}"), tone);
+        let (state, tone) = match in_effect(&survey.status).n {
+            1 => ("online, with no redundancy", Tone::Warn),
+            _ => ("in place", Tone::Good),
+        };
+        let tone = if troubled > 0 { Tone::Bad } else { tone };
+        return (format!("all {ranges} ranges are {state}{but}"), tone);
     }
     let mut text = format!(
         "{} of {ranges} ranges are in place, {} moving",
@@ -61,7 +72,7 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
         text.push_str(", paused");
     }
     if lost > 0 {
-        let _ = write!(text, "; {lost} without a leader that answers");
+        let _ = write!(text, "; {lost} without a reachable leader");
     }
     text.push_str(&but);
     let is_bad = lost > 0 || troubled > 0;
@@ -70,9 +81,9 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
 
 /// How fast replicas are moved.
 pub fn speed(moving: &Moving) -> String {
-    let paused = if moving.paused { ", paused" } else { "" };
+    let paused = if moving.paused { " (paused)" } else { "" };
     format!(
-        "{}/s, {} at once, a node{paused}",
+        "{}/s and {} at a time per node{paused}",
         human(moving.bytes_per_second),
         count(moving.at_once.into(), "range")
     )
@@ -80,7 +91,14 @@ pub fn speed(moving: &Moving) -> String {
 
 fn brief_table(survey: &Survey) -> Table {
     let mut table = Table::new(&[
-        "node", "address", "zone", "state", "#masters", "#copies", "in place", "#sent",
+        "node",
+        "address",
+        "zone",
+        "state",
+        "#leaders",
+        "#replicas",
+        "in place",
+        "#sent",
     ]);
     let digits = digits_needed(survey.status.members.iter().map(|member| member.id));
     for member in &survey.status.members {
@@ -112,13 +130,21 @@ fn brief_table(survey: &Survey) -> Table {
 /// The members with all that is known of them.
 pub fn nodes(survey: &Survey, paint: Paint) -> String {
     let mut table = Table::new(&[
-        "node", "address", "zone", "#weight", "state", "#masters", "#copies", "#map", "",
+        "node",
+        "address",
+        "zone",
+        "#weight",
+        "state",
+        "#leaders",
+        "#replicas",
+        "#map",
+        "",
     ]);
     for member in &survey.status.members {
         let heard = survey.heard.get(&member.id);
         let (version, remark) = match heard {
             Some(Ok(status)) if member.id == survey.status.me => {
-                (status.version.to_string(), plain("asked"))
+                (status.version.to_string(), plain("queried"))
             }
             Some(Ok(status)) => (status.version.to_string(), plain("")),
             Some(Err(why)) => ("-".to_owned(), Cell::new(why, Tone::Bad)),
@@ -150,9 +176,9 @@ fn state(survey: &Survey, member: &Member) -> Cell {
         return Cell::new(format!("{}, {what}", member.state), Tone::Bad);
     }
     let (what, tone) = match (member.silent, answers) {
-        (true, false) => (Some("silent"), Tone::Bad),
-        (true, true) => (Some("cut off"), Tone::Bad),
-        (false, false) => (Some("not asked"), Tone::Warn),
+        (true, false) => (Some("unreachable"), Tone::Bad),
+        (true, true) => (Some("partitioned"), Tone::Bad),
+        (false, false) => (Some("no reply"), Tone::Warn),
         (false, true) if member.is_draining() => (None, Tone::Warn),
         (false, true) => (None, Tone::Good),
     };
@@ -179,7 +205,8 @@ fn remarks(survey: &Survey) -> Vec<String> {
         remarks.push(missing(dead, status.members.len()));
     } else if lost > 0 && dead > 0 {
         remarks.push(format!(
-            "{} without a leader: if that lasts, too many of their copies are away. Bring the silent nodes back; if they are gone for good: trilith cluster recover all",
+            "no leader for {}: if this persists, too many replicas are down. Restart the unreachable nodes or, \
+             if they are permanently lost, run: trilith cluster recover all",
             count(lost, "range")
         ));
     }
@@ -191,21 +218,21 @@ fn remarks(survey: &Survey) -> Vec<String> {
         } else if survey.is_dead(member) {
             if !is_cut_off {
                 remarks.push(format!(
-                    "{id} is silent. If it does not come back: trilith cluster remove {id}"
+                    "node {id} is unreachable. If it is permanently lost, run: trilith cluster remove {id}"
                 ));
             }
         } else if member.silent {
             remarks.push(format!(
-                "{id} answers here, but the node that was asked hears nothing of it: look at the network between them"
+                "node {id} is reachable from here, but not from the queried node: check the network between them"
             ));
         } else if let Some(Err(why)) = heard {
             remarks.push(format!(
-                "{id} is heard of in the cluster, but cannot be asked from here at {}: {why}",
+                "node {id} is in contact with the cluster, but cannot be queried from here at {}: {why}",
                 member.address
             ));
         } else if member.is_draining() && survey.is_settled() {
             remarks.push(format!(
-                "{id} is drained: stop it, and then: trilith cluster remove {id} --yes"
+                "node {id} is drained. Stop it, then run: trilith cluster remove {id} --yes"
             ));
         }
     }
@@ -216,12 +243,13 @@ fn remarks(survey: &Survey) -> Vec<String> {
             ..
         }) = heard
         {
-            remarks.push(format!("{}: {warning}", id.prefix(digits)));
+            remarks.push(format!("node {}: {warning}", id.prefix(digits)));
         }
     }
     if !status.members.iter().any(|member| member.id == status.me) {
         remarks.push(format!(
-            "{}, which was asked, was removed: to use its machine again, start it with an empty directory",
+            "the queried node, {}, has been removed from the cluster; to rejoin, start it with an empty data \
+             directory",
             status.me
         ));
     }
@@ -229,20 +257,20 @@ fn remarks(survey: &Survey) -> Vec<String> {
     remarks.extend(off.map(|(id, ahead_ms)| clocks::remark(id.prefix(digits), ahead_ms)));
     remarks.extend(shortage(status));
     if status.moving.paused {
-        remarks.push("moving is paused: trilith cluster resume".to_owned());
+        remarks.push("rebalancing is paused. To resume: trilith cluster resume".to_owned());
     }
     remarks
 }
 
 fn missing(dead: usize, members: usize) -> String {
-    let do_not_answer = match dead {
-        1 => "does not answer",
-        _ => "do not answer",
+    let unreachable = match dead {
+        1 => "is unreachable at its last known address",
+        _ => "are unreachable at their last known addresses",
     };
     format!(
-        "{dead} of {members} members {do_not_answer} at these addresses. Start those that do not run. If they run, their \
-         addresses have changed: start one of them again with --join HOST:PORT of another. Only if their disks are lost \
-         for good: trilith cluster recover all"
+        "{dead} of {members} members {unreachable}. Start any that are stopped. If they are running, their \
+         addresses may have changed: restart one of them with --join HOST:PORT of another. Only if their disks \
+         are permanently lost, run: trilith cluster recover all"
     )
 }
 
@@ -250,29 +278,46 @@ fn trouble_of(id: impl std::fmt::Display, trouble: &Trouble) -> String {
     let what = &trouble.what;
     match (trouble.stopped, trouble.full) {
         (true, _) => format!(
-            "{id} has stopped, as its storage failed ({what}): look at its disk, then start it again"
+            "node {id} has stopped after a storage failure ({what}): check its disk, then restart it"
         ),
         (false, true) => format!(
-            "{id} takes no writes, as its disk is full ({what}): free some space there, it goes on by itself"
+            "node {id} is rejecting writes because its disk is full ({what}): free some space, and writes resume \
+             automatically"
         ),
         (false, false) => format!(
-            "{id} takes no writes at present ({what}): it goes on by itself; if that lasts, see its log"
+            "node {id} is temporarily rejecting writes ({what}): if this persists, check its log"
         ),
+    }
+}
+
+/// Members that can hold replicas.
+fn active(status: &Status) -> usize {
+    let holds = |member: &&Member| !member.is_draining() && member.weight > 0;
+    status.members.iter().filter(holds).count()
+}
+
+/// The quorums that ranges settle on: with fewer than N members, each has a single voter.
+fn in_effect(status: &Status) -> Triple {
+    match active(status) < usize::from(status.quorum.n) {
+        true => Triple { n: 1, w: 1, r: 1 },
+        false => status.quorum,
     }
 }
 
 /// What it means that there are fewer members than replicas should be.
 pub fn shortage(status: &Status) -> Option<String> {
-    let active = status.members.iter().filter(|member| !member.is_draining());
-    let active = active.count();
-    let members = match active {
-        1 => "is 1 active member".to_owned(),
-        _ => format!("are {active} active members"),
+    let (n, active) = (status.quorum.n, active(status));
+    let risk = match active {
+        0 | 1 => "each range has a single replica, so losing its disk loses the data",
+        _ => {
+            "each range has a single voter. Its other replicas are asynchronous and cannot take over, so losing a \
+             node makes its ranges unavailable and can lose acknowledged writes"
+        }
     };
-    (active < usize::from(status.quorum.n)).then(|| {
+    (active < usize::from(n)).then(|| {
         format!(
-            "N is {} and there {members}: until there are more, one copy of each range votes, and its loss is the range's",
-            status.quorum.n
+            "no redundancy: N={n} needs {n} active members and the cluster has {active}. Until more nodes join \
+             (trilith serve --join HOST:PORT), {risk}"
         )
     })
 }
@@ -326,15 +371,36 @@ mod tests {
     fn a_cluster_in_order_is_shown_with_its_members() {
         assert_eq!(
             status(&testing::survey(), Paint::OFF),
-            "3 members; N 3, W 2, R 2; map 7\n\
+            "3 members, cluster map version 7\n\
+             replication: N=3, W=2, R=2\n\
+             rebalancing limit: 64.00M/s and 4 ranges at a time per node\n\
              all 257 ranges are in place\n\
-             moves copies at 64.00M/s, 4 ranges at once, a node\n\
              \n\
-             node    address         zone  state   masters  copies  in place   sent\n\
-             1a0000  127.0.0.1:7001  a     active       86     256  87 of 87  1.00K\n\
-             2b0000  127.0.0.1:7002  b     active       85     256  85 of 85  1.00K\n\
-             3c0000  127.0.0.1:7003  c     active       85     256  85 of 85  1.00K\n"
+             node    address         zone  state   leaders  replicas  in place   sent\n\
+             1a0000  127.0.0.1:7001  a     active       86       256  87 of 87  1.00K\n\
+             2b0000  127.0.0.1:7002  b     active       85       256  85 of 85  1.00K\n\
+             3c0000  127.0.0.1:7003  c     active       85       256  85 of 85  1.00K\n"
         );
+    }
+
+    #[test]
+    fn fewer_members_than_replicas_are_shown_as_having_no_redundancy() {
+        for (members, risk) in [(1, "a single replica"), (2, "a single voter")] {
+            let mut survey = testing::survey();
+            survey.status.members.truncate(members);
+            survey.heard.retain(|id, _| NODES[..members].contains(id));
+            let text = status(&survey, Paint::OFF);
+            for part in [
+                "\nreplication: N=3, W=2, R=2 configured; N=1, W=1, R=1 in effect\n",
+                " ranges are online, with no redundancy\n",
+                "\nno redundancy: N=3 needs 3 active members",
+                risk,
+            ] {
+                assert!(text.contains(part), "{part}: {text}");
+            }
+            assert!(!text.contains("are in place"), "{text}");
+            assert_eq!(verdict(&survey).1, Tone::Warn);
+        }
     }
 
     #[test]
@@ -343,28 +409,28 @@ mod tests {
         survey.status.members[2].silent = true;
         survey
             .heard
-            .insert(NODES[2], Err("nobody listens there".into()));
+            .insert(NODES[2], Err("connection refused".into()));
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains(
-                "172 of 257 ranges are in place, 0 moving; 85 without a leader that answers\n"
+                "172 of 257 ranges are in place, 0 moving; 85 without a reachable leader\n"
             ),
             "{text}"
         );
         assert!(
-            text.contains("active, silent       85     256  -             -\n"),
+            text.contains("active, unreachable       85       256  -             -\n"),
             "{text}"
         );
         assert!(
             text.ends_with(
-                "\n3c0000 is silent. If it does not come back: trilith cluster remove 3c0000\n"
+                "\nnode 3c0000 is unreachable. If it is permanently lost, run: trilith cluster remove 3c0000\n"
             ),
             "{text}"
         );
         let json = status_json(&survey);
         assert_eq!(json["settled"], false);
         assert_eq!(json["members"][2]["answers"], false);
-        assert_eq!(json["members"][2]["error"], "nobody listens there");
+        assert_eq!(json["members"][2]["error"], "connection refused");
         assert_eq!(json["members"][0]["progress"]["mastered"], 87);
     }
 
@@ -380,7 +446,7 @@ mod tests {
             }
             let text = status(&survey, Paint::OFF);
             assert!(!text.contains("cluster remove"), "{text}");
-            let advice = "start one of them again with --join";
+            let advice = "restart one of them with --join";
             assert!(text.contains(advice), "{text}");
         }
     }
@@ -395,9 +461,9 @@ mod tests {
         survey.status.members.remove(0);
         let text = status(&survey, Paint::OFF);
         for line in [
-            "1a0000's clock is 60.0 s ahead of the others'",
+            "1a0000's clock is 60.0 s ahead of the other nodes",
             "3c0000: disk full: free some space\n",
-            ", which was asked, was removed: ",
+            ", has been removed from the cluster; ",
         ] {
             assert!(text.contains(line), "{line}: {text}");
         }
@@ -417,13 +483,14 @@ mod tests {
         testing::told(&mut survey, 1).trouble = trouble(false, true, "full: no space");
         let text = status(&survey, Paint::OFF);
         assert!(
-            text.contains("\nall 257 ranges are in place; 1 member takes no writes\n"),
+            text.contains("\nall 257 ranges are in place; 1 member is rejecting writes\n"),
             "{text}"
         );
         assert!(text.contains("  active, disk full  "), "{text}");
         assert!(
             text.ends_with(
-                "\n2b0000 takes no writes, as its disk is full (full: no space): free some space there, it goes on by itself\n"
+                "\nnode 2b0000 is rejecting writes because its disk is full (full: no space): free some space, and \
+                 writes resume automatically\n"
             ),
             "{text}"
         );
@@ -432,10 +499,13 @@ mod tests {
         survey.status.members[2].silent = true;
         testing::told(&mut survey, 2).trouble = trouble(true, false, "failed: an error");
         let text = status(&survey, Paint::OFF);
-        assert!(text.contains("; 2 members take no writes\n"), "{text}");
+        assert!(
+            text.contains("; 2 members are rejecting writes\n"),
+            "{text}"
+        );
         assert!(
             text.contains(
-                "3c0000 has stopped, as its storage failed (failed: an error): look at its disk, then start it again\n"
+                "3c0000 has stopped after a storage failure (failed: an error): check its disk, then restart it\n"
             ),
             "{text}"
         );
@@ -454,15 +524,15 @@ mod tests {
             "{text}"
         );
         assert!(
-            text.contains("4 ranges at once, a node, paused\n"),
+            text.contains("4 ranges at a time per node (paused)\n"),
             "{text}"
         );
         assert!(
-            text.contains("N is 3 and there are 2 active members"),
+            text.contains("N=3 needs 3 active members and the cluster has 2"),
             "{text}"
         );
         assert!(
-            text.ends_with("\nmoving is paused: trilith cluster resume\n"),
+            text.ends_with("\nrebalancing is paused. To resume: trilith cluster resume\n"),
             "{text}"
         );
     }
@@ -474,7 +544,7 @@ mod tests {
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains(
-                "2b0000 is drained: stop it, and then: trilith cluster remove 2b0000 --yes\n"
+                "2b0000 is drained. Stop it, then run: trilith cluster remove 2b0000 --yes\n"
             ),
             "{text}"
         );
@@ -490,15 +560,13 @@ mod tests {
     #[test]
     fn members_are_listed_with_their_whole_ids() {
         let mut survey = testing::survey();
-        survey
-            .heard
-            .insert(NODES[1], Err("it does not answer".into()));
+        survey.heard.insert(NODES[1], Err("timed out".into()));
         assert_eq!(
             nodes(&survey, Paint::OFF),
-            "node              address         zone  weight  state              masters  copies  map\n\
-             1a00000000000001  127.0.0.1:7001  a          1  active                  86     256    7  asked\n\
-             2b00000000000002  127.0.0.1:7002  b          1  active, not asked       85     256    -  it does not answer\n\
-             3c00000000000003  127.0.0.1:7003  c          1  active                  85     256    7\n"
+            "node              address         zone  weight  state             leaders  replicas  map\n\
+             1a00000000000001  127.0.0.1:7001  a          1  active                 86       256    7  queried\n\
+             2b00000000000002  127.0.0.1:7002  b          1  active, no reply       85       256    -  timed out\n\
+             3c00000000000003  127.0.0.1:7003  c          1  active                 85       256    7\n"
         );
     }
 }

@@ -34,16 +34,13 @@ pub fn run(args: &StartArgs) -> Result<(), Problem> {
     let plans = plan(args, &present)?;
     fs::create_dir_all(&args.dir).map_err(|error| {
         Problem::failed(
-            format!(
-                "The directory {} cannot be made: {error}.",
-                args.dir.display()
-            ),
-            "Choose another with --dir",
+            format!("cannot create directory {}: {error}", args.dir.display()),
+            "choose another directory with --dir",
         )
     })?;
     if !present.is_empty() {
         let _ = try_println!(
-            "goes on with the cluster in {}; its N, W and R stay (change them with `trilith cluster set`)",
+            "restarting the cluster in {}; --n, --w and --r are ignored (change them with `trilith cluster set`)",
             args.dir.display()
         );
     }
@@ -53,8 +50,8 @@ pub fn run(args: &StartArgs) -> Result<(), Problem> {
         .build()
         .map_err(|error| {
             Problem::failed(
-                format!("Signals cannot be listened for: {error}."),
-                "Raise the limit on open files for this user",
+                format!("cannot set up signal handling: {error}"),
+                "raise the limit on open files with ulimit -n",
             )
         })?;
     runtime.block_on(async {
@@ -117,11 +114,11 @@ impl Nodes {
                 if let Some(status) = node.process.ended() {
                     return Err(Problem::failed(
                         format!(
-                            "Node {} ended before it answered ({status}). It said:\n{}",
+                            "node {} exited during startup ({status}); its log ends with:\n{}",
                             node.number,
                             node.process.last_words()
                         ),
-                        format!("Read {}", node.log.display()),
+                        format!("see {} for the full log", node.log.display()),
                     ));
                 }
             }
@@ -134,7 +131,7 @@ impl Nodes {
             if start.elapsed() > SLOW && !is_mentioned {
                 is_mentioned = true;
                 let _ = try_println!(
-                    "node {} does not answer yet: see {}",
+                    "still waiting for node {}; see {}",
                     plan.number,
                     plan.log.display()
                 );
@@ -150,7 +147,7 @@ impl Nodes {
                 if let Some(status) = node.process.ended() {
                     node.is_missed = true;
                     let _ = try_println!(
-                        "node {} ended by itself ({status}); the others go on. It said:\n{}",
+                        "node {} exited unexpectedly ({status}); its log ends with:\n{}",
                         node.number,
                         node.process.last_words()
                     );
@@ -158,8 +155,8 @@ impl Nodes {
             }
             if self.started.iter().all(|node| node.is_missed) {
                 return Problem::failed(
-                    "All nodes have ended by themselves.",
-                    "Read their logs, and start again: what was acknowledged is in their stores",
+                    "all nodes have exited",
+                    "check their logs, then run the same command again; their data directories are kept",
                 );
             }
             tokio::time::sleep(LOOK_EVERY).await;
@@ -189,7 +186,7 @@ impl Nodes {
                     is_patient = stopped.is_some();
                     node.process.kill();
                     let _ = try_println!(
-                        "node {} was killed; what it has acknowledged is in its log",
+                        "node {} was killed; it will recover acknowledged writes from its WAL at the next start",
                         node.number
                     );
                 }
@@ -209,8 +206,8 @@ fn start(plan: &Plan) -> Result<Node, Problem> {
     });
     let process = started.map_err(|error| {
         Problem::failed(
-            format!("Node {} cannot be started: {error}.", plan.number),
-            "See whether the program and the directory can be used by this user",
+            format!("cannot start node {}: {error}", plan.number),
+            "check that this user can run the trilith executable and write to --dir",
         )
     })?;
     Ok(Node {

@@ -74,7 +74,7 @@ pub struct Triple {
 
 impl std::fmt::Display for Triple {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "N {}, W {}, R {}", self.n, self.w, self.r)
+        write!(f, "N={}, W={}, R={}", self.n, self.w, self.r)
     }
 }
 

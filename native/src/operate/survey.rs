@@ -36,8 +36,9 @@ impl Cluster {
         let status = read_status(&text).map_err(|why| self.unreadable(&why))?;
         status.ok_or_else(|| {
             Problem::failed(
-                format!("The node at {} knows of no cluster yet.", self.at),
-                "If it is to join one, see in its log whom it tries to reach; else wait a second",
+                format!("the node at {} has not joined a cluster yet", self.at),
+                "retry in a moment; if it was started with --join, its log shows which nodes it is trying to \
+                 reach",
             )
         })
     }
@@ -46,11 +47,14 @@ impl Cluster {
     pub fn survey(&self) -> Result<Survey, Problem> {
         let status = self.status()?;
         let mut heard = self.ask_members(&status, &["RING", "STATUS"], |member, text| {
-            let status = read_status(text)?.ok_or("it knows of no cluster yet")?;
+            let status = read_status(text)?.ok_or("it has not joined a cluster yet")?;
             if status.me == member.id {
                 return Ok(status);
             }
-            Err(format!("another node, {}, answers there", status.me))
+            Err(format!(
+                "a different node ({}) is listening at this address",
+                status.me
+            ))
         });
         heard.insert(status.me, Ok(status.clone()));
         Ok(Survey { status, heard })
@@ -61,9 +65,9 @@ impl Cluster {
         self.ask_members(status, &["RING", "RANGES"], |member, text| {
             match (member.id != status.me).then(|| self.id_at(&member.address)) {
                 // A dead member's address may have gone to a node of another cluster.
-                Some(Some(other)) if other != member.id => {
-                    Err(format!("another node, {other}, answers there"))
-                }
+                Some(Some(other)) if other != member.id => Err(format!(
+                    "a different node ({other}) is listening at this address"
+                )),
                 _ => read(text),
             }
         })
@@ -79,31 +83,33 @@ impl Cluster {
     pub fn order(&self, address: &str, words: &[&str], doing: &str) -> Result<(), Problem> {
         let mut client = Client::connect(address, self.patience)
             .map_err(|error| self.unanswered(address, &Why::Silent(in_words(&error))))?;
+        let unknown = |why: &str| {
+            Problem::failed(
+                format!("the outcome of {doing} on {address} is unknown: {why}"),
+                format!(
+                    "check whether it took effect, and retry if not: trilith cluster status --at {address}"
+                ),
+            )
+        };
         match client.ask(words) {
+            Ok(Reply::Error(text)) if text.starts_with("UNKNOWN") => Err(unknown(&text)),
             Ok(Reply::Error(text)) if is_no_cluster(&text) => {
                 Err(self.unanswered(address, &Why::Refused(text.to_string())))
             }
             Ok(Reply::Error(text)) => Err(Problem::failed(
-                format!("{doing} was refused by {address}: {text}."),
+                format!("{doing} failed: {address} replied: {text}"),
                 match text.contains(NO_META) {
                     true => format!(
-                        "Too few of the nodes are there that keep the list of members. Bring them back; if they are gone for good: trilith cluster recover all --at {address}"
+                        "the meta range, which stores the cluster map, has no leader; restart the nodes that are \
+                         down or, if they are permanently lost, run: trilith cluster recover all --at {address}"
                     ),
                     false => {
-                        format!("See how the cluster is: trilith cluster status --at {address}")
+                        format!("check the cluster: trilith cluster status --at {address}")
                     }
                 },
             )),
             Ok(_) => Ok(()),
-            Err(error) => Err(Problem::failed(
-                format!(
-                    "{doing} may or may not happen: {address} was asked, but {}.",
-                    in_words(&error)
-                ),
-                format!(
-                    "See whether it has: trilith cluster status --at {address}; it can be asked for again"
-                ),
-            )),
+            Err(error) => Err(unknown(&in_words(&error))),
         }
     }
 
@@ -128,7 +134,7 @@ impl Cluster {
                 .map(|member| (member.id, scope.spawn(move || ask(member))))
                 .collect();
             let answered = asked.into_iter().map(|(id, asked)| {
-                let lost = || Err("the question was not put".to_owned());
+                let lost = || Err("internal error while querying the node".to_owned());
                 (id, asked.join().unwrap_or_else(|_| lost()))
             });
             answered.collect()
@@ -142,27 +148,28 @@ impl Cluster {
             Reply::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
             Reply::Simple(text) => Ok(text.to_string()),
             Reply::Error(text) => Err(Why::Refused(text.to_string())),
-            _ => Err(Why::Refused("an answer of another kind".to_owned())),
+            _ => Err(Why::Refused("unexpected reply type".to_owned())),
         }
     }
 
     fn unanswered(&self, address: &str, why: &Why) -> Problem {
         match why {
             Why::Silent(why) => Problem::failed(
-                format!("The node at {address} cannot be asked: {why}."),
-                "Name another node with --at HOST:PORT, or see in the log of this one whether it runs",
+                format!("cannot query the node at {address}: {why}"),
+                "check that the node is running, or choose another with --at HOST:PORT",
             ),
             Why::Refused(text) if text.starts_with("NO") => Problem::failed(
-                format!("The node at {address} does not let this be asked: {text}."),
-                "Give a user's password in the variable TRILITH_PASSWORD, and the name in TRILITH_USER if it is not default",
+                format!("the node at {address} denied access: {text}"),
+                "set TRILITH_PASSWORD and, for a user other than default, TRILITH_USER; the user must be allowed \
+                 to run RING",
             ),
             Why::Refused(text) if is_no_cluster(text) => Problem::failed(
-                format!("The node at {address} is in no cluster ({text})."),
-                "See that it is a node of Trilith's, or name another with --at HOST:PORT",
+                format!("the server at {address} is not a Trilith cluster node: {text}"),
+                "check the address, or choose another node with --at HOST:PORT",
             ),
             Why::Refused(text) => Problem::failed(
-                format!("The node at {address} does not say how the cluster is: {text}."),
-                "Name another node with --at HOST:PORT",
+                format!("cannot get the cluster status from {address}: {text}"),
+                "choose another node with --at HOST:PORT",
             ),
         }
     }
@@ -170,10 +177,10 @@ impl Cluster {
     fn unreadable(&self, why: &str) -> Problem {
         Problem::failed(
             format!(
-                "What the node at {} says is not understood: {why}.",
+                "cannot parse the status from the node at {}: {why}",
                 self.at
             ),
-            "Use the `trilith` of the version that the node runs",
+            "use the same version of trilith as the node",
         )
     }
 }
@@ -355,7 +362,7 @@ mod tests {
         assert_eq!(problem.exit_code(), 1);
         assert_eq!(
             problem.failure.what,
-            "The node at 127.0.0.1:1 cannot be asked: nobody listens there."
+            "cannot query the node at 127.0.0.1:1: connection refused"
         );
         assert!(
             problem.failure.remedy.contains("--at HOST:PORT"),

@@ -27,9 +27,9 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
     let range = ranges.of_name(args.range);
     let Some((leader, copy)) = range.and_then(RangeView::leader) else {
         return Err(Problem::failed(
-            format!("{title} cannot be handed over: no node that answers is its leader."),
+            format!("cannot transfer {title}: it has no reachable leader"),
             format!(
-                "See its copies: trilith cluster ranges {} --at {}",
+                "inspect its replicas: trilith cluster ranges {} --at {}",
                 args.range, cluster.at
             ),
         ));
@@ -42,12 +42,12 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
     {
         let voters: Vec<String> = copy.voters.iter().map(ToString::to_string).collect();
         return Err(Problem::usage(
-            format!("{to} does not vote in {title}."),
-            format!("Name one of {}", voters.join(", ")),
+            format!("node {to} is not a voter of {title}"),
+            format!("choose one of {}", voters.join(", ")),
         ));
     }
     if to == Some(leader) {
-        let text = format!("{leader} is the leader of {title} already.");
+        let text = format!("Node {leader} is already the leader of {title}.");
         let json = json!({"range": args.range, "master": leader});
         return Ok(Answer { text, json });
     }
@@ -57,14 +57,14 @@ pub fn transfer(args: &TransferArgs) -> Result<Answer, Problem> {
         .into_iter()
         .chain(to_text.as_deref())
         .collect();
-    let doing = format!("Handing over {title}");
+    let doing = format!("transferring {title}");
     cluster.order(&address_of(&cluster, &status, leader), &words, &doing)?;
     let now = await_leader(&cluster, &status, args.range, |now| now != leader)?;
-    let mut text = format!("{now} is the leader of {title} now.");
+    let mut text = format!("Node {now} is now the leader of {title}.");
     match copy.voters.first() {
         Some(first) if *first != now => {
             text.push_str(&format!(
-                " Placement prefers {first}: it goes back there before long."
+                " Leadership will soon return to the preferred leader, {first}."
             ));
         }
         _ => {}
@@ -101,12 +101,12 @@ pub fn await_leader(
         if start.elapsed() > SOON {
             return Err(Problem::failed(
                 format!(
-                    "{} has not got another leader within {} s.",
+                    "{} did not elect a new leader within {} s",
                     ranges.title(name),
                     SOON.as_secs()
                 ),
                 format!(
-                    "See its copies: trilith cluster ranges {name} --at {}",
+                    "inspect its replicas: trilith cluster ranges {name} --at {}",
                     cluster.at
                 ),
             ));
@@ -134,14 +134,14 @@ mod tests {
         let answer = handed(&cluster, 1, Some("3c")).unwrap();
         assert_eq!(cluster.orders(), ["1: RING TRANSFER 1 3c00000000000003"]);
         assert!(
-            answer
-                .text
-                .starts_with("3c00000000000003 is the leader of range 1 (slots 8192-16383) now."),
+            answer.text.starts_with(
+                "Node 3c00000000000003 is now the leader of range 1 (slots 8192-16383)."
+            ),
             "{}",
             answer.text
         );
         assert!(
-            answer.text.contains("Placement prefers 1a00000000000001"),
+            answer.text.contains("preferred leader, 1a00000000000001"),
             "{}",
             answer.text
         );

@@ -62,11 +62,11 @@ pub fn until_settled(
         {
             return Err(Problem::failed(
                 format!(
-                    "{doing} is not done after {} s; it goes on by itself.",
+                    "{doing} did not finish within {} s; it continues in the background",
                     limit.as_secs()
                 ),
                 format!(
-                    "See how far it is: trilith cluster status --watch --at {}",
+                    "follow its progress: trilith cluster status --watch --at {}",
                     cluster.at
                 ),
             ));
@@ -77,9 +77,9 @@ pub fn until_settled(
 
 fn paused(cluster: &Cluster, survey: &Survey) -> Problem {
     Problem::failed(
-        format!("Moving is paused: {}.", show::verdict(survey).0),
+        format!("rebalancing is paused: {}", show::verdict(survey).0),
         format!(
-            "Let it go on: trilith cluster rebalance --at {}",
+            "resume it and wait: trilith cluster rebalance --at {}",
             cluster.at
         ),
     )

@@ -118,7 +118,10 @@ impl Configuration {
     /// `Corrupt` if it is damaged.
     pub fn decode(bytes: &[u8]) -> Result<Self> {
         postcard::from_bytes(bytes).map_err(|error| {
-            Error::corrupt("reading a configuration", format!("it is damaged: {error}"))
+            Error::corrupt(
+                "reading a range's configuration",
+                format!("cannot decode it: {error}"),
+            )
         })
     }
 

@@ -58,7 +58,9 @@ impl Quorum {
         Err(Error::new(
             ErrorKind::Invalid,
             "setting the quorums",
-            format!("N {n}, W {w}, R {r}: W and R go from 1 to N, and N from 1 to {REPLICAS_MOST}"),
+            format!(
+                "N={n}, W={w}, R={r}: N must be between 1 and {REPLICAS_MOST}, and W and R between 1 and N"
+            ),
         ))
     }
 

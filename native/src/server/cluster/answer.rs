@@ -33,7 +33,8 @@ pub async fn answer(
         Session::Wait => words::wait(arguments, cluster_session, &view, &member.ranges()),
         Session::Ring => operate::answer(words, cluster_session, member).await,
         Session::Asking => Reply::error(
-            "ERR slots move whole and nobody is redirected by ASK: send the command without ASKING",
+            "ERR ASKING is not supported: Trilith never sends ASK redirections, so send the command without \
+             ASKING",
         ),
         Session::ReadOnly | Session::ReadWrite => {
             cluster_session.reads_copies = session == Session::ReadOnly;
@@ -99,23 +100,25 @@ fn refusal(subcommand: &[u8]) -> Option<Reply> {
     Some(Reply::error(
         match subcommand.to_ascii_lowercase().as_slice() {
             b"meet" => {
-                "ERR a node joins by itself: start it with `trilith serve --join HOST:PORT`, naming any member"
+                "ERR CLUSTER MEET is not supported: start the new node with `trilith serve --join HOST:PORT` and \
+                 the address of any member"
             }
             b"forget" | b"reset" => {
-                "ERR a node leaves by RING DRAIN and, once it is empty, RING REMOVE"
+                "ERR this subcommand is not supported: to remove a node, use RING DRAIN and then RING REMOVE"
             }
             b"addslots" | b"addslotsrange" | b"delslots" | b"delslotsrange" | b"flushslots"
             | b"setslot" => {
-                "ERR slots are placed by the ring: RING DRAIN empties a node, RING TRANSFER hands a range to another"
+                "ERR slots are assigned automatically: use RING DRAIN to empty a node, or RING TRANSFER to \
+                 change the leader of a range"
             }
             b"failover" => {
-                "ERR leaders are elected by themselves: RING TRANSFER hands a range to another node"
+                "ERR failover is automatic: use RING TRANSFER to change the leader of a range"
             }
             b"replicate" => {
-                "ERR copies are placed by the ring: RING QUORUM says how many there are"
+                "ERR replicas are placed automatically: use RING QUORUM to set the replication factor"
             }
             b"saveconfig" | b"bumpepoch" | b"set-config-epoch" => {
-                "ERR the map is kept, stored and numbered by the ring itself: there is nothing to do"
+                "ERR this subcommand is not needed: the cluster map is saved and versioned automatically"
             }
             _ => return None,
         },
@@ -292,7 +295,7 @@ async fn keys_in(
 
 /// The cursor and the keys of SCAN's reply.
 fn read_scan(replies: Vec<Reply>) -> Result<(u64, Vec<Bytes>), Reply> {
-    const STRANGE: Reply = Reply::error("ERR the keys could not be listed: try again");
+    const STRANGE: Reply = Reply::error("ERR cannot list the keys of the slot; try again");
     let Ok([reply]) = <[Reply; 1]>::try_from(replies) else {
         return Err(STRANGE);
     };

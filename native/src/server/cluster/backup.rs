@@ -61,8 +61,8 @@ impl Backups {
     pub fn permit(&self) -> Result<OwnedSemaphorePermit> {
         let permit = Arc::clone(&self.open).try_acquire_owned();
         permit.map_err(|_| {
-            let detail = format!("{OPEN_MOST} are being read here, which is the most");
-            Error::new(ErrorKind::Failed, "backing a range up", detail)
+            let detail = format!("this node already has the maximum of {OPEN_MOST} backups open");
+            Error::new(ErrorKind::Failed, "backing up a range", detail)
         })
     }
 
@@ -285,7 +285,7 @@ async fn pin(cluster_session: &mut ClusterSession, member: &Member) -> Reply {
             cluster_session.pinned = pinned;
             Reply::Int(cluster_session.pinned.is_some().into())
         }
-        Err(error) => refused(format!("the ranges cannot be pinned ({error}): try again")),
+        Err(error) => refused(format!("cannot pin the ranges ({error}); try again")),
     }
 }
 
@@ -303,7 +303,8 @@ async fn open(name: &Bytes, cluster_session: &mut ClusterSession, member: &Membe
     match opening.await {
         Ok(open) => cluster_session.backup.insert(open).head(),
         Err(error) => refused(format!(
-            "range {range} cannot be read here ({error}): ask another node that has a copy, RING RANGES says which"
+            "cannot read range {range} on this node ({error}); try another node that has a replica (see RING \
+             RANGES)"
         )),
     }
 }
@@ -312,7 +313,8 @@ fn open_pinned(name: &Bytes, cluster_session: &mut ClusterSession) -> Reply {
     cluster_session.backup = None;
     let Some(pinned) = &cluster_session.pinned else {
         return refused(
-            "this connection has pinned nothing: begin with RING BACKUP PIN, and ask for more within a minute",
+            "no ranges are pinned on this connection; run RING BACKUP PIN first (a pin expires after 60 seconds \
+             idle)",
         );
     };
     match range(name).map(|range| pinned.open(range)) {
@@ -328,7 +330,8 @@ async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &
     let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
     let Some(open) = &mut cluster_session.backup else {
         return refused(
-            "this connection reads no range: begin with RING BACKUP OPEN range, and ask for more within a minute",
+            "no backup is open on this connection; run RING BACKUP OPEN range first (a backup expires after 60 \
+             seconds idle)",
         );
     };
     let part = open.part(as_rdb, rate).await;
@@ -340,7 +343,7 @@ async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &
         }
         Err(error) => {
             cluster_session.backup = None;
-            refused(format!("the range cannot be read on: {error}"))
+            refused(format!("cannot continue reading the range: {error}"))
         }
     }
 }

@@ -57,9 +57,9 @@ impl Trouble {
 impl std::fmt::Display for Trouble {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let remedy = match (self.stopped, self.full) {
-            (true, _) => "look at its disk, then start it again",
-            (false, true) => "free some space, writes resume by themselves",
-            (false, false) => "writes resume by themselves once that is mended",
+            (true, _) => "check its disk, then restart it",
+            (false, true) => "free some space, and writes resume automatically",
+            (false, false) => "writes resume automatically once this is fixed",
         };
         write!(f, "{}; {remedy}", self.what)
     }

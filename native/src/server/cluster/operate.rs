@@ -89,11 +89,11 @@ pub(super) fn refused(why: impl Into<String>) -> Reply {
 pub(super) fn failed(error: &Error) -> Reply {
     let text = match error.kind() {
         ErrorKind::Unknown => format!(
-            "UNKNOWN the outcome is unknown: look with RING STATUS, and repeat it if nothing has changed ({error})"
+            "UNKNOWN the outcome is unknown: check RING STATUS, and retry if the change was not applied ({error})"
         ),
         ErrorKind::Invalid => format!("ERR {error}"),
         _ => format!(
-            "ERR nothing was changed: see with RING STATUS which nodes are silent, and try again ({error})"
+            "ERR nothing was changed: check RING STATUS for unreachable nodes, then try again ({error})"
         ),
     };
     Reply::Error(text.into())
@@ -103,7 +103,7 @@ pub(super) fn failed(error: &Error) -> Reply {
 fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply> {
     let Some(map) = &view.map else {
         return Err(refused(
-            "this node knows no map yet: wait until it has joined, or ask a member",
+            "this node has no cluster map yet: wait until it has joined, or send the command to a member",
         ));
     };
     match (name, words) {
@@ -117,7 +117,7 @@ fn proposal(name: &str, words: &[Bytes], view: &View) -> Result<Proposal, Reply>
             check_another_holds(node, map)?;
             if map.members[&node].state == State::Active && !view.silent.contains(&node) {
                 return Err(refused(format!(
-                    "node {} is alive and holds its share: RING DRAIN it first, or stop it if it is to be lost",
+                    "node {} is running and active: RING DRAIN it first, or stop it to remove it without draining",
                     short_id(node)
                 )));
             }
@@ -150,7 +150,7 @@ fn moving(words: &[Bytes], now: Moving) -> Result<Moving, Reply> {
             let (bytes_per_second, at_once) = (number(bytes)?, number(at_once)?);
             if bytes_per_second == 0 || at_once == 0 {
                 return Err(refused(
-                    "a rate of nothing would move nothing: use RING MOVING PAUSE for that",
+                    "both limits must be greater than 0: use RING MOVING PAUSE to stop rebalancing",
                 ));
             }
             Ok(Moving {
@@ -170,7 +170,7 @@ fn find_member(word: &[u8], map: &Map) -> Result<NodeId, Reply> {
     let node = named.or_else(|| map.members.keys().copied().find(by_address));
     node.ok_or_else(|| {
         refused(format!(
-            "no member has the id or address '{}': RING STATUS lists them",
+            "no member has the ID or address '{}': RING STATUS lists the members",
             word[..word.len().min(64)].escape_ascii()
         ))
     })
@@ -182,7 +182,7 @@ fn check_another_holds(node: NodeId, map: &Map) -> Result<(), Reply> {
         return Ok(());
     }
     Err(refused(format!(
-        "node {} is the last one that holds anything: let another join first, with `trilith serve --join HOST:PORT`",
+        "node {} is the last active member: add another first, with `trilith serve --join HOST:PORT`",
         short_id(node)
     )))
 }
@@ -196,7 +196,7 @@ pub(super) fn range(word: &[u8]) -> Result<RangeId, Reply> {
     let range = range.filter(|&range| range < RANGE_COUNT.into() || range == META);
     range.ok_or_else(|| {
         refused(format!(
-            "a range is a number from 0 to {}, or meta: RING RANGES lists those here",
+            "invalid range: expected a number from 0 to {}, or meta",
             RANGE_COUNT - 1
         ))
     })
@@ -222,22 +222,32 @@ fn transfer(
             .map(|number| topology.leader_of_range(number))
             .filter(|&node| node != view.me);
         let hint = leader.map_or_else(
-            || "RING RANGES of the other nodes says which one does".to_owned(),
-            |node| format!("ask {} at {}", short_id(node), topology.endpoint(node)),
+            || "run RING RANGES on the other nodes to find it".to_owned(),
+            |node| {
+                format!(
+                    "send the command to node {} at {}",
+                    short_id(node),
+                    topology.endpoint(node)
+                )
+            },
         );
         return Err(refused(format!(
-            "this node does not lead the range: {hint}"
+            "this node is not the leader of the range: {hint}"
         )));
     };
     let to = match (to, &view.map) {
         (None, _) => None,
         (Some(word), Some(map)) => Some(find_member(word, map)?),
-        (Some(_), None) => return Err(refused("this node knows no map yet: leave out the node")),
+        (Some(_), None) => {
+            return Err(refused(
+                "this node has no cluster map yet: omit the node argument",
+            ));
+        }
     };
     if let Some(node) = to.filter(|node| !copy.voters.contains(node)) {
         let voters: Vec<_> = copy.voters.iter().copied().map(short_id).collect();
         return Err(refused(format!(
-            "node {} has no copy of the range that could lead it: choose one of {}",
+            "node {} is not a voter of the range: choose one of {}",
             short_id(node),
             voters.join(", ")
         )));
@@ -253,7 +263,8 @@ fn recover(words: &[Bytes], replicas: &[RangeStatus]) -> Result<Operation, Reply
                 Ok(Operation::Recover(range))
             }
             _ => Err(refused(
-                "this node has no copy of the range: ask one that has, RING RANGES says; if none has, ANEW begins it without keys",
+                "this node has no replica of the range: send the command to a node that has one (see RING \
+                 RANGES) or, if none has, add ANEW to recreate the range empty",
             )),
         },
         _ => Err(Reply::SYNTAX),

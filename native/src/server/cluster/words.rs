@@ -49,7 +49,9 @@ pub fn consistency(
         };
     }
     if wanted.weak && wanted.r != 0 {
-        return Reply::error("ERR a WEAK read asks no other copy: leave out WEAK, or R");
+        return Reply::error(
+            "ERR WEAK and R cannot be combined: a weak read contacts no other replica",
+        );
     }
     cluster_session.consistency = wanted;
     Reply::OK
@@ -61,7 +63,7 @@ fn copies_of(name: &str, word: &[u8], least: u8, most: u8) -> Result<u8, Reply> 
         Ok(copies) if (least..=most).contains(&copies) => Ok(copies),
         _ => Err(Reply::Error(
             format!(
-                "ERR {name} goes from {least}, as the cluster is set, to {most}, the number of copies: a request may ask for more than the setting, never for less"
+                "ERR {name} must be between {least} (the cluster's setting) and {most} (the replication factor)"
             )
             .into(),
         )),

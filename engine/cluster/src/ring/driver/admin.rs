@@ -27,7 +27,7 @@ const LINGERING_MS: u64 = 100;
 const CATCH_UP_MS: u64 = 5;
 
 fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
-    Error::new(kind, "changing the cluster", detail)
+    Error::new(kind, "updating the cluster map", detail)
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
@@ -132,7 +132,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if let Some(upgrade) = self.upgrade()
             && let Err(error) = self.propose(&upgrade).await
         {
-            tracing::warn!(%error, "could not complete the upgrade yet");
+            tracing::warn!(%error, "cannot finalize the cluster upgrade yet");
         }
         for place in 0..self.shards.len() {
             self.step(place, |shard, now| shard.grant(now, &self.local));
@@ -168,7 +168,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if matches!(proposal, Proposal::Libraries(_)) && self.semantics() == OLDEST_SEMANTICS {
             return Err(failed(
                 ErrorKind::Failed,
-                "functions are refused until every member is upgraded",
+                "functions are unavailable until every member is upgraded",
             ));
         }
         let began_ms = self.now_ms();
@@ -200,11 +200,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     });
                 }
                 Outcome::Unknown => {
-                    let detail = "whether the proposal was taken is not known: look at the map";
+                    let detail = "the change may or may not have been committed";
                     return Err(failed(ErrorKind::Unknown, detail));
                 }
                 _ if self.now_ms() >= began_ms + PATIENCE_MS / 2 => {
-                    let detail = "the meta range had no master that could take the proposal";
+                    // `trilith cluster` of every version matches "the meta range had no master".
+                    let detail = "the meta range had no master to accept the change";
                     return Err(failed(ErrorKind::Failed, detail));
                 }
                 _ => self.sleep_ms(50).await,
@@ -257,7 +258,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let failed = |kind, detail| Err(Error::new(kind, "recovering a range", detail));
         let shard = self.shard_of(range);
         if self.shards[shard].lock().node.range(range).is_none() {
-            return failed(ErrorKind::Invalid, "no copy of it is here");
+            return failed(ErrorKind::Invalid, "this node has no replica of the range");
         }
         let recover = |request| NodeInput::Range(range, Input::Recover { request });
         match self.ask_one(range, Outcome::Unknown, recover).await {
@@ -266,15 +267,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Ok(())
             }
             Outcome::Changed(_) => Ok(()),
-            Outcome::Refused(Refusal::Led) => {
-                failed(ErrorKind::Invalid, "it has a leader, so nothing is lost")
-            }
-            Outcome::Refused(_) | Outcome::NotLeader(_) => {
-                failed(ErrorKind::Invalid, "this copy holds nothing of it")
-            }
+            Outcome::Refused(Refusal::Led) => failed(
+                ErrorKind::Invalid,
+                "the range has a leader and needs no recovery",
+            ),
+            Outcome::Refused(_) | Outcome::NotLeader(_) => failed(
+                ErrorKind::Invalid,
+                "the replica on this node has no usable data",
+            ),
             _ => failed(
                 ErrorKind::Unknown,
-                "it did not come about: look at the range, and try again",
+                "recovery was not confirmed; check the range and try again",
             ),
         }
     }

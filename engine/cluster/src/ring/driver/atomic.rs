@@ -32,11 +32,12 @@ pub(super) const REST_MS: u64 = 5;
 const BYTES_MAX: usize = 512 << 20;
 
 pub(super) const TOO_LARGE: Reply = Reply::error(
-    "ERR this is too much to be written at once, and nothing was written: do it in parts of less than 512 MiB",
+    "ERR the request exceeds the 512 MiB limit for an atomic write, and nothing was written: split it into \
+     smaller requests",
 );
 
 const NO_PATTERNS: Reply = Reply::error(
-    "ERR BY and GET options of SORT denied in Cluster mode: the keys that they name may be on other nodes",
+    "ERR BY and GET options of SORT denied in Cluster mode: the keys they refer to may be on other nodes",
 );
 
 /// What has become of an atomic batch.

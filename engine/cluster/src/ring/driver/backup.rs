@@ -11,10 +11,10 @@ use crate::ring::store::{RangeBackup, StoreBackup};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
-const REPLACED: &str = "the copy here is being replaced";
+const REPLACED: &str = "the replica on this node is being replaced";
 
 fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
-    Error::new(kind, "backing a range up", detail)
+    Error::new(kind, "backing up a range", detail)
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
@@ -23,7 +23,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Err(error);
         }
         if !self.is_here(range) {
-            return Err(failed(ErrorKind::Invalid, "no copy of it is here"));
+            return Err(failed(
+                ErrorKind::Invalid,
+                "this node has no replica of the range",
+            ));
         }
         // Under exclusive ownership no other node votes in the range, and every acknowledged write is applied.
         if let Some(turn) = self.local.turn(range) {
@@ -76,7 +79,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
         let Outcome::Read { index, .. } = outcome else {
-            let detail = format!("this copy could not be confirmed: {outcome:?}");
+            let detail =
+                format!("cannot confirm that the replica on this node is up to date: {outcome:?}");
             return Err(failed(ErrorKind::Failed, detail));
         };
         Ok(index)

@@ -94,7 +94,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let this = Arc::clone(self);
         self.run(async move {
             if let Err(error) = this.step_back(range).await {
-                tracing::warn!(%error, range, "could not look for expired keys before stepping the clock back");
+                tracing::warn!(%error, range, "cannot scan for expired keys before stepping the range clock back");
             }
             this.stepping_back.lock().remove(&range);
         });

@@ -20,17 +20,19 @@ pub(super) const PATIENCE_MS: u64 = 5_000;
 pub(super) const UNKNOWN: Reply =
     Reply::error("UNKNOWN the outcome of this write is unknown: it may or may not take effect");
 pub(super) const NO_LEADER: Reply = Reply::error(
-    "TRYAGAIN no node could take this command in time: nothing was written, try again",
+    "TRYAGAIN timed out waiting for a node that can serve this command: nothing was written, try again",
 );
 pub(super) const NOT_UPGRADED: Reply = Reply::error(
-    "ERR this command needs every member of the cluster to run this version or a later one, and nothing was written: upgrade the other nodes first",
+    "ERR this command is unavailable until every member of the cluster is upgraded, and nothing was written: \
+     upgrade the other nodes first",
 );
-const NO_KEY: Reply = Reply::error("ERR this command names no key");
+const NO_KEY: Reply = Reply::error("ERR this command has no key to route by");
 
 /// The reply of a node that has stopped; clients of a cluster then look for another one.
 fn has_stopped(error: &Error) -> Reply {
     let text = format!(
-        "CLUSTERDOWN this node has stopped, and nothing was written: ask another one, and see this one's log ({error})"
+        "CLUSTERDOWN this node has stopped, and nothing was written: use another node, and check this node's log \
+         ({error})"
     );
     Reply::Error(text.into())
 }

@@ -156,8 +156,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Why the node takes no requests any more: it was closed, or has failed.
     pub(super) fn trouble(&self) -> Option<Error> {
         if self.is_closed.load(SeqCst) {
-            let detail = "the node has been closed";
-            return Some(Error::new(ErrorKind::Closed, "using the ring", detail));
+            let detail = "the node is shut down";
+            return Some(Error::new(ErrorKind::Closed, "handling a request", detail));
         }
         self.failure()
     }
@@ -175,8 +175,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return;
         }
         match trouble {
-            Some(error) => tracing::warn!(%error, "the node takes no writes for now"),
-            None => tracing::info!("the node takes writes again"),
+            Some(error) => tracing::warn!(%error, "node is temporarily rejecting writes"),
+            None => tracing::info!("node is accepting writes again"),
         }
         for place in 0..self.shards.len() {
             self.step(place, |shard, now| {
@@ -413,7 +413,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             *failure = Some(error.clone());
         }
-        tracing::error!(%error, "the node has stopped: its storage failed");
+        tracing::error!(%error, "node has stopped because its storage failed");
         for shard in &self.shards {
             let mut out = Outbox::default();
             shard.lock().stop(self.now(), &mut out);

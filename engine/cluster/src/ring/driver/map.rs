@@ -298,12 +298,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             match (this.propose(&proposal).await, proposal) {
                 (Ok(()), Proposal::Join { .. }) => {}
                 (Err(error), Proposal::Join { .. }) => {
-                    tracing::warn!(%error, "could not join the cluster yet")
+                    tracing::warn!(%error, "cannot join the cluster yet")
                 }
-                (Ok(()), _) => tracing::info!(
-                    "all members are upgraded: older versions are refused from now on"
-                ),
-                (Err(error), _) => tracing::warn!(%error, "could not complete the upgrade yet"),
+                (Ok(()), _) => {
+                    tracing::info!("all members are upgraded; older versions can no longer connect")
+                }
+                (Err(error), _) => {
+                    tracing::warn!(%error, "cannot finalize the cluster upgrade yet")
+                }
             }
             this.is_updating_map.store(false, SeqCst);
         });

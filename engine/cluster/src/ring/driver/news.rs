@@ -90,7 +90,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut map = Map::clone(&map);
         map.version += VERSIONS_PASSED;
         if let Err(error) = self.propose(&Proposal::Found(Box::new(map))).await {
-            tracing::warn!(%error, "nodes that come back may know a newer map than the recovered one");
+            tracing::warn!(
+                %error,
+                "cannot advance the version of the recovered cluster map; returning nodes may have a newer one"
+            );
         }
     }
 }

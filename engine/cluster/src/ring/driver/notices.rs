@@ -16,7 +16,8 @@ impl Counters {
                 tracing::warn!(
                     range = %name(range),
                     writes,
-                    "writes that this node had taken, acknowledged ones perhaps, are lost to their range: archive/{LOST_WRITES} has them"
+                    "discarded writes that the range's leader does not have; some may have been acknowledged, \
+                     see archive/{LOST_WRITES}"
                 );
             }
             Effect::Trace(Event::Mismatch { node, .. }) => {
@@ -24,14 +25,14 @@ impl Counters {
                 tracing::warn!(
                     range = %name(range),
                     node = %format_args!("{node:016x}"),
-                    "a node's copy differs from the others and is made anew: look at that node's disk and memory"
+                    "replica differs from the majority and will be rebuilt; check that node's disk and memory"
                 );
             }
             Effect::Trace(Event::Undecided { .. }) => {
                 self.undecided.add(1);
                 tracing::error!(
                     range = %name(range),
-                    "copies of a range differ, and no state is that of most, so which is right is not known: compare with a backup"
+                    "replicas differ and no majority agrees; compare the range with a backup"
                 );
             }
             _ => {}

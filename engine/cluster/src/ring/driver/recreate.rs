@@ -18,13 +18,13 @@ const PATIENCE_MS: u64 = 10_000;
 const LOOK_MS: u64 = 20;
 
 fn failed<T>(kind: ErrorKind, detail: impl Into<String>) -> Result<T> {
-    Err(Error::new(kind, "beginning a range anew", detail))
+    Err(Error::new(kind, "recreating a range", detail))
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn begin_anew(self: &Arc<Self>, range: RangeId) -> Result<()> {
         let Some(map) = self.map() else {
-            return failed(ErrorKind::Invalid, "this node knows no map of the cluster");
+            return failed(ErrorKind::Invalid, "this node has no cluster map");
         };
         let place = self.shard_of(range);
         {
@@ -32,16 +32,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if let Some(copy) = shard.node.range(range)
                 && !copy.configuration().members().is_empty()
             {
-                return failed(ErrorKind::Invalid, "a copy of it is here, which has more");
+                return failed(
+                    ErrorKind::Invalid,
+                    "this node still has a replica of the range; recover from it instead",
+                );
             }
             let is_clear = |lane: &super::lane::Lane<S, R>| lane.is_clear();
             if !shard.lanes.get(&range).is_none_or(is_clear) {
-                let detail = "an earlier copy is still being removed here: try again";
+                let detail = "an old replica is still being removed from this node; try again";
                 return failed(ErrorKind::Failed, detail);
             }
         }
         if self.is_led(range) {
-            return failed(ErrorKind::Invalid, "it has a leader, so nothing is lost");
+            return failed(
+                ErrorKind::Invalid,
+                "the range has a leader and needs no recovery",
+            );
         }
         let now = self.now();
         let me = Member {
@@ -54,7 +60,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         });
         let state = first.as_ref().map(encode_map);
         let begun = self.store.begin_anew(range, me, now.wall_ms, state).await?;
-        tracing::warn!(range, "a range begins anew, as no copy of it was left");
+        tracing::warn!(range, "recreated a range that had no replica left");
         self.step(place, |shard, _| {
             shard.add_lane(range, me.incarnation);
             shard.node.restore(begun);
@@ -64,7 +70,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         while !self.leads(range) {
             if self.now_ms() >= now.monotonic_ms + PATIENCE_MS || self.trouble().is_some() {
-                let detail = "it has begun, and is not served yet: look at the range";
+                let detail = "the range was recreated but has no leader yet; check its status";
                 return failed(ErrorKind::Unknown, detail);
             }
             self.sleep_ms(LOOK_MS).await;

@@ -29,10 +29,11 @@ const COMMAND_BYTES: usize = 512;
 
 const NOREPLICAS: Reply = Reply::error("NOREPLICAS not enough replicas to write");
 const READ_ONLY: Reply = Reply::error(
-    "READONLY the node that leads this key takes no writes at present, and nothing was written: free space on its disk, writes resume by themselves",
+    "READONLY the leader for this key is rejecting writes, and nothing was written: free space on its disk, and \
+     writes resume automatically",
 );
 const TOO_BUSY: Reply =
-    Reply::error("TRYAGAIN too many commands are open: nothing was written, try again");
+    Reply::error("TRYAGAIN too many commands are in progress: nothing was written, try again");
 
 /// What to do with an operation next.
 enum Verdict<'a> {
@@ -233,9 +234,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 self.counters.unknown.add(1);
                 Verdict::Answer(UNKNOWN)
             }
-            Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)) => Verdict::Answer(
-                Reply::error("ERR more replicas were asked for than the range has"),
-            ),
+            Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)) => {
+                Verdict::Answer(Reply::error(
+                    "ERR the requested consistency needs more replicas than the range has",
+                ))
+            }
             Outcome::Refused(Refusal::ReadOnly) => Verdict::Answer(
                 (self.store.trouble()).map_or(READ_ONLY, |error| Reply::from(&error)),
             ),

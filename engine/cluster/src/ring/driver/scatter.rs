@@ -12,7 +12,7 @@ use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::sorted::SortedMap;
 
 const HALF_DONE: Reply = Reply::error(
-    "UNKNOWN a part of this write took effect, and of another part that is not known: its keys are in several slots",
+    "UNKNOWN this write spans several slots and was applied in some of them; the outcome in the others is unknown",
 );
 
 /// The parts of a command.

@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let (payloads, next_ms) = match self.store.due(range, &mut cursor, now_ms).await {
                 Ok(due) => due,
                 Err(error) => {
-                    tracing::warn!(%error, "could not look for expired keys");
+                    tracing::warn!(%error, "cannot scan for expired keys");
                     return Some(from_ms);
                 }
             };

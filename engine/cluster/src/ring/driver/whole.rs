@@ -40,7 +40,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 let command = command.clone().in_database(database);
                 self.explain(&command, *as_fields).await
             }
-            _ => Ok(Reply::error("ERR this command is not known to the ring")),
+            _ => Ok(Reply::error(
+                "ERR this command cannot be routed in a cluster",
+            )),
         };
         done.unwrap_or_else(|error| Reply::from(&error))
     }

@@ -90,7 +90,7 @@ impl<'de> Visitor<'de> for Positional {
     type Value = Map;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a cluster's map")
+        f.write_str("a cluster map")
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Map, A::Error> {
@@ -116,7 +116,7 @@ impl<'de> Visitor<'de> for Positional {
 fn next<'de, A: SeqAccess<'de>, T: Deserialize<'de>>(fields: &mut A) -> Result<T, A::Error> {
     fields
         .next_element()?
-        .ok_or_else(|| Error::custom("the map ends early"))
+        .ok_or_else(|| Error::custom("truncated cluster map"))
 }
 
 #[cfg(test)]

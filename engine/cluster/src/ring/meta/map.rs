@@ -178,19 +178,19 @@ impl Proposal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Refused {
     /// There is no such node.
-    #[error("no such node is a member")]
+    #[error("the node is not a member of the cluster")]
     NoSuchNode,
     /// At least one node has to hold the data.
-    #[error("it is the last node that holds anything")]
+    #[error("the node is the last active member")]
     LastNode,
     /// The store of a removed node has missed what happened since.
-    #[error("it was removed, and can only come back as a new node")]
+    #[error("the node was removed and can only rejoin with an empty data directory")]
     Removed,
     /// Another change came first.
-    #[error("the user or library was changed meanwhile")]
+    #[error("the user or library was modified concurrently")]
     Changed,
     /// A node has joined since the proposal was made.
-    #[error("a member may run an older version")]
+    #[error("a member may be running an older version")]
     OlderMember,
 }
 

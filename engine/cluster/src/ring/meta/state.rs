@@ -34,8 +34,12 @@ pub fn decode_map(state: &[u8]) -> Result<Option<Map>> {
         return Ok(None);
     }
     let map = read(state);
-    map.map(Some)
-        .map_err(|error| Error::corrupt("reading the map", format!("it is damaged: {error}")))
+    map.map(Some).map_err(|error| {
+        Error::corrupt(
+            "reading the cluster map",
+            format!("cannot decode it: {error}"),
+        )
+    })
 }
 
 /// Reads a map, or a value that ends in one. Maps that were written before they had users end where the number of users
@@ -59,8 +63,13 @@ pub fn apply_entry(state: Option<Bytes>, entry: &Entry) -> Result<(Bytes, Reply)
     let (map, reply) = match (before, proposal) {
         (None, Some(Proposal::Found(map))) => (*map, Reply::OK),
         // Nothing here may fail: an entry has to take the same effect on every replica.
-        (None, _) => return Ok((Bytes::new(), Reply::error("ERR there is no map yet"))),
-        (Some(map), None) => (map, Reply::error("ERR this is no proposal")),
+        (None, _) => {
+            return Ok((
+                Bytes::new(),
+                Reply::error("ERR the cluster map does not exist yet"),
+            ));
+        }
+        (Some(map), None) => (map, Reply::error("ERR malformed change to the cluster map")),
         (Some(mut map), Some(proposal)) => {
             let reply = match map.apply(&proposal) {
                 Ok(()) => Reply::Int(i64::try_from(map.version).unwrap_or(i64::MAX)),

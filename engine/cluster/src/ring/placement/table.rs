@@ -85,11 +85,11 @@ impl Table {
     /// two of them on one node. Whether it is balanced depends on the members, and is not asked.
     pub fn check(&self) -> Result<()> {
         let invalid =
-            |detail| Error::new(ErrorKind::Invalid, "checking a table of placement", detail);
+            |detail| Error::new(ErrorKind::Invalid, "validating the placement table", detail);
         let ranges = self.rows.len();
         if ranges == 0 || ranges > usize::from(SLOTS) || usize::from(SLOTS) % ranges != 0 {
             return Err(invalid(format!(
-                "{ranges} ranges do not divide {SLOTS} slots"
+                "{SLOTS} slots cannot be divided evenly into {ranges} ranges"
             )));
         }
         let copies = self.rows[0].len();
@@ -98,7 +98,7 @@ impl Table {
             if row.is_empty() || row.len() != copies {
                 let has = row.len();
                 return Err(invalid(format!(
-                    "range {range} has {has} copies, range 0 {copies}"
+                    "range {range} has {has} replicas, but range 0 has {copies}"
                 )));
             }
             sorted.clone_from(row);
@@ -106,7 +106,7 @@ impl Table {
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
                 let node = twice[0].0;
                 return Err(invalid(format!(
-                    "node {node} has two copies of range {range}"
+                    "node {node} has two replicas of range {range}"
                 )));
             }
         }
@@ -162,9 +162,12 @@ mod tests {
         for (bad, why) in [
             (&[][..], "0 ranges"),
             (&[&[1][..], &[1], &[1]], "3 ranges"),
-            (&[&[][..], &[]], "0 copies"),
-            (&[&[1][..], &[1, 2]], "range 1 has 2 copies"),
-            (&[&[1, 2][..], &[3, 3]], "node 3 has two copies of range 1"),
+            (&[&[][..], &[]], "0 replicas"),
+            (&[&[1][..], &[1, 2]], "range 1 has 2 replicas"),
+            (
+                &[&[1, 2][..], &[3, 3]],
+                "node 3 has two replicas of range 1",
+            ),
         ] {
             let error = Table::try_from(rows(bad)).unwrap_err().to_string();
             assert!(error.contains(why), "{error}");

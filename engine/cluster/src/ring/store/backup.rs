@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// `Invalid` if the range is not here, or has no keys.
     pub async fn backup(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         span_of(range)?;
-        let prefix = u16::try_from(range).map_err(|_| refused("it has no keys"))?;
+        let prefix = u16::try_from(range).map_err(|_| refused("not a data range"))?;
         let ranges = self.ranges();
         ranges.await_counts().await?;
         // Nothing is applied while this is held, so the state matches the index.
@@ -105,7 +105,7 @@ impl<S: Storage, R: Runtime> StoreBackup<S, R> {
     /// `Invalid` if the range has no keys.
     pub fn range(&self, range: RangeId) -> Result<RangeBackup<S, R>> {
         let status = self.statuses.get(range as usize);
-        let status = *status.ok_or_else(|| refused("it has no keys"))?;
+        let status = *status.ok_or_else(|| refused("not a data range"))?;
         let pin = self.pin.clone();
         Ok(self.store.read_pinned(range as u16, status, pin))
     }
@@ -162,7 +162,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             }
             if record.of != ValueType::BYTES || record.home.database != 0 {
                 return Err(refused(
-                    "it has more than strings in database 0, which takes a newer trilith backup",
+                    "the range has collections or databases other than 0; use a newer version of trilith backup",
                 ));
             }
             bytes = bytes.saturating_sub(record.key.len() + record.value.len());
@@ -182,13 +182,13 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         let now = self.store.ranges().status(self.range)?;
         match now.generation == self.status.generation {
             true => Ok(()),
-            false => Err(refused("the copy was replaced meanwhile")),
+            false => Err(refused("the replica was replaced during the backup")),
         }
     }
 }
 
 fn refused(detail: &'static str) -> Error {
-    Error::new(ErrorKind::Invalid, "backing a range up", detail)
+    Error::new(ErrorKind::Invalid, "backing up a range", detail)
 }
 
 fn position(applied: Applied) -> Position {

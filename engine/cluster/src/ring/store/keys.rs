@@ -136,5 +136,5 @@ pub(super) fn number_of(range: RangeId) -> Result<u16> {
     let number = u16::try_from(range)
         .ok()
         .filter(|&range| range < RANGE_COUNT);
-    number.ok_or_else(|| invalid("this range has no keys"))
+    number.ok_or_else(|| invalid("not a data range"))
 }

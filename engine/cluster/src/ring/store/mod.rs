@@ -100,7 +100,7 @@ fn span_of(range: RangeId) -> Result<Span> {
     if range < RangeId::from(RANGE_COUNT) || range == META {
         return Ok(trilith_redis::command::span_of(range));
     }
-    Err(invalid(format!("there is no range {range}")))
+    Err(invalid(format!("range {range} does not exist")))
 }
 
 /// Entries of one range that are applied before other ranges have their turn: a range that catches up must not hold up
@@ -111,7 +111,7 @@ const APPLIED_AT_ONCE: usize = 64;
 const META_KEY: &[u8] = &[0xff, 0xff, 0];
 
 fn invalid(detail: impl Into<String>) -> Error {
-    Error::new(ErrorKind::Invalid, "using a range", detail)
+    Error::new(ErrorKind::Invalid, "accessing a range", detail)
 }
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -342,7 +342,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let found = found
             .filter(|found| !found.destroyed)
             .find(|found| found.range == range);
-        let found = found.ok_or_else(|| invalid(format!("range {range} is not here")))?;
+        let found =
+            found.ok_or_else(|| invalid(format!("this node has no replica of range {range}")))?;
         let new = Replacement {
             range,
             node: found.node,

@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
     async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, Reads)> {
         if command.is_write() {
-            return Err(invalid("a command that writes was not logged"));
+            return Err(invalid("a write command cannot run as a read"));
         }
         let read =
             |state: &mut State<'_>| Ok((apply(command, state)?, state.reads, state.long.take()));

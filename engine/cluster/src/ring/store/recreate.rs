@@ -30,7 +30,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             None => self.found(range, me, &Configuration::unknown()).await?,
             // This replica is left from a crash, or from a leader that wanted one here and is gone.
             Some(copy) if knows_nobody(&copy) => {}
-            Some(_) => return Err(invalid(format!("a copy of range {range} is here"))),
+            Some(_) => {
+                return Err(invalid(format!(
+                    "this node already has a replica of range {range}"
+                )));
+            }
         }
         let at = me.incarnation;
         let state = HardState {

@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     ) -> Result<(Bytes, bool)> {
         let number = usize::try_from(number).unwrap_or(usize::MAX);
         let start = snapshot.starts.lock().get(number).cloned();
-        let start = start.ok_or_else(|| invalid("this part of the snapshot is not next"))?;
+        let start = start.ok_or_else(|| invalid("snapshot chunk requested out of order"))?;
         let bounds = Range {
             start: Some(start),
             end: span_of(snapshot.range)?.end,
@@ -186,7 +186,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             there => {
                 if number > 0 {
                     self.put_back(range, there);
-                    return Err(invalid("this part of a snapshot does not follow"));
+                    return Err(invalid("snapshot chunk received out of order"));
                 }
                 if let Some(old) = there {
                     self.ranges().remove(vec![old.object]).await?;
@@ -253,13 +253,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let mut live = found.filter(|found| found.range == range && !found.destroyed);
         let found = live
             .next()
-            .ok_or_else(|| invalid(format!("range {range} is not here")))?;
+            .ok_or_else(|| invalid(format!("this node has no replica of range {range}")))?;
         let aside = self.inner.aside.lock().remove(&range);
         let aside = match aside {
             Some(aside) if aside.id == head.id => aside,
             there => {
                 self.put_back(range, there);
-                return Err(invalid("the parts of this snapshot are not here"));
+                return Err(invalid("the snapshot's chunks are missing"));
             }
         };
         let mut records = match aside.records(&self.inner.storage, range).await {
@@ -291,7 +291,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
         if let Err(error) = ranges.remove(vec![aside.object]).await {
             // It is removed when the store is opened next.
-            tracing::warn!(%error, "could not remove the parts of a snapshot");
+            tracing::warn!(%error, "cannot remove a temporary snapshot file");
         }
         Ok(())
     }
@@ -316,7 +316,7 @@ impl<S: Storage> Aside<S> {
             return if follows {
                 Ok(())
             } else {
-                Err(invalid("this part of a snapshot does not follow"))
+                Err(invalid("snapshot chunk received out of order"))
             };
         }
         let before = self.parts.last().map_or(0, |&(end, _)| end);
@@ -376,15 +376,13 @@ impl<S: Storage> Parts<S> {
             next => self.parts[next - 1].0,
         };
         self.next += 1;
-        let len = u32::try_from(end - start).map_err(|_| self.damaged("a part is too long"))?;
+        let len = u32::try_from(end - start).map_err(|_| self.damaged("chunk is too large"))?;
         self.part = match len {
             0 => Bytes::new(),
             len => self.reader.read_at(start, len).await?,
         };
         if crc32fast::hash(&self.part) != sum {
-            return Err(self
-                .damaged("a part does not read back as it was written")
-                .at(start));
+            return Err(self.damaged("chunk checksum mismatch").at(start));
         }
         Ok(true)
     }
@@ -424,7 +422,7 @@ impl<S: Storage> AsyncRecords for Parts<S> {
         }
         let mut input = Decoder::new(&self.part);
         let Some(record) = Sent::read(&mut input) else {
-            return Err(self.damaged("a part is malformed"));
+            return Err(self.damaged("malformed chunk"));
         };
         let Sent {
             of,

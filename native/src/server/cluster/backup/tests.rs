@@ -32,7 +32,7 @@ async fn what_nobody_goes_on_with_ends_and_makes_room_for_others() {
     }
     let refused = backups.permit().unwrap_err();
     assert!(
-        refused.to_string().contains("16 are being read"),
+        refused.to_string().contains("maximum of 16 backups"),
         "{refused}"
     );
     stances[0].lapse().await;
@@ -51,7 +51,7 @@ async fn what_is_asked_wrongly_is_refused_with_what_to_do() {
     assert!(unpinned.contains("RING BACKUP PIN"), "{unpinned}");
     assert_eq!(ask(client, "RING BACKUP PIN").await, Reply::Int(1));
     let wrong = error(ask(client, "RING BACKUP OPEN 256").await);
-    assert!(wrong.contains("a range is a number"), "{wrong}");
+    assert!(wrong.contains("invalid range"), "{wrong}");
     for line in ["RING BACKUP OPEN", "RING BACKUP NEXT 1", "RING BACKUP all"] {
         assert_eq!(ask(client, line).await, Reply::SYNTAX, "{line}");
     }

@@ -109,11 +109,11 @@ fn ring_refuses_with_what_to_do() {
         ("DRAIN 00000000000000dd", "RING STATUS"),
         ("DRAIN b2", "RING STATUS"),
         ("REMOVE 00000000000000b2", "RING DRAIN it first"),
-        ("QUORUM 3 4 1", "from 1 to N"),
+        ("QUORUM 3 4 1", "between 1 and N"),
         ("MOVING RATE 0 1", "PAUSE"),
         ("MOVING FASTER", "syntax"),
         ("TRANSFER 256", "0 to 255"),
-        ("TRANSFER 2", "ask 00000000000000c3 at 127.0.0.1:7002"),
+        ("TRANSFER 2", "node 00000000000000c3 at 127.0.0.1:7002"),
         ("RECOVER 9", "RING RANGES"),
     ] {
         let text = ring(&interleaved(), line).unwrap_err();

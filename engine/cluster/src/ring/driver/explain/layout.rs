@@ -50,13 +50,13 @@ impl Layout {
     pub(super) fn sentence(self) -> String {
         let form = match self.is_large {
             true => format!(
-                "this record is its header; with its nodes it has about {} bytes",
+                "this record is the header; about {} bytes in total",
                 self.bytes
             ),
-            false => "all of it is in this record".to_owned(),
+            false => "stored in a single record".to_owned(),
         };
         format!(
-            "a {} {} of length {}: {form}",
+            "{} {} of length {}: {form}",
             self.name(),
             self.of.name(),
             self.elements

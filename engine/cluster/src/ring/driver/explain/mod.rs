@@ -128,21 +128,21 @@ impl Path {
             .then(|| self.layout.map_or(Type::String, |layout| layout.of))
     }
 
-    /// As sentences. Programs written for the first release read them, so their wording is fixed.
+    /// As text for people. The wording may change: programs use the fields.
     fn lines(&self) -> Vec<String> {
         let slot = slot_of(&self.key);
         let mut lines = vec![format!(
-            "key {}: slot {slot}, ring position {}, arc {}",
+            "key {}: slot {slot}, ring position {}, range {}",
             String::from_utf8_lossy(&self.key),
             position_of(slot),
             range_of_key(&self.key),
         )];
         if self.database != 0 {
-            lines.push(format!("in database {}", self.database));
+            lines.push(format!("database {}", self.database));
         }
         let Some(replica) = &self.replica else {
-            let leader = self.leader.map_or("nobody who is known".into(), id);
-            lines.push(format!("no copy is here: sent on to {leader}"));
+            let leader = self.leader.map_or("an unknown leader".into(), id);
+            lines.push(format!("no local replica: forwarded to {leader}"));
             return lines;
         };
         let voters = &replica.configuration.voters;
@@ -152,29 +152,31 @@ impl Path {
             .map(|member| id(member.node))
             .collect();
         lines.push(format!(
-            "master {} in term {}, voters {}, N,W,R {}",
-            self.leader.map_or("nobody".into(), id),
+            "leader {} in term {}, voters {}, N,W,R {}",
+            self.leader.map_or("unknown".into(), id),
             replica.term,
             names.join(" "),
             voters.quorum
         ));
         lines.push(match &self.outcome {
             None => format!(
-                "logged, stored by {} of them, applied at the master",
-                voters.quorum.acknowledge()
+                "write: acknowledged once stored by {} of {} voters and applied by the leader",
+                voters.quorum.acknowledge(),
+                voters.quorum.replicas()
             ),
             Some(Outcome::Read {
                 index,
                 behind_ms: None,
             }) => format!(
-                "read here at index {index} or later, which the master named once {} of them had confirmed it",
-                voters.quorum.confirm()
+                "strong read: served locally at index {index} or later, leadership confirmed by {} of {} voters",
+                voters.quorum.confirm(),
+                voters.quorum.replicas()
             ),
             Some(Outcome::Read {
                 index,
                 behind_ms: Some(ms),
-            }) => format!("read here at index {index}, {ms} ms behind the master"),
-            Some(outcome) => format!("not read here: {outcome:?}; sent on to another copy"),
+            }) => format!("weak read: served locally at index {index}, {ms} ms since last contact with the leader"),
+            Some(outcome) => format!("not served locally ({outcome:?}): forwarded to another replica"),
         });
         if let Some((explanation, _)) = &self.found {
             lines.extend(explanation.to_string().lines().map(Into::into));

@@ -38,5 +38,5 @@ fn the_type_and_the_layout_of_a_key_are_explained() {
     assert_eq!(explain(0, "small"), ":0 $hash $packed :1");
     assert_eq!(explain(0, "large"), ":0 $-1 $-1 $-1");
     assert_eq!(explain(2, "large"), ":2 $list $large :1000");
-    assert!(show(&cluster.ask(0, "EXPLAIN HGET small f")).contains("a packed hash of length 1"));
+    assert!(show(&cluster.ask(0, "EXPLAIN HGET small f")).contains("packed hash of length 1"));
 }

@@ -183,5 +183,5 @@ fn a_proposal_that_is_refused_says_why() {
         .block_on(node.propose(Proposal::Drain(node.id())));
     let error = drained.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Invalid);
-    assert!(error.to_string().contains("last node"), "{error}");
+    assert!(error.to_string().contains("last active member"), "{error}");
 }
