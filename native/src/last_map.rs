@@ -36,7 +36,7 @@ pub fn read(data: &Path) -> Option<Map> {
     let text = fs::read(&path).ok()?;
     let map = serde_json::from_slice(&text);
     map.inspect_err(|error| {
-        tracing::warn!(path = %path.display(), %error, "the last map of the cluster cannot be read");
+        tracing::warn!(path = %path.display(), %error, "cannot parse the saved cluster map");
     })
     .ok()
 }
@@ -86,7 +86,7 @@ impl LastMap {
         let handle = self.handle.clone();
         let written = handle.spawn_blocking(move || self.write(&map)).await;
         if let Ok(Err(error)) = written {
-            tracing::warn!(%error, "the map of the cluster cannot be written");
+            tracing::warn!(%error, "cannot save the cluster map");
         }
     }
 

@@ -4,7 +4,7 @@
 macro_rules! try_println {
     ($($text:tt)*) => {
         std::io::Write::write_fmt(&mut std::io::stdout(), format_args!("{}\n", format_args!($($text)*)))
-            .map_err(|error| format!("writing to standard output: {error}"))
+            .map_err(|error| format!("cannot write to standard output: {error}"))
     };
 }
 pub(crate) use try_println;

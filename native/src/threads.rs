@@ -46,7 +46,7 @@ pub(crate) fn start(
         work: Box::new(work),
         started,
     };
-    let gone = |_| io::Error::other("the thread that starts all others has ended");
+    let gone = |_| io::Error::other("the thread spawner has exited");
     starter
         .send(order)
         .map_err(|error| gone(error.to_string()))?;
@@ -59,7 +59,7 @@ fn begin() -> Option<Sender<Order>> {
     match builder.spawn(move || serve(&orders)) {
         Ok(_never_ends) => Some(starter),
         Err(error) => {
-            tracing::warn!(%error, "threads may come to have too low a priority");
+            tracing::warn!(%error, "cannot start the thread spawner; new threads may inherit a low priority");
             None
         }
     }

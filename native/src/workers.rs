@@ -107,7 +107,7 @@ impl Queue {
         self.submit(move || {
             // The call consumes the job: what it held is released before the caller goes on.
             let value = panic::catch_unwind(AssertUnwindSafe(job)).unwrap_or_else(|_| {
-                let detail = "a job of the storage panicked";
+                let detail = "a storage job panicked";
                 Err(Error::new(
                     ErrorKind::Failed,
                     "waiting for the disk",
@@ -131,7 +131,7 @@ impl Queue {
         let queue = self.clone();
         match threads::start(self.name, move || queue.serve()) {
             Ok(thread) => state.threads.push(thread),
-            Err(error) => tracing::warn!(%error, name = self.name, "a thread could not be started"),
+            Err(error) => tracing::warn!(%error, name = self.name, "cannot start worker thread"),
         }
     }
 

@@ -42,7 +42,7 @@ pub(super) async fn listen(shared: Arc<Shared>, listener: TcpListener, deliver: 
             Ok(accepted) => accepted,
             Err(error) => {
                 if failures.is_due(Instant::now()) {
-                    tracing::warn!(%error, "a node's connection could not be accepted");
+                    tracing::warn!(%error, "cannot accept cluster bus connection");
                 }
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
@@ -85,7 +85,7 @@ async fn serve(
                 return shared.refusals.note(&from, &broken);
             };
             peer.protocol.fetch_max(session.protocol, Relaxed);
-            tracing::info!(node = %format_args!("{:016x}", peer.node), %from, "a node has connected");
+            tracing::info!(node = %format_args!("{:016x}", peer.node), %from, "peer connected");
             tokio::select! {
                 Err(broken) = hear(&shared, &peer, stream, session, &deliver) => broken,
                 // It has made another connection, or the bus is closing.
@@ -95,7 +95,7 @@ async fn serve(
         Err(broken) => broken,
     };
     shared.refusals.note(&from, &broken);
-    tracing::debug!(%from, "a node's connection has ended: {broken}");
+    tracing::debug!(%from, "incoming cluster bus connection closed: {broken}");
 }
 
 /// Tells a node that only asks for an introduction where the members are.
@@ -107,7 +107,7 @@ async fn introduce(shared: &Shared, mut stream: Stream, session: Session) {
     let limit = shared.limits.handshake;
     let told = answer(&mut stream, &mut sealer, Kind::Alive, &shared.news(), limit).await;
     if let Err(broken) = told {
-        tracing::debug!("a node has not heard where the members are: {broken}");
+        tracing::debug!("cannot send member addresses to peer: {broken}");
     }
 }
 
@@ -191,7 +191,10 @@ async fn hear(
                     arrived.push(packet);
                 }
                 Some(packet) => {
-                    let detail = format!("it is from {} to {}", packet.from, packet.to);
+                    let detail = format!(
+                        "unexpected sender {} or recipient {}",
+                        packet.from, packet.to
+                    );
                     return Err(Broken::Refused(Refusal::Packet, detail));
                 }
             },

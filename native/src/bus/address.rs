@@ -2,14 +2,14 @@
 
 use trilith::{Error, ErrorKind, Result};
 
-/// How far above the clients' port the bus listens.
+/// The offset from the client port to the cluster bus port.
 pub const PORT_OFFSET: u16 = 10_000;
 
-/// The address of the bus of a node whose clients use `address`, HOST:PORT.
+/// Returns the cluster bus address of the node whose client address is `address` (`HOST:PORT`).
 ///
 /// # Errors
 ///
-/// `Invalid` if it is no such address, or leaves no port for the bus.
+/// `Invalid` if `address` is not `HOST:PORT`, or if its port is too high to add [`PORT_OFFSET`].
 ///
 /// ```
 /// use trilith_server::bus::bus_address;
@@ -19,7 +19,13 @@ pub const PORT_OFFSET: u16 = 10_000;
 /// # Ok::<(), trilith::Error>(())
 /// ```
 pub fn bus_address(address: &str) -> Result<String> {
-    let invalid = |detail: String| Error::new(ErrorKind::Invalid, "finding a node's bus", detail);
+    let invalid = |detail: String| {
+        Error::new(
+            ErrorKind::Invalid,
+            "resolving a cluster bus address",
+            detail,
+        )
+    };
     let parts = address.rsplit_once(':');
     let (host, port) = parts
         .and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)))
@@ -28,7 +34,7 @@ pub fn bus_address(address: &str) -> Result<String> {
     let port = port.checked_add(PORT_OFFSET).ok_or_else(|| {
         let most = u16::MAX - PORT_OFFSET;
         invalid(format!(
-            "the bus of {address} would be {PORT_OFFSET} ports above: no port above {most} will do"
+            "the port of {address} must be at most {most}, because the cluster bus uses that port + {PORT_OFFSET}"
         ))
     })?;
     Ok(format!("{host}:{port}"))

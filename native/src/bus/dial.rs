@@ -75,7 +75,7 @@ async fn open(shared: &Shared, address: &str) -> Result<TcpStream, Broken> {
         found.retain(|address| address.ip().to_canonical().is_loopback());
         if found.is_empty() {
             let detail =
-                "without one, or a certificate, a node speaks to nodes on this machine only";
+                "without a secret or a certificate, a node connects only to loopback addresses";
             return Err(Broken::Refused(Refusal::Secret, detail.into()));
         }
     }
@@ -149,15 +149,15 @@ pub(super) fn entropy() -> u64 {
 fn report(shared: &Shared, peer: &Peer, address: &str, broken: &Broken, is_quiet: bool) {
     let node = format_args!("{:016x}", peer.node);
     if shared.own.address().as_deref() == Some(address) {
-        return tracing::debug!(%node, address, "this node is where another one was");
+        return tracing::debug!(%node, address, "this node now has the peer's address");
     }
     shared
         .refusals
         .note(&format_args!("{node} at {address}"), broken);
     if is_quiet || matches!(broken, Broken::Refused(..)) {
-        tracing::debug!(%node, address, "no connection to a node: {broken}");
+        tracing::debug!(%node, address, "peer unreachable: {broken}");
     } else {
-        tracing::warn!(%node, address, "no connection to a node: {broken}");
+        tracing::warn!(%node, address, "peer unreachable: {broken}");
     }
 }
 
@@ -186,7 +186,7 @@ async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, B
     tracing::info!(
         node = %format_args!("{:016x}", peer.node),
         address,
-        "connected to a node"
+        "connected to peer"
     );
     peer.drop_stale();
     peer.published.rewind();
@@ -223,7 +223,7 @@ async fn hear_life(
                 }
             }
             Ok(_) => {
-                let detail = "on a connection where it only listens";
+                let detail = "unexpected frame from the accepting side";
                 return Broken::Refused(Refusal::Packet, detail.into());
             }
             Err(broken) => return broken,

@@ -147,7 +147,7 @@ impl Opener {
         };
         let length = u32::from_le_bytes([a, b, c, d]) as usize;
         if length > PAYLOAD_BYTES_MAX {
-            let detail = format!("{length} bytes, and {PAYLOAD_BYTES_MAX} is the most");
+            let detail = format!("{length} bytes exceeds the limit of {PAYLOAD_BYTES_MAX}");
             return Err(Broken::Refused(Refusal::TooLong, detail));
         }
         let sealed = HEAD_BYTES + length;
@@ -171,7 +171,7 @@ impl Opener {
             6 => Kind::Resume,
             7 => Kind::Ack,
             other => {
-                let detail = format!("it is of the unknown kind {other}");
+                let detail = format!("unknown frame type {other}");
                 return Err(Broken::Refused(Refusal::Packet, detail));
             }
         };

@@ -115,7 +115,7 @@ impl Hello {
         let mut nonce = [0; NONCE_BYTES];
         getrandom::fill(&mut nonce).map_err(std::io::Error::other)?;
         let length = u8::try_from(identity.announce.len()).map_err(|_long| {
-            let detail = "the address of this node is longer than 255 bytes";
+            let detail = "this node's address is longer than 255 bytes";
             Broken::Refused(Refusal::Malformed, detail.into())
         })?;
         let mut flags = 0;
@@ -149,11 +149,11 @@ impl Hello {
         io.read_exact(&mut bytes).await?;
         let (magic, rest) = bytes.split_at(MAGIC.len());
         if magic[0] == HANDSHAKE_RECORD {
-            let detail = "the other speaks TLS, and this one has no certificate";
+            let detail = "the peer uses TLS, but this node has no certificate";
             return Err(Broken::Refused(Refusal::Tls, detail.into()));
         }
         if magic != MAGIC {
-            return Err(malformed("no magic"));
+            return Err(malformed("bad magic number"));
         }
         let protocol = u16::from_le_bytes([rest[0], rest[1]]);
         version::check(protocol, oldest)?;
@@ -173,7 +173,7 @@ impl Hello {
         bytes.resize(start + usize::from(length), 0);
         io.read_exact(&mut bytes[start..]).await?;
         let address = std::str::from_utf8(&bytes[start..])
-            .map_err(|_other| malformed("an address that is no text"))?;
+            .map_err(|_other| malformed("address is not valid UTF-8"))?;
         Ok(Self {
             protocol,
             flags,
@@ -259,8 +259,8 @@ async fn read_proof(
 fn judge(own: &Hello, theirs: &Hello, wanted: Option<NodeId>) -> Result<(), Broken> {
     if theirs.has(SECRET) != own.has(SECRET) {
         let detail = match own.has(SECRET) {
-            true => "this one has",
-            false => "the other has",
+            true => "this node has one, but the peer does not",
+            false => "the peer has one, but this node does not",
         };
         return Err(Broken::Refused(Refusal::Secret, detail.into()));
     }
@@ -270,7 +270,7 @@ fn judge(own: &Hello, theirs: &Hello, wanted: Option<NodeId>) -> Result<(), Brok
     if let Some(wanted) = wanted
         && theirs.node != wanted
     {
-        let detail = format!("{} is there instead of {wanted}", theirs.node);
+        let detail = format!("found {}, expected {wanted}", theirs.node);
         return Err(Broken::Refused(Refusal::Stranger, detail));
     }
     Ok(())
@@ -305,7 +305,7 @@ pub(super) async fn linger(io: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
     };
     let heard = tokio::time::timeout(LINGER, heard).await;
     if !matches!(heard, Ok(Ok(_))) {
-        tracing::debug!("a node may not have heard why it is refused");
+        tracing::debug!("peer may not have received the reason for its rejection");
     }
 }
 
@@ -356,7 +356,7 @@ pub(super) async fn accept(io: &mut Stream, identity: &Identity) -> Result<Sessi
     let own = Hello::new(identity, theirs.protocol, false)?;
     let head = |status| head(own.protocol, status);
     if identity.tls.is_some() && !io.is_private() {
-        let detail = "this one has, and the other speaks in the clear";
+        let detail = "this node uses TLS, but the peer does not";
         let broken = Broken::Refused(Refusal::Tls, detail.into());
         return Err(refuse(io, head, broken).await);
     }

@@ -1,11 +1,12 @@
-//! The bus between nodes: it carries the ring's packets over TCP.
+//! The cluster bus, which carries replication traffic and Pub/Sub messages between nodes over TCP.
 //!
-//! Each node connects to each other one and sends on the connection that it has made. Packets that cannot be sent are
-//! dropped and counted: the ring tolerates loss. Publishers of messages wait instead (`published`).
+//! Each node connects to every other node and sends on its own outgoing connection. Sending never blocks replication:
+//! packets that cannot be sent are dropped and counted, which the protocol tolerates. Pub/Sub publishers are subject
+//! to backpressure instead (see [`Backlog`]).
 //!
-//! The bus must never block the ring, and never believe a peer that has not shown
-//! that it is a node: by the cluster's secret, by a certificate, or, where a node has both, by both. Without either it
-//! listens on loopback addresses only. A secret seals what the bus carries and does not hide it; TLS hides it.
+//! A peer must authenticate with the cluster [`Secret`] or a [`Tls`] certificate, or with both if both are configured.
+//! With neither, the bus listens only on loopback addresses. A secret authenticates traffic but does not encrypt it;
+//! TLS does both.
 
 mod accept;
 mod address;
@@ -71,31 +72,33 @@ use shared::Shared;
 /// How long a bus that closes waits for what is queued to leave.
 const LEAVE: Duration = Duration::from_millis(500);
 
-/// How a bus is made.
+/// Configuration for a [`Bus`].
 #[derive(Clone, Debug)]
 pub struct BusConfig {
-    /// This node.
+    /// The ID of this node.
     pub node: NodeId,
-    /// Where to listen; port 0 takes any that is free.
+    /// The address to listen on. Port 0 selects a free port.
     pub listen: SocketAddr,
-    /// Where clients reach this node, HOST:PORT; its bus should be ten thousand ports above. Other nodes are told, so
-    /// that they can answer before a map tells them. Without it they are told of where this one listens. Where that is
-    /// every address, or the host here is (`0.0.0.0:6379`), the node learns its host from its connections with others.
+    /// The client address to advertise to peers, as `HOST:PORT`, so that they can reply before they have a cluster
+    /// map. Peers expect the bus at that port plus [`PORT_OFFSET`].
+    ///
+    /// Derived from `listen` by default. If the host is a wildcard, as in `0.0.0.0:6379`, the node learns its host
+    /// from its connections to peers.
     pub announce: Option<String>,
-    /// Whether the node belongs to a cluster already.
+    /// Whether the node already belongs to a cluster.
     pub is_member: bool,
-    /// What all nodes of the cluster know.
+    /// The shared secret that peers must prove they know.
     pub secret: Option<Secret>,
-    /// What all nodes of the cluster can show.
+    /// The certificates for mutual TLS.
     pub tls: Option<Tls>,
-    /// Where the newest map is kept, so that the members can be found after a restart.
+    /// Persists the latest cluster map, so that the node can find its peers after a restart.
     pub last_map: Option<Arc<LastMap>>,
-    /// Times and bounds.
+    /// Timeouts and size limits.
     pub limits: Limits,
 }
 
 impl BusConfig {
-    /// A bus without a secret and without certificates, with the usual limits.
+    /// Creates a configuration with default limits, no secret and no TLS.
     pub fn new(node: NodeId, listen: SocketAddr) -> Self {
         Self {
             node,
@@ -117,17 +120,17 @@ impl BusConfig {
         }
         Err(Failure::new(
             format!(
-                "The bus between nodes may not listen on {} without a secret or a certificate: anyone that reaches it \
-                 could change everything.",
+                "cannot expose the cluster bus on {} without a secret or a certificate: anyone who can reach it \
+                 could modify all data",
                 self.listen
             ),
-            "Give every node the same secret with --secret-file FILE (make one: openssl rand -hex 32), or \
-             certificates with --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or listen on 127.0.0.1",
+            "give every node the same --secret-file (generate one with `openssl rand -hex 32`), or set \
+             --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or use --bind 127.0.0.1",
         ))
     }
 }
 
-/// The bus. Clones share it; it works until it is [closed](Self::close).
+/// A handle to the cluster bus. Clones share the same bus, which runs until it is [closed](Self::close).
 #[derive(Clone)]
 pub struct Bus(Arc<Inner>);
 
@@ -146,15 +149,16 @@ enum Listening {
 }
 
 impl Bus {
-    /// Takes the port. No connection is accepted before [`start`](Self::start).
+    /// Binds the port. Connections are not accepted until [`start`](Self::start) is called.
     ///
     /// # Errors
     ///
-    /// The port cannot be had, or is open to other machines and there is neither a secret nor a certificate.
+    /// Fails if the port cannot be bound, or if the address is not a loopback address and neither a secret nor TLS is
+    /// configured.
     ///
     /// # Panics
     ///
-    /// If it is not called within a tokio runtime.
+    /// Panics if called outside a tokio runtime.
     pub fn bind(config: BusConfig) -> Result<Self, Failure> {
         // Before the port is taken.
         config.check()?;
@@ -163,15 +167,15 @@ impl Bus {
         Self::on(listener, config)
     }
 
-    /// As [`bind`](Self::bind), on a port that is taken already.
+    /// Like [`bind`](Self::bind), but uses an existing listener.
     ///
     /// # Errors
     ///
-    /// As [`bind`](Self::bind).
+    /// See [`bind`](Self::bind).
     ///
     /// # Panics
     ///
-    /// As [`bind`](Self::bind).
+    /// Panics if called outside a tokio runtime.
     pub fn on(listener: TcpListener, config: BusConfig) -> Result<Self, Failure> {
         config.check()?;
         let taken = listener.set_nonblocking(true);
@@ -198,9 +202,10 @@ impl Bus {
         })))
     }
 
-    /// Receives from other nodes from now on. `deliver` gets their packets, in the order in which each has sent them
-    /// and as many as have come at once, and must not block; a node's next ones wait for the future. Only the first
-    /// call counts.
+    /// Starts accepting connections. Only the first call has any effect.
+    ///
+    /// `deliver` receives each peer's packets in order, in batches, and must not block. The next batch from that peer
+    /// is delivered after the returned future completes.
     pub fn start<D>(&self, deliver: impl Fn(Vec<Packet>) -> D + Send + Sync + 'static)
     where
         D: Future<Output = ()> + Send + 'static,
@@ -220,12 +225,12 @@ impl Bus {
                 let task = accept::listen(Arc::clone(shared), listener, deliver);
                 *listening = Listening::Started(shared.handle.spawn(task));
             }
-            Err(error) => tracing::error!(%error, "the bus cannot hear other nodes"),
+            Err(error) => tracing::error!(%error, "cannot listen on the cluster bus"),
         }
     }
 
-    /// Passes what clients of other nodes publish to `on_message`, and reports to `on_gap` where some of that was
-    /// dropped. Only the first call counts, and neither may block.
+    /// Registers callbacks for Pub/Sub messages from other nodes (`on_message`) and for notices of dropped messages
+    /// (`on_gap`). Neither may block. Only the first call has any effect.
     pub fn on_published(
         &self,
         on_message: impl Fn(Published) + Send + Sync + 'static,
@@ -241,24 +246,24 @@ impl Bus {
         Backlog::push(published, peers)
     }
 
-    /// Messages that were dropped on the way to a member, counted once for each.
+    /// The number of dropped Pub/Sub messages, counted once per destination node.
     pub fn dropped_messages(&self) -> u64 {
         let peers = self.0.shared.peers();
         peers.iter().map(|peer| peer.published.dropped()).sum()
     }
 
-    /// Where it listens, with the port that the system has given.
+    /// The address that the bus is bound to.
     pub fn local_address(&self) -> SocketAddr {
         self.0.local
     }
 
-    /// Finds out which node's clients' address this is, HOST:PORT, and remembers it: from then on packets can be sent
-    /// to it.
+    /// Connects to the node whose client address is `address` (`HOST:PORT`) and returns its ID. The address is
+    /// remembered, so packets can then be sent to that node.
     ///
     /// # Errors
     ///
-    /// `Invalid` if the address is none, or one of the two nodes refuses the other; `Failed` if it cannot be
-    /// reached, which may pass.
+    /// `Invalid` if the address is malformed or either node rejects the other. `Failed` if the node is unreachable,
+    /// which may be temporary.
     pub async fn meet(&self, address: &str) -> Result<NodeId> {
         match self.look_at(address).await? {
             Found::Member(node) | Found::New(node) => Ok(node),
@@ -266,7 +271,11 @@ impl Bus {
                 let broken = Broken::refused(Refusal::Itself);
                 self.0.shared.refusals.note(&address, &broken);
                 let detail = format!("{address}: {broken}");
-                Err(Error::new(ErrorKind::Invalid, "meeting a node", detail))
+                Err(Error::new(
+                    ErrorKind::Invalid,
+                    "connecting to a node",
+                    detail,
+                ))
             }
         }
     }
@@ -285,34 +294,34 @@ impl Bus {
                     Broken::Lost(_) => ErrorKind::Failed,
                     Broken::Refused(..) | Broken::RefusedBy(_) => ErrorKind::Invalid,
                 };
-                Error::new(kind, "meeting a node", format!("{address}: {broken}"))
+                Error::new(kind, "connecting to a node", format!("{address}: {broken}"))
             })
         });
         let ended = |_| {
             Error::new(
                 ErrorKind::Closed,
-                "meeting a node",
-                "the runtime is closing",
+                "connecting to a node",
+                "the runtime is shutting down",
             )
         };
         task.await.map_err(ended)?
     }
 
-    /// Looks after members that cannot be reached, from now on: nodes at `contacts`, HOST:PORT each, are asked where
-    /// they are, and the log tells of those that are not found.
+    /// Starts monitoring for unreachable members. Their current addresses are requested from the nodes at `contacts`
+    /// (each `HOST:PORT`), and members that stay unreachable are logged.
     pub fn seek(&self, contacts: Vec<String>) {
         let shared = Arc::clone(&self.0.shared);
         self.0.shared.handle.spawn(seek::keep(shared, contacts));
     }
 
-    /// The ways to all nodes that it knows.
+    /// The state of the link to each known peer.
     pub fn links(&self) -> Vec<Link> {
         let peers = self.0.shared.peers();
         peers.iter().map(|peer| peer.link()).collect()
     }
 
-    /// How far this node's clock is ahead of the median of all members' clocks, in milliseconds. Those that are not
-    /// heard count as if they agreed, as they do where a range's leader checks which nodes may lead it.
+    /// How far this node's clock is ahead of the median of all members' clocks, in milliseconds. Unreachable members
+    /// count as having no skew, as they do when a leader checks which nodes are eligible to lead.
     pub fn clock_ahead_ms(&self) -> i64 {
         let peers = self.0.shared.peers();
         let members = peers.iter().filter(|peer| peer.is_member());
@@ -322,24 +331,24 @@ impl Bus {
         ahead[ahead.len() / 2].saturating_neg()
     }
 
-    /// How often connections were refused, by reason.
+    /// The number of rejected connections, by reason.
     pub fn refusals(&self) -> Vec<(Refusal, u64)> {
         self.0.shared.refusals.counts()
     }
 
-    /// Packets that were dropped because their receiver's address is not known.
+    /// The number of packets dropped because the recipient's address was unknown.
     pub fn unaddressed(&self) -> u64 {
         self.0.shared.unaddressed.load(Relaxed)
     }
 
-    /// Lets what is queued leave, for half a second at most, then ends all connections and gives the port back.
+    /// Waits up to 500 ms for queued packets to be sent, then closes all connections and releases the port.
     pub async fn close(&self) {
         let shared = Arc::clone(&self.0.shared);
         let listening = std::mem::replace(&mut *self.0.listening.lock(), Listening::Closed);
         let closing = self.0.shared.handle.spawn(async move {
             let late = tokio::time::timeout(LEAVE, leave(&shared)).await.is_err();
             if late {
-                tracing::debug!("some packets did not leave before the bus was closed");
+                tracing::debug!("closed the cluster bus with unsent packets");
             }
             if let Listening::Started(task) = listening {
                 task.abort();
@@ -432,11 +441,10 @@ fn of_bind(error: &io::Error, listen: SocketAddr) -> Failure {
     }
     Failure::new(
         format!(
-            "The bus between nodes needs port {} on {}, {PORT_OFFSET} above the clients' port, and another program \
-             uses it.",
+            "cluster bus port {} on {} (client port + {PORT_OFFSET}) is in use by another program",
             listen.port(),
             listen.ip()
         ),
-        "Stop that program, or choose another port for clients with --port",
+        "stop that program, or choose another client port with --port",
     )
 }

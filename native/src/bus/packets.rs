@@ -26,7 +26,7 @@ pub(super) fn encode(mut packet: Packet, out: &mut impl FnMut(Vec<u8>)) {
         Ok(bytes) => bytes,
         Err(error) => {
             let to = format_args!("{:016x}", packet.to);
-            tracing::error!(%error, %to, "a packet could not be written and is lost");
+            tracing::error!(%error, %to, "cannot encode packet; dropping it");
             return;
         }
     };
@@ -78,7 +78,7 @@ impl Gather {
 
     fn add(&mut self, part: &Bytes) -> Result<(), Broken> {
         if self.parts.len() + part.len() > PACKET_BYTES_MAX {
-            let detail = format!("it is longer than {PACKET_BYTES_MAX} bytes");
+            let detail = format!("larger than {PACKET_BYTES_MAX} bytes");
             return Err(Broken::Refused(Refusal::Packet, detail));
         }
         self.parts.extend_from_slice(part);
@@ -94,7 +94,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Packet, Broken> {
         let head = postcard::take_from_bytes::<(NodeId, NodeId, u64, u64)>(bytes);
         let ((.., things), _) = head.map_err(of_postcard)?;
         if things > 1 {
-            return Err(refused(format!("it is long and says {things} things")));
+            return Err(refused(format!("oversized batch of {things} messages")));
         }
     }
     let mut reader = postcard::Deserializer::from_flavor(Bounded {
@@ -104,7 +104,7 @@ pub(super) fn decode(bytes: &[u8]) -> Result<Packet, Broken> {
     let packet = serde::Deserialize::deserialize(&mut reader).map_err(of_postcard)?;
     match reader.finalize().map_err(of_postcard)? {
         [] => Ok(packet),
-        rest => Err(refused(format!("{} bytes follow it", rest.len()))),
+        rest => Err(refused(format!("{} trailing bytes", rest.len()))),
     }
 }
 

@@ -20,43 +20,43 @@ use super::shared::Limits;
 /// Signs of life whose time is remembered: each comes late by what it took.
 const CLOCKS_KEPT: usize = 4;
 
-/// The way to another node, and what has passed on it.
+/// The state and traffic counters of the link to a peer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Link {
-    /// The node.
+    /// The ID of the peer.
     pub node: NodeId,
-    /// Its clients' address, as far as known; its bus is ten thousand ports above.
+    /// The peer's client address, or an empty string if it is unknown.
     pub address: String,
-    /// How the connection to it is.
+    /// The state of the outgoing connection.
     pub state: LinkState,
-    /// Bytes sent to it since this node started, or first heard of it.
+    /// Bytes sent to the peer since this node started or first learned of it.
     pub sent_bytes: u64,
-    /// Bytes that were heard from it on connections that it made.
+    /// Bytes received on connections that the peer opened.
     pub received_bytes: u64,
-    /// Packets that were dropped for want of room or of a connection.
+    /// Packets dropped because the queue was full or there was no connection.
     pub dropped: u64,
-    /// Bytes that wait to be sent.
+    /// Bytes queued for sending.
     pub queued_bytes: u64,
-    /// How long the connection to it has stood; 0 without one.
+    /// The age of the outgoing connection in milliseconds, or 0 if there is none.
     pub connected_for_ms: u64,
 }
 
-/// How the connection to another node is.
+/// The state of the outgoing connection to a peer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LinkState {
-    /// None is wanted: there is nothing to be said to it.
+    /// No connection is needed, because there is nothing to send.
     #[default]
     Idle,
-    /// It is being made.
+    /// A connection attempt is in progress.
     Connecting,
-    /// It stands.
+    /// The connection is established.
     Connected,
-    /// It could not be made, or was lost; it is tried again in a moment.
+    /// The connection failed or was lost, and will be retried after a backoff.
     Waiting,
 }
 
 impl LinkState {
-    /// A stable name.
+    /// The stable lowercase name of the state.
     pub fn name(self) -> &'static str {
         match self {
             Self::Idle => "idle",

@@ -38,7 +38,8 @@ const SHARD: u32 = 1 << 31;
 
 const _: () = assert!(Published::MAX_BYTES + size_of::<u32>() == PAYLOAD_BYTES_MAX);
 
-/// The nodes for which a publisher has to wait before it publishes more. A later backlog covers an earlier one.
+/// The congested peers that a publisher must wait for before publishing again. Waiting on a later backlog also covers
+/// earlier ones.
 #[derive(Debug, Default)]
 #[must_use = "queues are bounded only if publishers wait"]
 pub struct Backlog(Vec<(Arc<Peer>, u64)>);
@@ -56,7 +57,7 @@ impl Backlog {
         Self(congested.collect())
     }
 
-    /// Waits until each node has caught up, or counts as stalled.
+    /// Waits until every peer has caught up or is considered stalled.
     pub async fn wait(self) {
         for (peer, room) in self.0 {
             // Boxed: it is rare, and every connection's task would grow by its timer.

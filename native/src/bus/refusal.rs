@@ -12,40 +12,40 @@ use parking_lot::Mutex;
 use super::tls;
 use crate::log_limit::LogLimit;
 
-/// Why a connection was turned away or cut. The numbers are those of the protocol.
+/// The reason why a connection was rejected or dropped. The discriminants are part of the wire protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Refusal {
-    /// The peer speaks another version of the protocol.
+    /// The peer uses an incompatible protocol version.
     Version = 1,
-    /// One of the two has a secret and the other has none.
+    /// One of the two nodes has no cluster secret.
     Secret = 2,
-    /// The peer does not know the secret that it should know.
+    /// The peer's cluster secret does not match.
     Proof = 3,
-    /// The peer is this node itself, or a copy of its store.
+    /// The peer has this node's ID: it is this node, or runs on a copy of its data directory.
     Itself = 4,
-    /// Another node than the one that should be at this address.
+    /// The node at this address is not the expected one.
     Stranger = 5,
-    /// What was said is no handshake.
+    /// The handshake is invalid.
     Malformed = 6,
-    /// There are too many connections that are not authenticated yet, or too many unknown nodes.
+    /// There are too many unauthenticated connections or unknown nodes.
     Crowded = 7,
-    /// Nothing was heard for too long.
+    /// The peer sent nothing before the timeout.
     Silent = 8,
-    /// A frame is longer than frames are.
+    /// A frame exceeds the size limit.
     TooLong = 9,
-    /// A frame is not what its peer has sent.
+    /// A frame failed its integrity check.
     Damaged = 10,
-    /// A frame holds no packet, or none of its peer for this node.
+    /// A packet is malformed, or has the wrong sender or recipient.
     Packet = 11,
-    /// One of the two speaks TLS and the other does not.
+    /// Only one of the two nodes uses TLS.
     Tls = 12,
-    /// The peer has no certificate that one of the cluster's authorities has signed.
+    /// The peer has no valid certificate signed by a trusted CA.
     Certificate = 13,
 }
 
 impl Refusal {
-    /// All of them.
+    /// Every reason, in discriminant order.
     pub const ALL: [Self; 13] = [
         Self::Version,
         Self::Secret,
@@ -62,7 +62,7 @@ impl Refusal {
         Self::Certificate,
     ];
 
-    /// A stable name, for metrics.
+    /// The stable name of the reason, suitable for a metric label.
     pub fn name(self) -> &'static str {
         match self {
             Self::Version => "version",
@@ -83,46 +83,51 @@ impl Refusal {
 
     fn reason(self) -> &'static str {
         match self {
-            Self::Version => "it speaks another version of the bus's protocol",
-            Self::Secret => "only one of the two nodes has a secret",
-            Self::Proof => "its secret is another",
-            Self::Itself => "it is this node itself, or one with a copy of its store",
-            Self::Stranger => "it is not the node that should be there",
-            Self::Malformed => "it does not speak the bus's protocol",
-            Self::Crowded => "there are too many connections",
-            Self::Silent => "nothing was heard for too long",
-            Self::TooLong => "a frame is too long",
-            Self::Damaged => "a frame is damaged",
-            Self::Packet => "a frame holds no packet for this node",
-            Self::Tls => "only one of the two nodes has a certificate",
-            Self::Certificate => "its certificate is none of this cluster",
+            Self::Version => "incompatible cluster bus protocol version",
+            Self::Secret => "missing cluster secret",
+            Self::Proof => "cluster secrets do not match",
+            Self::Itself => "both ends of the connection have the same node ID",
+            Self::Stranger => "unexpected node at this address",
+            Self::Malformed => "invalid cluster bus handshake",
+            Self::Crowded => "too many unauthenticated connections or unknown nodes",
+            Self::Silent => "timed out waiting for data",
+            Self::TooLong => "frame too large",
+            Self::Damaged => "corrupt frame",
+            Self::Packet => "invalid packet",
+            Self::Tls => "only one of the two nodes uses TLS",
+            Self::Certificate => "certificate not accepted",
         }
     }
 
     /// What to do about it.
     fn advice(self) -> &'static str {
         match self {
-            Self::Version => "run the same version of trilith on both nodes",
+            Self::Version => "upgrade the older node",
             Self::Secret | Self::Proof => "give all nodes the same --secret-file",
             Self::Itself => {
-                "if this node has the address of one that is gone, take that one out: trilith cluster remove; if its store \
-                 was copied from another node, start it with an empty directory"
+                "if this node took over the address of a dead node, remove the dead node with `trilith cluster \
+                 remove`; if its data directory was copied from another node, restart it with an empty one"
             }
             Self::Stranger => {
-                "if it has the address of a node that is gone, take that one out: trilith cluster remove; else see whether \
-                 two nodes announce the same address"
+                "if the expected node is gone, remove it with `trilith cluster remove`; otherwise check whether two \
+                 nodes announce the same address"
             }
-            Self::Malformed => "see what speaks to this port: it is for nodes of this cluster only",
-            Self::Crowded => "see what holds connections to this port open",
+            Self::Malformed => {
+                "check that only nodes of this cluster connect to the cluster bus port"
+            }
+            Self::Crowded => "check what is holding connections to the cluster bus port open",
             Self::Silent => {
-                "see whether the network loses what is sent, or what connects and says nothing"
+                "check for packet loss, or for a program that connects without sending anything"
             }
             Self::TooLong | Self::Damaged | Self::Packet => {
-                "see whether it is a node of this cluster and of this version"
+                "check that the peer belongs to this cluster and runs a compatible version"
             }
-            Self::Tls => "give all nodes --bus-tls-cert, --bus-tls-key and --bus-tls-ca, or none",
+            Self::Tls => {
+                "set --bus-tls-cert, --bus-tls-key and --bus-tls-ca on all nodes or on none"
+            }
             Self::Certificate => {
-                "give it a certificate that is valid now, for servers and clients, of an authority in --bus-tls-ca"
+                "each node needs a currently valid certificate for both server and client authentication, signed by \
+                 a CA in --bus-tls-ca"
             }
         }
     }
@@ -178,7 +183,7 @@ impl fmt::Display for Broken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Lost(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                f.write_str("the peer has closed the connection")
+                f.write_str("connection closed by peer")
             }
             Self::Lost(error) => write!(f, "{error}"),
             Self::Refused(refusal, detail) if detail.is_empty() => {
@@ -188,14 +193,10 @@ impl fmt::Display for Broken {
                 write!(f, "{refusal}: {detail} ({})", refusal.advice())
             }
             Self::RefusedBy(Some(refusal)) => {
-                write!(
-                    f,
-                    "the peer refuses this node: from where it stands, {refusal} ({})",
-                    refusal.advice()
-                )
+                write!(f, "rejected by peer: {refusal} ({})", refusal.advice())
             }
             Self::RefusedBy(None) => {
-                f.write_str("the peer refuses this node, for a reason of a newer version")
+                f.write_str("rejected by peer for a reason unknown to this version")
             }
         }
     }
@@ -217,7 +218,7 @@ impl Refusals {
         let place = *refusal as usize - 1;
         let count = self.counts[place].fetch_add(1, Relaxed) + 1;
         if self.logged.lock()[place].is_due(Instant::now()) {
-            tracing::warn!(%peer, count, "a node was refused: {broken}");
+            tracing::warn!(%peer, count, "rejected cluster bus connection: {broken}");
         }
     }
 

@@ -20,8 +20,8 @@ const BYTES_LEAST: usize = 16;
 /// More are a mistake, and each costs a hash for each connection that arrives.
 const KEYS_MOST: usize = 4;
 
-/// What only the nodes of a cluster know: a node that knows it is one of them. A file that has changed counts for
-/// connections that are made from then on.
+/// The shared secret that authenticates the nodes of a cluster. If it was read from a file, changes to the file apply
+/// to new connections.
 #[derive(Clone)]
 pub struct Secret(Arc<Kept<Vec<Key>>>);
 
@@ -30,23 +30,25 @@ pub struct Secret(Arc<Kept<Vec<Key>>>);
 pub(super) struct Key(Arc<Zeroizing<Vec<u8>>>);
 
 impl Secret {
-    /// The secrets in this text, one a line, without the white space around them.
+    /// Parses secrets, one per line, ignoring surrounding whitespace. The node authenticates with the first and
+    /// accepts any of them, which allows rotation without downtime.
     ///
     /// # Errors
     ///
-    /// There is none, one is shorter than 16 bytes, or there are more than four.
+    /// Fails if there is no secret or more than four, or if a line is shorter than 16 bytes, a comment or a PEM
+    /// header.
     pub fn new(text: &[u8]) -> Result<Self, Failure> {
         let kept = Kept::fixed(keys(text)?, of_file);
         Ok(Self(Arc::new(kept)))
     }
 
-    /// The secrets in a file, one a line, without the white space around them.
+    /// Reads secrets from a file in the format of [`new`](Self::new).
     ///
     /// # Errors
     ///
-    /// As [`new`](Self::new), or the file cannot be read.
+    /// Fails if the file cannot be read or its contents are invalid.
     pub fn read(file: &Path) -> Result<Self, Failure> {
-        let kept = Kept::read("the bus's", vec![file.to_owned()], of_file)?;
+        let kept = Kept::read("cluster bus", vec![file.to_owned()], of_file)?;
         warn_if_open_to_others(file);
         Ok(Self(Arc::new(kept)))
     }
@@ -82,8 +84,9 @@ fn keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
         let line = line.trim_ascii();
         if is_boilerplate(line) {
             return Err(Failure::new(
-                "The file of the cluster's secret has a comment or a PEM header. Each line is a secret, and anyone could guess that one.",
-                "Keep only secrets in the file. Make one with: openssl rand -hex 32",
+                "the cluster secret file contains a comment or a PEM header, which would be accepted as an easily \
+                 guessed secret",
+                "put only secrets in the file, one per line; generate one with `openssl rand -hex 32`",
             ));
         }
         if line.len() >= BYTES_LEAST {
@@ -91,10 +94,10 @@ fn keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
         }
         Err(Failure::new(
             format!(
-                "The cluster's secret has {} bytes; it needs {BYTES_LEAST} at least.",
+                "the cluster secret is too short: {} bytes, minimum {BYTES_LEAST}",
                 line.len()
             ),
-            "Make one with: openssl rand -hex 32",
+            "generate one with `openssl rand -hex 32`",
         ))
     });
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
@@ -103,10 +106,10 @@ fn keys(text: &[u8]) -> Result<Vec<Key>, Failure> {
     }
     Err(Failure::new(
         format!(
-            "There are {} secrets for the cluster; {KEYS_MOST} are the most.",
+            "too many cluster secrets: {}, maximum {KEYS_MOST}",
             keys.len()
         ),
-        "Keep one a line: the one to use, and below it others to accept while they are replaced",
+        "put the active secret on the first line, followed only by those still accepted during a rotation",
     ))
 }
 

@@ -122,7 +122,10 @@ pub(super) async fn keep(shared: Arc<Shared>, contacts: Vec<String>) {
             for contact in &contacts {
                 if let Err(broken) = introduce(&shared, contact).await {
                     shared.refusals.note(contact, &broken);
-                    tracing::debug!(contact, "nobody there says where members are: {broken}");
+                    tracing::debug!(
+                        contact,
+                        "cannot get member addresses from --join node: {broken}"
+                    );
                 }
             }
             asked = Instant::now();
@@ -177,17 +180,17 @@ fn mention(shared: &Shared, late: &[NodeId], contacts: &[String]) {
         .collect();
     let advice = match contacts {
         [] => {
-            "if they run, their addresses have changed: start this node, or them, with --join HOST:PORT of a member \
-             that runs"
+            "if they are running at new addresses, restart them or this node with --join HOST:PORT of a running \
+             member"
         }
         _ => {
-            "if they run, their addresses have changed, and nobody at --join knows them: name a member there that they \
-             can reach as well"
+            "if they are running at new addresses, no --join node knows them; add a member to --join that they can \
+             also reach"
         }
     };
     tracing::warn!(
         nodes = late.join(", "),
-        "{} of {members} members cannot be reached where they were last known to be; {advice}",
+        "{} of {members} members are unreachable at their last known addresses; {advice}",
         late.len(),
     );
 }

@@ -22,26 +22,26 @@ use super::version;
 /// Nodes that are no members and are remembered, at most.
 const STRANGERS_MOST: usize = 1024;
 
-/// Times and bounds of a bus.
+/// Timeouts and size limits of the cluster bus.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// A handshake takes no longer.
+    /// The handshake timeout.
     pub handshake: Duration,
-    /// A connection on which nothing was heard for so long is closed.
+    /// How long a connection may receive nothing before it is closed.
     pub silence: Duration,
-    /// A sign of life is sent, and answered, this often.
+    /// The heartbeat interval.
     pub alive: Duration,
-    /// A connection to a node that is no member is closed when nothing was sent for so long.
+    /// How long a connection to a non-member may be unused before it is closed.
     pub idle: Duration,
-    /// The pause after the first failure to connect, at most.
+    /// The initial reconnect backoff. Jitter shortens each delay by up to half.
     pub backoff_least: Duration,
-    /// The pause after many, at most.
+    /// The maximum reconnect backoff.
     pub backoff_most: Duration,
-    /// Bytes that wait for one node. The oldest packets are dropped to stay below.
+    /// The size limit of the send queue for each peer. The oldest packets are dropped to stay within it.
     pub queue_bytes: usize,
-    /// Publishers stop waiting for a node that has acknowledged no message for so long.
+    /// How long publishers wait for a peer that acknowledges no Pub/Sub messages.
     pub stall_timeout: Duration,
-    /// Connections that are not authenticated yet.
+    /// The maximum number of connections that have not authenticated yet.
     pub unauthenticated: usize,
 }
 
@@ -206,7 +206,7 @@ impl Shared {
         if self.own.learn(local) {
             self.news_version.fetch_add(1, Relaxed);
             let address = self.own.address().unwrap_or_default();
-            tracing::info!(address, "other nodes and clients reach this node there");
+            tracing::info!(address, "detected this node's advertised address");
         }
     }
 

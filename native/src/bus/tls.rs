@@ -31,16 +31,16 @@ pub(super) const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// What is said of files that are of no use.
 const FILES: Purpose = Purpose {
-    user: "the bus",
-    remedy: "Give PEM files: --bus-tls-cert this node's certificate, --bus-tls-key its key, without a passphrase, \
-             --bus-tls-ca the authority that signed it",
+    user: "the cluster bus",
+    remedy: "provide PEM files: this node's certificate in --bus-tls-cert, its unencrypted private key in \
+         --bus-tls-key, and the CA certificate in --bus-tls-ca",
 };
 
 /// A name has to be given to rustls; it is neither sent nor looked at.
 const NO_NAME: &str = "node.invalid";
 
-/// A node's certificate, its key, and the authorities that may sign nodes' certificates. Files that have changed count
-/// for connections that are made from then on.
+/// Mutual TLS credentials for the cluster bus: this node's certificate and key, and the trusted CAs. Changes to the
+/// files apply to new connections.
 #[derive(Clone)]
 pub struct Tls(Arc<Kept<Ends>>);
 
@@ -51,15 +51,15 @@ struct Ends {
 }
 
 impl Tls {
-    /// Reads PEM files: the certificate, with intermediate ones behind it if there are any, its key, and the
-    /// certificates of the authorities that may sign nodes' certificates.
+    /// Reads three PEM files: the certificate followed by any intermediates, its private key, and the trusted CA
+    /// certificates.
     ///
     /// # Errors
     ///
-    /// A file cannot be read, does not hold what it should, or the key is not the certificate's.
+    /// Fails if a file cannot be read or parsed, or if the key does not match the certificate.
     pub fn read(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, Failure> {
         let files = [certificate, key, authority].map(PathBuf::from);
-        let kept = Kept::read("the bus's", files.into(), Ends::of)?;
+        let kept = Kept::read("cluster bus", files.into(), Ends::of)?;
         warn_if_open_to_others(key);
         Ok(Self(Arc::new(kept)))
     }
@@ -110,7 +110,7 @@ impl Ends {
         let private = FILES.key(key)?;
         let roots = Arc::new(FILES.authorities(authority)?);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let of_pair = |error| FILES.unusable("certificate or its key", certificate, &error);
+        let of_pair = |error| FILES.unusable("certificate or key", certificate, &error);
 
         let verifier = Arc::new(OfAuthority {
             roots: Arc::clone(&roots),
@@ -129,7 +129,7 @@ impl Ends {
 
         let verifier = WebPkiClientVerifier::builder_with_provider(roots, Arc::clone(&provider))
             .build()
-            .map_err(|error| FILES.unusable("authority's certificate", authority, &error))?;
+            .map_err(|error| FILES.unusable("CA certificate", authority, &error))?;
         let mut accept = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(of_pair)?
@@ -205,14 +205,14 @@ pub(super) fn judge(error: &io::Error) -> Option<Broken> {
         Tls::AlertReceived(alert) if is_about_certificates(*alert) => {
             Broken::RefusedBy(Some(Refusal::Certificate))
         }
-        Tls::NoCertificatesPresented => refused(Refusal::Certificate, "it has shown none"),
+        Tls::NoCertificatesPresented => refused(Refusal::Certificate, "the peer presented none"),
         // Another authority may have the same name.
         Tls::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => refused(Refusal::Certificate, "another authority has signed it"),
+        ) => refused(Refusal::Certificate, "signed by an unknown CA"),
         Tls::InvalidCertificate(why) => refused(Refusal::Certificate, &why.to_string()),
         Tls::InvalidMessage(InvalidMessage::InvalidContentType) => {
-            refused(Refusal::Tls, "the other does not speak TLS")
+            refused(Refusal::Tls, "the peer does not use TLS")
         }
         Tls::DecryptError => Broken::refused(Refusal::Damaged),
         other => refused(Refusal::Malformed, &other.to_string()),

@@ -7,7 +7,7 @@ use trilith::ring::meta::OLDEST_SEMANTICS;
 
 use super::refusal::{Broken, Refusal};
 
-/// The newest version of the protocol that this node speaks.
+/// The latest cluster bus protocol version that this build supports.
 pub const PROTOCOL: u16 = 4;
 
 /// The oldest one.
@@ -35,7 +35,7 @@ pub(super) fn check(protocol: u16, oldest: u16) -> Result<(), Broken> {
     if (oldest..=PROTOCOL).contains(&protocol) {
         return Ok(());
     }
-    let mut detail = format!("it speaks version {protocol}, and this node {PROTOCOL}");
+    let mut detail = format!("the peer uses version {protocol}, this node version {PROTOCOL}");
     if (OLDEST_PROTOCOL..oldest).contains(&protocol) {
         detail += "; the cluster may hold data that the older version cannot read";
     }

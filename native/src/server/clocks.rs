@@ -23,7 +23,8 @@ pub(crate) fn of_clock(whose: impl Display, ahead_ms: i64) -> String {
     let way = if ahead_ms > 0 { "ahead of" } else { "behind" };
     let seconds = ahead_ms.unsigned_abs() as f64 / 1e3;
     format!(
-        "{whose} clock is {seconds:.1} s {way} the others': it leads no ranges until they agree within half a second. See whether NTP runs there"
+        "{whose} clock is {seconds:.1} s {way} the other nodes; the node cannot lead ranges until the skew is at \
+         most {APART_MS} ms; check that NTP is running on its host"
     )
 }
 
@@ -40,7 +41,8 @@ impl Said {
         if ahead_ms.unsigned_abs() <= APART_MS {
             let was_told = self.last.is_some();
             *self = Self::default();
-            return was_told.then(|| "this node's clock agrees with the others' again".to_owned());
+            return was_told
+                .then(|| "this node's clock is back in sync with the other nodes".to_owned());
         }
         let since = *self.off_since.get_or_insert(now);
         let is_due = self.last.is_none_or(|last| now >= last + AGAIN_AFTER);
@@ -90,9 +92,11 @@ mod tests {
         assert_eq!(seconds, [105, 3_705, 7_305, 7_500]);
         let text = &told[0].1;
         assert!(
-            text.starts_with("this node's clock is 60.0 s behind the others': it leads no ranges"),
+            text.starts_with(
+                "this node's clock is 60.0 s behind the other nodes; the node cannot lead"
+            ),
             "{text}"
         );
-        assert!(told[3].1.ends_with("agrees with the others' again"));
+        assert!(told[3].1.ends_with("back in sync with the other nodes"));
     }
 }

@@ -27,7 +27,7 @@ fn raise_limit(wanted: u64) {
     if limits.current.is_some_and(|soft| soft < wanted) {
         limits.current = Some(wanted);
         if let Err(error) = setrlimit(Resource::Nofile, limits) {
-            tracing::debug!(%error, wanted, "could not raise the limit on open files");
+            tracing::debug!(%error, wanted, "cannot raise the open file limit");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Why the server cannot start or go on, for the person in front of it: what happened, then what to do.
+//! Errors that stop the program, each with advice that fits its cause.
 
 use std::fmt;
 use std::io;
@@ -7,17 +7,25 @@ use std::path::Path;
 
 use trilith::ErrorKind;
 
-/// One sentence on what happened, and one on what to do about it.
+use crate::sys;
+
+const RAISE_FILE_LIMIT: &str =
+    "raise the limit on open files (ulimit -n, LimitNOFILE; system-wide, fs.file-max on Linux)";
+
+/// The advice for a storage error whose cause is not known.
+pub(super) const CHECK_DISK: &str = "check the disk and the kernel log";
+
+/// A fatal error, with advice on how to resolve it. Displayed as two lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// What happened.
+    /// What failed, and why.
     pub what: String,
-    /// What to do.
+    /// What the user can do about it.
     pub remedy: String,
 }
 
 impl Failure {
-    /// Both sentences.
+    /// Creates a failure from a description and advice.
     pub fn new(what: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self {
             what: what.into(),
@@ -25,92 +33,117 @@ impl Failure {
         }
     }
 
-    /// The options are those that choose the port and the address.
+    /// Describes a failure to listen on `address`. `port_option` and `address_option` are the flags that set it.
     pub fn of_bind(
         error: &io::Error,
         address: SocketAddr,
         port_option: &str,
         address_option: &str,
     ) -> Self {
-        let port = address.port();
+        let (ip, port) = (address.ip(), address.port());
+        let what = format!("cannot listen on {address}: {error}");
         match error.kind() {
+            _ if sys::is_out_of_descriptors(error) => Self::new(what, RAISE_FILE_LIMIT),
             io::ErrorKind::AddrInUse => Self::new(
+                format!("port {port} on {ip} is in use by another program"),
                 format!(
-                    "Port {port} on {} is in use by another program.",
-                    address.ip()
-                ),
-                format!(
-                    "Stop that program, or choose another port: trilith {port_option} {}",
+                    "stop that program, or choose another port, such as {port_option} {}",
                     port.wrapping_add(10)
                 ),
             ),
-            io::ErrorKind::PermissionDenied => Self::new(
-                format!(
-                    "Port {port} on {} may not be opened by this user.",
-                    address.ip()
-                ),
-                format!("Choose a port from 1024 on: trilith {port_option} 6390"),
+            io::ErrorKind::PermissionDenied if port < 1024 => Self::new(
+                what,
+                format!("ports below 1024 require privileges; choose a higher {port_option}"),
             ),
             io::ErrorKind::AddrNotAvailable => Self::new(
-                format!("{} is no address of this machine.", address.ip()),
-                format!("Choose one that is, or all of them with {address_option} 0.0.0.0"),
+                format!("cannot listen on {address}: {ip} is not an address of this machine"),
+                format!("use a local address, or {address_option} 0.0.0.0 for all interfaces"),
             ),
-            _ => Self::new(
-                format!("{address} cannot be opened: {error}."),
-                format!("Check {address_option} and {port_option}."),
-            ),
+            _ => Self::new(what, format!("check {address_option} and {port_option}")),
         }
     }
 
-    /// The socket for clients of this machine cannot be had.
+    /// Describes a failure to listen on the Unix socket at `path`.
     pub fn of_socket(error: &io::Error, path: &Path) -> Self {
+        let remedy = match error.kind() {
+            _ if sys::is_out_of_descriptors(error) => RAISE_FILE_LIMIT,
+            io::ErrorKind::AddrInUse => {
+                "another process listens on it, or a file that is not a socket has that name; choose another \
+                 --unixsocket"
+            }
+            io::ErrorKind::NotFound => "create its directory, or choose another --unixsocket",
+            io::ErrorKind::PermissionDenied => {
+                "give this user write permission on its directory, or choose another --unixsocket"
+            }
+            _ => "choose another --unixsocket",
+        };
         let path = path.display();
-        match error.kind() {
-            io::ErrorKind::AddrInUse => Self::new(
-                format!("Another program listens on the socket {path}."),
-                "Stop that program, or choose another path with --unixsocket",
-            ),
-            _ => Self::new(
-                format!("The socket {path} cannot be made: {error}."),
-                "Check that its directory is there and can be written by this user, or choose another path with --unixsocket",
-            ),
-        }
-    }
-
-    /// The store in `data` did not open.
-    pub fn of_open(error: &trilith::Error, data: &Path) -> Self {
-        let data = data.display();
-        match error.kind() {
-            ErrorKind::Locked => Self::new(
-                format!("The store in {data} is in use by another process."),
-                "Stop that process, or choose another directory with --data",
-            ),
-            ErrorKind::Full => Self::new(
-                format!("The disk that holds {data} is full ({error})."),
-                "Free some space and start again; nothing was changed",
-            ),
-            ErrorKind::Corrupt | ErrorKind::Missing => Self::new(
-                format!("The store in {data} is damaged ({error})."),
-                format!("Look at the disk, and restore {data} from a backup"),
-            ),
-            ErrorKind::Newer => Self::new(
-                format!("The store in {data} was written by a newer version of Trilith."),
-                "Start it with that version; nothing was changed",
-            ),
-            _ => Self::new(
-                format!("The store in {data} cannot be opened ({error})."),
-                "Check that the directory can be written by this user, or choose another with --data",
-            ),
-        }
-    }
-
-    /// The store did not close.
-    pub fn of_close(error: &trilith::Error) -> Self {
         Self::new(
-            format!("The store did not close cleanly ({error})."),
-            "Check the disk, then start again: what was acknowledged is recovered from the log",
+            format!("cannot listen on the Unix socket \"{path}\": {error}"),
+            remedy,
         )
     }
+
+    /// Describes a failure to start the async runtime, which needs threads and a few file descriptors.
+    pub(super) fn of_runtime(error: &io::Error) -> Self {
+        let remedy = match sys::is_out_of_descriptors(error) {
+            true => RAISE_FILE_LIMIT,
+            false => "raise this user's limit on processes (`ulimit -u`) or memory",
+        };
+        Self::new(format!("cannot start the server threads: {error}"), remedy)
+    }
+
+    /// Describes a failure to open the store in the directory `data`.
+    pub fn of_open(error: &trilith::Error, data: &Path) -> Self {
+        let data = data.display();
+        let (cause, advice) = diagnose(error);
+        let advice = advice.as_deref().unwrap_or(CHECK_DISK);
+        let what = format!("cannot open the store in \"{data}\": {cause}");
+        match error.kind() {
+            ErrorKind::Locked => Self::new(
+                format!("the store in \"{data}\" is in use by another process"),
+                "stop that process, or choose another directory with --data",
+            ),
+            ErrorKind::Full => Self::new(what, format!("{advice}; nothing was changed")),
+            ErrorKind::Corrupt | ErrorKind::Missing => Self::new(
+                format!("the store in \"{data}\" is corrupt: {error}"),
+                "check the disk; then replace this node if other nodes have its data, or else restore from a backup",
+            ),
+            ErrorKind::Newer => Self::new(
+                format!("the store in \"{data}\" was written by a newer version of Trilith"),
+                "use that version or a later one; nothing was changed",
+            ),
+            ErrorKind::Invalid => Self::new(what, "check --data and the other settings"),
+            _ => Self::new(what, advice),
+        }
+    }
+
+    /// Describes a failure to close the store.
+    pub fn of_close(error: &trilith::Error) -> Self {
+        let (cause, advice) = diagnose(error);
+        let advice = advice.as_deref().unwrap_or(CHECK_DISK);
+        Self::new(
+            format!("cannot close the store cleanly: {cause}"),
+            format!("{advice}; acknowledged writes are recovered from the WAL at the next start"),
+        )
+    }
+}
+
+/// Splits a storage error into its cause and its advice, if it has any. File storage appends advice to the operating
+/// system's message, as in `Permission denied (os error 13); check ...`.
+pub(super) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
+    let text = error.to_string();
+    if let Some((cause, advice)) = text.rsplit_once("; ")
+        && cause.contains("(os error ")
+    {
+        return (cause.to_owned(), Some(advice.to_owned()));
+    }
+    let advice = match error.kind() {
+        ErrorKind::OutOfDescriptors => Some(RAISE_FILE_LIMIT.to_owned()),
+        ErrorKind::Full => Some("free disk space".to_owned()),
+        _ => None,
+    };
+    (text, advice)
 }
 
 impl fmt::Display for Failure {
@@ -124,20 +157,69 @@ impl std::error::Error for Failure {}
 #[cfg(test)]
 mod tests {
     use super::*;
+    #[cfg(unix)]
+    use crate::files::failure as storage_error;
+
+    fn of_bind(error: &io::Error, port: u16) -> Failure {
+        let address = SocketAddr::from(([127, 0, 0, 1], port));
+        Failure::of_bind(error, address, "--port", "--bind")
+    }
 
     #[test]
     fn a_busy_port_says_how_to_choose_another() {
-        let address = SocketAddr::from(([127, 0, 0, 1], 6379));
-        let failure = Failure::of_bind(
-            &io::ErrorKind::AddrInUse.into(),
-            address,
-            "--port",
-            "--bind",
-        );
         assert_eq!(
-            failure.to_string(),
-            "Port 6379 on 127.0.0.1 is in use by another program.\n\
-             Stop that program, or choose another port: trilith --port 6389"
+            of_bind(&io::ErrorKind::AddrInUse.into(), 6379).to_string(),
+            "port 6379 on 127.0.0.1 is in use by another program\n\
+             stop that program, or choose another port, such as --port 6389"
         );
+    }
+
+    #[test]
+    fn only_a_low_port_is_said_to_require_privileges() {
+        let denied = io::Error::from(io::ErrorKind::PermissionDenied);
+        assert!(of_bind(&denied, 80).remedy.contains("privileges"));
+        assert!(!of_bind(&denied, 6379).remedy.contains("privileges"));
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn running_out_of_descriptors_advises_raising_the_limit() {
+        use rustix::io::Errno;
+
+        let path = Path::new("data");
+        for (errno, advice) in [(Errno::MFILE, "ulimit -n"), (Errno::NFILE, "fs.file-max")] {
+            let cause = io::Error::from_raw_os_error(errno.raw_os_error());
+            let error = storage_error("opening the store", &cause);
+            for failure in [
+                of_bind(&cause, 6379),
+                Failure::of_socket(&cause, path),
+                Failure::of_runtime(&cause),
+                Failure::of_open(&error, path),
+                Failure::of_close(&error),
+            ] {
+                assert!(failure.remedy.contains(advice), "{failure}");
+                assert!(!failure.to_string().contains("permission"), "{failure}");
+            }
+        }
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn advice_on_opening_a_store_fits_the_cause_and_is_given_once() {
+        use rustix::io::Errno;
+
+        for (errno, advice) in [
+            (Errno::ACCESS, "permission"),
+            (Errno::ROFS, "remount"),
+            (Errno::NOTDIR, "is a directory"),
+            (Errno::NOSPC, "disk space"),
+            (Errno::IO, "check the disk"),
+        ] {
+            let cause = io::Error::from_raw_os_error(errno.raw_os_error());
+            let error = storage_error("opening the store", &cause);
+            let failure = Failure::of_open(&error, Path::new("data"));
+            assert!(failure.what.ends_with(&cause.to_string()), "{failure}");
+            assert!(failure.remedy.contains(advice), "{failure}");
+        }
     }
 }

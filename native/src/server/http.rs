@@ -3,6 +3,10 @@
 mod console;
 mod pages;
 mod readiness;
+// Other systems lack some of the metrics.
+#[cfg(target_os = "linux")]
+#[cfg(test)]
+mod reference;
 #[cfg(test)]
 mod tests;
 
@@ -87,7 +91,7 @@ async fn accept(
                 .serve_connection(TokioIo::new(stream), service)
                 .with_upgrades();
             if let Err(error) = connection.await {
-                tracing::debug!(%error, "an HTTP connection ended early");
+                tracing::debug!(%error, "HTTP connection failed");
             }
             drop(place);
         });
@@ -102,7 +106,10 @@ async fn answer(
     shared: &Arc<Shared>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut response = text(StatusCode::METHOD_NOT_ALLOWED, "only GET\n");
+        let mut response = text(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "method not allowed: use GET or HEAD\n",
+        );
         let allowed = HeaderValue::from_static("GET, HEAD");
         response.headers_mut().insert(ALLOW, allowed);
         return Ok(response);
@@ -113,19 +120,22 @@ async fn answer(
             let (status, why) = readiness.answer(member, shared).await;
             text(status, why)
         }
-        "/metrics" => {
-            let figures = member.figures();
-            let stats = member.stats().await;
-            let page = info::metrics(shared, &stats, &figures);
-            let around = surroundings::metrics(shared).await;
-            text(StatusCode::OK, page + &shared.calls.metrics() + &around)
-        }
+        "/metrics" => text(StatusCode::OK, metrics(member, shared).await),
         path if console::is_at(path) => console::open(request, origin, member, shared),
         path => pages::answer(path).unwrap_or_else(|| {
             let known = "not found: try /, /healthz, /readyz or /metrics\n";
             text(StatusCode::NOT_FOUND, known)
         }),
     })
+}
+
+/// The body of `/metrics`.
+async fn metrics(member: &Member, shared: &Arc<Shared>) -> String {
+    let figures = member.figures();
+    let stats = member.stats().await;
+    let page = info::metrics(shared, &stats, &figures);
+    let around = surroundings::metrics(shared).await;
+    page + &shared.calls.metrics() + &around
 }
 
 /// An answer for machines.

@@ -286,7 +286,7 @@ fn keyspace(databases: &Databases) -> String {
     .collect()
 }
 
-/// A number of bytes with a unit, as Redis shows it.
+/// Formats a size as Redis does in `INFO`, for example `512.00M`.
 pub fn human(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "K", "M", "G"] {
@@ -306,51 +306,51 @@ pub fn human(bytes: u64) -> String {
 pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
     let counters = &shared.counters;
     let mut all = Vec::from(figures! {
-        /// Seconds since the start.
+        /// Seconds since the node started.
         gauge uptime_seconds = shared.uptime().as_secs(),
-        /// Clients connected.
+        /// Connected clients.
         gauge clients = shared.hub.clients.count() as u64,
-        /// Connections accepted.
+        /// Client connections accepted.
         counter connections = counters.connections.load(Relaxed),
-        /// Connections refused for lack of room.
+        /// Client connections rejected because of maxclients or the open file limit.
         counter connections_rejected = counters.connections_rejected.load(Relaxed),
-        /// Commands answered.
+        /// Commands processed.
         counter commands = counters.commands.load(Relaxed),
-        /// Commands answered with an error.
+        /// Error replies sent to clients.
         counter error_replies = counters.errors.load(Relaxed),
-        /// Bytes from clients.
+        /// Bytes received from clients.
         counter network_in_bytes = counters.bytes_in.load(Relaxed),
-        /// Bytes to clients.
+        /// Bytes sent to clients.
         counter network_out_bytes = counters.bytes_out.load(Relaxed),
-        /// Clients that wait in a blocking command.
+        /// Clients waiting in a blocking command.
         gauge blocked_clients = shared.hub.clients.blocked() as u64,
-        /// Keys in the store.
+        /// Keys in all replicas on this node.
         gauge keys = stats.keys,
-        /// Keys that expire.
+        /// Keys on this node that have a TTL.
         gauge keys_with_deadline = stats.keys_with_deadline,
-        /// Keys that expired.
+        /// Keys deleted because their TTL expired.
         counter keys_expired = stats.expired,
-        /// Reads that found their key.
+        /// Key lookups that found the key.
         counter hits = stats.hits,
-        /// Reads that found no key.
+        /// Key lookups that did not find the key.
         counter misses = stats.misses,
-        /// Memory taken from the budget.
+        /// Memory in use by the storage engine for records and the block cache.
         gauge memory_bytes = stats.memory_bytes,
-        /// The memory budget.
+        /// Memory budget of the storage engine (maxmemory).
         gauge memory_budget_bytes = shared.live.memory(),
     });
     if let Some(bytes) = resident_bytes() {
         all.extend(figures! {
-            /// Resident memory of the process.
+            /// Resident set size of the process.
             gauge resident_bytes = bytes,
         });
     }
     all.extend(figures! {
-        /// Bytes on disk.
+        /// Disk space used by the data directory, including the WAL and the archive.
         gauge disk_bytes = stats.disk_bytes,
-        /// 1 while there is no room for writes: free some space, they resume by themselves.
+        /// 1 while the disk is full or too full to flush the memtables. Clears once space is freed.
         gauge disk_full = stats.disk_full.into(),
-        /// 1 while the store takes no writes.
+        /// 1 while the node cannot write to its storage. INFO persistence shows the reason.
         gauge read_only = stats.read_only.is_some().into(),
     });
     all.extend(stats.more.iter().cloned());

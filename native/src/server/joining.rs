@@ -9,7 +9,7 @@ use trilith::ring::driver::Start;
 use super::archive::Switch;
 use super::failure::Failure;
 use super::membership::Membership;
-use crate::bus::{Bus, Found};
+use crate::bus::{Bus, Found, PORT_OFFSET};
 
 /// How often, and how long after each other, a node that joins asks contacts that do not answer before it gives up.
 const ATTEMPTS: u32 = 20;
@@ -34,7 +34,7 @@ pub async fn begin(bus: &Bus, membership: &Membership, founding: &Start) -> Resu
             return Ok(Start::Join { contacts });
         }
         if may_found && round.failures.is_empty() {
-            tracing::info!("all nodes at --join are new: this one founds the cluster");
+            tracing::info!("bootstrapping a new cluster: none of the --join nodes belongs to one");
             return Ok(founding.clone());
         }
         // A node that is new itself will know more in a moment, and a founder must not guess.
@@ -85,27 +85,28 @@ fn mention(round: &Round, may_found: bool) {
     if may_found {
         tracing::info!(
             why,
-            "waiting for all nodes at --join: this one founds the cluster only if none of them belongs to one"
+            "waiting for every --join node to reply before bootstrapping, in case one already belongs to a cluster"
         );
     } else if round.new > 0 {
         tracing::info!(
-            "waiting for a cluster: the nodes at --join are new as well; one node has to found it, without --join or with \
-             --founder yes"
+            "waiting for a cluster: the --join nodes are also new; bootstrap it by starting one node without --join \
+             or with --founder yes"
         );
     } else {
-        tracing::info!(why, "waiting for the node to join");
+        tracing::info!(why, "waiting for a --join node to become reachable");
     }
 }
 
 fn nobody(round: &Round, membership: &Membership) -> Failure {
     let contacts = membership.contacts().join(", ");
     let why = round.failures.first().map(ToString::to_string);
-    let why = why.unwrap_or_else(|| "--join names this node itself".to_owned());
+    let why = why.unwrap_or_else(|| "--join lists only this node".to_owned());
     Failure::new(
-        format!("Nobody lets this node join: {why}."),
+        format!("cannot join the cluster: {why}"),
         format!(
-            "See that {contacts} is a node's address for clients, that the node runs, and that this one has the \
-             --secret-file and the --bus-tls-* certificates of its cluster"
+            "check that {contacts} is the client address of a running node, that its cluster bus port (client port \
+             + {PORT_OFFSET}) is reachable, and that this node has the cluster's --secret-file and --bus-tls-* \
+             certificates"
         ),
     )
 }

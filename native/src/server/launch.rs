@@ -7,19 +7,14 @@ use trilith::ring::NodeId;
 use super::{Config, Failure, Hint, LogFormat, Server, human, signalled};
 use crate::output::try_println;
 
-/// Runs a node until it is asked to stop, and prints where it is reached.
+/// Runs a node in the foreground: prints the startup banner, then serves until a signal or `SHUTDOWN` stops it.
 pub fn serve(config: Config) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.thread_count())
         .thread_stack_size(crate::threads::STACK_BYTES)
         .enable_all()
         .build()
-        .map_err(|error| {
-            Failure::new(
-                format!("The server's threads cannot be started: {error}."),
-                "Raise the limit on processes or memory for this user",
-            )
-        })?;
+        .map_err(|error| Failure::of_runtime(&error))?;
     let mut server = runtime.block_on(Server::bind(config.clone()))?;
     let member = runtime.block_on(server.open())?;
     match config.log_format {
@@ -67,11 +62,12 @@ fn banner(config: &Config, port: u16, node: NodeId) -> Result<(), String> {
     let at = SocketAddr::new(reached, port);
     let Hint { redis_cli, status } = Hint::new(config, at);
     try_println!("  try      {redis_cli}")?;
-    try_println!("  cluster  node {:016x}; see it: {status}", node.0)?;
+    try_println!("  cluster  node {:016x}; status: {status}", node.0)?;
     try_println!("  stop     Ctrl-C")?;
     if !ip.is_loopback() && config.access.is_open_to_all() {
         try_println!(
-            "There is no password and no protected mode: anyone that reaches {ip}:{port} can read and change everything."
+            "Warning: no password is set and protected mode is off. Anyone who can reach {ip}:{port} can read and \
+             modify all data."
         )?;
     }
     Ok(())

@@ -134,7 +134,7 @@ impl Arrival {
         };
         // Replies are written whole: to wait for more would only delay them.
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%error, "TCP_NODELAY was refused");
+            tracing::debug!(%error, "cannot set TCP_NODELAY");
         }
         if let Some(time) = u64::try_from(keepalive_s).ok().filter(|time| *time > 0) {
             let time = Duration::from_secs(time);
@@ -142,7 +142,7 @@ impl Arrival {
                 .with_time(time)
                 .with_interval(time / 3 + Duration::from_secs(1));
             if let Err(error) = SockRef::from(stream).set_tcp_keepalive(&keepalive) {
-                tracing::debug!(%error, "SO_KEEPALIVE was refused");
+                tracing::debug!(%error, "cannot set SO_KEEPALIVE");
             }
         }
     }
@@ -154,7 +154,7 @@ pub async fn accept(entrance: Entrance, member: Member, shared: Arc<Shared>) {
         let (arrival, origin) = match entrance.next().await {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "a connection could not be accepted");
+                tracing::warn!(%error, "cannot accept client connection");
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -207,7 +207,7 @@ pub async fn receive<F>(
             serve(stream, Arc::clone(&present.entry)).await
         };
         if let Err(error) = served.await {
-            tracing::debug!(id = present.entry.id, %error, "a connection was lost");
+            tracing::debug!(id = present.entry.id, %error, "client connection lost");
         }
     });
 }

@@ -37,7 +37,9 @@ pub fn receive_from(bus: &Bus, hub: &Arc<Hub>) {
         for_messages.publish(&published);
     };
     let on_gap = move |gap: &Gap| {
-        tracing::warn!("another node has dropped messages: disconnecting their subscribers");
+        tracing::warn!(
+            "another node dropped Pub/Sub messages; disconnecting the affected subscribers"
+        );
         for_gaps.channels.report_gap(gap.channels());
     };
     bus.on_published(on_message, on_gap);

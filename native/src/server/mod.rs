@@ -1,6 +1,7 @@
-//! The server: it accepts clients, limits them, and stops when asked to.
+//! The Redis-compatible network server.
 //!
-//! It parses, routes and prints. What commands do is the engine's; the node behind it is a [`Member`].
+//! [`serve`] runs a node from a [`Config`]. For finer control, [`Server`] binds the ports and handles client
+//! connections, and [`Member`] is the cluster node that executes their commands.
 
 mod access;
 mod archive;
@@ -92,7 +93,7 @@ const PAIRS_MOST: usize = 64;
 /// How often is looked whether they have.
 const DRAIN_STEP: Duration = Duration::from_millis(5);
 
-/// A server that listens but serves no client yet.
+/// A server that has bound its ports but is not serving clients yet.
 pub struct Server {
     entrances: Vec<Entrance>,
     /// The port that goes with the clients', if that was for the system to choose.
@@ -103,7 +104,7 @@ pub struct Server {
 }
 
 impl Server {
-    /// Takes the ports. Before the store is opened: a busy port is told at once.
+    /// Binds the client and HTTP ports. This precedes opening the store, so that a port conflict is reported at once.
     pub async fn bind(config: Config) -> Result<Self, Failure> {
         let users = StartupUsers::read(&config.access)?;
         let tls = ClientTls::read(&config.tls)?.map(Arc::new);
@@ -146,15 +147,15 @@ impl Server {
         })
     }
 
-    /// The port for clients.
+    /// The client port. If the configured port is 0, this is the one that the operating system assigned.
     pub fn port(&self) -> u16 {
         self.shared.port
     }
 
-    /// Opens the node that is to be served, on the bus's port that goes with this server's.
+    /// Opens the node to serve. Its cluster bus port is derived from the client port.
     ///
     /// # Errors
-    /// As [`Member::open`], or the ACL file is missing and nothing else protects the node.
+    /// Fails as [`Member::open`] does, or if the ACL file is missing and nothing else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
         // Before the store opens its tables.
         let clients = self.shared.live.get(live::Setting::MaxClients);
@@ -167,15 +168,15 @@ impl Server {
         let has_users = (member.view().map.as_ref()).is_some_and(|map| !map.users.is_empty());
         if let Err(failure) = self.users.check_missing_file(has_users) {
             if let Err(error) = member.close().await {
-                tracing::warn!(%error, "the store did not close cleanly");
+                tracing::warn!(%error, "cannot close the store cleanly");
             }
             return Err(failure);
         }
         Ok(member)
     }
 
-    /// Serves until `stop` is ready or a client sends SHUTDOWN; then has others take over, lets connections finish what
-    /// they are at, and closes the store.
+    /// Serves clients until `stop` completes or a client sends `SHUTDOWN`. Then transfers leadership to other nodes,
+    /// waits up to 10 seconds for connections to drain, and closes the store.
     pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
             entrances,
@@ -221,14 +222,14 @@ impl Server {
         member.step_down().await;
         shared.stop();
         accepting.shutdown().await;
-        tracing::info!("stopping: no more connections are taken");
+        tracing::info!("shutting down: no longer accepting connections");
         let drained = async {
             while shared.hub.clients.count() > 0 {
                 tokio::time::sleep(DRAIN_STEP).await;
             }
         };
         if tokio::time::timeout(DRAIN, drained).await.is_err() {
-            tracing::warn!("some connections did not end in time and are cut");
+            tracing::warn!("timed out draining client connections; closing them");
         }
         measuring.abort();
         following.abort();

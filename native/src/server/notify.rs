@@ -18,11 +18,11 @@ pub enum Notice {
 /// Tells the service manager, if there is one.
 pub fn notify(notice: Notice) {
     let told = tell(match notice {
-        Notice::Ready => "READY=1\nSTATUS=Clients are served.",
-        Notice::Stopping => "STOPPING=1\nSTATUS=What was acknowledged is being synced.",
+        Notice::Ready => "READY=1\nSTATUS=Ready to accept connections",
+        Notice::Stopping => "STOPPING=1\nSTATUS=Shutting down",
     });
     if let Err(error) = told {
-        tracing::warn!(%error, "the service manager could not be told");
+        tracing::warn!(%error, "cannot notify the service manager");
     }
 }
 

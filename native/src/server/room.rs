@@ -42,7 +42,7 @@ impl Room {
     fn note(&self, free: u64, unwritten: u64) {
         let warning = (free < unwritten + LEAST_BYTES).then(|| {
             format!(
-                "disk full: free some space before writes are refused ({} are left, and {} are in memory alone)",
+                "disk full: free some space before writes are rejected ({} available, {} not yet flushed)",
                 human(free),
                 human(unwritten)
             )

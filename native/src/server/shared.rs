@@ -142,7 +142,7 @@ impl Shared {
         figures! {
             /// Clients disconnected because their unread messages exceeded pubsub-buffer-limit.
             counter client_output_buffer_limit_disconnections = count(Loss::Overflow),
-            /// Subscribers disconnected because another node dropped messages for them.
+            /// Subscribers disconnected because another node dropped messages on their channels.
             counter pubsub_gap_disconnections = count(Loss::Gap),
         }
     }

@@ -1,7 +1,9 @@
 //! When the system asks the process to end.
 
-/// Ready when it does. From this call on, not from the first poll, such a request ends nothing by itself: a client that
-/// is served at all is served by a process that ends in good order. Must be called within tokio.
+/// Returns a future that completes on SIGTERM or SIGINT (Ctrl-C on Windows). Must be called within a tokio runtime.
+///
+/// On Unix the handlers are installed by this call rather than on the first poll, so a signal that arrives in between
+/// still leads to a graceful shutdown.
 pub fn signalled() -> impl Future<Output = ()> {
     #[cfg(unix)]
     let asked = {

@@ -24,7 +24,7 @@ pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
     let trouble = archive.aof.trouble.as_ref();
     let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
     Some(format!(
-        "disk full: free some space before writes are refused ({trouble})"
+        "disk full: free some space before writes are rejected ({trouble})"
     ))
 }
 
@@ -34,7 +34,9 @@ pub fn unfit(view: &View, stats: &Stats) -> Option<String> {
         return Some("joining".to_owned());
     }
     if was_removed(view) {
-        return Some("removed from its cluster: start it with an empty directory".to_owned());
+        return Some(
+            "removed from its cluster: restart the node with an empty data directory".to_owned(),
+        );
     }
     if let Some(reason) = &stats.read_only {
         return Some(format!("read-only: {reason}"));
@@ -52,6 +54,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>) {
         }
     }
     tracing::warn!(
-        "this node was removed from its cluster, and holds nothing: to use the machine again, start it with an empty directory"
+        "this node was removed from its cluster and no longer holds any replicas; to reuse it, restart it with an \
+         empty data directory"
     );
 }

@@ -2,45 +2,45 @@
 
 use trilith::archive::ArchiveStats;
 
-/// Figures of a store.
+/// Node statistics, as reported by `INFO` and `/metrics`.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
-    /// How many keys there are.
+    /// Number of keys in all replicas on this node.
     pub keys: u64,
-    /// How many of them expire.
+    /// Number of keys that have a TTL.
     pub keys_with_deadline: u64,
-    /// Reads that found their key.
+    /// Key lookups that found the key.
     pub hits: u64,
-    /// Reads that found no key.
+    /// Key lookups that did not find the key.
     pub misses: u64,
-    /// Keys removed because their time had come.
+    /// Keys deleted because their TTL expired.
     pub expired: u64,
-    /// Memory that the store has taken from its budget.
+    /// Bytes of the memory budget in use.
     pub memory_bytes: u64,
-    /// Bytes on disk.
+    /// Disk space in use, in bytes.
     pub disk_bytes: u64,
-    /// Why the store takes no writes, if it takes none.
+    /// The reason why the store is read-only, if it is.
     pub read_only: Option<String>,
-    /// There is no room for writes.
+    /// Whether the disk is full, or too full to flush the memtables.
     pub disk_full: bool,
-    /// What an operator should see to before writes are refused.
+    /// A condition that will cause writes to be rejected unless an operator acts.
     pub warning: Option<String>,
-    /// How the archive stands.
+    /// AOF and RDB snapshot statistics.
     pub archive: ArchiveStats,
-    /// Everything else that is worth watching: in INFO under `Store`, and among the metrics.
+    /// Further metrics, reported in the `Store` section of `INFO` and by `/metrics`.
     pub more: Vec<Figure>,
 }
 
-/// One more figure of a store.
+/// A counter or gauge without labels.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// Its name as a metric has it, unit last, without a prefix: `compaction_written_bytes`.
+    /// The name without the `trilith_` prefix and `_total` suffix, such as `compaction_written_bytes`.
     pub name: &'static str,
-    /// What it says, in a few words.
+    /// The text of the Prometheus `HELP` line.
     pub help: &'static str,
-    /// Whether it only ever grows.
+    /// `true` for a counter, `false` for a gauge.
     pub is_counter: bool,
-    /// Its value.
+    /// The current value.
     pub value: u64,
 }
 

@@ -58,53 +58,53 @@ pub(super) fn stats_of(stats: &StoreStats) -> Stats {
 fn store_figures(db: &trilith::Stats) -> Vec<Figure> {
     let tables = db.levels.iter().map(|level| level.tables as u64).sum();
     Vec::from(figures! {
-        /// Bytes appended to the log.
+        /// Bytes appended to the WAL.
         counter log_written_bytes = db.log_bytes,
-        /// Memtables written to tables.
+        /// Memtables flushed to SSTables.
         counter flushes = db.flushes,
-        /// Bytes that flushes wrote.
+        /// Bytes written by memtable flushes.
         counter flush_written_bytes = db.flush_bytes,
-        /// Compactions that merged tables.
+        /// Compactions that merged SSTables.
         counter compactions = db.compactions,
-        /// Compactions that only moved a table down.
+        /// Compactions that moved an SSTable to a lower level without rewriting it.
         counter compaction_moves = db.moves,
-        /// Bytes that compactions read.
+        /// Bytes read by compactions.
         counter compaction_read_bytes = db.compaction_read_bytes,
-        /// Bytes that compactions wrote.
+        /// Bytes written by compactions.
         counter compaction_written_bytes = db.compaction_write_bytes,
-        /// Reads that memory could not answer.
+        /// Lookups that missed the in-memory records and went to the SSTables.
         counter cold_reads = db.cold_reads,
-        /// Blocks found in the cache.
+        /// Block cache hits.
         counter block_cache_hits = db.cache.hits,
-        /// Blocks read from storage.
+        /// Block cache misses.
         counter block_cache_misses = db.cache.misses,
-        /// Writes slowed down by backpressure.
+        /// Writes delayed by backpressure.
         counter delayed_writes = db.delayed_writes,
-        /// Writes stopped by backpressure.
+        /// Writes stalled until a flush or compaction made progress.
         counter stopped_writes = db.stopped_writes,
-        /// Backpressure: 0 is none, 100 stops writers.
+        /// Write backpressure, from 0 (none) to 100 (writes are stalled).
         gauge backpressure_percent = (db.pressure * 100.0) as u64,
-        /// Bytes in the active memtable.
+        /// Size of the active memtable.
         gauge memtable_bytes = db.memtable_bytes as u64,
-        /// Memtables that wait to be flushed.
+        /// Immutable memtables waiting to be flushed.
         gauge frozen_memtables = db.frozen_memtables as u64,
-        /// Segments of the log that are kept.
+        /// WAL segments retained.
         gauge log_segments = db.segments as u64,
-        /// Tables in level 0.
+        /// SSTables in level 0.
         gauge l0_tables = db.levels.first().map_or(0, |level| level.tables as u64),
-        /// Tables in all levels.
+        /// SSTables in all levels.
         gauge tables = tables,
-        /// Bytes in files of large values.
+        /// Size of the files that store large values separately from SSTables.
         gauge values_bytes = db.values_bytes,
-        /// Memory that the block cache takes.
+        /// Memory used by the block cache.
         gauge block_cache_bytes = db.cache.bytes,
-        /// Keys in use that were noted last, for a restart.
+        /// Keys in the most recently saved list of hot keys.
         gauge warm_restart_keys_noted = db.warm.keys_noted,
-        /// Keys read back into memory since the start because they were in use before.
+        /// Hot keys preloaded into memory since startup.
         counter warm_restart_keys_loaded = db.warm.keys_loaded,
-        /// 1 while keys that were in use are read back.
+        /// 1 while hot keys are being preloaded after a restart.
         gauge warm_restart_in_progress = db.warm.is_loading.into(),
-        /// Kinds of background work that fail at present.
+        /// Kinds of background job, such as flush or compaction, that are currently failing.
         gauge background_errors = db.background_errors.len() as u64,
     })
 }

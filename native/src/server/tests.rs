@@ -23,7 +23,7 @@ pub(super) struct Running {
     port: u16,
     stop: Option<oneshot::Sender<()>>,
     ended: tokio::task::JoinHandle<Result<(), Failure>>,
-    member: Member,
+    pub(super) member: Member,
     _data: tempfile::TempDir,
 }
 

@@ -58,7 +58,7 @@ impl AsyncRead for WebSocket {
             match ready!(Pin::new(&mut this.messages).poll_next(cx)) {
                 Some(Ok(Message::Binary(bytes))) => this.rest = bytes,
                 Some(Ok(Message::Text(_))) => {
-                    let why = "a message of text: commands come in binary ones";
+                    let why = "unexpected WebSocket text message; send commands as binary messages";
                     return Poll::Ready(Err(io::Error::new(io::ErrorKind::InvalidData, why)));
                 }
                 // Pings are answered by themselves, and the end is told after it was announced.

@@ -125,7 +125,7 @@ unsafe fn advise(start: *const u8, bytes: usize, advice: Advice) {
     let first = start.wrapping_add(skipped).cast_mut().cast();
     // SAFETY: none of them makes a page invalid; the caller answers for the rest.
     if let Err(error) = unsafe { rustix::mm::madvise(first, whole, advice) } {
-        tracing::debug!(%error, bytes, ?advice, "pages are not to be had as they were wanted");
+        tracing::debug!(%error, bytes, ?advice, "madvise failed");
     }
 }
 
@@ -133,7 +133,7 @@ unsafe fn advise(start: *const u8, bytes: usize, advice: Advice) {
 pub(crate) fn give_way(nice: i32) {
     // Linux keeps a priority for each thread, POSIX one for the process.
     if let Err(error) = rustix::process::setpriority_process(None, nice) {
-        tracing::debug!(%error, "a background thread keeps its priority");
+        tracing::debug!(%error, "cannot lower the priority of a background thread");
     }
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn open(path: &Path, to_write: bool) -> io::Result<File> {
         .custom_flags(FILE_FLAG_OPEN_REPARSE_POINT)
         .open(path)?;
     if file.metadata()?.is_symlink() {
-        return Err(io::Error::other("it is a symbolic link"));
+        return Err(io::Error::other("symbolic links are not allowed"));
     }
     Ok(file)
 }

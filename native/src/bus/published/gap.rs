@@ -18,7 +18,7 @@ const MAX_NAMES_BYTES: usize = 64 << 10;
 
 const ANY_CHANNEL: u8 = 1;
 
-/// The channels on which messages were dropped.
+/// The Pub/Sub channels on which messages were dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gap {
     channels: BTreeSet<(Bytes, bool)>,
@@ -28,7 +28,7 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// Each channel's name, and whether it is a shard channel. `None` if there were too many to list.
+    /// Each affected channel's name and whether it is a shard channel, or `None` if there were too many to list.
     pub fn channels(&self) -> Option<&BTreeSet<(Bytes, bool)>> {
         (!self.is_any).then_some(&self.channels)
     }

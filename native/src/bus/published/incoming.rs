@@ -49,12 +49,12 @@ impl<'a> Incoming<'a> {
         match kind {
             Kind::Resume => match Resume::decode(payload) {
                 Some(resume) => self.resume(&resume),
-                None => return refuse("the position of its messages is malformed"),
+                None => return refuse("malformed Pub/Sub resume frame"),
             },
             Kind::Message if self.parts.is_empty() => self.deliver(payload),
             Kind::Message | Kind::MessagePart => {
                 if self.parts.len() + payload.len() > PAYLOAD_BYTES_MAX {
-                    return refuse("a published message is too long");
+                    return refuse("Pub/Sub message too large");
                 }
                 self.parts.extend_from_slice(&payload);
                 if kind == Kind::Message {
@@ -62,7 +62,7 @@ impl<'a> Incoming<'a> {
                     self.deliver(whole.into());
                 }
             }
-            _ => return refuse("it acknowledges messages on a connection where it only sends"),
+            _ => return refuse("unexpected acknowledgement from the connecting side"),
         }
         Ok(())
     }

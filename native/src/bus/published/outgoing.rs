@@ -202,7 +202,7 @@ impl Outgoing {
         let was_sent =
             |ack: &Ack| Some(ack.next) <= progress.next && ack.bytes <= progress.sent_bytes;
         let Some(ack) = Ack::decode(payload).filter(was_sent) else {
-            let detail = "it acknowledges messages that were not sent";
+            let detail = "acknowledgement of Pub/Sub messages that were never sent";
             return Err(Broken::Refused(Refusal::Packet, detail.into()));
         };
         progress.acknowledged_bytes = ack.bytes;

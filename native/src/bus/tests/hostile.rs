@@ -255,7 +255,7 @@ async fn a_fake_acceptor_without_the_secret_is_found_out() {
 async fn a_node_does_not_connect_to_itself() {
     let node = TestNode::new(1, Some(secret()));
     let error = node.bus.meet(&node.address()).await.unwrap_err();
-    assert!(error.to_string().contains("this node itself"), "{error}");
+    assert!(error.to_string().contains("same node ID"), "{error}");
     assert!(node.bus.links().is_empty());
     node.works_for_others().await;
 }

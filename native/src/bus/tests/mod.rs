@@ -174,7 +174,7 @@ async fn a_port_in_use_is_told_with_what_it_is_for() {
         ..config(2, None)
     })
     .unwrap_err();
-    assert!(failure.what.contains("bus between nodes"), "{failure}");
+    assert!(failure.what.contains("cluster bus port"), "{failure}");
 }
 
 #[tokio::test]

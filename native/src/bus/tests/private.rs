@@ -127,7 +127,7 @@ async fn a_dialler_whose_certificate_another_authority_signed_is_refused() {
     );
     until("a refusal", || two.refused(Refusal::Certificate) > 0).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
-    assert!(error.contains("the peer refuses this node"), "{error}");
+    assert!(error.contains("rejected by peer"), "{error}");
     assert!(error.contains("certificate"), "{error}");
     assert!(two.heard().is_empty() && !one.is_connected(2));
     two.works_for_others().await;
@@ -143,7 +143,7 @@ async fn an_acceptor_whose_certificate_another_authority_signed_is_refused() {
     );
     until("a refusal", || one.refused(Refusal::Certificate) > 0).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
-    assert!(error.contains("another authority has signed it"), "{error}");
+    assert!(error.contains("signed by an unknown CA"), "{error}");
     assert!(two.heard().is_empty() && !one.is_connected(2));
 }
 
@@ -185,7 +185,7 @@ async fn a_peer_that_has_a_certificate_does_not_speak_in_the_clear() {
     until("a refusal there", || two.refused(Refusal::Tls) > 0).await;
     until("a refusal here", || one.refused(Refusal::Tls) > 0).await;
     let error = one.bus.meet(&two.address()).await.unwrap_err().to_string();
-    assert!(error.contains("the other does not speak TLS"), "{error}");
+    assert!(error.contains("the peer does not use TLS"), "{error}");
     assert!(two.heard().is_empty() && !one.is_connected(2));
     two.works_for_others().await;
 }

@@ -77,32 +77,32 @@ pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
 pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
     let (aof, rdb) = (&stats.aof, &stats.rdb);
     let mut all = Vec::from(figures! {
-        /// Snapshots (RDB) written.
+        /// RDB snapshots written.
         counter snapshots = rdb.saves.done,
-        /// Snapshots that failed since one was written.
+        /// Consecutive failed RDB snapshots.
         gauge snapshot_failures = rdb.saves.failures,
-        /// When the last snapshot was complete, in Unix time.
+        /// Unix time of the last completed RDB snapshot, or of startup if there is none.
         gauge snapshot_time_seconds = rdb.last_s,
-        /// Keys set or removed since the last snapshot.
+        /// Keys written or deleted since the last RDB snapshot.
         gauge snapshot_changes = rdb.changes,
     });
     if aof.is_enabled {
         all.extend(figures! {
-            /// Bytes of the AOF, its base included.
+            /// Size of the AOF, including its base file.
             gauge aof_bytes = aof.bytes,
-            /// Bytes of what rewrites of the AOF have replaced.
+            /// Size of the files retained from earlier AOF rewrites.
             gauge aof_history_bytes = aof.history_bytes,
-            /// Bytes that are to be written to the AOF.
+            /// Bytes waiting to be written to the AOF.
             gauge aof_waiting_bytes = aof.waiting_bytes,
-            /// Bytes written to the AOF, without its bases.
+            /// Bytes appended to the AOF, excluding base files.
             counter aof_written_bytes = aof.written_bytes,
-            /// 1 while the AOF cannot be written: INFO says why; it is begun anew by itself.
+            /// 1 while the AOF cannot be written. The node retries; INFO persistence shows the error.
             gauge aof_broken = aof.trouble.is_some().into(),
-            /// 1 while something is missing in the AOF, until it is rewritten.
+            /// 1 while the AOF is missing writes. The next successful rewrite clears it.
             gauge aof_gap = aof.gap_s.is_some().into(),
-            /// Rewrites of the AOF.
+            /// Completed AOF rewrites.
             counter aof_rewrites = aof.rewrites.done,
-            /// Rewrites of the AOF that failed since one was done.
+            /// Consecutive failed AOF rewrites.
             gauge aof_rewrite_failures = aof.rewrites.failures,
         });
     }

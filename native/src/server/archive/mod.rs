@@ -13,14 +13,14 @@ pub use figures::{figures, persistence};
 pub use save_points::SavePoints;
 pub use settings::{ArchiveSettings, Switch};
 
-/// What a client asks of the archive.
+/// A client command that operates on the archive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Asked {
     /// SAVE.
     Save,
     /// BGSAVE.
     SaveInBackground {
-        /// Later, if the AOF is being rewritten.
+        /// Whether to wait for a running AOF rewrite instead of failing (`BGSAVE SCHEDULE`).
         scheduled: bool,
     },
     /// BGREWRITEAOF.
@@ -45,7 +45,7 @@ pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: As
             Err(busy) => refuse_to_save(busy),
         },
         Asked::Rewrite if !archiver.stats().aof.is_enabled => {
-            Reply::error("ERR there is no AOF: start the server with --appendonly yes")
+            Reply::error("ERR the AOF is disabled; restart the node with --appendonly yes")
         }
         Asked::Rewrite => match archiver.rewrite_aof() {
             Ok(Began::Now) => Reply::Simple("Background append only file rewriting started".into()),
@@ -57,7 +57,8 @@ pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: As
         Asked::SaveAt(points) => match archiver.set_save_points(points.points()) {
             true => Reply::OK,
             false => Reply::error(
-                "ERR CONFIG SET failed (possibly related to argument 'save') - the node was started without an archive: start it with --save or --appendonly yes",
+                "ERR CONFIG SET failed (possibly related to argument 'save') - the archive is disabled; restart the \
+                 node with --save or --appendonly yes",
             ),
         },
         Asked::LastSave => {

@@ -100,33 +100,33 @@ impl Figures {
     /// All of it for Prometheus.
     pub fn metrics(&self) -> Vec<Figure> {
         Vec::from(figures! {
-            /// Version of the cluster's map.
+            /// Version of the cluster map on this node, or 0 before it has joined.
             gauge map_version = self.version,
-            /// Members of the cluster.
+            /// Nodes in the cluster map.
             gauge members = self.members,
-            /// Members of whom nothing has been heard for a while.
+            /// Members that this node has not heard from recently.
             gauge members_silent = self.silent,
-            /// Ranges that have a copy here.
+            /// Data ranges with a replica on this node.
             gauge ranges_held = self.held,
-            /// Ranges that are led here.
+            /// Data ranges that this node leads.
             gauge ranges_mastered = self.led,
-            /// Ranges whose copy here does not vote yet.
+            /// Data ranges whose replica on this node is a learner and does not vote yet.
             gauge ranges_learning = self.learning,
-            /// Ranges with a copy here that knows no leader.
+            /// Data ranges whose replica on this node has no known leader.
             gauge ranges_without_master = self.leaderless,
-            /// Ranges led here whose copies are where the map wants them.
+            /// Ranges led by this node that match their target placement, including the meta range.
             gauge ranges_in_place = self.in_place,
-            /// Ranges led here with copies that catch up.
+            /// Ranges led by this node with a new replica catching up, including the meta range.
             gauge ranges_moving = self.moving,
-            /// Connections to other nodes.
+            /// Established outgoing cluster bus connections.
             gauge links = self.links,
-            /// Bytes that copies on other nodes were made of.
+            /// Bytes of range snapshots and log entries sent to new replicas.
             counter snapshot_sent_bytes = self.snapshot_bytes,
-            /// Bytes sent to other nodes.
+            /// Bytes sent on the cluster bus.
             counter bus_out_bytes = self.sent_bytes,
-            /// Bytes received from other nodes.
+            /// Bytes received on the cluster bus.
             counter bus_in_bytes = self.received_bytes,
-            /// Packets to other nodes that were dropped.
+            /// Outgoing cluster bus packets dropped because the queue was full or the peer was unreachable.
             counter bus_dropped_packets = self.dropped,
         })
     }

@@ -113,7 +113,7 @@ async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Resul
     }
     // The header promises all elements, so an error cannot be a reply any more.
     let broken = |error| {
-        tracing::warn!(%error, "a connection is ended: the rest of a long reply cannot be read");
+        tracing::warn!(%error, "closing client connection: cannot read the rest of a streamed reply");
         io::Error::other(error)
     };
     long.header(&mut wire.encoder(protocol));

@@ -63,7 +63,7 @@ impl Connection {
             Answer::Host
                 if session == Session::Shutdown && has_only(words, &["nosave", "save"]) =>
             {
-                tracing::info!("SHUTDOWN was sent by a client");
+                tracing::info!("shutdown requested by a client");
                 self.shared.leave();
                 self.closing = true;
                 return Ok(());

@@ -64,7 +64,7 @@ pub fn open(
     let Handshake { key, other } = match admit(&request, member, shared) {
         Ok(handshake) => handshake,
         Err((status, why)) => {
-            tracing::debug!(from = %origin, why, "a page was refused");
+            tracing::debug!(from = %origin, why, "rejected console connection");
             return text(status, format!("{why}\n"));
         }
     };
@@ -100,13 +100,14 @@ fn admit(
     if shared.config.tls.tls_port == Some(shared.config.port) {
         return Err((
             StatusCode::FORBIDDEN,
-            "this node takes clients within TLS only, and the console has none: use `trilith cluster` and redis-cli --tls",
+            "the console is unavailable because this node accepts only TLS clients; use `trilith cluster` or \
+             `redis-cli --tls`",
         ));
     }
     if !shared.hub.access.are_known() {
         return Err((
             StatusCode::SERVICE_UNAVAILABLE,
-            "this node is starting, and it is not known yet who the cluster's users are: try again soon",
+            "this node is starting and has not loaded the ACL users yet; try again shortly",
         ));
     }
     let headers = request.headers();
@@ -115,13 +116,13 @@ fn admit(
     let other = match rest.and_then(|rest| rest.strip_prefix('/')) {
         Some(id) => Some(address_of(id, member).ok_or((
             StatusCode::NOT_FOUND,
-            "no node of this cluster has that id: RING STATUS lists them",
+            "unknown node ID; RING STATUS lists the nodes of this cluster",
         ))?),
         None => None,
     };
     let key = key(headers).ok_or((
         StatusCode::UPGRADE_REQUIRED,
-        "this is for the console, by WebSocket: open / in a browser",
+        "this is the console's WebSocket endpoint; open / in a browser",
     ))?;
     Ok(Handshake { key, other })
 }
@@ -145,7 +146,7 @@ async fn pass_on(
     let mut node = match connected {
         Ok(Ok(node)) => node,
         Ok(Err(error)) => return unreached(&mut page, address, &error.to_string()).await,
-        Err(_) => return unreached(&mut page, address, "it takes too long").await,
+        Err(_) => return unreached(&mut page, address, "connection timed out").await,
     };
     node.set_nodelay(true)?;
     let mut stopping = shared.stopping();
@@ -157,7 +158,7 @@ async fn pass_on(
 }
 
 async fn unreached(page: &mut Stream, address: &str, why: &str) -> io::Result<()> {
-    let reply = format!("-ERR the node at {address} cannot be reached: {why}\r\n");
+    let reply = format!("-ERR cannot connect to the node at {address}: {why}\r\n");
     page.write_all(reply.as_bytes()).await?;
     page.flush().await
 }
@@ -194,12 +195,13 @@ fn check_page(headers: &HeaderMap, is_open: bool) -> Result<(), &'static str> {
     });
     if site.is_some_and(|site| !site.eq_ignore_ascii_case(host)) {
         return Err(
-            "a page of another site may not speak to this node: open the console that the node itself serves",
+            "cross-origin connections are not allowed; open the console that this node serves",
         );
     }
     if is_open && !is_address(host) {
         return Err(
-            "without a password, the console is reached by an address only: open it by the node's IP address or as localhost, or give the node a password",
+            "the console cannot be opened by host name unless the node has a password; use its IP address or \
+             localhost, or set a password",
         );
     }
     Ok(())

@@ -67,10 +67,9 @@ impl Readiness {
             return why;
         }
         if !shared.hub.access.are_known() {
-            return Some("starting: it is not known yet who the cluster's users are".to_owned());
+            return Some("starting: the ACL users are not loaded yet".to_owned());
         }
-        let why =
-            "catching up: leaders have not confirmed yet that this node's replicas are current";
+        let why = "catching up: waiting for the leaders to confirm that this node's replicas are up to date";
         (!self.has_caught_up.load(SeqCst)).then(|| why.to_owned())
     }
 }

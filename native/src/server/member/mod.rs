@@ -26,7 +26,7 @@ use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
 use crate::{FileStorage, NativeRuntime};
 
-/// A node of a cluster. Cloning shares it.
+/// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
 #[derive(Clone)]
 pub struct Member {
     driver: Node,
@@ -40,7 +40,7 @@ pub struct Member {
     room: Arc<Room>,
 }
 
-/// Commands and operations on ranges are the driver's.
+/// Exposes the driver, which executes commands and range operations.
 impl Deref for Member {
     type Target = Node;
 
@@ -50,12 +50,15 @@ impl Deref for Member {
 }
 
 impl Member {
-    /// Opens the store that `config` names, takes the bus's port, and founds, joins or goes on in a cluster. Must
-    /// run within tokio. `port` is the one for clients; `bus` listens on the one that goes with it, if that is taken
-    /// already.
+    /// Opens the data directory, starts the cluster bus, and bootstraps, joins or rejoins a cluster. Must be called
+    /// within a tokio runtime.
+    ///
+    /// `port` is the client port. `bus` is a listener for the matching cluster bus port, if the caller has already
+    /// bound one.
     ///
     /// # Errors
-    /// The store cannot be opened, the port or the secret cannot be had, or no node lets it join.
+    /// Fails if the store cannot be opened, the bus port cannot be bound, the bus credentials cannot be loaded, or the
+    /// node cannot join the cluster.
     pub async fn open(
         config: &Config,
         port: u16,
@@ -64,8 +67,8 @@ impl Member {
         let membership = &config.membership;
         let quorum = Quorum::new(membership.n, membership.w, membership.r).map_err(|error| {
             Failure::new(
-                format!("{error}."),
-                "Give --n, --w and --r that fit together: 3 2 2, 3 3 1, 3 1 3 or 3 1 1",
+                error.to_string(),
+                "choose compatible values for --n, --w and --r, such as 3 2 2, 3 3 1, 3 1 3 or 3 1 1",
             )
         })?;
         let address = match &membership.announce {
@@ -87,7 +90,7 @@ impl Member {
             && recovery::is_due(config, &error).await
         {
             if let Err(error) = this.close().await {
-                tracing::debug!(%error, "the damaged store did not close cleanly");
+                tracing::debug!(%error, "cannot close the corrupt store cleanly");
             }
             drop(this);
             let ready = recovery::instead(config, &founding, error).await?;
@@ -167,22 +170,23 @@ impl Member {
         })
     }
 
-    /// What is to be said if its store was recovered from its archive.
+    /// The recovery report, if the store was recovered from its archive at startup.
     pub fn recovered(&self) -> Option<&str> {
         self.recovered.as_deref()
     }
 
-    /// Where clients reach this node, `host:port`. The host is missing where it listens on every address.
+    /// The client address of this node, as `host:port`. The host is empty if the node listens on all interfaces.
     pub fn address(&self) -> &str {
         &self.address
     }
 
-    /// Whether the map in use is the newest that this node has ever seen, and so counts without confirmation.
+    /// Whether the current cluster map is the newest this node has ever seen, so that it can be used without
+    /// confirmation from other nodes.
     pub fn remembers_map(&self) -> bool {
         self.remembers_map
     }
 
-    /// Asks the other nodes for the newest map. False if it is not known here yet.
+    /// Asks the other nodes for the latest cluster map. Returns `false` if this node is not yet known to have it.
     pub async fn confirm_map(&self) -> bool {
         let view = self.driver.view();
         let is_alone = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
@@ -190,23 +194,26 @@ impl Member {
         (is_alone && self.driver.leads(META)) || self.driver.confirm_map().await
     }
 
-    /// Whether this node has a replica of a range, and so sees all changes of its keys.
+    /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
     pub fn holds(&self, range: RangeId) -> bool {
         self.driver.store().holds(range)
     }
 
-    /// Changes the store's memory budget, as far as that is possible without reopening it.
+    /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,
+    /// requires a restart.
     pub fn set_memory(&self, bytes: u64) {
         let wanted = usize::try_from(bytes).unwrap_or(usize::MAX);
         let present = self.driver.store().db().set_memory_bytes(wanted);
         let (wanted, present) = (human(bytes), human(present as u64));
         if wanted != present {
             tracing::warn!(
-                "maxmemory {wanted}: the hash table and the least of the rest take {present} until the node is started again"
+                "maxmemory {wanted} is below the minimum for the current hash table; the budget is {present} until \
+                 the node restarts"
             );
         } else {
             tracing::info!(
-                "maxmemory {wanted}: caches follow at once; the hash table, and memtables beyond what the node was started with, when it is started again"
+                "maxmemory set to {wanted}; caches are resized now, but resizing the hash table or growing \
+                 memtables beyond their startup size requires a restart"
             );
         }
     }
@@ -217,15 +224,17 @@ impl Member {
         let (events, notifier) = KeyEvents::new(&shared.hub, move |range| driver.leads(range));
         self.driver.watch(notifier);
         if shared.key_events.set(events).is_err() {
-            tracing::error!("a server was given two nodes: changes of keys are told of the first");
+            tracing::error!(
+                "server is already attached to a node; ignoring keyspace events from the second"
+            );
         }
         super::messages::receive_from(&self.bus, &shared.hub);
     }
 
-    /// Syncs and closes the store and the bus.
+    /// Syncs and closes the store, then closes the cluster bus.
     ///
     /// # Errors
-    /// As [`Driver::close`].
+    /// See [`Driver::close`].
     pub async fn close(&self) -> Result<()> {
         let closed = self.driver.close().await;
         self.bus.close().await;
@@ -238,8 +247,10 @@ impl Member {
 pub(super) fn bus_address(config: &Config, port: u16) -> Result<SocketAddr, Failure> {
     let Some(bus_port) = port.checked_add(PORT_OFFSET) else {
         return Err(Failure::new(
-            format!("There is no port for the bus, which is {PORT_OFFSET} above --port {port}."),
-            format!("Give a --port of at most {}", u16::MAX - PORT_OFFSET),
+            format!(
+                "--port {port} is too high: the cluster bus listens on the client port + {PORT_OFFSET}"
+            ),
+            format!("choose a --port of at most {}", u16::MAX - PORT_OFFSET),
         ));
     };
     let membership = &config.membership;

@@ -17,7 +17,7 @@ use crate::server::{Figure, Stats, archive, standing, surroundings};
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Member {
-    /// The statistics for INFO and the metrics.
+    /// Collects the statistics reported by `INFO` and `/metrics`.
     pub async fn stats(&self) -> Stats {
         let driven = self.driver.stats();
         let mut stats = stats_of(&driven.store);
@@ -41,36 +41,36 @@ impl Member {
         let refused = self.bus.refusals().into_iter();
         let refused = refused.map(|(_, count)| count).sum();
         Vec::from(figures! {
-            /// 1 if the store was recovered from its archive when the node was started.
+            /// 1 if the store was recovered from its archive at startup.
             gauge recovered_from_archive = self.recovered.is_some().into(),
-            /// Ranges that this node became the leader of.
+            /// Times this node became the leader of a range.
             counter elections = driven.elections,
-            /// Appends of ranges to the log.
+            /// Appends to range logs. One append can contain many records.
             counter range_appends = driven.appends,
-            /// Requests asked again for want of a leader or of replicas.
+            /// Retries because a range had no leader or too few reachable replicas.
             counter quorum_waits = driven.quorum_waits,
-            /// Requests sent on to other nodes.
+            /// Requests forwarded to other nodes.
             counter forwards = driven.forwards,
-            /// Writes refused before they were appended.
+            /// Writes rejected without being applied, for example with NOREPLICAS or TRYAGAIN.
             counter refused_writes = driven.refused,
-            /// Writes whose outcome was called unknown.
+            /// Writes that returned UNKNOWN and may or may not have been applied.
             counter unknown_writes = driven.unknown,
-            /// Connections that the bus has refused or cut: the log says why.
+            /// Cluster bus connections that this node rejected or dropped. The log gives the reason.
             counter bus_refused = refused,
-            /// Published messages that were dropped because a node was stalled or unreachable.
+            /// Pub/Sub messages dropped because the receiving node was stalled or unreachable.
             counter bus_dropped_messages = self.bus.dropped_messages(),
-            /// Snapshots of ranges begun for other nodes.
+            /// Range snapshot transfers started to other nodes.
             counter snapshots_sent = driven.snapshots,
-            /// Copies that differed from the others, of ranges led here: they are made anew.
+            /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
             counter replaced_copies = driven.replaced_copies,
-            /// Times that copies of a range led here differed, and no state was that of most.
+            /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.
             counter undecided_ranges = driven.undecided_ranges,
-            /// Writes taken here that are not in their range any more: see lost-writes.txt.
+            /// Writes accepted by this node and later discarded. See archive/lost-writes.txt.
             counter lost_writes = driven.lost_writes,
         })
     }
 
-    /// The keys in each database; `None` if they cannot be counted at present.
+    /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
     pub async fn databases(&self) -> Option<Databases> {
         let ranges: Vec<RangeId> = (0..RangeId::from(RANGE_COUNT)).collect();
         let counted = self.driver.store().databases(&ranges);
@@ -80,12 +80,12 @@ impl Member {
             .ok()
     }
 
-    /// The statistics of the cluster, as this node sees it.
+    /// Cluster statistics, as seen from this node.
     pub fn figures(&self) -> Figures {
         Figures::of(&self.view(), &self.ranges(), &self.bus.links())
     }
 
-    /// Why the node rejects writes, if it does.
+    /// The storage error that makes this node reject writes, if any.
     pub fn trouble(&self) -> Option<Trouble> {
         let failure = self.driver.failure();
         let stopped = failure.is_some();
@@ -93,7 +93,7 @@ impl Member {
         error.map(|error| Trouble::of(&error, stopped))
     }
 
-    /// Why it soon will, unless an operator acts.
+    /// A warning that this node will soon reject writes unless disk space is freed.
     pub fn warning(&self) -> Option<String> {
         let of_archive = || standing::of_archive(&self.driver.store().archiver().stats());
         self.room.warning().or_else(of_archive)

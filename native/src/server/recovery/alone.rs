@@ -44,10 +44,10 @@ pub(super) fn check(config: &Config, what: &str) -> Result<(), Failure> {
         return Ok(());
     };
     let why = match company {
-        Company::Members(count) => format!("It is one of a cluster of {count} nodes"),
-        Company::Joins => "It is to be one of a cluster (--join)".to_owned(),
+        Company::Members(count) => format!("the node belongs to a cluster of {count} nodes"),
+        Company::Joins => "the node is configured to join a cluster (--join)".to_owned(),
         Company::Untold => {
-            "It has a --secret-file or certificates, and no file is left that says whether it is one of a cluster"
+            "the node has a --secret-file or bus certificates and may belong to a cluster"
                 .to_owned()
         }
     };
@@ -55,11 +55,11 @@ pub(super) fn check(config: &Config, what: &str) -> Result<(), Failure> {
     let data = config.data.display();
     Err(Failure::new(
         format!(
-            "{what} {why}, whose other nodes have what has happened since: it is not recovered from its archive."
+            "{what}; cannot recover from the archive, because {why} and the other nodes may have newer data"
         ),
         format!(
-            "Start it as a new node, with an empty --data and --join HOST:PORT of another, then give up the old one: \
-             trilith cluster remove {id} --yes. If there are no others: trilith restore --from {data} --into NEW"
+            "start a new node with an empty --data directory and --join HOST:PORT, then run `trilith cluster remove \
+             {id} --yes`; if no other node is left, run `trilith restore --from {data} --into NEW`"
         ),
     ))
 }

@@ -14,7 +14,7 @@ use trilith::ring::meta::{Map, Proposal, UserChange};
 use trilith::{Error, ErrorKind, Object, Options, Reader as _, Runtime, Storage as _};
 
 use super::config::{Config, RecoverWhen};
-use super::failure::Failure;
+use super::failure::{CHECK_DISK, Failure, diagnose};
 use crate::archive::alone::{self as node, to_be_loaded};
 use crate::archive::folder::Folder;
 use crate::archive::time;
@@ -44,7 +44,7 @@ pub(super) struct Ready {
 pub(super) async fn open(config: &Config, founding: &DriverOptions) -> Result<Ready, Failure> {
     let of_open = |error: Error| Failure::of_open(&error, &config.data);
     if go_on(&config.data).map_err(of_open)? {
-        tracing::warn!("a recovery that was cut short is complete: the store is the recovered one");
+        tracing::warn!("completed an interrupted recovery from the archive");
     }
     match try_to_open(config, &founding.store).await {
         Ok(store) => Ok(Ready {
@@ -98,7 +98,7 @@ pub(super) async fn is_due(config: &Config, error: &Error) -> bool {
         && alone::check(config, "").is_ok();
     if could_be && config.recover_from_archive.is_none() {
         tracing::error!(
-            "the store is damaged, and has an archive: start with --recover-from-archive to recover it"
+            "the store is corrupt; restart with --recover-from-archive to recover it from its archive"
         );
     }
     could_be && config.recover_from_archive.is_some()
@@ -121,7 +121,7 @@ async fn try_to_open(
         )
     };
     if config.recover_from_archive == Some(RecoverWhen::Verify) {
-        tracing::info!("reading everything that the store has written");
+        tracing::info!("verifying the store");
         // The archive is left as it is until it is known whether it is needed.
         let archive = ArchiveOptions::default();
         let store = open(Options {
@@ -162,9 +162,9 @@ impl Lost<'_> {
     fn what(&self) -> String {
         let data = self.config.data.display();
         if self.config.data.join("META").exists() {
-            return format!("The store in {data} is damaged ({}).", self.error);
+            return format!("the store in \"{data}\" is corrupt: {}", self.error);
         }
-        format!("The files of the store in {data} are gone, and its archive is there.")
+        format!("the store in \"{data}\" is missing, but its archive exists")
     }
 
     /// What is said if no recovery was asked for.
@@ -173,14 +173,14 @@ impl Lost<'_> {
         match self.look().await {
             Ok(recovery) => {
                 let until = match recovery.until() {
-                    Some(second) => format!("has everything up to {}", time::show(second)),
-                    None => "does not say up to when it has everything".to_owned(),
+                    Some(second) => format!("is complete up to {}", time::show(second)),
+                    None => "does not record how recent it is".to_owned(),
                 };
                 Failure::new(
-                    format!("{} Its archive {until}.", self.what()),
+                    format!("{}; the archive {until}", self.what()),
                     format!(
-                        "Recover it from that: trilith serve --data {data} --recover-from-archive. Nothing is \
-                         deleted; what is there now is laid aside"
+                        "to recover, run `trilith serve --data {data} --recover-from-archive`; the existing files \
+                         are moved to a subdirectory, not deleted"
                     ),
                 )
             }
@@ -190,7 +190,7 @@ impl Lost<'_> {
 
     async fn look(&self) -> Result<Recovery<Folder>, Failure> {
         tracing::info!("reading the archive");
-        let looked = Recovery::look(Folder::new(&self.archive), teller("read")).await;
+        let looked = Recovery::look(Folder::new(&self.archive), teller("reading")).await;
         match looked {
             Ok(Some(recovery)) => Ok(recovery),
             Ok(None) => Err(Failure::of_open(&self.error, &self.config.data)),
@@ -200,20 +200,30 @@ impl Lost<'_> {
 
     fn hopeless(&self, error: &Error) -> Failure {
         let data = self.config.data.display();
+        let (cause, advice) = diagnose(error);
         let remedy = match error.kind() {
             ErrorKind::Full => {
-                "Free some space, as the new store needs room beside what is there, and start again; nothing was changed"
+                "free disk space and restart the node: recovery needs room for a second copy of the data; nothing \
+                 was changed"
                     .to_owned()
             }
             ErrorKind::Invalid => format!(
-                "Have it made with what Trilith holds: trilith restore --from {data} --skip-unsupported --into NEW"
+                "to restore only the supported data, run `trilith restore --from {data} --skip-unsupported --into \
+                 NEW`"
             ),
-            _ => format!(
-                "See what of the archive is sound with trilith check-archive {data}, or use a backup; nothing was changed"
-            ),
+            _ => match advice {
+                Some(advice) => format!("{advice}; nothing was changed"),
+                None => format!(
+                    "run `trilith check-archive {data}` to see which files are intact, or restore from a backup; \
+                     nothing was changed"
+                ),
+            },
         };
         Failure::new(
-            format!("{} Nor can it be recovered: {error}.", self.what()),
+            format!(
+                "{}; recovery from the archive also failed: {cause}",
+                self.what()
+            ),
             remedy,
         )
     }
@@ -225,12 +235,14 @@ impl Lost<'_> {
             _ => self.hopeless(&error),
         };
         let of_finish = |error: Error| {
+            let (cause, advice) = diagnose(&error);
+            let advice = advice.as_deref().unwrap_or(CHECK_DISK);
             Failure::new(
-                format!("The recovered store is complete and cannot be put in its place: {error}."),
-                "Look at the permissions, and start again: that goes on with it",
+                format!("cannot move the recovered store into place: {cause}"),
+                format!("{advice}; recovery resumes at the next start"),
             )
         };
-        tracing::warn!(error = %self.error, "the store is recovered from its archive");
+        tracing::warn!(error = %self.error, "recovering the store from its archive");
         let exchange = Exchange::begin(&self.config.data).map_err(of_begin)?;
         let recovery = self.look().await?;
         let map = last_map::read(&self.config.data);
@@ -281,7 +293,7 @@ async fn load(
         ..restore::Options::default()
     };
     let loading = async {
-        let mut report = recovery.load(options, &mut node, teller("loaded")).await?;
+        let mut report = recovery.load(options, &mut node, teller("loading")).await?;
         if let Some(map) = map {
             report.libraries = Libraries::of_map(map);
         }
@@ -310,7 +322,7 @@ fn aside_in(data: &Path) -> String {
 }
 
 /// Says now and then how far it is.
-fn teller(done: &'static str) -> impl FnMut(Progress) + Send {
+fn teller(doing: &'static str) -> impl FnMut(Progress) + Send {
     let mut told = Instant::now();
     move |progress| {
         if told.elapsed() < TELL_EVERY {
@@ -318,9 +330,6 @@ fn teller(done: &'static str) -> impl FnMut(Progress) + Send {
         }
         told = Instant::now();
         let percent = progress.bytes.saturating_mul(100) / progress.of_bytes.max(1);
-        tracing::info!(
-            items = progress.items,
-            "{percent} % of the archive is {done}"
-        );
+        tracing::info!(items = progress.items, percent, "{doing} the archive");
     }
 }

@@ -28,56 +28,56 @@ pub(super) struct Recovered<'a> {
 pub(super) fn text(of: &Recovered<'_>) -> String {
     let until = match of.recovery.until() {
         Some(second) => format!("as of {}", time::show(second)),
-        None => "of a time that the archive does not tell".to_owned(),
+        None => "as of an unknown time".to_owned(),
     };
     let data = of.data.display();
     let mut text = format!(
-        "The store in {data} was recovered from its archive: {} keys, {until}.\n",
+        "Recovered the store in {data} from its archive: {} keys, {until}.\n",
         of.keys
     );
     let mut line = |what: &str, said: &str| text.push_str(&format!("  {what:<9}{said}\n"));
-    line("why", &of.why.to_string());
+    line("cause", &of.why.to_string());
     for file in &of.loaded.files {
-        line("from", &came_from(file));
+        line("loaded", &came_from(file));
     }
     for passed in of.recovery.passed_over() {
-        let from = passed
-            .offset
-            .map(|offset| format!(" from byte {offset} on"));
+        let from = passed.offset.map(|offset| format!(" from offset {offset}"));
         let from = from.unwrap_or_default();
         line(
-            "not from",
+            "not used",
             &format!("{}{from}: {}", name(&passed.object), passed.why),
         );
     }
     if of.loaded.expired > 0 {
         line(
             "expired",
-            &format!("{} keys, whose time had come since", of.loaded.expired),
+            &format!("{} keys whose TTL has since expired", of.loaded.expired),
         );
     }
     for (what, count) in of.loaded.skipped() {
-        line("left out", &format!("{what}, {count} times"));
+        line("skipped", &format!("{what} ({count} times)"));
     }
     if !of.loaded.libraries.is_recorded() {
         line(
-            "left out",
-            "libraries of functions, which neither cluster.json nor this archive records",
+            "skipped",
+            "function libraries: neither cluster.json nor the archive records them",
         );
     }
     line(
         "lost",
         match of.recovery.is_whole() {
             true => {
-                "what had not been written to the archive when the node ended: a second's writes, by default"
+                "writes that had not reached the archive when the node stopped (by default, the last second)"
             }
-            false => "what was written after that, or was only in what is named above as not used",
+            false => {
+                "writes after that time, and any that are only in the files listed as not used"
+            }
         },
     );
     line(
-        "kept",
+        "old data",
         &format!(
-            "{data}/{}: all that was there, and this text; it is for you to remove",
+            "{data}/{}: the previous files and this report; delete it when no longer needed",
             of.aside
         ),
     );
@@ -94,12 +94,12 @@ fn name(object: &Object) -> String {
 fn came_from(file: &FileReport) -> String {
     let (items, checked) = match file.loaded {
         Loaded::Rdb { checked: true } => ("keys", ""),
-        Loaded::Rdb { checked: false } => ("keys", ", without a checksum"),
+        Loaded::Rdb { checked: false } => ("keys", ", no checksum"),
         Loaded::Aof => ("commands", ""),
     };
     let times = match file.times {
-        Some((from, to)) if from == to => format!(", of {}", time::show(to)),
-        Some((from, to)) => format!(", of {} to {}", time::show(from), time::show(to)),
+        Some((from, to)) if from == to => format!(", at {}", time::show(to)),
+        Some((from, to)) => format!(", from {} to {}", time::show(from), time::show(to)),
         None => String::new(),
     };
     format!(

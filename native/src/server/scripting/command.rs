@@ -51,7 +51,7 @@ pub async fn answer_script(words: &[Bytes], scripts: &Scripts) -> Result<Reply, 
         ("kill", _) => scripts.running.kill(Kind::Script),
         ("debug", [mode]) if is(mode, "no") => Reply::OK,
         ("debug", [mode]) if is(mode, "yes") || is(mode, "sync") => {
-            failed("there is no debugger for scripts")
+            failed("script debugging is not supported")
         }
         ("debug", _) => failed("Use SCRIPT DEBUG YES/SYNC/NO"),
         _ => row.help(),

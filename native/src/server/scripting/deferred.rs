@@ -60,9 +60,9 @@ impl Deferred {
                 Effect::Publish(published) => {
                     (_, backlog) = messages::publish(&published, &shared.hub, member);
                 }
-                Effect::Log(0 | 1, text) => tracing::debug!(text, "a script logs"),
-                Effect::Log(2, text) => tracing::info!(text, "a script logs"),
-                Effect::Log(_, text) => tracing::warn!(text, "a script logs"),
+                Effect::Log(0 | 1, text) => tracing::debug!(text, "script log"),
+                Effect::Log(2, text) => tracing::info!(text, "script log"),
+                Effect::Log(_, text) => tracing::warn!(text, "script log"),
                 Effect::Monitor(line) => shared.hub.feed_monitors(&line),
                 Effect::Denial { reason, object } => {
                     shared

@@ -253,7 +253,7 @@ impl Invocation {
             }
         };
         failed(format!(
-            "Script exceeded {limit} and was stopped. It has written nothing."
+            "Script exceeded {limit} and was stopped. Nothing was written."
         ))
     }
 }

@@ -92,7 +92,9 @@ impl Libraries {
                 proposed => return proposed.map_err(|error| Reply::from(&error)),
             }
         }
-        Err(failed("others keep changing the same libraries: try again"))
+        Err(failed(
+            "function libraries are being modified concurrently; try again",
+        ))
     }
 }
 
@@ -143,11 +145,7 @@ impl Loaded {
                     next.by_name.insert(name.clone(), library);
                 }
                 Err(reply) => {
-                    tracing::warn!(
-                        library = name,
-                        ?reply,
-                        "a library of functions cannot be loaded"
-                    );
+                    tracing::warn!(library = name, ?reply, "cannot load function library");
                     next.retry_at = Some(Instant::now() + RETRY_AFTER);
                 }
             }
@@ -203,7 +201,7 @@ pub(super) async fn load(codes: Vec<Bytes>) -> Result<Vec<Library>, Reply> {
 fn check_size<'a>(codes: impl Iterator<Item = &'a Bytes>) -> Result<(), Reply> {
     if codes.map(Bytes::len).sum::<usize>() > CODE_BYTES_MAX {
         return Err(failed(format!(
-            "the code of all libraries may take {CODE_BYTES_MAX} bytes at most"
+            "total size of all function libraries exceeds the limit of {CODE_BYTES_MAX} bytes"
         )));
     }
     Ok(())

@@ -11,17 +11,17 @@ pub const BOUNDS: [u32; 13] = [10, 12, 14, 16, 18, 20, 22, 24, 26, 28, 30, 32, 3
 type Counter = (&'static str, &'static str, fn(&Totals) -> u64);
 
 const COUNTERS: [Counter; 3] = [
-    ("command_calls", "How often each command was run.", |all| {
+    ("command_calls", "Calls executed, by command.", |all| {
         all.calls
     }),
     (
         "command_rejected",
-        "How often each command was refused before it was run.",
+        "Calls rejected before execution, by command.",
         |all| all.rejected,
     ),
     (
         "command_failed",
-        "How many of its runs each command answered with an error.",
+        "Calls that were executed and returned an error, by command.",
         |all| all.failed,
     ),
 ];
@@ -43,7 +43,7 @@ impl Calls {
         }
         let _ = writeln!(
             page,
-            "# HELP {DURATION} How long each command took.\n# TYPE {DURATION} histogram"
+            "# HELP {DURATION} Command latency, by command.\n# TYPE {DURATION} histogram"
         );
         for (command, totals) in all.iter().filter(|(_, totals)| totals.calls > 0) {
             let bounds = BOUNDS.map(|bits| ((1_u64 << bits) as f64 / 1e9).to_string());

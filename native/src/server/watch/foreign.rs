@@ -25,10 +25,10 @@ impl ForeignConnections {
         }
         let hint = match spoke {
             Foreign::HttpRequest | Foreign::HttpHeader => {
-                "a web page may be trying to reach this node through the browser of its visitor"
+                "possible cross-protocol attack from a web page"
             }
-            Foreign::Tls => "clients that speak TLS need --tls-port",
+            Foreign::Tls => "TLS clients must connect to --tls-port",
         };
-        tracing::warn!(%from, count, "a connection was closed, and nothing that followed was run: {spoke} ({hint})");
+        tracing::warn!(%from, count, "closed client connection and discarded its remaining input: {spoke} ({hint})");
     }
 }

@@ -81,15 +81,18 @@ impl Latency {
 
 fn diagnosis(events: &BTreeMap<&'static str, Samples>, threshold_ms: i64) -> String {
     if threshold_ms == 0 {
-        return "Nothing is noted: say from when on with CONFIG SET latency-monitor-threshold MILLISECONDS.\n".to_owned();
+        return "Latency monitoring is disabled. Enable it with \
+                CONFIG SET latency-monitor-threshold <milliseconds>.\n"
+            .to_owned();
     }
     if events.is_empty() {
-        return format!("Nothing has taken {threshold_ms} ms or longer.\n");
+        return format!("No latency spikes of {threshold_ms} ms or more were recorded.\n");
     }
     let line = |(name, samples): (&&'static str, &Samples)| {
         format!(
-            "{name}: {} times in different seconds, {} ms at most. SLOWLOG GET has the commands; INFO and the metrics \
-             tell whether the disk or compaction holds writers up (backpressure_percent, delayed_writes).\n",
+            "{name}: {} latency spikes (at most one is counted per second), worst {} ms. Use SLOWLOG GET to find \
+             the commands. Check backpressure_percent and delayed_writes in INFO to see whether the disk or \
+             compaction is delaying writes.\n",
             samples.all.len(),
             samples.longest_ms
         )
