@@ -95,7 +95,7 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
             "set",
             &mut items.iter().map(|item| (item, &Reply::Bool(true))),
         )?,
-        (Reply::Long(_), _) => return Err("a script cannot read a reply in pages".into()),
+        (Reply::Long(_), _) => return Err("internal error: unexpected paged reply".into()),
     }
     Ok(())
 }

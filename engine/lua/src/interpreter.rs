@@ -198,7 +198,9 @@ unsafe fn resize(block: *mut u8, old: usize, new: usize) -> *mut u8 {
 
 /// Lua would exit without a message.
 extern "C-unwind" fn unprotected_error(_: *mut ffi::lua_State) -> c_int {
-    tracing::error!("Lua raised an error outside a protected call: please report this bug");
+    tracing::error!(
+        "aborting: Lua raised an error outside a protected call; please report this bug"
+    );
     std::process::abort()
 }
 

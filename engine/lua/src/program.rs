@@ -41,7 +41,7 @@ impl Program {
             body: Bytes::copy_from_slice(body),
         };
         vm::enter(None, &Limits::loading(), |stack| program.push(stack)).map_err(|_| {
-            refusal("Error compiling script (new function): it takes too much time or memory")
+            refusal("Error compiling script (new function): time or memory limit exceeded")
         })??;
         Ok(program)
     }

@@ -186,7 +186,7 @@ pub(super) fn enter<T>(
         Ok(vm) => vm,
         Err(error) => {
             return Ok(Err(refusal(format_args!(
-                "Lua could not be started: {error}"
+                "cannot start the Lua interpreter: {error}"
             ))));
         }
     };
@@ -231,7 +231,7 @@ pub(super) fn error_text(stack: &Stack<'_>, exit: Exit) -> String {
     match exit {
         Exit::Raise => {}
         Exit::Message(text) => return format!("ERR {text}"),
-        Exit::Stopped(_) | Exit::Original => return "ERR the script was stopped".to_owned(),
+        Exit::Stopped(_) | Exit::Original => return "ERR script was aborted".to_owned(),
     }
     let code = if stack.kind(-1) == Kind::Table {
         ""

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use trilith_redis::command::{Reply, check_database, parse_integer};
 
 const NOT_SUPPORTED: Reply = Reply::error(
-    "ERR SWAPDB is not supported: a database is spread over all ranges, whose logs cannot swap two in one step",
+    "ERR SWAPDB is not supported: databases span all ranges and cannot be swapped atomically",
 );
 
 /// The reply to SWAPDB. A database may be swapped with itself, which changes nothing.

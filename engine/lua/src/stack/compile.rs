@@ -17,7 +17,7 @@ impl Stack<'_> {
         // Lua 5.1 does not verify bytecode well enough to run that of a client.
         let refusal = match source {
             [0x1b, ..] => Some("attempt to load a binary chunk"),
-            _ => (source.len() > SOURCE_BYTES_MAX).then_some("the source is too long"),
+            _ => (source.len() > SOURCE_BYTES_MAX).then_some("source is larger than 64 MiB"),
         };
         if let Some(refusal) = refusal {
             self.push_bytes(refusal);

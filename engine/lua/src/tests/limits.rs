@@ -183,5 +183,5 @@ fn known_faults_of_the_interpreter_are_out_of_reach() {
         ..AMPLE
     };
     let reply = run("return select(2, loadstring(('='):rep(2^26 + 1)))", &limits);
-    assert_eq!(reply, Ok(Reply::fixed("the source is too long")));
+    assert_eq!(reply, Ok(Reply::fixed("source is larger than 64 MiB")));
 }

@@ -113,7 +113,7 @@ impl Type {
         match Self::ALL.get(usize::from(number & !Self::LARGE)) {
             Some(&of) if number != Self::LARGE => Ok((of, number & Self::LARGE != 0)),
             _ => {
-                let detail = format!("its type has the number {number}");
+                let detail = format!("unknown value type {number}");
                 Err(Error::new(ErrorKind::Newer, "reading a value", detail))
             }
         }

@@ -70,6 +70,8 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         | Command::Keys(_)
         | Command::In { .. }
         | Command::Script(_)
-        | Command::Explain { .. } => Ok(Reply::error("ERR this command cannot be part of another")),
+        | Command::Explain { .. } => {
+            Ok(Reply::error("ERR this command cannot be nested in another"))
+        }
     }
 }

@@ -39,7 +39,7 @@ impl Census {
         let census = record.map_or(Some(Self::default()), |bytes| {
             Self::read(Decoder::new(bytes))
         });
-        census.ok_or_else(|| Error::corrupt("reading a range's census", "it is malformed"))
+        census.ok_or_else(|| Error::corrupt("reading a range's key counts", "malformed record"))
     }
 
     fn read(mut from: Decoder<'_>) -> Option<Self> {

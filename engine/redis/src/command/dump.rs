@@ -18,7 +18,7 @@ use trilith_store::halt::Halt;
 use trilith_store::record::VALUE_BYTES_MAX;
 
 const TOO_LARGE: Reply = Reply::error(
-    "ERR the value has more than 512 MiB: move it by trilith backup and trilith import",
+    "ERR value exceeds the 512 MiB limit of DUMP and RESTORE; transfer it with `trilith backup` and `trilith import`",
 );
 
 /// The arguments of RESTORE.

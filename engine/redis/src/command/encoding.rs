@@ -181,13 +181,15 @@ impl Command {
     pub(super) fn decode_shared(all: &Bytes, bytes: &[u8]) -> Result<Self> {
         const DOING: &str = "reading a command";
         let Some((&semantics, rest)) = bytes.split_first() else {
-            return Err(Error::corrupt(DOING, "no bytes"));
+            return Err(Error::corrupt(DOING, "empty payload"));
         };
         if semantics > SEMANTICS {
             return Err(Error::new(
                 ErrorKind::Newer,
                 DOING,
-                format!("semantics {semantics}, this program knows {SEMANTICS}"),
+                format!(
+                    "needs command semantics {semantics}, but this version supports up to {SEMANTICS}"
+                ),
             ));
         }
         let mut decoder = Words {
@@ -196,7 +198,7 @@ impl Command {
         };
         match decode_operation(&mut decoder, 0) {
             Some(command) if semantics != 0 && decoder.is_empty() => Ok(command),
-            _ => Err(Error::corrupt(DOING, "the bytes are no command")),
+            _ => Err(Error::corrupt(DOING, "malformed payload")),
         }
     }
 }

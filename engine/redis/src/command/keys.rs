@@ -94,7 +94,7 @@ pub fn explained(words: &[Bytes]) -> Option<usize> {
 
 pub(super) fn parse_explain(args: &mut Args<'_>) -> Result<Command, Reply> {
     const NOT_THIS: Reply = Reply::error(
-        "ERR EXPLAIN takes a command that reads or writes keys, such as EXPLAIN GET key",
+        "ERR EXPLAIN requires a command that reads or writes keys, such as EXPLAIN GET key",
     );
     let words = &mut args.rest();
     let is_fields = |word: &Bytes| word.eq_ignore_ascii_case(FIELDS.as_bytes());
@@ -234,7 +234,7 @@ mod tests {
             assert!(
                 store
                     .run(command)
-                    .starts_with("-ERR EXPLAIN takes a command"),
+                    .starts_with("-ERR EXPLAIN requires a command"),
                 "{command}"
             );
         }

@@ -79,7 +79,7 @@ pub(super) fn object(
         ObjectAspect::IdleTime => {
             // Redis refuses this, in these words, under a policy that does not record it.
             Reply::error(
-                "ERR The maxmemory policy is noeviction and keys stay on disk, idle time not tracked.",
+                "ERR idle time not tracked: the maxmemory policy is noeviction, so access times are not recorded",
             )
         }
         ObjectAspect::References => Reply::Int(match number {

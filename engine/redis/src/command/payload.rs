@@ -56,11 +56,13 @@ impl Quota {
     pub(crate) fn refusal(self) -> Reply {
         let text = match self {
             Self::Memory(bytes) => format!(
-                "ERR this request needs more than {} KiB of memory, and wrote nothing: do it in parts, or raise maxmemory on every node",
+                "ERR request needs more than {} KiB of memory; nothing was written; split it into smaller requests \
+                 or raise maxmemory on every node",
                 bytes >> 10
             ),
             Self::Saved(bytes) => format!(
-                "ERR this command would write more than {} KiB at once, and wrote nothing: do it in parts, or raise maxmemory",
+                "ERR command would write more than {} KiB at once; nothing was written; split it into smaller \
+                 commands or raise maxmemory",
                 bytes >> 10
             ),
         };
@@ -144,7 +146,7 @@ impl<'a> Payload<'a> {
 
 #[cold]
 pub(super) fn malformed() -> Error {
-    Error::corrupt("applying an entry", "it is neither a command nor a batch")
+    Error::corrupt("applying a log entry", "malformed payload")
 }
 
 fn read_all<'a, T>(

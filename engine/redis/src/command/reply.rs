@@ -133,24 +133,29 @@ impl From<&Error> for Reply {
     fn from(error: &Error) -> Self {
         let text = match error.kind() {
             ErrorKind::Full => format!(
-                "READONLY no space is left, so nothing was written: free some space, writes resume by themselves ({error})"
+                "READONLY out of disk space; nothing was written; free some space and writes resume automatically \
+                 ({error})"
             ),
             ErrorKind::ReadOnly => format!(
-                "READONLY the store takes no writes at present and nothing was written: try again later, and see the server's log ({error})"
+                "READONLY the store is read-only; nothing was written; check the server log and retry later ({error})"
             ),
             ErrorKind::Unknown => format!(
-                "UNKNOWN the outcome of this write is not known: read the key back before deciding ({error})"
+                "UNKNOWN the outcome of this write is unknown; read the key before retrying ({error})"
             ),
             ErrorKind::Closed => {
-                "IOERR the store is closed: connect again when the server is back".to_owned()
+                "IOERR the store is closed; reconnect after the server restarts".to_owned()
             }
-            ErrorKind::OutOfDescriptors => format!("IOERR a file cannot be opened ({error})"),
+            ErrorKind::OutOfDescriptors => format!("IOERR cannot open a file ({error})"),
             ErrorKind::Invalid => format!("ERR {error}"),
             ErrorKind::Corrupt | ErrorKind::Missing => format!(
-                "IOERR stored data is damaged: run `trilith verify` to learn how much, and restore it ({error})"
+                "IOERR stored data is corrupt or missing; run `trilith verify` to find the extent, then restore it \
+                 ({error})"
+            ),
+            ErrorKind::Newer => format!(
+                "IOERR stored data was written by a newer version of Trilith; upgrade this node ({error})"
             ),
             _ => {
-                format!("IOERR the storage failed: check the disk and the server's log ({error})")
+                format!("IOERR storage error; check the disk and the server log ({error})")
             }
         };
         Self::Error(text.into())
@@ -254,7 +259,7 @@ impl<'a> Encoder<'a> {
                     self.reply(value);
                 }
             }
-            Reply::Long(_) => self.line(b'-', "ERR this reply has to be read in pages"),
+            Reply::Long(_) => self.line(b'-', "ERR internal error: unexpected paged reply"),
         }
     }
 
@@ -399,6 +404,6 @@ mod tests {
         let Reply::Error(text) = Reply::from(&error) else {
             panic!("not an error");
         };
-        assert!(text.starts_with("UNKNOWN the outcome of this write is not known"));
+        assert!(text.starts_with("UNKNOWN the outcome of this write is unknown"));
     }
 }

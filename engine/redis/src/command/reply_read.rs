@@ -73,7 +73,7 @@ struct One {
 impl One {
     fn deeper<E: Error>(self) -> Result<Self, E> {
         if self.depth == DEPTH_MAX {
-            return Err(E::custom("a reply has too many lists within each other"));
+            return Err(E::custom("reply is nested too deeply"));
         }
         Ok(Self {
             depth: self.depth + 1,

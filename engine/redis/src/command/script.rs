@@ -16,7 +16,8 @@ use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync};
 
 const OTHER_SLOT: Reply = Reply::error(
-    "ERR Script attempted to access a non local key in a cluster node: its keys must be in the slot of those that it declares",
+    "ERR Script attempted to access a non local key in a cluster node: every key must be in the same slot as the \
+     script's declared keys",
 );
 
 /// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of

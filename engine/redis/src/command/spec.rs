@@ -311,6 +311,6 @@ pub(super) fn accepts(arity: i32, words: usize) -> bool {
 #[cold]
 fn key_too_long(len: usize) -> Reply {
     Reply::Error(
-        format!("ERR key of {len} bytes is too long: the longest is {KEY_BYTES_MAX}").into(),
+        format!("ERR key of {len} bytes is too long; the limit is {KEY_BYTES_MAX} bytes").into(),
     )
 }

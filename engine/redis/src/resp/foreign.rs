@@ -22,13 +22,12 @@ impl fmt::Display for Foreign {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::HttpRequest => {
-                "this is an HTTP request, and the port is for Redis clients. An inline command that ends like one needs \
-                 quotes around its last word"
+                "received an HTTP request on the Redis port; if this is an inline command, quote its last argument"
             }
             Self::HttpHeader => {
-                "this is a header of an HTTP request, and the port is for Redis clients. No command has a colon in its name"
+                "received an HTTP header on the Redis port; command names cannot contain a colon"
             }
-            Self::Tls => "this is TLS, and the port is for Redis clients without it",
+            Self::Tls => "received a TLS handshake on a plaintext Redis port",
         })
     }
 }

@@ -21,11 +21,16 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
         return Ok(None);
     };
     let Some((&mark, line)) = input[*at..end].split_first() else {
-        return Err("a reply begins with an empty line".to_owned());
+        return Err("reply starts with an empty line".to_owned());
     };
     *at = end + 2;
     let number = || {
-        parse_integer(line).ok_or_else(|| format!("no number: {}", String::from_utf8_lossy(line)))
+        parse_integer(line).ok_or_else(|| {
+            format!(
+                "invalid integer in reply: {}",
+                String::from_utf8_lossy(line)
+            )
+        })
     };
     let text = || String::from_utf8_lossy(line).into_owned().into();
     Ok(Some(match mark {
@@ -51,7 +56,7 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
                 return Ok(Some(Reply::NullArray));
             };
             if depth == 0 {
-                return Err("lists nest too deep".to_owned());
+                return Err("reply is nested too deeply".to_owned());
             }
             let mut items = Vec::new();
             let len = if mark == b'%' {
@@ -67,7 +72,7 @@ fn read_at(input: &[u8], at: &mut usize, depth: usize) -> Result<Option<Reply>, 
             }
             Reply::Array(items)
         }
-        other => return Err(format!("a reply begins with {:?}", char::from(other))),
+        other => return Err(format!("unknown reply type {:?}", char::from(other))),
     }))
 }
 

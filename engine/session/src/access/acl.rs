@@ -108,7 +108,9 @@ fn generate(words: &[Bytes], hub: &Hub) -> Result<Reply, Reply> {
         _ => return Err(Reply::SYNTAX),
     };
     let password = password::random(&*hub.host, bits);
-    let password = password.ok_or_else(|| failed("the system gives no randomness"))?;
+    let password = password.ok_or_else(|| {
+        failed("cannot generate a password: the system random number generator is unavailable")
+    })?;
     Ok(Reply::text(password))
 }
 

@@ -22,7 +22,7 @@ impl UserEdit {
     pub(super) fn set(words: &[Bytes]) -> Result<Self, Reply> {
         let text = |word: &Bytes| {
             let text = String::from_utf8(word.to_vec());
-            text.map_err(|_| failed("names and rules of users are text in UTF-8"))
+            text.map_err(|_| failed("usernames and ACL rules must be valid UTF-8"))
         };
         let name = text(&words[0])?;
         if name.is_empty()
@@ -63,7 +63,7 @@ impl UserEdit {
                 let rules = user.describe();
                 if !User::read(name, &rules).is_ok_and(|again| again.describe() == rules) {
                     return Err(failed(
-                        "a pattern in a selector must not end with ')': write '[)]' instead",
+                        "a pattern in a selector must not end with ')'; write '[)]' instead",
                     ));
                 }
                 users.insert(name.clone(), rules);
@@ -87,7 +87,9 @@ impl UserEdit {
             }
         }
         if rules_bytes(users) > RULES_BYTES_MAX {
-            return Err(failed("there is no room for so many users and rules"));
+            return Err(failed(
+                "ACL users and rules exceed the total size limit of 1 MiB",
+            ));
         }
         Ok(reply)
     }

@@ -19,7 +19,7 @@ const NOT_SHOWN: Reply = Reply::error("NOAUTH Authentication required.");
 
 /// As Redis tells clients that they are to try again soon.
 const NOT_KNOWN: Reply = Reply::error(
-    "LOADING Trilith is starting, and no other node has told it yet who the cluster's users are",
+    "LOADING Trilith is starting and has not yet received the cluster's ACL users; retry shortly",
 );
 
 /// Commands by which a connection authenticates, or ends.

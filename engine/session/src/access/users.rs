@@ -108,7 +108,7 @@ impl Access {
         }
         let users = rules.iter().map(|(name, rules)| {
             let user = User::read(name, rules).unwrap_or_else(|mistake| {
-                tracing::error!(user = name, "nobody can be this user: {mistake}");
+                tracing::error!(user = name, error = %mistake, "user disabled: invalid ACL rules");
                 User::new(name)
             });
             (name.clone(), Arc::new(user))

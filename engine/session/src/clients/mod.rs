@@ -132,7 +132,7 @@ impl Clients {
                     id = largest.id,
                     address = %largest.origin,
                     bytes = largest.buffered(),
-                    "a connection is ended: what clients have sent and not read takes more than maxmemory-clients"
+                    "closing the client with the largest buffers: total exceeds maxmemory-clients"
                 );
                 largest.outbox.cut();
             }

@@ -163,7 +163,10 @@ impl Outbox {
         drop(waiting);
         self.is_waiting.store(true, SeqCst);
         if is_too_slow {
-            tracing::warn!("a client is cut off: it does not read its messages");
+            tracing::warn!(
+                limit = max_bytes,
+                "closing a slow client: unread messages exceed the output buffer limit"
+            );
             self.cut_for(Loss::Overflow);
         } else {
             self.wake();

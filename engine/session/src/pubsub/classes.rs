@@ -62,7 +62,8 @@ impl FromStr for Events {
                 ('A', _) => ALL,
                 ('m' | 'n', _) => {
                     return Err(
-                        "misses and new keys are not told: leave out 'm' and 'n'".to_owned()
+                        "key-miss and new-key events are not supported; remove 'm' and 'n'"
+                            .to_owned(),
                     );
                 }
                 (_, Some((bit, _))) => 1 << bit,

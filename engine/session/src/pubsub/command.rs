@@ -6,7 +6,7 @@ use trilith_redis::command::{Encoder, Reply, Session, pattern, subcommand};
 use super::{Channels, Subscriptions, Topic};
 
 const TOO_LONG: Reply =
-    Reply::error("ERR the message is too long for other nodes: 16 MB are the most");
+    Reply::error("ERR message is too long; channel name and message together must be under 16 MiB");
 
 /// The commands that change subscriptions: the name, what they are about, and whether they add one.
 const CHANGES: [(Session, &str, Topic, bool); 6] = [

@@ -29,11 +29,10 @@ const MIN_COMMANDS: u64 = 1 << 17;
 
 const BROKEN: Reply = Reply::error("EXECABORT Transaction discarded because of previous errors.");
 const TOO_MANY: Reply = Reply::error(
-    "ERR the transaction has too many commands for the memory budget: split it, or raise maxmemory",
+    "ERR transaction has too many commands for the memory budget; split it or raise maxmemory",
 );
-const TOO_LARGE: Reply = Reply::error(
-    "ERR the transaction is too large: the most that one may hold is 256 MiB, its commands taken together",
-);
+const TOO_LARGE: Reply =
+    Reply::error("ERR transaction is too large: its commands exceed 256 MiB in total; split it");
 
 const NO_LONGER_ALLOWED: Reply = Reply::error(
     "NOPERM ACLs rules changed between the moment the transaction was accumulated and the EXEC call. This command is no longer allowed",
@@ -42,7 +41,7 @@ const NO_LONGER_ALLOWED: Reply = Reply::error(
 /// The reply to a command that cannot be part of a transaction.
 pub const NOT_WITHIN: Reply = Reply::error("ERR Command not allowed inside a transaction");
 /// Replaces a reply that the store failed to give.
-pub const NO_REPLY: Reply = Reply::error("ERR the store gave no reply");
+pub const NO_REPLY: Reply = Reply::error("ERR internal error: no reply from the store");
 
 /// A client's watches, and its queue if it has sent MULTI.
 #[derive(Debug, Default)]

@@ -233,13 +233,19 @@ fn described(spec: &Spec, summary: &'static str, more: (&'static str, Reply)) ->
 pub fn markdown() -> String {
     let mut page = String::from(
         "# Commands\n\n\
-         Made from the table in `engine/redis/src/command/table/`; do not edit.\n\n\
-         Replies and error texts are those of Redis 7. *Since* is the version of Redis that brought the \
-         command; 0.1.0 marks those of Trilith itself.\n",
+         <!-- Generated from engine/redis/src/command/table/ and subcommands.rs. Do not edit. -->\n\n\
+         Every command that the server supports, by group. Replies and error messages match Redis 7, except as \
+         noted here and in [Compatibility](../compatibility.md). *Since* is the Redis version that introduced \
+         the command; 0.1.0 marks a command that exists only in Trilith. `COMMAND DOCS` returns the same \
+         descriptions.\n\n",
     );
+    let links = Group::ALL.map(|group| {
+        let anchor = title(group).to_lowercase().replace(' ', "-");
+        format!("[{}](#{})", title(group), anchor.replace('/', ""))
+    });
+    page += &format!("{}\n", links.join(" ·\n"));
     for group in Group::ALL {
-        let name = group.name().replace('-', " ");
-        page += &format!("\n## {}{}\n", name[..1].to_uppercase(), &name[1..]);
+        page += &format!("\n## {}\n", title(group));
         for spec in TABLE.iter().filter(|spec| spec.group == group) {
             page += &entry(spec);
         }
@@ -247,11 +253,33 @@ pub fn markdown() -> String {
     page
 }
 
+/// The heading of a group. No earlier command may have the same anchor, and www/build/commands.ts names some of them.
+fn title(group: Group) -> &'static str {
+    match group {
+        Group::String => "Strings",
+        Group::Bitmap => "Bitmaps",
+        Group::Hash => "Hashes",
+        Group::List => "Lists",
+        Group::Set => "Sets",
+        Group::SortedSet => "Sorted sets",
+        Group::Geo => "Geospatial",
+        Group::HyperLogLog => "HyperLogLog",
+        Group::Stream => "Streams",
+        Group::Generic => "Keys and expiry",
+        Group::Transactions => "Transactions",
+        Group::Scripting => "Scripting",
+        Group::Connection => "Connection",
+        Group::PubSub => "Pub/Sub",
+        Group::Server => "Server",
+        Group::Cluster => "Cluster",
+    }
+}
+
 fn entry(spec: &Spec) -> String {
     let name = spec.name.to_uppercase();
     let usage = format!("{name} {}", spec.arguments);
     let mut notes = vec![
-        format!("{}.", spec.complexity),
+        format!("Complexity: {}.", spec.complexity),
         format!("Since {}.", spec.since),
     ];
     let categories: Vec<_> = spec
@@ -259,7 +287,7 @@ fn entry(spec: &Spec) -> String {
         .iter()
         .map(|name| format!("`@{name}`"))
         .collect();
-    notes.push(format!("{}.", categories.join(" ")));
+    notes.push(format!("ACL categories: {}.", categories.join(" ")));
     let subcommands: String = spec
         .subcommands()
         .map(|row| format!("- `{}`: {}\n", row.usage(), row.summary))

@@ -90,7 +90,7 @@ fn a_transaction_beyond_its_quota_writes_nothing() {
     store.quota = Quota::Memory(64 << 10);
     let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 9999 x", 10)));
     assert!(
-        refused.starts_with("-ERR this request needs more than 64 KiB"),
+        refused.starts_with("-ERR request needs more than 64 KiB"),
         "{refused}"
     );
     assert_eq!(store.events() + &store.journal(), "");
