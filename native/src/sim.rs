@@ -13,100 +13,101 @@ use trilith::sim::{
     Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, mutation_named, shrink,
 };
 
-/// Simulate a cluster with everything that can go wrong, and judge what its clients see.
+/// Run a deterministic cluster simulation with fault injection and check the results for consistency.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SimArgs {
-    /// What it is about: `storm`, faults in a cluster that stays, or `grow`, nodes that join, are drained and are
-    /// replaced. `grow` begins with `--nodes`, of which 4 or 1 make sense.
+    /// Scenario to run: `storm` injects faults into a cluster of fixed size; `grow` adds, drains and replaces nodes,
+    /// and is designed to start with `--nodes 4` or `--nodes 1`.
     #[arg(long, default_value = "storm", value_parser = parse_scenario)]
     pub scenario: Scenario,
 
-    /// Decides everything.
+    /// Random seed. The same seed and flags reproduce the same run.
     #[arg(long, default_value_t = 1)]
     pub seed: u64,
 
-    /// Run so many seeds, from `--seed` on.
+    /// Number of runs, with consecutive seeds starting at `--seed`.
     #[arg(long, default_value_t = 1, value_name = "COUNT")]
     pub seeds: u64,
 
-    /// Simulated time with clients and faults; healing comes on top.
+    /// Simulated seconds of client load and faults, not counting the final recovery phase.
     #[arg(long, default_value_t = 20.0)]
     pub seconds: f64,
 
-    /// Machines.
+    /// Number of nodes.
     #[arg(long, default_value_t = 5)]
     pub nodes: usize,
 
-    /// Copies of each range.
+    /// Replication factor.
     #[arg(long, default_value_t = 3)]
     pub n: u8,
 
-    /// Copies that store a write before it is acknowledged.
+    /// Write quorum.
     #[arg(long, default_value_t = 2)]
     pub w: u8,
 
-    /// Copies that a read hears.
+    /// Read quorum.
     #[arg(long, default_value_t = 2)]
     pub r: u8,
 
-    /// Ranges.
+    /// Number of ranges.
     #[arg(long = "ranges", alias = "arcs", value_name = "RANGES")]
     #[arg(default_value_t = 8)]
     pub arcs: u32,
 
-    /// Clients, each of which asks one thing at a time.
+    /// Number of clients, each with one request in flight at a time.
     #[arg(long, default_value_t = 12)]
     pub clients: u32,
 
-    /// The mean time that a client waits between two questions, in milliseconds.
+    /// Mean delay between a client's requests, in milliseconds.
     #[arg(long, default_value_t = 40)]
     pub think_ms: u64,
 
-    /// Lists that are used as queues, each with a producer and blocking consumers. With an odd seed they are stored as
-    /// large collections.
+    /// Number of list-based queues, each with a producer and blocking consumers. Odd seeds store them as large
+    /// collections.
     #[arg(long, default_value_t = 3)]
     pub queues: u8,
 
-    /// Locks that scripts take and release, each with clients of its own.
+    /// Number of script-based locks, each with its own clients.
     #[arg(long, default_value_t = 1)]
     pub locks: u8,
 
-    /// Have stores note which keys are in use, and read them back after a restart.
+    /// Enable warm restarts: nodes record their hot keys and reload them after a restart.
     #[arg(long)]
     pub warm: bool,
 
-    /// What goes wrong: `all`, `none`, or a list of loss delay duplicate reorder clog one-way partition pause
-    /// crash power bit-rot eio enospc slow-disk clock-jump clock-skew clock-step disk-swap members starve. What lies
-    /// outside the promise of N, W and R is left out.
+    /// Faults to inject: `all`, `none`, or a comma-separated list of loss, delay, duplicate, reorder, clog, one-way,
+    /// partition, pause, crash, power, bit-rot, state-rot, eio, enospc, slow-disk, clock-jump, clock-skew, clock-step,
+    /// disk-swap, members, starve. Faults that the quorums cannot tolerate are skipped unless `--beyond` is set.
     #[arg(long, default_value = "all", value_name = "LIST")]
     pub faults: String,
 
-    /// Let go wrong, too, what lies outside the promise of N, W and R: what is lost then is to be found.
+    /// Also inject faults that the quorums cannot tolerate. Lost writes and stale reads are then counted but do not
+    /// fail the run.
     #[arg(long)]
     pub beyond: bool,
 
-    /// Exactly these faults, as a failing run prints them, or `none`.
+    /// Exact fault schedule, as printed by `--shrink`, or `none`. Overrides `--faults`.
     #[arg(long, value_name = "FAULTS")]
     pub schedule: Option<String>,
 
-    /// When an entry counts as stored: always (synced), everysec or no (written).
+    /// WAL fsync policy: `always` fsyncs before acknowledging a write; `everysec` and `no` do not wait for fsync.
     #[arg(long, default_value = "always", value_parser = parse_sync)]
     pub sync: Sync,
 
-    /// Break a rule, to see that it is noticed: such as elect-by-majority.
+    /// Inject a known protocol bug, such as `elect-by-majority`, to test that the checkers detect it.
     #[arg(long, value_name = "NAME", value_parser = parse_mutation)]
     pub mutation: Option<Mutation>,
 
-    /// Make the first failing run small, and print the command that replays it.
+    /// Stop at the first failing run, minimize it, and print the command that reproduces it.
     #[arg(long)]
     pub shrink: bool,
 
-    /// Do again what was done to a ring in a page, and judge it: a file, `-` for standard input, or the script itself.
-    /// Everything else but `--json` is in the script, the seed too.
+    /// Replay and check a script recorded by the browser demo: a file name, `-` for standard input, or the script
+    /// text. The script sets the seed and options, so all other flags except `--json` are ignored.
     #[arg(long, value_name = "SCRIPT")]
     pub script: Option<String>,
 
-    /// Print one JSON object a run.
+    /// Print one JSON object per run.
     #[arg(long)]
     pub json: bool,
 }
@@ -115,7 +116,7 @@ fn parse_scenario(word: &str) -> Result<Scenario, String> {
     match word {
         "storm" => Ok(Scenario::Storm),
         "grow" => Ok(Scenario::Grow),
-        _ => Err("it is storm or grow".into()),
+        _ => Err("expected storm or grow".into()),
     }
 }
 
@@ -124,7 +125,7 @@ fn parse_sync(word: &str) -> Result<Sync, String> {
         "always" => Ok(Sync::Always),
         "everysec" => Ok(Sync::EverySecond),
         "no" => Ok(Sync::No),
-        _ => Err("it is always, everysec or no".into()),
+        _ => Err("expected always, everysec or no".into()),
     }
 }
 
@@ -134,7 +135,7 @@ fn parse_mutation(name: &str) -> Result<Mutation, String> {
             .into_iter()
             .map(trilith::sim::mutation_name)
             .collect();
-        format!("there are {}", names.join(", "))
+        format!("expected one of: {}", names.join(", "))
     })
 }
 
@@ -206,7 +207,7 @@ pub fn run(args: &SimArgs) -> Result<bool, String> {
     }
     if args.seeds > 1 && !args.json {
         try_println!(
-            "{} s simulated in {:.1} s of one core: {} operations, {} acknowledged, {} lost, {} stale",
+            "total: {} s simulated in {:.1} s on one core; {} operations, {} acknowledged, {} lost, {} stale",
             total.simulated_seconds as u64,
             total.core_seconds,
             total.operations,
@@ -227,12 +228,12 @@ fn replay(script: &str, json: bool) -> Result<bool, String> {
         "-" => {
             let mut text = String::new();
             let read = std::io::stdin().read_to_string(&mut text);
-            read.map_err(|error| format!("standard input cannot be read: {error}"))?;
+            read.map_err(|error| format!("cannot read the script from standard input: {error}"))?;
             text
         }
         text if text.trim_start().starts_with(SCRIPT_HEAD) => text.to_owned(),
         file => std::fs::read_to_string(file)
-            .map_err(|error| format!("the script {file} cannot be read: {error}"))?,
+            .map_err(|error| format!("cannot read script {file:?}: {error}"))?,
     };
     let script: Script = text.parse().map_err(|error| format!("{error}"))?;
     let start = Instant::now();
@@ -257,13 +258,14 @@ fn print_verdict(
 ) -> Result<(), String> {
     let said = match (verdict.green, verdict.promises, verdict.linearizable) {
         (true, _, Some(true)) => "linearizable",
-        (true, ..) => "undecided",
+        (true, ..) => "undecided (linearizability check hit its search limit)",
         (false, true, _) => "VIOLATION",
-        (false, false, _) => "not as one store, as was not promised",
+        (false, false, _) => "inconsistent (allowed by this run's quorums or faults)",
     };
     let seconds = script.end_us as f64 / 1e6;
     try_println!(
-        "seed {} ({}): {said}; {seconds:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale, {} unknown, {} refused; {hash}",
+        "seed {} ({}): {said}; {seconds:.1} s simulated at {:.0}x real time; {} operations, {} acknowledged, {} \
+         lost, {} stale, {} unknown, {} rejected; trace hash {hash}",
         script.options.seed,
         script.options.quorum,
         seconds / start.elapsed().as_secs_f64().max(1e-9),
@@ -281,7 +283,7 @@ fn print_verdict(
         try_println!("  {}", violation.replace('\n', "\n    "))?;
     }
     if let Some(paid) = &verdict.paid {
-        try_println!("  beyond the promise: {paid}")?;
+        try_println!("  outside the guarantees: {paid}")?;
     }
     Ok(())
 }
@@ -314,11 +316,13 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
     let verdict = match (report.is_clean(), report.linearizable) {
         (false, _) => "VIOLATION",
         (true, Some(true)) => "linearizable",
-        (true, Some(false)) => "not linearizable, as this row may be",
-        (true, None) => "undecided",
+        (true, Some(false)) => "not linearizable (allowed by this run's quorums or faults)",
+        (true, None) => "undecided (linearizability check hit its search limit)",
     };
     try_println!(
-        "seed {} ({}): {verdict}; {:.1} s simulated, {:.0} a second; {} operations, {} acknowledged, {} lost, {} stale; {} popped, {} locked; {} elections, {} snapshots, {} recovered, {} mismatches, healed in {} ms; {}",
+        "seed {} ({}): {verdict}; {:.1} s simulated at {:.0}x real time; {} operations, {} acknowledged, {} lost, {} \
+         stale; {} queue pops, {} lock acquisitions; {} elections, {} snapshots, {} forced recoveries, {} replica \
+         mismatches; converged in {} ms; trace hash {}",
         report.seed,
         report.quorum,
         report.simulated_seconds,
@@ -346,7 +350,8 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
     }
     for phase in &report.phases {
         try_println!(
-            "  {}: {} of {} copies moved ({:.1} %, by hash modulo nodes {:.1} %), {} bytes in {:.1} s; {} requests failed, {} redirected",
+            "  {}: {} of {} replicas moved ({:.1}%; modulo hashing would move {:.1}%), {} bytes in {:.1} s; {} \
+             requests failed, {} redirected",
             phase.name,
             phase.moved,
             phase.copies,
@@ -369,15 +374,18 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
 
 fn print_smaller(setup: &Setup) -> Result<(), String> {
     let bar = ProgressBar::new_spinner();
-    bar.set_message("making it smaller");
+    bar.set_message("shrinking");
     let smaller = shrink(setup, |setup| {
         let faults = setup.schedule.as_ref().map_or(0, Vec::len);
-        bar.set_message(format!("fails with {faults} faults in {} ms", setup.millis));
+        bar.set_message(format!(
+            "shrinking: fails with {faults} faults in {} ms",
+            setup.millis
+        ));
         bar.tick();
     });
     bar.finish_and_clear();
     if let Some((setup, report)) = smaller {
-        try_println!("smaller:")?;
+        try_println!("minimized run:")?;
         print(&setup, &report)?;
     }
     Ok(())

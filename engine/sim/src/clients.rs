@@ -300,7 +300,7 @@ impl Clients {
             self.written.insert(op, (intent.range, command.clone()));
         }
         let Some(seen) = self.workload.decode_reply(&intent.op, reply) else {
-            let violation = format!("{:?} was answered with {reply:?}", intent.op);
+            let violation = format!("unexpected reply to {:?}: {reply:?}", intent.op);
             cluster.invariants.violate(violation);
             return Outcome::Unknown;
         };
@@ -317,7 +317,7 @@ impl Clients {
     ) {
         if !matches!(outcome, Outcome::Ok(_)) {
             self.failures.push(format!(
-                "at {} ms: range {} at machine {}, {:?}: {outcome:?}, waiting {}, last heard {:?}",
+                "at {} ms: range {} on machine {}, {:?}: {outcome:?}, in flight: {}, last reply: {:?}",
                 cluster.now_ms(),
                 operation.intent.range,
                 operation.machine,

@@ -95,7 +95,10 @@ impl FromStr for FaultKind {
         let kind = Self::ALL.into_iter().find(|kind| kind.name() == name);
         kind.ok_or_else(|| {
             let names: Vec<&str> = Self::ALL.iter().map(|kind| kind.name()).collect();
-            format!("there is no fault {name:?}; there are {}", names.join(", "))
+            format!(
+                "unknown fault {name:?}; expected one of: {}",
+                names.join(", ")
+            )
         })
     }
 }
@@ -184,7 +187,11 @@ impl FromStr for Fault {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let malformed = || format!("{text:?} is no fault: it looks like crash@1200+300:5eed");
+        let malformed = || {
+            format!(
+                "invalid fault {text:?}; expected KIND@START_MS+DURATION_MS:HEX_SEED, such as crash@1200+300:5eed"
+            )
+        };
         let (kind, rest) = text.split_once('@').ok_or_else(malformed)?;
         let (at, rest) = rest.split_once('+').ok_or_else(malformed)?;
         let (time, seed) = rest.split_once(':').ok_or_else(malformed)?;

@@ -147,7 +147,7 @@ impl Simulation {
                     growth.phases.extend(self.phase(&current, &map));
                 } else if self.cluster.now_ms() > current.since_ms + MAX_PHASE_MS {
                     let why = self.is_in_place();
-                    let what = format!("{:?} has not come about: {why:?}", current.step);
+                    let what = format!("step {:?} timed out: {why:?}", current.step);
                     self.cluster.invariants.violate(what);
                     growth.steps.clear();
                 } else {

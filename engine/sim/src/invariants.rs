@@ -126,9 +126,7 @@ impl Invariants {
             Event::Mismatch { node, at } => {
                 self.mismatches += 1;
                 if !is_explained {
-                    self.violate(format!(
-                        "range {range}: the state of {node} differs at {at}"
-                    ));
+                    self.violate(format!("range {range}: replica on {node} diverged at {at}"));
                 }
             }
             _ => {}
@@ -154,7 +152,8 @@ impl Invariants {
                     && term_at(committed.index).is_none_or(|term| term == committed.term);
                 if promises && !knows && committed.term < term {
                     self.violate(format!(
-                        "range {range}: {node} was elected in term {term} with {last} and without what is committed, {committed}"
+                        "range {range}: {node} was elected in term {term} with last entry {last}, but lacks \
+                         committed entry {committed}"
                     ));
                 }
             }
@@ -165,7 +164,9 @@ impl Invariants {
                     facts.committed = upto;
                 }
                 if promises && before > upto.index {
-                    self.violate(format!("range {range}: the commit index of {node} went back from {before} to {upto}"));
+                    self.violate(format!(
+                        "range {range}: commit index of {node} decreased from {before} to {upto}"
+                    ));
                 }
             }
             Event::SnapshotInstalled { at } => {
@@ -210,7 +211,7 @@ impl Invariants {
                     };
                     if entry.time_ms < before_ms && !is_step_back(entry.payload()) {
                         wrong.push(format!(
-                            "range {range}: time goes back in the log of {node} at {}",
+                            "range {range}: timestamp decreases in the log of {node} at entry {}",
                             entry.id()
                         ));
                     }
@@ -218,7 +219,7 @@ impl Invariants {
                     let known = *facts.entries.entry(key(entry.id())).or_insert(seen);
                     if known != seen {
                         wrong.push(format!(
-                            "range {range}: {node} has another entry {} than others",
+                            "range {range}: entry {} on {node} differs from other replicas",
                             entry.id()
                         ));
                     }
@@ -229,7 +230,7 @@ impl Invariants {
                     copy.pending.push((append, *state));
                     if goes_back(old, *state) {
                         wrong.push(format!(
-                            "range {range}: the hard state of {node} went from {old:?} to {state:?}"
+                            "range {range}: hard state of {node} regressed from {old:?} to {state:?}"
                         ));
                     }
                 }
@@ -271,7 +272,7 @@ impl Invariants {
         };
         if !found.amnesiac && goes_back(durable, found) {
             self.violate(format!(
-                "range {range}: {node} had {durable:?} and came back with {found:?}"
+                "range {range}: {node} persisted {durable:?} but recovered {found:?}"
             ));
         }
     }
@@ -321,7 +322,7 @@ impl Invariants {
             (copy.applied, copy.chain) = (id, chain);
             if known != (chain, seen.1) {
                 wrong.push(format!(
-                    "range {range}: {node} has applied {id} to another state than others"
+                    "range {range}: state or reply of {node} differs from other replicas after applying {id}"
                 ));
             }
             let others = facts
@@ -330,7 +331,7 @@ impl Invariants {
                 .count();
             if promises && others > 1 {
                 wrong.push(format!(
-                    "range {range}: {node} has applied {id}, others another entry there"
+                    "range {range}: {node} applied {id}, but other replicas applied a different entry at that index"
                 ));
             }
         }
@@ -368,7 +369,7 @@ impl Invariants {
             .is_some_and(|(first, _)| *first > key(at));
         if !is_applied && !is_old {
             self.violate(format!(
-                "range {range}: {at} was acknowledged and never applied"
+                "range {range}: entry {at} was acknowledged but never applied"
             ));
         }
     }

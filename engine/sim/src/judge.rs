@@ -95,7 +95,7 @@ impl Simulation {
                 Vanished { write, gone, .. } => [write, gone],
             };
             let [one, other] = ops.map(|op| history.operations().get(op));
-            violations.push(format!("a key that expires: {fault:?}: {one:?}, {other:?}"));
+            violations.push(format!("TTL violation: {fault:?}: {one:?}, {other:?}"));
         }
         violations
     }
@@ -119,7 +119,7 @@ impl Simulation {
             let Some(value) = self.clients.workload.decode_get(key as Key, &reply) else {
                 self.cluster
                     .invariants
-                    .violate(format!("key {key} holds {reply:?}"));
+                    .violate(format!("key {key} has an unexpected value: {reply:?}"));
                 continue;
             };
             let now_us = self.cluster.now_us;
@@ -159,7 +159,7 @@ impl Simulation {
                     named.insert(lost.op);
                 }
                 None => unnamed.push(format!(
-                    "{lost:?}, {command:?} in range {range}, is in no lost-writes file"
+                    "lost write is not recorded in any lost-writes file: {command:?} in range {range}, {lost:?}"
                 )),
             }
         }
@@ -183,7 +183,7 @@ pub(super) fn read_replicas(
         let other = machine.read(command);
         if other.as_ref() != Some(&first) {
             cluster.invariants.violate(format!(
-                "range {range}: machine {} answers {command:?} with {other:?}, the leader with {first:?}",
+                "range {range}: {command:?} returns {other:?} on machine {} but {first:?} on the leader",
                 machine.number
             ));
         }

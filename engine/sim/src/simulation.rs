@@ -255,7 +255,8 @@ impl Simulation {
                 Err(why) if self.cluster.invariants.violations().is_empty() => {
                     let is_led = took_ms < LED_MS || took_ms < led_ms + HANDOVER_MS;
                     if !is_led || took_ms >= HEAL_MS {
-                        let what = format!("{took_ms} ms after the last fault: {why}");
+                        let what =
+                            format!("not recovered {took_ms} ms after the last fault: {why}");
                         self.cluster.invariants.violate(what);
                     }
                 }
@@ -279,11 +280,14 @@ impl Simulation {
         }
         if let Some((node, range)) = self.differing() {
             return Err(format!(
-                "range {range}: {node} differs, and has not been found"
+                "range {range}: replica on {node} has diverged undetected"
             ));
         }
         if !self.steward.dead.is_empty() {
-            return Err(format!("{:?} still count", self.steward.dead));
+            return Err(format!(
+                "dead nodes have not been removed: {:?}",
+                self.steward.dead
+            ));
         }
         let mut ranges = self.ranges().into_iter();
         ranges.try_for_each(|range| self.has_settled(range))?;

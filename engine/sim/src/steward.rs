@@ -138,7 +138,10 @@ impl Simulation {
 
     /// Whether a range is where the newest map wants it, and nowhere else.
     pub(super) fn is_placed(&self, range: RangeId) -> Result<(), String> {
-        let map = self.cluster.newest_map().ok_or("there is no map")?;
+        let map = self
+            .cluster
+            .newest_map()
+            .ok_or("no node has a cluster map")?;
         let replicas = self.cluster.replicas(range);
         let no_leader = || format!("range {range} has no leader: {replicas:#?}");
         let leader = self.cluster.leader_of(range).ok_or_else(no_leader)?;
@@ -146,7 +149,7 @@ impl Simulation {
         let configuration = &leader.configuration;
         if !is_in_place(configuration, &target, quorum) {
             return Err(format!(
-                "range {range} has {configuration:?} and not {target:?} with {quorum}"
+                "range {range} has configuration {configuration:?}; expected {target:?} with {quorum}"
             ));
         }
         let is_member = |replica: &ReplicaStatus| {
@@ -154,7 +157,7 @@ impl Simulation {
             member == Some(replica.me)
         };
         match replicas.iter().find(|replica| !is_member(replica)) {
-            Some(other) => Err(format!("range {range} still has {other:#?}")),
+            Some(other) => Err(format!("range {range} has a leftover replica: {other:#?}")),
             None => Ok(()),
         }
     }
@@ -197,7 +200,9 @@ impl Simulation {
             }
             _ => {
                 let number = self.cluster.machines[index].number;
-                let what = format!("machine {number}, {doing} on a sound disk: {error}");
+                let what = format!(
+                    "machine {number}: unexpected error while {doing}, with no disk fault injected: {error}"
+                );
                 self.cluster.invariants.violate(what);
                 self.swap_disk(index, 200);
             }

@@ -35,22 +35,22 @@ const WORKLOADS: [Workload; 7] = [
     ("ZPOPMIN", "zset", |_| String::new()),
 ];
 
-/// Time commands on collections.
+/// Benchmark commands on collections.
 #[derive(Clone, Debug, clap::Args)]
 pub struct CollectionsArgs {
-    /// Collections of each type.
+    /// Number of collections of each type.
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..))]
     pub keys: u32,
 
-    /// Elements that each grows to, of 16 bytes.
+    /// Number of 16-byte elements per collection.
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..))]
     pub elements: u32,
 
-    /// Commands in one batch.
+    /// Number of commands per batch.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..))]
     pub pipeline: u16,
 
-    /// The memory budget.
+    /// Memory budget, in bytes or with a unit (512MiB, 1G).
     #[arg(long, value_name = "BYTES", default_value = "512MiB", value_parser = parse_bytes)]
     pub memory: u64,
 }
@@ -64,10 +64,10 @@ pub fn run(args: &CollectionsArgs) -> Result<(), String> {
         memory,
     } = *args;
     try_println!(
-        "{keys} collections of {elements} elements, batches of {pipeline}, memory {}",
+        "collections: {keys}, elements each: {elements}, batch size: {pipeline}, memory: {}",
         bytes(memory)
     )?;
-    try_println!("command     a second  batch p50 us  batch p99 us")?;
+    try_println!("command        ops/s  batch p50 us  batch p99 us")?;
     let path = scratch("collections");
     empty(&path)?;
     let measured = block_on(measure_all(args, &path));
@@ -107,7 +107,7 @@ async fn measure(args: &CollectionsArgs, node: &Node, workload: Workload) -> Res
         let replies = node.execute(batch, Consistency::default()).await;
         let took = start.elapsed();
         if let Some(error) = replies.iter().find(|reply| reply.is_error()) {
-            return Err(format!("{name}: {error:?}"));
+            return Err(format!("{name} failed: {error:?}"));
         }
         total += took;
         latencies.record(took.as_nanos() as u64).map_err(text)?;
@@ -125,6 +125,8 @@ fn command(line: &str) -> Result<Command, String> {
         .collect();
     match parse(&mut words) {
         Ok(Parsed::Store(command)) => Ok(command),
-        _ => Err(format!("not a command on keys: {line}")),
+        _ => Err(format!(
+            "cannot benchmark {line:?}: not a valid data command"
+        )),
     }
 }

@@ -12,7 +12,7 @@ use super::target::{Open, Sync, Target, TargetOptions};
 use super::workload::Workload;
 use crate::output::try_println;
 
-/// Measure a store, in the manner of db_bench.
+/// Benchmark the storage engine with db_bench and YCSB workloads.
 #[derive(Clone, Debug, clap::Args)]
 #[command(args_conflicts_with_subcommands = true)]
 pub struct BenchArgs {
@@ -20,8 +20,9 @@ pub struct BenchArgs {
     #[command(subcommand)]
     pub apart: Option<Apart>,
 
-    /// What to run, in this order: fillseq fillrandom overwrite readrandom readhot readmissing readseq
-    /// seekrandom readwhilewriting ycsb-a to ycsb-f deleterandom. A fill starts with an empty store.
+    /// Comma-separated workloads, run in the order given: fillseq, fillrandom, overwrite, readrandom, readhot,
+    /// readmissing, readseq, seekrandom, readwhilewriting, ycsb-a to ycsb-f, deleterandom. Fill workloads start from
+    /// an empty store; the others fill it first if needed.
     #[arg(
         long,
         value_name = "LIST",
@@ -30,7 +31,7 @@ pub struct BenchArgs {
     )]
     pub workloads: Vec<Workload>,
 
-    /// Threads that run the workload.
+    /// Number of threads that run each workload.
     #[arg(long, default_value_t = 1)]
     pub threads: usize,
 
@@ -38,16 +39,17 @@ pub struct BenchArgs {
     #[command(flatten)]
     pub size: SizeArgs,
 
-    /// Where the store goes: a new directory below `target` or the system's temporary one if not given,
-    /// removed at the end. One that is given may hold a store left by `--keep` with the same sizes.
+    /// Data directory. Defaults to a new directory in `./target` if that exists, otherwise in the system temporary
+    /// directory. A new or empty directory is deleted afterwards unless `--keep` is set. To reuse a kept store, pass
+    /// the same key count and sizes, and no fill workload.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 
-    /// Keep the store's files.
+    /// Keep the data directory after the run.
     #[arg(long)]
     pub keep: bool,
 
-    /// Print one JSON object a workload.
+    /// Print one JSON object per workload.
     #[arg(long)]
     pub json: bool,
 }
@@ -55,52 +57,53 @@ pub struct BenchArgs {
 /// Measurements that need a node, or processes of their own.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub enum Apart {
-    /// Time the first reply after `kill -9` with the memtables full.
+    /// Measure the time to first reply when restarting after `kill -9` with full memtables.
     Reopen(super::reopen::ReopenArgs),
-    /// Time LPUSH, LRANGE, RPOP, SADD, HSET, ZADD and ZPOPMIN on a node, without a network.
+    /// Benchmark LPUSH, LRANGE, RPOP, SADD, HSET, ZADD and ZPOPMIN on an in-process node.
     Collections(super::collections::CollectionsArgs),
 }
 
 /// The sizes of a measurement, shared with tests/peers.
 #[derive(Clone, Debug, clap::Args)]
 pub struct SizeArgs {
-    /// How many keys a fill writes.
+    /// Number of keys in the data set.
     #[arg(long, default_value_t = 1_000_000)]
     pub keys: u64,
 
-    /// The length of a key.
+    /// Key size in bytes.
     #[arg(long, default_value_t = 16)]
     pub key_bytes: usize,
 
-    /// The length of a value, of which half compresses away.
+    /// Value size in bytes. Values compress to about half their size.
     #[arg(long, default_value_t = 100)]
     pub value_bytes: usize,
 
-    /// Operations of all threads together; as many as there are keys if not given.
+    /// Operations per workload, across all threads. Defaults to `--keys`. Ignored by fills and readseq.
     #[arg(long, visible_alias = "reads")]
     pub operations: Option<u64>,
 
-    /// Run everything but fills for so long.
+    /// Time limit in seconds for each workload except fills. Without `--operations`, workloads run until the limit;
+    /// readseq and deleterandom also stop when they run out of keys.
     #[arg(long)]
     pub seconds: Option<f64>,
 
-    /// One budget for memtables, caches, filters and indexes: 512MiB, 1G, or bytes.
+    /// Memory budget for memtables, caches, filters and indexes, in bytes or with a unit (512MiB, 1G).
     #[arg(long, visible_alias = "budget", value_name = "BYTES", default_value = "512MiB", value_parser = parse_bytes)]
     pub memory: u64,
 
-    /// When a write counts as done: synced before it returns, handed to the kernel before it returns, or buffered.
+    /// Durability of each write. `--sync` without a value means `always`.
     #[arg(long, value_name = "WHEN", default_value = "written", default_missing_value = "always", num_args = 0..=1)]
     pub sync: Sync,
 
-    /// Determines every choice.
+    /// Random seed for keys, values and operations.
     #[arg(long, default_value_t = 42)]
     pub seed: u64,
 
-    /// How long nothing may be completed before it counts as a stall.
+    /// Count a stall when no operation completes for this many milliseconds.
     #[arg(long, default_value_t = 100)]
     pub stall_window_ms: u64,
 
-    /// Let background work write no more than this a second.
+    /// Limit background writes to this many bytes per second.
     #[arg(long, value_name = "BYTES", value_parser = parse_bytes)]
     pub compaction_rate: Option<u64>,
 }
@@ -149,12 +152,16 @@ pub fn parse_bytes(text: &str) -> Result<u64, String> {
         "m" | "mb" | "mib" => 20,
         "g" | "gb" | "gib" => 30,
         "t" | "tb" | "tib" => 40,
-        unit => return Err(format!("{unit:?} is no unit of bytes")),
+        unit => {
+            return Err(format!(
+                "unknown size unit {unit:?}; expected B, KiB, MiB, GiB or TiB"
+            ));
+        }
     };
     let number = digits.parse::<u64>().map_err(|error| error.to_string())?;
     number
         .checked_mul(1 << shift)
-        .ok_or_else(|| format!("{text} is more than 64 bits hold"))
+        .ok_or_else(|| format!("size {text} is too large"))
 }
 
 /// Runs `trilith bench`.
@@ -203,7 +210,7 @@ impl<'a> Bench<'a> {
         }
         for workload in self.args.workloads.clone() {
             if !workload.fills() && !self.filled {
-                self.phase(Workload::FillRandom, "filling first")?;
+                self.phase(Workload::FillRandom, "prefill")?;
             }
             let report = self.phase(workload, workload.name())?;
             self.filled = workload != Workload::DeleteRandom;
@@ -211,7 +218,7 @@ impl<'a> Bench<'a> {
         }
         let peak = super::process::peak_resident_bytes();
         if !self.args.json && peak > 0 {
-            try_println!("peak resident memory {}", bytes(peak))?;
+            try_println!("peak resident memory: {}", bytes(peak))?;
         }
         Ok(())
     }
@@ -244,7 +251,7 @@ impl<'a> Bench<'a> {
     fn print_heading(&self) -> Result<(), String> {
         let size = &self.args.size;
         try_println!(
-            "{} keys of {} bytes, values of {}, {} thread(s), memory {}, sync {:?}",
+            "keys: {}, key size: {} B, value size: {} B, threads: {}, memory: {}, sync: {:?}",
             size.keys,
             size.key_bytes,
             size.value_bytes,
@@ -289,7 +296,7 @@ pub fn progress_bar(operations: u64, label: &'static str) -> ProgressBar {
 
 fn refusal(directory: &Path) -> String {
     format!(
-        "{} is not empty, and a fill would remove what is there",
+        "cannot run a fill workload in {}: the directory is not empty; pass an empty directory to --data",
         directory.display()
     )
 }
@@ -308,7 +315,8 @@ impl Directory {
         if occupied && args.workloads.iter().any(|workload| workload.fills()) {
             return Err(refusal(&path));
         }
-        fs::create_dir_all(&path).map_err(|error| format!("making {}: {error}", path.display()))?;
+        fs::create_dir_all(&path)
+            .map_err(|error| format!("cannot create directory {}: {error}", path.display()))?;
         Ok(Self {
             remove: !args.keep && !occupied,
             holds_a_store: occupied,
@@ -339,7 +347,8 @@ pub fn scratch(label: &str) -> PathBuf {
 
 /// Removes everything in a directory, and makes it if it is not there.
 pub fn empty(directory: &Path) -> Result<(), String> {
-    let describe = |error: std::io::Error| format!("emptying {}: {error}", directory.display());
+    let describe =
+        |error: std::io::Error| format!("cannot clear directory {}: {error}", directory.display());
     match fs::remove_dir_all(directory) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(describe(error)),
         _ => {}

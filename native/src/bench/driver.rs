@@ -58,12 +58,12 @@ impl Session {
     /// A session on a store with nothing in it.
     pub fn new(settings: Settings) -> Result<Self, String> {
         if settings.keys == 0 || settings.key_bytes == 0 {
-            return Err("there have to be keys, and they have to have a length".into());
+            return Err("--keys and --key-bytes must be at least 1".into());
         }
         let digits = 8 * settings.key_bytes.min(8) as u32;
         if digits < 64 && settings.keys >> digits != 0 {
             return Err(format!(
-                "{} keys do not fit into {} bytes each",
+                "cannot generate {} distinct keys of {} bytes; raise --key-bytes or lower --keys",
                 settings.keys, settings.key_bytes
             ));
         }
@@ -107,7 +107,7 @@ impl Session {
         progress: &mut dyn FnMut(u64),
     ) -> Result<PhaseReport, String> {
         if extent.threads == 0 {
-            return Err("there has to be a thread".into());
+            return Err("--threads must be at least 1".into());
         }
         if workload.fills() {
             self.next_key.store(self.settings.keys, Ordering::Relaxed);

@@ -33,30 +33,30 @@ const FULL: f64 = 0.7;
 /// How long a server may take to answer.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Time the first reply after `kill -9` with the memtables full.
+/// Measure the time to first reply when restarting after `kill -9` with full memtables.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ReopenArgs {
-    /// How many keys there are.
+    /// Number of keys in the data set.
     #[arg(long, default_value_t = 5_000_000)]
     pub keys: u64,
 
-    /// The length of a key.
+    /// Key size in bytes.
     #[arg(long, default_value_t = 16)]
     pub key_bytes: usize,
 
-    /// The length of a value, of which half compresses away.
+    /// Value size in bytes. Values compress to about half their size.
     #[arg(long, default_value_t = 100)]
     pub value_bytes: usize,
 
-    /// The memory budget. From 576MiB on memtables have their full 64 MiB.
+    /// Memory budget. Memtables reach their maximum size of 64 MiB with a budget of 576MiB or more.
     #[arg(long, value_name = "BYTES", default_value = "576MiB", value_parser = parse_bytes)]
     pub memory: u64,
 
-    /// How often to fill the memtables, kill and reopen.
+    /// Number of times to fill the memtables, kill the process and reopen the store.
     #[arg(long, default_value_t = 3)]
     pub rounds: u32,
 
-    /// Which of the two to measure.
+    /// Comma-separated list of modes to measure.
     #[arg(
         long,
         value_enum,
@@ -65,7 +65,7 @@ pub struct ReopenArgs {
     )]
     pub of: Vec<Kind>,
 
-    /// Where the store goes: a new directory if not given, removed at the end.
+    /// Data directory, which must be empty and is deleted afterwards. Defaults to a new temporary directory.
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
 
@@ -77,9 +77,9 @@ pub struct ReopenArgs {
 /// What is reopened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Kind {
-    /// The embedded store: `open`, then one get.
+    /// Embedded store: time to open it and read one key.
     Embedded,
-    /// The server: from the start of its process to the reply to one GET.
+    /// Server: time from process start to the first GET reply.
     Server,
 }
 
@@ -106,7 +106,7 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
         _ => {}
     }
     try_println!(
-        "{} keys of {} bytes, values of {}, memory {}",
+        "keys: {}, key size: {} B, value size: {} B, memory: {}",
         args.keys,
         args.key_bytes,
         args.value_bytes,
@@ -115,7 +115,10 @@ pub fn run(args: &ReopenArgs) -> Result<(), String> {
     for &kind in &args.of {
         let path = args.data.clone().unwrap_or_else(|| scratch("reopen"));
         if args.data.is_some() && disk_bytes(&path) > 0 {
-            return Err(format!("{} is not empty", path.display()));
+            return Err(format!(
+                "data directory {} is not empty; pass an empty directory to --data",
+                path.display()
+            ));
         }
         empty(&path)?;
         let measured = (1..=args.rounds).try_for_each(|round| measure(args, kind, round, &path));
@@ -144,7 +147,8 @@ fn measure(args: &ReopenArgs, kind: Kind, round: u32, data: &Path) -> Result<(),
         }
     };
     try_println!(
-        "{}, round {round}: first reply after {:.0} ms; {left}, log {}; resident at most {} while filling, {} after",
+        "{}, round {round}: first reply after {:.0} ms; {left}; WAL: {}; peak resident memory: {} while filling, {} \
+         after restart",
         kind.name(),
         took * 1000.0,
         bytes(log),
@@ -190,7 +194,7 @@ async fn fill<M: Filled>(
         if frozen > 0 && active as f64 >= FULL * largest as f64 {
             let active = bytes(active as u64);
             return Ok(format!(
-                "{frozen} memtable frozen, {active} in the active one"
+                "frozen memtables: {frozen}; active memtable: {active}"
             ));
         }
     }
@@ -237,7 +241,7 @@ impl Filled for Node {
             .iter()
             .find(|reply| **reply != Reply::Simple("OK".into()))
         {
-            Some(reply) => Err(format!("{reply:?}")),
+            Some(reply) => Err(format!("SET failed: {reply:?}")),
             None => Ok(()),
         }
     }
@@ -299,7 +303,7 @@ fn open_embedded(args: &ReopenArgs, data: &Path) -> Result<(), String> {
     let found = store.get(&middle(args)).map_err(text)?;
     let took = before.elapsed();
     if found.is_none() {
-        return Err("a key is missing".into());
+        return Err("a key written before the kill is missing after reopening".into());
     }
     try_println!("{}", took.as_secs_f64())?;
     wait_for_the_end()
@@ -324,7 +328,7 @@ impl Process {
             output.read_line(&mut line).map_err(text)?;
         }
         if line.is_empty() {
-            return Err("a process ended before it was done".into());
+            return Err("benchmark subprocess exited unexpectedly".into());
         }
         Ok(line.trim().to_owned())
     }
@@ -412,7 +416,7 @@ fn get(address: SocketAddr, key: &[u8]) -> Result<(), String> {
     let head = BufReader::new(stream).take(16).read_line(&mut reply);
     head.map_err(text)?;
     if !reply.starts_with('$') || reply.starts_with("$-1") {
-        return Err(format!("not a value: {reply}"));
+        return Err(format!("unexpected reply to GET after restart: {reply:?}"));
     }
     Ok(())
 }

@@ -163,28 +163,29 @@ impl PhaseReport {
     pub fn notes(&self) -> Vec<String> {
         let mut notes = Vec::new();
         if !self.workload.fills() && self.found < self.operations && self.user_bytes == 0 {
-            notes.push(format!("found {} of {}", self.found, self.operations));
+            notes.push(format!("found: {} of {}", self.found, self.operations));
         }
-        for (kind, latency) in [("reads", self.read_latency), ("writes", self.write_latency)] {
+        for (kind, latency) in [("read", self.read_latency), ("write", self.write_latency)] {
             if let Some(latency) = latency {
                 notes.push(format!(
-                    "{kind}: p50 {:.2} us, p99 {:.2} us, p99.99 {:.1} us",
+                    "{kind} latency: p50 {:.2} us, p99 {:.2} us, p99.99 {:.1} us",
                     latency.p50_us, latency.p99_us, latency.p99_99_us
                 ));
             }
         }
         if self.background_writes > 0 {
             let rate = self.background_writes as f64 / self.seconds;
-            notes.push(format!("meanwhile {rate:.0} writes/s"));
+            notes.push(format!("concurrent writes: {rate:.0}/s"));
         }
         if let Some(amplification) = self.write_amplification() {
             let tables = self
                 .write_amplification_of_tables()
                 .map_or_else(String::new, |tables| {
-                    format!(", {tables:.2} without the log")
+                    format!(" ({tables:.2} excluding the WAL)")
                 });
             notes.push(format!(
-                "write amplification {amplification:.2}{tables}; settled in {:.2} s; {} on disk",
+                "write amplification: {amplification:.2}{tables}; final flush and compaction: {:.2} s; size on disk: \
+                 {}",
                 self.settle_seconds,
                 bytes(self.disk_bytes)
             ));

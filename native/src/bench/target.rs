@@ -8,11 +8,11 @@ use std::path::Path;
 )]
 #[serde(rename_all = "lowercase")]
 pub enum Sync {
-    /// It survives a power loss: synced before the call returns.
+    /// Fsync before returning; survives power loss.
     Always,
-    /// It survives the death of the process: handed to the kernel before the call returns.
+    /// Write to the operating system before returning; survives a process crash.
     Written,
-    /// It may still be in the process's memory.
+    /// Buffer in the process; a crash can lose recent writes.
     No,
 }
 

@@ -130,8 +130,8 @@ impl FromStr for Workload {
     fn from_str(text: &str) -> Result<Self, String> {
         let known = ALL.iter().find(|(_, name)| *name == text);
         known.map(|(workload, _)| *workload).ok_or_else(|| {
-            let names = ALL.map(|(_, name)| name).join(" ");
-            format!("no workload is called {text:?}; there are: {names}")
+            let names = ALL.map(|(_, name)| name).join(", ");
+            format!("unknown workload {text:?}; expected one of: {names}")
         })
     }
 }

@@ -178,14 +178,15 @@ impl Lock {
         for (token, position) in &self.taken {
             if position.is_some_and(|position| log.get(position) != Some(token)) {
                 faults.push(format!(
-                    "token {token} was given a turn that is lost, or another token's"
+                    "token {token} acquired the lock, but its log entry is missing or overwritten"
                 ));
             }
         }
         let (acknowledged, unknown) = self.increments;
         if !(acknowledged..=acknowledged + unknown).contains(&increments) {
             faults.push(format!(
-                "{increments} increments, of {acknowledged} and perhaps {unknown} more"
+                "counter is {increments} after {acknowledged} acknowledged increments and {unknown} with unknown \
+                 outcome"
             ));
         }
         faults
@@ -249,17 +250,17 @@ impl App for Lock {
         let mut faults = Vec::new();
         if self.was_torn || !standing.is_in_step() {
             faults.push(format!(
-                "a part of a script's effects was seen; in the end {standing:?}"
+                "a script's writes were partially visible; final state: {standing:?}"
             ));
         }
         let mut seen = BTreeSet::new();
         for tenure in log.chunks(2) {
             let token = tenure[0];
             if tenure.last() != Some(&token) {
-                faults.push(format!("the tokens {tenure:?} have held it at once"));
+                faults.push(format!("tokens {tenure:?} held the lock at the same time"));
             } else if !self.taken.contains_key(&token) || !seen.insert(token) {
                 faults.push(format!(
-                    "token {token} has taken it twice, or was told that it had not"
+                    "token {token} acquired the lock twice, or acquired it but was told it had failed"
                 ));
             }
         }
@@ -302,9 +303,9 @@ mod tests {
     #[test]
     fn each_kind_of_fault_is_found() {
         assert_eq!(faults(&[0, 2], "1 1 2 2", 4), "");
-        assert!(faults(&[0, 2], "1 1 2", 2).contains("a part of a script's effects"));
-        assert!(faults(&[0, 1], "1 2", 2).contains("at once"));
-        assert!(faults(&[0, 0], "2 2", 2).contains("another token's"));
+        assert!(faults(&[0, 2], "1 1 2", 2).contains("partially visible"));
+        assert!(faults(&[0, 1], "1 2", 2).contains("at the same time"));
+        assert!(faults(&[0, 0], "2 2", 2).contains("missing or overwritten"));
         assert!(faults(&[0], "1 1 1 1", 4).contains("twice"));
     }
 }

@@ -189,11 +189,11 @@ impl Apps {
             return Ok(());
         };
         let state = match request.connection.is_cancelled.load(Relaxed) {
-            true => "has no answer",
-            false => "waits beside an element",
+            true => "has received no reply",
+            false => "is still blocked although an element is available",
         };
         let (name, machine) = (self.apps[app].name(), request.index + 1);
-        Err(format!("a client of {name} at machine {machine} {state}"))
+        Err(format!("a client of {name} on machine {machine} {state}"))
     }
 
     /// Runs each application's check, and compares its keys on all replicas.

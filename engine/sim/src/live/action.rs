@@ -217,7 +217,7 @@ impl FromStr for Action {
     fn from_str(text: &str) -> Result<Self> {
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         parse_action(&words)
-            .ok_or_else(|| invalid("reading a script", format!("{text:?} is no action")))
+            .ok_or_else(|| invalid("reading a script", format!("invalid action {text:?}")))
     }
 }
 

@@ -27,8 +27,9 @@ const MAX_REQUESTS_PER_S: u32 = 10_000;
 /// The longest value that a load writes.
 const MAX_VALUE_BYTES: u32 = 64 << 10;
 
-const NO_SCRIPTS: Reply =
-    Reply::error("scripts and functions need a server: a ring in a page has no Lua");
+const NO_SCRIPTS: Reply = Reply::error(
+    "scripts and functions need a server: the simulated cluster has no Lua interpreter",
+);
 const REFUSED: Reply = Reply::error("REFUSED nobody takes connections there: nothing was done");
 const BROKEN_READ: Reply = Reply::error("BROKEN the connection broke before the answer came");
 const BROKEN_WRITE: Reply =
@@ -106,8 +107,8 @@ fn is_about_scripts(name: &[u8]) -> bool {
 /// The error for words that are no command.
 fn rejection(reply: Reply) -> Error {
     match reply {
-        Reply::Error(text) => invalid("asking a node", text),
-        other => invalid("asking a node", format!("{other:?}")),
+        Reply::Error(text) => invalid("sending a command", text),
+        other => invalid("sending a command", format!("{other:?}")),
     }
 }
 
@@ -126,7 +127,7 @@ impl Ring {
             }
             Parsed::Session(_) if is_about_scripts(&words[0]) => Err(rejection(NO_SCRIPTS)),
             Parsed::Session(_) => Err(rejection(Reply::error(
-                "this command is about a connection, and there are none",
+                "this command needs a server connection and is not available in the simulated cluster",
             ))),
         }
     }
@@ -262,19 +263,22 @@ impl Ring {
         }
         if load.per_s > MAX_REQUESTS_PER_S {
             return wrong(format!(
-                "{} requests a second: {MAX_REQUESTS_PER_S} at most",
+                "{} requests per second exceeds the maximum of {MAX_REQUESTS_PER_S}",
                 load.per_s
             ));
         }
         if load.keys == 0 {
-            return wrong("no keys".into());
+            return wrong("the number of keys must be at least 1".into());
         }
         if load.reads_percent > 100 {
-            return wrong(format!("{} % reads", load.reads_percent));
+            return wrong(format!(
+                "reads must be 0 to 100%, got {}%",
+                load.reads_percent
+            ));
         }
         if load.value_bytes > MAX_VALUE_BYTES {
             return wrong(format!(
-                "values of {} bytes: {MAX_VALUE_BYTES} at most",
+                "value size of {} bytes exceeds the maximum of {MAX_VALUE_BYTES}",
                 load.value_bytes
             ));
         }

@@ -207,7 +207,10 @@ impl Ring {
     /// `Invalid` if there is no such node.
     pub fn inspect(&self, number: Number) -> Result<NodeView> {
         let Some(machine) = self.cluster.machines.get((number as usize).wrapping_sub(1)) else {
-            return Err(invalid("inspecting", format!("there is no node {number}")));
+            return Err(invalid(
+                "inspecting a node",
+                format!("node {number} does not exist"),
+            ));
         };
         let objects = machine.disk.objects();
         Ok(NodeView {

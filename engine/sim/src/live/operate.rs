@@ -84,12 +84,14 @@ impl Ring {
         let led = self.leaderships.led_by(number);
         if !self.is_whole() {
             return Some(
-                "another disk or node is away: where this one holds the last copies of a majority, ranges are left without a leader, and acknowledged writes may be lost".into(),
+                "another node or disk is unavailable: ranges that depend on this node for a majority will have no \
+                 leader, and acknowledged writes may be lost".into(),
             );
         }
         if self.quorum.acknowledge() < 2 && led > 0 {
             return Some(format!(
-                "W is 1: writes that only this node has acknowledged are lost with its disk; it leads {led} ranges"
+                "W is 1 and this node leads {led} ranges: acknowledged writes that have not been replicated yet will \
+                 be lost with its disk"
             ));
         }
         None
@@ -99,10 +101,10 @@ impl Ring {
     fn index(&self, number: Number) -> Result<usize> {
         let (index, machines) = ((number as usize).wrapping_sub(1), &self.cluster.machines);
         match machines.get(index) {
-            Some(machine) if machine.is_gone => reject(format!("node {number} has left for good")),
+            Some(machine) if machine.is_gone => reject(format!("node {number} has been removed")),
             Some(_) => Ok(index),
             None => reject(format!(
-                "there is no node {number}: there are nodes 1 to {}",
+                "node {number} does not exist; nodes are numbered 1 to {}",
                 machines.len()
             )),
         }
@@ -122,7 +124,7 @@ impl Ring {
             Action::Kill { node, power } => {
                 let index = self.index(node)?;
                 if self.cluster.machines[index].state() == State::Dead {
-                    return reject(format!("node {node} is dead already"));
+                    return reject(format!("node {node} is already down"));
                 }
                 self.kill(index, power);
             }
@@ -138,14 +140,18 @@ impl Ring {
             Action::Heal => self.update_network(|faults| faults.groups.clear()),
             Action::Delay { ms, node } => {
                 if ms > MAX_DELAY_MS {
-                    return reject(format!("{ms} ms: {MAX_DELAY_MS} at most"));
+                    return reject(format!(
+                        "delay of {ms} ms exceeds the maximum of {MAX_DELAY_MS} ms"
+                    ));
                 }
                 let node = self.node_or_all(node)?;
                 self.update_network(|faults| set_or_clear(&mut faults.delays_ms, node, ms));
             }
             Action::Drop { permille, node } => {
                 if permille > 1_000 {
-                    return reject(format!("{permille} of a thousand packets"));
+                    return reject(format!(
+                        "packet loss must be 0 to 1000 per mille, got {permille}"
+                    ));
                 }
                 let node = self.node_or_all(node)?;
                 self.update_network(|faults| {
@@ -186,7 +192,7 @@ impl Ring {
         match (machine.state(), pause) {
             (State::Dead, _) => return reject(format!("node {node} is not running")),
             (State::Starting, _) => return reject(format!("node {node} is starting")),
-            (State::Paused, true) => return reject(format!("node {node} is paused already")),
+            (State::Paused, true) => return reject(format!("node {node} is already paused")),
             (State::Paused, false) => machine.resume(),
             (_, true) => machine.pause(),
             (_, false) => return reject(format!("node {node} is not paused")),
@@ -198,7 +204,9 @@ impl Ring {
     fn skew(&mut self, node: Number, ms: i64) -> Result<()> {
         let index = self.index(node)?;
         if ms.unsigned_abs() > MAX_SKEW_MS {
-            return reject(format!("{ms} ms: a day at most"));
+            return reject(format!(
+                "clock skew of {ms} ms exceeds the maximum of one day"
+            ));
         }
         let machine = &mut self.cluster.machines[index];
         machine.skew(ms - machine.skew_ms);
@@ -209,7 +217,10 @@ impl Ring {
         let index = self.index(node)?;
         let contacts = self.cluster.contacts(index);
         if contacts.is_empty() {
-            return reject("no other node runs that the new one could join".into());
+            return reject(
+                "cannot wipe this node: no other node is running for its replacement to join"
+                    .into(),
+            );
         }
         self.kill(index, true);
         if let Some(old) = self.cluster.machines[index].wipe(contacts) {
@@ -225,12 +236,12 @@ impl Ring {
         for &node in groups.iter().flatten() {
             self.index(node)?;
             if named & bit(node) != 0 {
-                return reject(format!("node {node} is named twice"));
+                return reject(format!("node {node} is listed twice in the partition"));
             }
             named |= bit(node);
         }
         if named == 0 {
-            return reject("no node is named".into());
+            return reject("a partition needs at least one node".into());
         }
         self.update_network(|faults| faults.groups = groups.to_vec());
         Ok(())
@@ -243,10 +254,12 @@ impl Ring {
 
     fn add(&mut self) -> Result<()> {
         if self.cluster.machines.len() >= MACHINES_MOST {
-            return reject(format!("there is room for {MACHINES_MOST} nodes"));
+            return reject(format!(
+                "cannot add a node: the limit is {MACHINES_MOST} nodes, including removed ones"
+            ));
         }
         if self.cluster.nodes().next().is_none() {
-            return reject("no node runs that it could join".into());
+            return reject("cannot add a node: no node is running for it to join".into());
         }
         self.cluster.add_machine();
         Ok(())
@@ -265,11 +278,13 @@ impl Ring {
             return reject(format!("node {node} has not joined yet"));
         };
         if machine.is_draining {
-            return reject(format!("node {node} is being drained already"));
+            return reject(format!("node {node} is already draining"));
         }
         let n = usize::from(self.quorum.replicas());
         if self.members() <= n {
-            return reject(format!("N is {n}: so many nodes have to stay"));
+            return reject(format!(
+                "cannot drain node {node}: replication factor {n} needs at least {n} nodes"
+            ));
         }
         self.cluster.machines[index].is_draining = true;
         self.cluster.propose(Proposal::Drain(id));
@@ -279,7 +294,9 @@ impl Ring {
     fn set_quorum(&mut self, quorum: Quorum) -> Result<()> {
         let (n, members) = (usize::from(quorum.replicas()), self.members());
         if n > members {
-            return reject(format!("N {n} needs {n} nodes: there are {members}"));
+            return reject(format!(
+                "replication factor {n} needs {n} nodes, but the cluster has {members}"
+            ));
         }
         self.quorum = quorum;
         self.has_promised &= is_strong(quorum);
@@ -289,5 +306,5 @@ impl Ring {
 }
 
 fn reject<T>(detail: String) -> Result<T> {
-    Err(invalid("acting on the ring", detail))
+    Err(invalid("applying an action", detail))
 }

@@ -91,26 +91,29 @@ impl RingOptions {
     /// # Errors
     /// `Invalid`, with what is wrong.
     pub fn check(&self) -> Result<()> {
-        let wrong = |detail: String| Err(invalid("opening a ring", detail));
+        let wrong = |detail: String| Err(invalid("creating a simulated cluster", detail));
         if !(1..=MAX_NODES).contains(&self.nodes) {
             return wrong(format!(
-                "{} nodes: a ring begins with 1 to {MAX_NODES}",
+                "the number of nodes must be 1 to {MAX_NODES}, got {}",
                 self.nodes
             ));
         }
         let n = u32::from(self.quorum.replicas());
         if n > self.nodes {
-            return wrong(format!("N is {n}, and there are {} nodes", self.nodes));
+            return wrong(format!(
+                "replication factor {n} needs {n} nodes, got {}",
+                self.nodes
+            ));
         }
         if !(MIN_MEMORY..=MAX_MEMORY).contains(&self.memory_bytes) {
             return wrong(format!(
-                "{} bytes of memory a node: {MIN_MEMORY} to {MAX_MEMORY} will do",
+                "memory per node must be {MIN_MEMORY} to {MAX_MEMORY} bytes, got {}",
                 self.memory_bytes
             ));
         }
         if !(MIN_MEMTABLE..=self.memory_bytes / 8).contains(&self.memtable_bytes) {
             return wrong(format!(
-                "memtables of {} bytes: {MIN_MEMTABLE} to an eighth of the memory will do",
+                "memtable size must be from {MIN_MEMTABLE} bytes to 1/8 of the memory per node, got {}",
                 self.memtable_bytes
             ));
         }
@@ -148,7 +151,7 @@ impl FromStr for RingOptions {
     fn from_str(text: &str) -> Result<Self> {
         let mut options = Self::default();
         for word in text.split_ascii_whitespace() {
-            let wrong = || invalid("reading a ring's options", format!("{word:?} is none"));
+            let wrong = || invalid("reading a script", format!("invalid option {word:?}"));
             let (name, value) = word.split_once('=').ok_or_else(wrong)?;
             match name {
                 "nodes" => options.nodes = value.parse().map_err(|_| wrong())?,

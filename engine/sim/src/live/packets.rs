@@ -244,9 +244,9 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
 
 fn text_of(entry: &Entry) -> String {
     let what = match &entry.content {
-        Content::Empty => "nothing".to_owned(),
+        Content::Empty => "no-op".to_owned(),
         Content::Command(payload) => command_of(payload),
-        Content::Configuration(_) => "a configuration".to_owned(),
+        Content::Configuration(_) => "configuration change".to_owned(),
     };
     format!("{} {what}", entry.id())
 }

@@ -202,7 +202,7 @@ impl Controller for Ring {
             Output::Event(range, event) => self.record_replica_event(index, range, &event),
             Output::Started(Ok(_)) => self.trace_node(Kind::Started, number),
             Output::Started(Err(error)) => {
-                let violation = format!("node {number} does not start: {error}");
+                let violation = format!("node {number} failed to start: {error}");
                 self.cluster.invariants.violate(violation);
                 self.trace_node(Kind::Failed, number);
             }

@@ -56,7 +56,7 @@ impl FromStr for Script {
     fn from_str(text: &str) -> Result<Self> {
         let wrong = |detail: String| invalid("reading a script", detail);
         if text.len() > MAX_TEXT_BYTES {
-            return Err(wrong(format!("it is longer than {MAX_TEXT_BYTES} bytes")));
+            return Err(wrong(format!("script exceeds {MAX_TEXT_BYTES} bytes")));
         }
         let lines = text
             .lines()
@@ -64,7 +64,7 @@ impl FromStr for Script {
         let parts = lines.flat_map(|line| line.split(';')).map(str::trim);
         let mut parts = parts.filter(|part| !part.is_empty());
         if parts.next() != Some(HEAD) {
-            return Err(wrong(format!("it does not begin with {HEAD:?}")));
+            return Err(wrong(format!("script must start with {HEAD:?}")));
         }
         let mut parts = parts.peekable();
         let options = parts.next_if(|part| part.contains('='));
@@ -78,9 +78,15 @@ impl FromStr for Script {
                 let at_us: u64 = at.parse().ok()?;
                 Some((at_us, what))
             });
-            let (at_us, what) = split.ok_or_else(|| wrong(format!("{part:?} has no time")))?;
+            let (at_us, what) = split.ok_or_else(|| {
+                wrong(format!(
+                    "step {part:?} must be a time in microseconds followed by an action"
+                ))
+            })?;
             if has_ended || at_us < script.end_us {
-                return Err(wrong(format!("{part:?} comes after what is later")));
+                return Err(wrong(format!(
+                    "step {part:?} is out of time order or follows the end"
+                )));
             }
             script.end_us = at_us;
             match what.trim() {
@@ -114,12 +120,12 @@ mod tests {
     #[test]
     fn what_is_no_script_is_an_error_that_names_the_place() {
         let refused = |text: &str| text.parse::<Script>().unwrap_err().to_string();
-        assert!(refused("").contains("begin"));
-        assert!(refused("trilith-ring 2; seed=1").contains("begin"));
+        assert!(refused("").contains("must start"));
+        assert!(refused("trilith-ring 2; seed=1").contains("must start"));
         for (text, named) in [
             ("seed=x", "seed=x"),
-            ("nodes=2 quorum=3,2,2", "N is 3"),
-            ("nodes=99", "99 nodes"),
+            ("nodes=2 quorum=3,2,2", "needs 3 nodes"),
+            ("nodes=99", "got 99"),
             ("seed=1; 5 fly 2", "fly 2"),
             ("seed=1; 5 kill", "kill"),
             ("seed=1; 5 kill 2 power now", "kill 2 power now"),

@@ -235,28 +235,28 @@ fn what_cannot_be_done_is_an_error_and_changes_nothing() {
     ring.advance(1_000_000);
     let script = ring.script();
     for (action, named) in [
-        ("kill 9", "there is no node 9"),
-        ("kill 0", "there is no node 0"),
+        ("kill 9", "node 9 does not exist"),
+        ("kill 0", "node 0 does not exist"),
         ("resume 1", "not paused"),
-        ("partition 1/1", "named twice"),
-        ("partition 1,7", "no node 7"),
+        ("partition 1/1", "listed twice"),
+        ("partition 1,7", "node 7 does not exist"),
         ("drop 1001", "1001"),
         ("delay 99999999", "60000"),
-        ("skew 1 999999999999", "a day"),
-        ("drain 2", "have to stay"),
+        ("skew 1 999999999999", "one day"),
+        ("drain 2", "needs at least 3 nodes"),
         ("quorum 5 3 3", "needs 5 nodes"),
         ("ask 1 0/0 NOSUCH x", "unknown command"),
         ("ask 1 0/0 GET", "wrong number of arguments"),
         ("ask 1 0/0 PING", "connection"),
         ("load 99999 1 uniform 0 1", "10000"),
-        ("load 5 0 uniform 0 1", "no keys"),
+        ("load 5 0 uniform 0 1", "keys must be at least 1"),
     ] {
         let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
         assert!(error.contains(named), "{action}: {error}");
     }
     assert_eq!(ring.script(), script);
     ring.act("kill 2".parse().unwrap()).unwrap();
-    for (action, named) in [("kill 2", "dead already"), ("pause 2", "not running")] {
+    for (action, named) in [("kill 2", "already down"), ("pause 2", "not running")] {
         let error = ring.act(action.parse().unwrap()).unwrap_err().to_string();
         assert!(error.contains(named), "{action}: {error}");
     }

@@ -260,7 +260,7 @@ fn lost_write(
         None => format!("DEL {}", found.key),
     };
     found.text = format!(
-        "{what}, acknowledged by node {} at {:.1} ms, is lost: {} holds {}",
+        "{what} was acknowledged by node {} at {:.1} ms but is lost: {} now holds {}",
         found.node, found.answered_ms, found.key, found.instead
     );
     found
@@ -273,10 +273,10 @@ fn stale_read(slot: &Slot, number: u16, read: &durability::StaleRead) -> Finding
     found.instead = missed.map_or_else(String::new, |missed| match &missed.op {
         Op::Set(_, value) => slot.values.text(*value),
         Op::Delete(_) => "nothing".to_owned(),
-        _ => "what another client had read before".to_owned(),
+        _ => "a newer value that another client had read".to_owned(),
     });
     found.text = format!(
-        "GET {}, answered by node {} at {:.1} ms, is stale: it gave {}, and {} was there before it was asked",
+        "GET {} on node {} at {:.1} ms is stale: it returned {}, but before the read began the key held {}",
         found.key, found.node, found.answered_ms, found.value, found.instead
     );
     found

@@ -29,7 +29,7 @@ fn a_broken_wake_up_is_noticed() {
         mutation: mutation_named("skip-wake-up"),
         ..only_queues(1, &[])
     });
-    let is_stuck = |what: &String| what.ends_with("waits beside an element");
+    let is_stuck = |what: &String| what.ends_with("although an element is available");
     assert!(report.violations.iter().any(is_stuck), "{report:#?}");
 }
 

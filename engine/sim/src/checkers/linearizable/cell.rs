@@ -131,9 +131,9 @@ impl fmt::Display for Cell {
         match self {
             Self::Absent => f.write_str("nothing"),
             Self::Register(value) => write!(f, "{value}"),
-            Self::Counter(count) => write!(f, "count {count}"),
-            Self::List { len, .. } => write!(f, "a list of {len}"),
-            Self::Unseen => f.write_str("a value that nobody saw"),
+            Self::Counter(count) => write!(f, "counter {count}"),
+            Self::List { len, .. } => write!(f, "a list of length {len}"),
+            Self::Unseen => f.write_str("an unobserved value"),
         }
     }
 }

@@ -162,29 +162,37 @@ fn write_text(
     let text = &mut violation.text;
     writeln!(
         text,
-        "slot {}, keys {:?}: not linearizable; {} operations have an order, the last are",
+        "slot {}, keys {:?}: not linearizable; {} operations can be ordered, ending with:",
         violation.slot, violation.keys, violation.placed
     )?;
     for &op in &violation.last {
         write_op(text, history, op)?;
     }
-    writeln!(text, "and then none of these can be next:")?;
+    writeln!(text, "none of these operations can come next:")?;
     for (op, block) in &stuck.blocked {
         write_op(text, history, id(*op))?;
         match block {
             Block::Needs(step, found) => {
                 write!(text, "    key {} holds {found}; ", key(step.key))?;
                 match step.action {
-                    Action::Expect(cell) => writeln!(text, "{cell} was seen")?,
-                    Action::Differ(_) => writeln!(text, "something else was seen")?,
-                    Action::Present => writeln!(text, "something was seen")?,
-                    Action::Length(len) => writeln!(text, "a list of {len} was extended")?,
-                    Action::AtLeast(len) => writeln!(text, "it belongs behind a list of {len}")?,
-                    _ => writeln!(text, "the reply never fits")?,
+                    Action::Expect(cell) => writeln!(text, "the client observed {cell}")?,
+                    Action::Differ(_) => writeln!(text, "the client observed a different value")?,
+                    Action::Present => writeln!(text, "the client observed that it exists")?,
+                    Action::Length(len) => {
+                        writeln!(text, "the operation appended to a list of length {len}")?
+                    }
+                    Action::AtLeast(len) => {
+                        writeln!(text, "the operation needs a list of length {len} or more")?
+                    }
+                    _ => writeln!(text, "no value can explain the reply")?,
                 }
             }
             Block::Hides(hidden, cell, by) => {
-                writeln!(text, "    key {} holds {cell}, seen later by", key(*hidden))?;
+                writeln!(
+                    text,
+                    "    key {} holds {cell}, which must still be observed by:",
+                    key(*hidden)
+                )?;
                 if let Some(by) = by {
                     write_op(text, history, id(*by))?;
                 }

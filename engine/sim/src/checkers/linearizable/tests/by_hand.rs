@@ -359,7 +359,7 @@ fn a_violation_names_the_operations_and_their_times() {
         "slot 7",
         "100..110 us: Set(3, 6)",
         "200..210 us: Get(3)",
-        "holds 5, seen later by",
+        "holds 5, which must still be observed by",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }
