@@ -7,7 +7,7 @@ import path from 'node:path';
 import { ROOT, run, runInTerminal } from './app.mjs';
 
 const SOURCES = [
-  'package.json', 'rust-toolchain.toml', 'LICENSE-MIT', 'LICENSE-APACHE', 'engine/src/lib.rs',
+  'package.json', 'rust-toolchain.toml', 'LICENSE-MIT', 'LICENSE-APACHE', 'engine/src/lib.rs', 'docs/embedding-javascript.md',
   ...['package.json', 'tsconfig.json', 'README.md', 'ts', 'build'].map((name) => `web/${name}`),
 ];
 
@@ -65,6 +65,7 @@ export const the_root_packs_the_same_code_and_shows_progress_when_redirected = (
     await sh('web', 'npm pack --json >../web.json');
     const files = await filesOf('root.json');
     assert.ok(files.includes('dist/wasm/trilith_bg.wasm'));
+    assert.ok(files.includes('dist/guide.md'));
     assert.deepEqual(files, await filesOf('web.json'));
   });
 
@@ -73,8 +74,8 @@ export const missing_rust_fails_with_a_remedy = async () => {
   const cases = [
     [{}, /needs Rust .* Install it from https:\/\/rustup\.rs/],
     [{ cargo: 'exit 1' }, /Run `rustup toolchain install \d/],
-    [{ cargo, rustc }, /lacks the target .* Run `rustup target add/],
-    [{ cargo, rustc, rustup: 'exit 0' }, /lacks the target/],
+    [{ cargo, rustc }, /target \S+ is not installed\. Run `rustup target add/],
+    [{ cargo, rustc, rustup: 'exit 0' }, /target \S+ is not installed/],
   ];
   for (const [tools, message] of cases) await withCopy(tools, ({ sh }) => assert.rejects(sh('web', 'npm pack'), message));
 };

@@ -1,13 +1,17 @@
-// The examples of the package's README, run as they stand there, by an app that has installed the package. What an example
-// prints is to be what its comments say.
+// Runs the examples in the package's README and guide, unmodified, in an app that has installed the package. Each must
+// print what its comments say.
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { format } from 'node:util';
 import { run, withApp } from './app.mjs';
 import { withBrowser } from './harness.mjs';
 
-/** Today's, and those of released versions: apps that were written after them go on working. */
-const READMES = ['../../web/README.md', '../fixtures/0.1.0/programs/web/README.md'];
+/** The current documents, and the READMEs of released versions: code that was based on them must keep working. */
+const READMES = [
+  '../../web/README.md',
+  '../../docs/embedding-javascript.md',
+  '../fixtures/0.1.0/programs/web/README.md',
+];
 
 /** The code blocks, each with the words behind its fence and the line that it begins on. */
 const examplesOf = (text) =>

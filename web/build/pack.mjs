@@ -22,6 +22,8 @@ const ensureBuilt = async () => {
     await buildTs();
     log('the package is built');
   }
+  // The README refers to the guide, which an installed package cannot otherwise reach.
+  await cp(path.join(ROOT, 'docs/embedding-javascript.md'), path.join(WEB, 'dist/guide.md'));
 };
 
 /** The script `prepack` of web. Not `prepare`, which `npm ci` runs, in web and in www. */

@@ -27,7 +27,7 @@ export const ensureRust = async () => {
   await run('rustup', ['target', 'add', TARGET]).catch((error) => log(error.message));
   if (existsSync(libraries)) return;
   throw new BuildError(
-    `Rust lacks the target ${TARGET}. Run \`rustup target add --toolchain ${version} ${TARGET}\`. ` +
+    `the Rust target ${TARGET} is not installed. Run \`rustup target add --toolchain ${version} ${TARGET}\`. ` +
       `If Rust came from a package manager, install that target's standard library with it, or use https://rustup.rs instead.`,
   );
 };

@@ -42,6 +42,6 @@ export const buildWasm = async () => {
 /** Leaves out what takes the compiler longest: the modules come sooner and are larger, which does for tests. */
 export const buildQuickWasm = async () => {
   await mkdir(path.dirname(QUICK_MARKER), { recursive: true });
-  await writeFile(QUICK_MARKER, 'The modules are larger than they have to be: npm run build\n');
+  await writeFile(QUICK_MARKER, 'These modules are not optimised. Run `npm run build` for a release build.\n');
   await compile('--quick');
 };

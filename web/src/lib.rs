@@ -1,4 +1,4 @@
-//! Trilith in JavaScript: the engine compiled to wasm32, and its host in a page or in Node.
+//! Trilith for JavaScript: the engine compiled to wasm32, with storage backends for browsers and Node.
 //!
 #![doc = include_str!("../INTERFACE.md")]
 

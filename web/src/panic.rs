@@ -35,14 +35,14 @@ pub(crate) fn is_poisoned() -> bool {
     POISONED.get()
 }
 
-/// The message of the panic that has ended this instance; `undefined` if there was none.
+/// Returns the panic message if this instance has panicked, otherwise `undefined`.
 #[wasm_bindgen]
 pub fn poisoned() -> Option<String> {
     MESSAGE.with(|message| message.borrow().clone())
 }
 
-/// `callback(message)` is called once, from within a panic. Calls that are pending then are never answered: their
-/// promises stay as they are. The callback must not call into the instance.
+/// Registers `callback(message)`, which is called once, from the panic hook. It must not call into the instance.
+/// Promises that are pending at that point never settle.
 #[wasm_bindgen(js_name = onPanic)]
 pub fn on_panic(callback: Option<js_sys::Function>) {
     CALLBACK.with(|slot| *slot.borrow_mut() = callback);

@@ -9,8 +9,8 @@ import { browser } from './platform/browser.js';
 
 export * from './api.js';
 
-/** Opens a store, or makes one. */
+/** Opens a store, creating it if it does not exist. */
 export const open: Open = /* @__PURE__ */ opener(browser);
 
-/** Deletes a store that is not open. */
+/** Deletes a store. The store must not be open. */
 export const destroy: Destroy = /* @__PURE__ */ destroyer(browser);

@@ -16,8 +16,8 @@ const wasm = (): Response => {
 
 const platform: Platform = { ...page, wasm, worker: undefined };
 
-/** Opens a store, or makes one. */
+/** Opens a store, creating it if it does not exist. */
 export const open: Open = /* @__PURE__ */ opener(platform);
 
-/** Deletes a store that is not open. */
+/** Deletes a store. The store must not be open. */
 export const destroy: Destroy = /* @__PURE__ */ destroyer(platform);

@@ -5,8 +5,12 @@ import type { Store } from './store/store.js';
 
 export type { KeyvEntry, KeyvTrilithOptions } from './keyv/adapter.js';
 
-/** Keeps Keyv's entries in a store of this name, or in one that is open: `new Keyv({ store: new KeyvTrilith("cache") })`. */
+/** A storage adapter for Keyv 5 and 6: `new Keyv({ store: new KeyvTrilith('cache') })`. */
 export class KeyvTrilith extends KeyvAdapter {
+  /**
+   * @param store The name of a store, which is opened on first use, or a store that is already open.
+   * @param options Options for `open`. Ignored if `store` is already open.
+   */
   constructor(store: string | Store<unknown>, options: KeyvTrilithOptions = {}) {
     super((name, more) => open(name, more), store, options);
   }

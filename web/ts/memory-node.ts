@@ -7,8 +7,8 @@ export * from './api.js';
 
 const platform: Platform = { ...node, defaultStorage: () => 'memory', storages: ['memory'] };
 
-/** Opens a store that is gone when it is closed. */
+/** Opens a new in-memory store. Its data is discarded when it is closed. */
 export const open: Open = /* @__PURE__ */ opener(platform);
 
-/** Does nothing: a store in memory is gone once it is closed. */
+/** Does nothing, because in-memory stores are not persisted. Provided for parity with the main entry point. */
 export const destroy: Destroy = /* @__PURE__ */ destroyer(platform);

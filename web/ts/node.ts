@@ -4,8 +4,8 @@ import { node } from './platform/node.js';
 
 export * from './api.js';
 
-/** Opens a store, or makes one. */
+/** Opens a store, creating it if it does not exist. */
 export const open: Open = /* @__PURE__ */ opener(node);
 
-/** Deletes a store that is not open. */
+/** Deletes a store. The store must not be open. */
 export const destroy: Destroy = /* @__PURE__ */ destroyer(node);

@@ -27,46 +27,52 @@ const CLOSE_TIMEOUT_MS = 30_000;
  *  others are told soon that it is taken. */
 const PATIENCE_MS = { shared: 5_000, opfs: 500, other: 0 };
 
+/** The type of returned keys for a given `keys` option. */
 export type KeyOf<F extends KeyForm> = F extends 'bytes' ? Uint8Array : string;
 type AnyOptions = OpenOptions<unknown, KeyForm>;
 
-/** Opens stores on a platform. */
+/** The type of `open`. */
 export interface Open {
   /**
-   * Opens a store whose values are bytes, or makes one.
+   * Opens a store of `Uint8Array` values, creating it if it does not exist.
    *
-   * @throws {TrilithError} `locked` if it is open where it cannot be shared, `invalid`, `newer`, `failed`, `corrupt`
+   * @param name The name of the store. In Node, the path of its data directory.
+   * @throws {TrilithError} `locked` if the store is open elsewhere and cannot be shared; also `invalid`, `newer`,
+   *   `failed`, `corrupt` or `missing`
    */
   <V extends Uint8Array = Uint8Array, F extends KeyForm = 'string'>(
     name: string,
     options: OpenOptions<V, F> & { values: 'bytes' },
   ): Promise<Store<V, KeyOf<F>>>;
   /**
-   * Opens a store, or makes one. Values are what structured clone carries, unless `values` says otherwise.
+   * Opens a store, creating it if it does not exist. By default it accepts the value types that structured clone
+   * supports; see the `values` option. `V` is not checked at run time.
    *
-   * @throws {TrilithError} `locked` if it is open where it cannot be shared, `invalid`, `newer`, `failed`, `corrupt`
+   * @param name The name of the store. In Node, the path of its data directory.
+   * @throws {TrilithError} `locked` if the store is open elsewhere and cannot be shared; also `invalid`, `newer`,
+   *   `failed`, `corrupt` or `missing`
    */
   <V = unknown, F extends KeyForm = 'string'>(name: string, options?: OpenOptions<V, F>): Promise<Store<V, KeyOf<F>>>;
 }
 
-/** Deletes stores on a platform. */
+/** The type of `destroy`. */
 export interface Destroy {
   /**
-   * Deletes a store that is not open, also one that is damaged. Does nothing if there is none. Takes the options of `open`,
-   * of which `storage` says where the store is.
+   * Deletes a store, even a corrupt one. Does nothing if the store does not exist.
    *
-   * @throws {TrilithError} `locked` if it is open anywhere, `invalid`, `failed`
+   * @param options The options of `open`. `storage` selects the backend to delete from.
+   * @throws {TrilithError} `locked` if the store is open anywhere; also `invalid` or `failed`
    */
   <V = unknown, F extends KeyForm = 'string'>(name: string, options?: OpenOptions<V, F>): Promise<void>;
 }
 
 const settingsOf = (platform: Platform, name: string, options: AnyOptions): EngineSettings => {
-  if (typeof name !== 'string' || name === '') throw new TrilithError('invalid', 'a store has a name, which is not empty');
-  checkProperties(options, OPEN_OPTIONS, 'the options');
+  if (typeof name !== 'string' || name === '') throw new TrilithError('invalid', 'the store name must be a non-empty string');
+  checkProperties(options, OPEN_OPTIONS, 'options');
   const storage = options.storage ?? platform.defaultStorage();
   if (!platform.storages.includes(storage)) {
     const those = platform.storages.map((one) => JSON.stringify(one)).join(', ');
-    throw new TrilithError('invalid', `storage ${JSON.stringify(storage)} is not to be had here; there are ${those}`);
+    throw new TrilithError('invalid', `storage ${JSON.stringify(storage)} is not available here (available: ${those})`);
   }
   const { durability = 'everysec', wasm, memoryBytes, memtableBytes, largeValueBytes } = options;
   checkChoice('durability', durability, ['always', 'everysec', 'no']);
@@ -115,7 +121,7 @@ export const opener =
   async <V, F extends KeyForm>(name: string, options: OpenOptions<V, F> = {}): Promise<Store<V, KeyOf<F>>> => {
     const settings = settingsOf(platform, name, options as AnyOptions);
     const { signal, keys = 'string', closeTimeoutMs = CLOSE_TIMEOUT_MS } = options;
-    if (!(closeTimeoutMs > 0)) throw new TrilithError('invalid', `a closeTimeoutMs of ${closeTimeoutMs}; it is a number above 0`);
+    if (!(closeTimeoutMs > 0)) throw new TrilithError('invalid', `closeTimeoutMs must be greater than 0, got ${closeTimeoutMs}`);
     signal?.throwIfAborted();
     const destroy = destructionOf(platform, settings);
     const text = new Text();
@@ -128,7 +134,7 @@ export const opener =
       await backend.close();
       signal.throwIfAborted();
     }
-    const keyOf = (bytes: Uint8Array) => (keys === 'bytes' ? bytes.slice() : text.decode(bytes, 'a key')) as KeyOf<F>;
+    const keyOf = (bytes: Uint8Array) => (keys === 'bytes' ? bytes.slice() : text.decode(bytes, 'key')) as KeyOf<F>;
     const gathered = new Gathered(backend);
     const persist = (): Promise<boolean> => (settings.storage === 'memory' ? Promise.resolve(false) : platform.persist());
     return new Store<V, KeyOf<F>>({ backend: gathered, codec, text, keyOf, watches, place, closeTimeoutMs, persist, destroy });
@@ -165,7 +171,7 @@ const placed = async (
   const start = typeof wish === 'function' ? wish : wish ? platform.worker : undefined;
   if (start) {
     const backend = await inWorker(start, settings, watches, (why) => {
-      const notice = `trilith: the store "${settings.name}" runs in the page, as its worker does not start (${why})`;
+      const notice = `trilith: cannot start a worker (${why}); store "${settings.name}" runs in the page instead`;
       (options.onNotice ?? console.warn)(notice);
     });
     if (backend) return { backend, place: 'worker' };

@@ -5,9 +5,9 @@ import { ringWasmUrl } from './ring/wasm-url.js';
 
 export * from './ring/api.js';
 
-/** Opens a ring. */
+/** Starts a simulated cluster in this process. */
 export const openRing: OpenRing = (options) => ringOpener((address) => browser.read(address), ringWasmUrl).openRing(options);
 
-/** Opens a ring and does again what a script tells, up to its end. */
+/** Starts a simulated cluster and replays a script from `Ring.script()` to its end. */
 export const replayRing: ReplayRing = (script, setup) =>
   ringOpener((address) => browser.read(address), ringWasmUrl).replayRing(script, setup);

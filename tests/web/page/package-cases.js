@@ -69,7 +69,7 @@ export const a_wrong_call_takes_no_other_with_it = async ({ open }) => {
     store.get('good'),
   ]);
   equal(outcomes.map(({ status, reason }) => reason?.code ?? status), ['fulfilled', 'invalid', 'invalid', 'invalid', 'fulfilled']);
-  check(/Correct the call/.test(outcomes[1].reason.message), outcomes[1].reason.message);
+  check(/; nothing was changed$/.test(outcomes[1].reason.message), outcomes[1].reason.message);
   await store.close();
 };
 

@@ -23,7 +23,7 @@ export const what_structured_clone_carries_comes_back_as_it_was = async ({ open 
 export const what_cannot_be_stored_is_refused_by_its_type_and_place = async ({ open }) => {
   const store = await open();
   const refused = [
-    [() => 1, 'function cannot'],
+    [() => 1, 'of type function;'],
     [{ on: [{ click() {} }] }, 'function at .on[0].click'],
     [{ 'a b': Symbol('x') }, 'symbol at ["a b"]'],
     [{ later: Promise.resolve() }, 'Promise at .later'],

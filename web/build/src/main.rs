@@ -45,7 +45,7 @@ fn main() -> Result<()> {
     let args = args()?;
     let web = Path::new(env!("CARGO_MANIFEST_DIR"))
         .parent()
-        .ok_or("the build program lies in no folder")?;
+        .ok_or("CARGO_MANIFEST_DIR has no parent directory")?;
     let compiled = compile(&args, web)?;
     fs::create_dir_all(&args.out)?;
     Bindgen::new()
@@ -77,13 +77,13 @@ fn args() -> Result<Args> {
         quick: false,
     };
     while let Some(arg) = args.next() {
-        let mut value = || args.next().ok_or(format!("{arg} needs a value"));
+        let mut value = || args.next().ok_or(format!("{arg} requires a value"));
         match arg.as_str() {
             "--name" => found.name = value()?,
             "--features" => found.features = Some(value()?),
             "--package" => found.package = value()?,
             "--quick" => found.quick = true,
-            other => return Err(format!("{other} is not known").into()),
+            other => return Err(format!("unknown flag {other}").into()),
         }
     }
     Ok(found)
@@ -110,12 +110,14 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     }
     let output = command.stderr(std::process::Stdio::inherit()).output()?;
     if !output.status.success() {
-        return Err("the crate does not compile".into());
+        return Err("cargo build failed".into());
     }
     let messages = String::from_utf8(output.stdout)?;
     let module = format!("{}.wasm", args.package.replace('-', "_"));
     let mut names = messages.split('"').filter(|part| part.ends_with(&module));
-    let last = names.next_back().ok_or("cargo did not name the module")?;
+    let last = names
+        .next_back()
+        .ok_or("cargo reported no .wasm artifact")?;
     Ok(PathBuf::from(last))
 }
 
@@ -141,7 +143,7 @@ fn optimise(module: &Path, web: &Path) -> Result<()> {
     }
     let after = fs::metadata(&smaller)?.len();
     if after >= before {
-        return Err(format!("wasm-opt made {after} bytes of {before}").into());
+        return Err(format!("wasm-opt saved nothing: {before} -> {after} bytes").into());
     }
     fs::rename(smaller, module)?;
     println!("wasm-opt: {before} -> {after} bytes");
@@ -165,6 +167,6 @@ fn report(args: &Args, module: &Path) -> Result<()> {
         let name = file.file_name().unwrap_or_default().to_string_lossy();
         println!("{name}: {bytes} bytes, {gzip} gzip");
     }
-    println!("{}: {total} bytes gzip in all", args.name);
+    println!("{}: {total} bytes gzipped in total", args.name);
     Ok(())
 }

@@ -50,7 +50,7 @@ impl Hold {
                     return Err(Error::new(
                         ErrorKind::Locked,
                         DOING,
-                        "it is open in another tab or worker: close that one, or let it do the work",
+                        "the store is already open in another tab or worker, or elsewhere in this one",
                     ));
                 }
             }

@@ -1,117 +1,117 @@
-//! `Ring`: a whole cluster inside one page, for JavaScript. It is [`trilith::sim::live::Ring`] with the types of
-//! JavaScript and nothing else.
+//! JavaScript bindings for [`trilith::sim::live::Ring`], a simulated cluster that runs in one page or process.
 //!
-//! Nothing happens by itself: a worker calls [`advance`](Ring::advance) with the virtual milliseconds that are to pass,
-//! then [`frame`](Ring::frame), [`events`](Ring::events) and [`answers`](Ring::answers). Every call is synchronous and
-//! returns soon. A call that fails changes nothing and throws an `Error` whose `code` is `INVALID` and whose message
-//! gives the reason. Nodes are numbered from 1 in the order in which they were added, and keep their numbers.
+//! The caller drives the simulation: it calls [`advance`](Ring::advance) to move virtual time forward, then reads
+//! [`frame`](Ring::frame), [`events`](Ring::events) and [`answers`](Ring::answers). All calls are synchronous. An
+//! invalid call changes nothing and throws an `Error` with the code `INVALID`; other failures have the code `FAILED`.
+//! Nodes are numbered from 1 in the order they were added, and keep their numbers.
 //!
 //! # Opening
 //!
-//! `Ring.open(options?)`, every option with its default:
+//! `Ring.open(options?)` takes these options, shown with their defaults:
 //!
 //! ```ts
 //! interface RingOptions {
 //!   nodes?: number        // 5; 1 to 16
-//!   n?: number            // 3; replicas of each range, not more than nodes
-//!   w?: number            // 2; replicas that store a write before it is acknowledged, 1 to n
-//!   r?: number            // 2; replicas that answer a read, 1 to n
-//!   seed?: number         // 1; a whole number up to 2^53 - 1
+//!   n?: number            // 3; replication factor, at most nodes
+//!   w?: number            // 2; write quorum, 1 to n
+//!   r?: number            // 2; read quorum, 1 to n
+//!   seed?: number         // 1; an integer up to 2^53 - 1
 //!   sync?: "always" | "everysec" | "no"   // "always"
-//!   memoryBytes?: number  // 4194304 a node
+//!   memoryBytes?: number  // 4194304 per node
 //!   memtableBytes?: number // 65536
-//!   archive?: boolean     // false; append-only files and snapshots
+//!   archive?: boolean     // false; write an AOF and RDB snapshots
 //! }
 //! ```
 //!
-//! `Ring.replay(script)` opens a ring and repeats a script up to its end.
+//! `Ring.replay(script)` opens a ring and replays a script to its end.
 //!
 //! # Time
 //!
-//! `advance(ms)`; `step()`, to the next event; `advanceToEvent()`, until there is a new row in the trace (10,000 ms at
-//! most). `nowMs` is virtual milliseconds, to the microsecond. One second costs about 40 ms of a native core with five
-//! or nine idle nodes, and about 70 with 500 requests a second.
+//! `advance(ms)` advances by a duration, `step()` to the next scheduled event, and `advanceToEvent()` until the trace
+//! has a new row (at most 10,000 ms). `nowMs` is the virtual time in milliseconds, with microsecond precision. In a
+//! native build, one virtual second takes about 40 ms of CPU time with five or nine idle nodes, and about 70 ms at 500
+//! requests per second.
 //!
 //! # Actions
 //!
-//! Each of these is recorded in the script. `node` is a number, `undefined` means all of them.
+//! Every action is recorded in the script. Where `node` is optional, `undefined` means all nodes.
 //!
-//! | method | |
+//! | method | description |
 //! |---|---|
-//! | `ask(node, words, how?)` | a client asks a node: `words` are strings or bytes, `["SET", key, value]`; `how` is `{w?, r?, weak?}`. Returns the request's id |
-//! | `explain(node, words)` | the same with EXPLAIN before it |
-//! | `load({perS, keys, pattern, reads, valueBytes})` | generated requests; `pattern` is `"uniform"`, `"hot"` (half of all for one key) or `"sequence"` (each key once, then it ends); `reads` in percent. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` ends it |
-//! | `kill(node, power?)` | `power` loses what was not synced |
-//! | `restart(node)` | starts a dead node; kills a running one and starts it again |
-//! | `pause(node)`, `resume(node)` | |
-//! | `wipe(node)` | the disk is lost, and a new node starts on the machine |
-//! | `partition(groups)` | arrays of nodes; nodes that are not named form one more group |
-//! | `heal()` | ends the partition; delays and losses stay |
-//! | `delay(ms, node?)` | packets take up to `ms` longer; 0 ends it |
-//! | `drop(share, node?)` | share of packets that are lost, 0 to 1 |
-//! | `skew(node, ms)` | how far its wall clock is off |
-//! | `addNode()`, `drainNode(node)`, `setQuorum(n, w, r)` | |
-//! | `act(text)` | any of these as text, as in a script: `"kill 2"` |
+//! | `ask(node, words, how?)` | sends a command such as `["SET", key, value]` (strings or bytes) and returns the request ID; `how` is `{w?, r?, weak?}` |
+//! | `explain(node, words)` | like `ask`, under EXPLAIN |
+//! | `load({perS, keys, pattern, reads, valueBytes})` | generates a workload; `pattern` is `"uniform"`, `"hot"` (half of all requests go to one key) or `"sequence"` (each key once); `reads` is a percentage. Keys are `user:000`, `user:001` and so on. `load({perS: 0})` stops it |
+//! | `kill(node, power?)` | kills the process; with `power`, unsynced data is lost |
+//! | `restart(node)` | starts a node, killing it first if it is running |
+//! | `pause(node)`, `resume(node)` | suspends and resumes the process |
+//! | `wipe(node)` | erases the disk; a new node joins in its place |
+//! | `partition(groups)` | partitions the network into arrays of nodes; unlisted nodes form one more group |
+//! | `heal()` | ends the partition; packet delay and loss stay in effect |
+//! | `delay(ms, node?)` | delays packets by up to `ms`; 0 removes the delay |
+//! | `drop(share, node?)` | drops this fraction of packets, 0 to 1 |
+//! | `skew(node, ms)` | sets the offset of the node's wall clock |
+//! | `addNode()`, `drainNode(node)`, `setQuorum(n, w, r)` | change the cluster configuration |
+//! | `act(text)` | performs any of these in script syntax: `"kill 2"` |
 //!
-//! `price(text)` returns, before an action is done, what it may cost beyond what N, W and R promise: a sentence, or
-//! `undefined`.
+//! `price(text)` returns a warning if the action could lose data despite N, W and R, otherwise `undefined`. It does
+//! not perform the action.
 //!
-//! # Answers
+//! # Replies
 //!
-//! `answers()`: since the last call, `{id, node, askedMs, answeredMs, error?, value?}` of each request from `ask` or
-//! `explain`. `value` is a string for a status, a `Uint8Array` for a value, a number, `null`, or an array of these;
-//! `error` is the reply's text, which begins with a word in capitals: `UNKNOWN` for a write that may or may not take
-//! effect, `REFUSED` if no process accepted the connection; after anything but `UNKNOWN` nothing was written.
+//! `answers()` returns `{id, node, askedMs, answeredMs, error?, value?}` for each `ask` or `explain` request that has
+//! completed since the last call. `value` is a string (simple string), a `Uint8Array` (bulk string), a number, `null`,
+//! or an array of these. `error` is the text of an error reply and starts with its code: `UNKNOWN` means that the write
+//! may or may not take effect, `REFUSED` that the node is down. After any code but `UNKNOWN`, nothing was written.
 //!
-//! Replies have the shapes of RESP3: a score is a number, and a map is an array of pairs. Blocking commands wait in
-//! virtual time. SELECT holds for all later requests, whichever node they go to.
+//! Replies follow RESP3: a score is a number, and a map is an array of pairs. Blocking commands wait in
+//! virtual time. SELECT applies to all later requests, whichever node they go to.
 //!
 //! # Observing
 //!
-//! `frame(withHeartbeats)`: one `Float64Array`, a picture of the moment. A head of 16 numbers: layout (1), now in ms,
-//! nodes, ranges (257: the meta range is the last), packets, requests, acknowledged, answered, refused, unknown, open,
-//! N, W, R, rows in the trace so far, ranges without a leader. Then, one after another:
+//! `frame(withHeartbeats)` returns the current state as a `Float64Array`. Its header has 16 numbers: layout (1),
+//! time in ms, nodes, ranges (257; the meta range is last), packets, requests, acknowledged, answered, refused,
+//! unknown, open, N, W, R, trace rows so far, and ranges without a leader. These sections follow:
 //!
-//! | rows | numbers | |
+//! | section | numbers per row | columns |
 //! |---|---|---|
-//! | nodes | 8 | number, state (0 dead, 1 running, 2 paused, 3 starting, 4 draining, 5 gone), ranges led, ranges held, clock's skew in ms, bytes in the memtable, bytes in tables, keys |
-//! | ranges | 4 | leader (0: none), term, holders (node `k` has bit `k - 1`; below 2^32), preferred leader (0 for the meta range) |
-//! | packets under way | 8 | id, from, to, message kind, sent at ms, arrives at ms, range, index. Progress is `(now - sent) / (arrives - sent)` |
-//! | requests without an answer | 4 | id, node, asked at ms, 1 for a write |
+//! | nodes | 8 | number, state (0 dead, 1 running, 2 paused, 3 starting, 4 draining, 5 gone), ranges led, ranges held, clock skew in ms, memtable bytes, SSTable bytes, keys |
+//! | ranges | 4 | leader (0: none), term, bitmask of replicas (node `k` is bit `k - 1`; below 2^32), preferred leader (0 for the meta range) |
+//! | packets in flight | 8 | id, from, to, message kind, sent at ms, arrives at ms, range, index. Progress is `(now - sent) / (arrives - sent)` |
+//! | pending requests | 4 | id, node, sent at ms, 1 for a write |
 //!
-//! `events()`: one `Float64Array`, the trace since the last call, 10 numbers a row: at ms, kind, node, other node (0:
-//! none), range (0 to 255, 256 for meta, -1: none), term, index, id, detail, more. `eventsDropped` is the number of
-//! rows that were dropped before these, as at most 100,000 are kept. `Ring.eventKinds()` returns `[code, name]` of each
-//! kind:
+//! `events()` returns the trace since the last call as a `Float64Array` with 10 numbers per row: time in ms, kind,
+//! node, other node (0 for none), range (0 to 255, 256 for meta, -1 for none), term, index, id, detail, more. At most
+//! 100,000 rows are buffered; `eventsDropped` counts those dropped before the last result. `Ring.eventKinds()` returns
+//! `[code, name]` for each kind:
 //!
 //! | kinds | node | other | id | detail | more |
 //! |---|---|---|---|---|---|
 //! | sent | sender | receiver | packet | message kind | arrives at ms; 0 if it never does |
-//! | delivered | receiver | sender | packet | message kind of the first | sent at ms |
-//! | dropped | sender | receiver | packet | message kind of the first | 0 |
+//! | delivered | receiver | sender | packet | kind of the first message | sent at ms |
+//! | dropped | sender | receiver | packet | kind of the first message | 0 |
 //! | voted | voter | candidate | | | |
 //! | appended | replica's node | | | 1 if a client waits for it | |
 //! | acked, snapshot-started, mismatch | leader | follower | | | |
-//! | diverged | replica's node | | | entries that are lost | |
-//! | asked | asked node | | request | 1 for a write | |
-//! | answered | asked node | | request | 0 done, 1 refused or failed, 2 unknown | asked at ms |
+//! | diverged | replica's node | | | entries lost | |
+//! | asked | contacted node | | request | 1 for a write | |
+//! | answered | contacted node | | request | 0 succeeded, 1 rejected or failed, 2 unknown | request time in ms |
 //! | killed, started, paused, resumed, wiped, gone, failed | the node | | | | |
-//! | done | 0 | | | a change of the cluster was accepted | |
+//! | done | 0 | | | a configuration change was accepted | |
 //!
 //! The others (pre-vote, campaign, stepped-down, stored, committed, applied, truncated, configured, snapshot-installed,
 //! amnesiac, remembered, recovered, undecided, destroyed) have node, range, and term or index. Packets that carry
-//! nothing but heartbeats are not in the trace. A packet has a `sent` row for each of its messages with news, and one
+//! nothing but heartbeats are not in the trace. A packet has a `sent` row for each non-heartbeat message, and one
 //! `delivered` or `dropped`. A message kind is an index in `Ring.messageKinds()`.
 //!
-//! `packet(id)`: `{id, from, to, sentMs, count, messages: [{kind, range, term, fields: [name, text][]}]}` of a packet
-//! with news that was among the last 2,000; otherwise `undefined`.
+//! `packet(id)` returns `{id, from, to, sentMs, count, messages: [{kind, range, term, fields: [name, text][]}]}` for
+//! one of the last 2,000 non-heartbeat packets, otherwise `undefined`.
 //!
 //! `inspect(node)`: see [`NodeView`](trilith::sim::live::NodeView), its fields in camelCase; `setting()`: see
 //! [`Setting`](trilith::sim::live::Setting); `check()`: see [`Verdict`](trilith::sim::live::Verdict). An `Option`
 //! without a value is `null`.
 //!
-//! `script()` is the text that repeats the run up to now (short enough for a link). `traceHash()` is equal for equal
-//! runs: the same in every browser, in Node, and in `trilith sim --script`.
+//! `script()` returns a script that reproduces the run so far, short enough for a URL. `traceHash()` is the same for
+//! identical runs in every browser, in Node, and in `trilith sim --script`.
 
 mod replies;
 
@@ -126,7 +126,7 @@ use trilith::sim::sync_named;
 use trilith::{Error, ErrorKind};
 use wasm_bindgen::prelude::*;
 
-/// A cluster inside a page. See the [module](self).
+/// A simulated cluster. See the [module](self).
 #[wasm_bindgen]
 pub struct Ring {
     inner: Inner,
@@ -209,7 +209,7 @@ fn thrown(error: Error) -> JsValue {
 fn invalid(detail: impl ToString) -> JsValue {
     thrown(Error::new(
         ErrorKind::Invalid,
-        "asking the ring",
+        "calling the ring",
         detail.to_string(),
     ))
 }
@@ -230,7 +230,7 @@ fn words_of(words: &Array) -> Result<Vec<Bytes>, JsValue> {
     let word = |word: JsValue| match (word.as_string(), word.dyn_ref::<Uint8Array>()) {
         (Some(text), _) => Ok(Bytes::from(text)),
         (None, Some(bytes)) => Ok(Bytes::from(bytes.to_vec())),
-        (None, None) => Err(invalid("words are strings or bytes")),
+        (None, None) => Err(invalid("arguments must be strings or Uint8Arrays")),
     };
     words.iter().map(word).collect()
 }
@@ -239,7 +239,7 @@ fn micros(ms: f64) -> Result<u64, JsValue> {
     let us = ms * 1_000.0;
     match us.is_finite() && (0.0..9e15).contains(&us) {
         true => Ok(us.round() as u64),
-        false => Err(invalid(format!("{ms} ms"))),
+        false => Err(invalid(format!("duration is out of range: {ms} ms"))),
     }
 }
 
@@ -248,8 +248,12 @@ impl Ring {
     /// Opens a ring.
     pub fn open(options: JsValue) -> Result<Ring, JsValue> {
         let given: Options = given(options)?;
-        let sync =
-            sync_named(&given.sync).ok_or_else(|| invalid(format!("sync {:?}", given.sync)))?;
+        let sync = sync_named(&given.sync).ok_or_else(|| {
+            invalid(format!(
+                "sync must be \"always\", \"everysec\" or \"no\", got {:?}",
+                given.sync
+            ))
+        })?;
         let options = RingOptions {
             nodes: given.nodes,
             quorum: Quorum::new(given.n, given.w, given.r).map_err(thrown)?,
@@ -263,7 +267,7 @@ impl Ring {
         Ok(Self { inner, dropped: 0 })
     }
 
-    /// Repeats the run that a script describes.
+    /// Opens a ring and replays a script.
     pub fn replay(script: &str) -> Result<Ring, JsValue> {
         let script = script.parse().map_err(thrown)?;
         let inner = Inner::replay(&script).map_err(thrown)?;
@@ -294,24 +298,24 @@ impl Ring {
         self.inner.now_us() as f64 / 1e3
     }
 
-    /// Lets virtual time pass.
+    /// Advances virtual time.
     pub fn advance(&mut self, ms: f64) -> Result<(), JsValue> {
         self.inner.advance(micros(ms)?);
         Ok(())
     }
 
-    /// Lets time pass until the next event.
+    /// Advances to the next scheduled event.
     pub fn step(&mut self) {
         self.inner.step();
     }
 
-    /// Lets time pass until there is a new row in the trace.
+    /// Advances until the trace has a new row.
     #[wasm_bindgen(js_name = advanceToEvent)]
     pub fn advance_to_event(&mut self) {
         self.inner.advance_to_event();
     }
 
-    /// A client asks a node.
+    /// Sends a command to a node and returns the request ID.
     pub fn ask(&mut self, node: u32, words: &Array, how: JsValue) -> Result<f64, JsValue> {
         let words = words_of(words)?;
         let How { w, r, weak } = given(how)?;
@@ -325,17 +329,21 @@ impl Ring {
             .map(|id| id.unwrap_or(0.0))
     }
 
-    /// A client asks a node for the path of a command.
+    /// Sends a command to a node under EXPLAIN.
     pub fn explain(&mut self, node: u32, words: &Array) -> Result<f64, JsValue> {
         let explained = Array::of1(&"EXPLAIN".into()).concat(words);
         self.ask(node, &explained, JsValue::UNDEFINED)
     }
 
-    /// Sets the generated requests.
+    /// Sets the generated workload.
     pub fn load(&mut self, load: JsValue) -> Result<(), JsValue> {
         let asked: Asked = given(load)?;
-        let pattern = Pattern::named(&asked.pattern)
-            .ok_or_else(|| invalid(format!("pattern {:?}", asked.pattern)))?;
+        let pattern = Pattern::named(&asked.pattern).ok_or_else(|| {
+            invalid(format!(
+                "pattern must be \"uniform\", \"hot\" or \"sequence\", got {:?}",
+                asked.pattern
+            ))
+        })?;
         let load = match asked.per_s {
             0 => Load::default(),
             per_s => Load {
@@ -349,7 +357,7 @@ impl Ring {
         self.do_one(Action::Load(load)).map(|_| ())
     }
 
-    /// Ends a node's process.
+    /// Kills a node's process.
     pub fn kill(&mut self, node: u32, power: Option<bool>) -> Result<(), JsValue> {
         let power = power.unwrap_or(false);
         self.do_one(Action::Kill { node, power }).map(|_| ())
@@ -391,16 +399,16 @@ impl Ring {
         self.do_one(Action::Delay { ms, node }).map(|_| ())
     }
 
-    /// Loses packets.
+    /// Drops a fraction of packets.
     pub fn drop(&mut self, share: f64, node: Option<u32>) -> Result<(), JsValue> {
         if !(0.0..=1.0).contains(&share) {
-            return Err(invalid(format!("a share of {share}")));
+            return Err(invalid(format!("drop rate must be 0 to 1, got {share}")));
         }
         let permille = (share * 1_000.0).round() as u32;
         self.do_one(Action::Drop { permille, node }).map(|_| ())
     }
 
-    /// Sets how far a node's wall clock is off.
+    /// Sets the offset of a node's wall clock.
     pub fn skew(&mut self, node: u32, ms: f64) -> Result<(), JsValue> {
         let ms = ms as i64;
         self.do_one(Action::Skew { node, ms }).map(|_| ())
@@ -425,12 +433,12 @@ impl Ring {
         self.do_one(Action::Quorum(quorum)).map(|_| ())
     }
 
-    /// Carries out an action in text form. Returns the request's id, if it is one.
+    /// Performs an action in script syntax. Returns the request ID if the action is a request.
     pub fn act(&mut self, action: &str) -> Result<Option<f64>, JsValue> {
         self.do_one(action.parse().map_err(thrown)?)
     }
 
-    /// What an action may cost beyond the promise.
+    /// Returns a warning if an action could lose data despite N, W and R.
     pub fn price(&self, action: &str) -> Result<Option<String>, JsValue> {
         Ok(self.inner.price(&action.parse().map_err(thrown)?))
     }
@@ -440,7 +448,7 @@ impl Ring {
         Ok(done.map(|id| id as f64))
     }
 
-    /// Answers since the last call.
+    /// Returns the replies since the last call.
     pub fn answers(&mut self) -> Array {
         let answers = self.inner.take_answers();
         answers.iter().map(replies::answer).collect()
@@ -459,7 +467,7 @@ impl Ring {
         self.dropped as f64
     }
 
-    /// A picture of this moment.
+    /// Returns the current state as a flat array.
     pub fn frame(&self, with_heartbeats: Option<bool>) -> Float64Array {
         let frame = self.inner.frame(with_heartbeats.unwrap_or(false));
         Float64Array::from(frame.as_slice())
@@ -473,27 +481,27 @@ impl Ring {
         }
     }
 
-    /// The inside of a node.
+    /// Returns the internal state of a node.
     pub fn inspect(&self, node: u32) -> Result<JsValue, JsValue> {
         shown(&self.inner.inspect(node).map_err(thrown)?)
     }
 
-    /// The ring's present settings.
+    /// Returns the current configuration and injected faults.
     pub fn setting(&self) -> Result<JsValue, JsValue> {
         shown(&self.inner.setting())
     }
 
-    /// The checkers' verdict on the run so far.
+    /// Checks the run so far for consistency violations.
     pub fn check(&mut self) -> Result<JsValue, JsValue> {
         shown(&self.inner.check())
     }
 
-    /// The script that repeats the run.
+    /// Returns a script that reproduces the run.
     pub fn script(&self) -> String {
         self.inner.script().to_string()
     }
 
-    /// A hash of the run: equal for equal runs.
+    /// Returns a hash of the trace, which is the same for identical runs.
     #[wasm_bindgen(js_name = traceHash)]
     pub fn trace_hash(&self) -> String {
         self.inner.trace_hash()

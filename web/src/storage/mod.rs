@@ -128,8 +128,8 @@ impl Storage for WebStorage {
         match self {
             Self::Memory(_) => Err(trilith::Error::new(
                 trilith::ErrorKind::Invalid,
-                "making a checkpoint",
-                "a store in memory has no other place to go to: export it",
+                "creating a checkpoint",
+                "not supported for in-memory stores; export the store instead",
             )),
             Self::IndexedDb(database) => database.checkpoint(to, objects, meta).await,
             Self::Files(files) => files.checkpoint(to, objects, meta).await,

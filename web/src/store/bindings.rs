@@ -76,7 +76,7 @@ impl Store {
         })
     }
 
-    /// The value of a key. Returned at once if it is in memory.
+    /// Returns the value of a key, synchronously if it is in memory.
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
@@ -103,14 +103,14 @@ impl Store {
         })
     }
 
-    /// Whether a key exists.
+    /// Returns whether a key exists.
     #[wasm_bindgen(unchecked_return_type = "boolean | Promise<boolean>")]
     pub fn has(&self, key: Vec<u8>) -> Answer {
         let db = self.db.clone();
         answer(async move { Ok(db.deadline(&key).await?.is_some().into()) })
     }
 
-    /// When a key expires, in milliseconds since the Unix epoch: 0 for never, `undefined` if it does not exist.
+    /// Returns a key's expiry time in Unix milliseconds, 0 if it has no TTL, or `undefined` if it does not exist.
     #[wasm_bindgen(unchecked_return_type = "number | undefined | Promise<number | undefined>")]
     pub fn deadline(&self, key: Vec<u8>) -> Answer {
         let db = self.db.clone();
@@ -120,7 +120,7 @@ impl Store {
         })
     }
 
-    /// The values of many keys: see INTERFACE.md.
+    /// Returns the values of several keys. See INTERFACE.md for the encoding.
     #[wasm_bindgen(js_name = getMany, unchecked_return_type = "Uint8Array | Promise<Uint8Array>")]
     pub fn get_many(&self, keys: Vec<u8>) -> Answer {
         let db = self.db.clone();
@@ -140,7 +140,7 @@ impl Store {
         })
     }
 
-    /// Sets a key, for `ttlMs` milliseconds if given.
+    /// Sets a key, with an optional TTL in milliseconds.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn put(
         &self,
@@ -172,7 +172,7 @@ impl Store {
         self.write(operations)
     }
 
-    /// Writes operations: all of them or none. See INTERFACE.md.
+    /// Applies operations atomically. See INTERFACE.md for the encoding.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn write(&self, operations: Vec<u8>) -> Answer {
         let (db, feed) = (self.db.clone(), self.feed.clone());
@@ -184,8 +184,8 @@ impl Store {
         })
     }
 
-    /// Sets a key to `value` (`undefined`: removes it) if its value is `expected` (`undefined`: if it does not exist),
-    /// and returns whether that was so.
+    /// Sets a key to `value` if its current value equals `expected`, and returns whether it did. For both,
+    /// `undefined` means that the key is absent.
     #[wasm_bindgen(js_name = compareAndSet, unchecked_return_type = "boolean | Promise<boolean>")]
     pub fn compare_and_set(
         &self,
@@ -213,8 +213,7 @@ impl Store {
         })
     }
 
-    /// Iterates over the keys from `start` on and before `end`, as they are now. `fields`: 1 for keys, 2 for values, 3
-    /// for both.
+    /// Opens a cursor from `start` (inclusive) to `end` (exclusive). `fields` is 1 for keys, 2 for values, 3 for both.
     pub fn scan(
         &self,
         start: Option<Vec<u8>>,
@@ -230,7 +229,7 @@ impl Store {
         Ok(Cursor::new(scan, fields))
     }
 
-    /// Iterates over the keys that begin with `prefix`.
+    /// Opens a cursor over the keys that start with `prefix`.
     #[wasm_bindgen(js_name = scanPrefix)]
     pub fn scan_prefix(
         &self,
@@ -246,13 +245,13 @@ impl Store {
         Ok(Cursor::new(scan, fields))
     }
 
-    /// A snapshot of the store, to be read from later.
+    /// Creates a point-in-time view of the store.
     pub fn snapshot(&self) -> std::result::Result<Snapshot, JsValue> {
         check_sound()?;
         Ok(Snapshot(self.db.snapshot()))
     }
 
-    /// The number of keys from `start` on and before `end`. Iterates over them.
+    /// Counts the keys from `start` (inclusive) to `end` (exclusive) by scanning them.
     #[wasm_bindgen(unchecked_return_type = "number | Promise<number>")]
     pub fn count(&self, start: Option<Vec<u8>>, end: Option<Vec<u8>>) -> Answer {
         let db = self.db.clone();
@@ -269,7 +268,7 @@ impl Store {
         })
     }
 
-    /// Statistics of the store.
+    /// Returns storage engine statistics.
     #[wasm_bindgen(unchecked_return_type = "StoreStats")]
     pub fn stats(&self) -> Answer {
         check_sound()?;
@@ -298,21 +297,21 @@ impl Store {
         answer(async move { Ok(describe::verified(&db.verify().await?)) })
     }
 
-    /// Makes all acknowledged writes survive a loss of power.
+    /// Fsyncs all acknowledged writes.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn sync(&self) -> Answer {
         let db = self.db.clone();
         answer(async move { db.sync().await.map(|()| JsValue::UNDEFINED) })
     }
 
-    /// Writes everything that is in memory to tables.
+    /// Flushes all memtables to SSTables.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn flush(&self) -> Answer {
         let db = self.db.clone();
         answer(async move { db.flush().await.map(|()| JsValue::UNDEFINED) })
     }
 
-    /// Merges all tables into one level.
+    /// Compacts all SSTables into one level.
     #[wasm_bindgen(unchecked_return_type = "undefined | Promise<undefined>")]
     pub fn compact(&self) -> Answer {
         let db = self.db.clone();
@@ -326,14 +325,14 @@ impl Store {
         answer(async move { db.checkpoint(to).await.map(|()| JsValue::UNDEFINED) })
     }
 
-    /// Begins an export of the store, as it is now, to an RDB file.
+    /// Starts exporting the store's current state as an RDB snapshot.
     #[wasm_bindgen(js_name = exportRdb)]
     pub fn export_rdb(&self) -> std::result::Result<Exporter, JsValue> {
         check_sound()?;
         Exporter::begin(&self.db).map_err(thrown)
     }
 
-    /// Begins an import of an RDB file.
+    /// Starts importing an RDB snapshot.
     #[wasm_bindgen(js_name = importRdb)]
     pub async fn import_rdb(&self) -> std::result::Result<Importer, JsValue> {
         check_sound()?;
@@ -363,19 +362,19 @@ impl Store {
         })
     }
 
-    /// Releases everything at once, as if the process had ended: pending calls fail, or are never answered.
+    /// Releases the storage immediately, as in a crash. Pending calls fail or never settle.
     pub fn abandon(&self) {
         self.storage.abandon();
     }
 }
 
-/// A snapshot of a store. Keeps that state until it is freed.
+/// A point-in-time view of a store. Pins memory and files until it is freed.
 #[wasm_bindgen]
 pub struct Snapshot(trilith::Snapshot<WebStorage, WebRuntime, BatchesOnly>);
 
 #[wasm_bindgen]
 impl Snapshot {
-    /// The value of a key at that time.
+    /// Returns the value of a key in the snapshot.
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
@@ -413,7 +412,7 @@ impl Snapshot {
         Ok(Cursor::new(scan, fields))
     }
 
-    /// The store's write counter at that time.
+    /// Returns the sequence number of the snapshot.
     pub fn sequence(&self) -> f64 {
         self.0.seq() as f64
     }

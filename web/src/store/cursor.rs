@@ -17,7 +17,7 @@ type WebScan = Scan<WebStorage, WebRuntime, BatchesOnly>;
 const KEYS: u8 = 1;
 const VALUES: u8 = 2;
 
-/// An iterator over keys as they were when it began. Keeps that state until it is freed.
+/// An iterator over an implicit snapshot. Pins memory and files until it is exhausted, closed or freed.
 #[wasm_bindgen]
 pub struct Cursor {
     /// Taken out while a page is made, as nothing may be borrowed across an await.
@@ -44,8 +44,8 @@ impl Cursor {
 
 #[wasm_bindgen]
 impl Cursor {
-    /// The next page: at most `limit` pairs, and no further ones after they reach `maxBytes`. Empty at the end, and
-    /// from then on. One page at a time: a call while another is pending is an error.
+    /// Returns the next page, which ends after `limit` entries or once it reaches `maxBytes`. An empty page marks the
+    /// end. Fails if a previous call is still pending.
     #[wasm_bindgen(unchecked_return_type = "Uint8Array | Promise<Uint8Array>")]
     pub fn next(&self, limit: u32, #[wasm_bindgen(js_name = maxBytes)] max_bytes: u32) -> Answer {
         let (place, fields) = (self.scan.clone(), self.fields);
@@ -54,8 +54,8 @@ impl Cursor {
             let mut scan = match before {
                 Place::Idle(scan) => scan,
                 Place::Busy => {
-                    let detail = "its last page is still awaited";
-                    return Err(Error::new(ErrorKind::Invalid, "walking keys", detail));
+                    let detail = "the previous call to next() is still pending";
+                    return Err(Error::new(ErrorKind::Invalid, "scanning", detail));
                 }
                 Place::Done => {
                     *place.borrow_mut() = Place::Done;
@@ -77,7 +77,7 @@ impl Cursor {
         })
     }
 
-    /// Releases its state; later pages are empty.
+    /// Releases the snapshot. Later pages are empty.
     pub fn close(&self) {
         *self.scan.borrow_mut() = Place::Done;
     }

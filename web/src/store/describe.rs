@@ -9,50 +9,85 @@ use super::error;
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPES: &str = r#"
-/** What a store takes besides reads: all writes, only deletes, as its storage is full, or none. */
+/** Which writes a store accepts: all, only deletes (its storage is full), or none. Reads are always accepted. */
 export type Access = "read-write" | "delete-only" | "read-only";
+/** Storage engine statistics. Counters start at 0 when the store is opened. */
 export interface StoreStats {
+  /** Which writes the store currently accepts. */
   access: Access;
-  /** About how many keys there are. */
+  /** Estimated number of keys. */
   recordsEstimate: number;
+  /** Sequence number of the latest write. */
   sequence: number;
+  /** SSTable count and size per level, starting at level 0. */
   levels: { tables: number; bytes: number }[];
+  /** Bytes in large-value files. */
   valuesBytes: number;
+  /** Bytes in the active memtable. */
   memtableBytes: number;
+  /** Memtables waiting to be flushed. */
   frozenMemtables: number;
+  /** Number of WAL segments. */
   segments: number;
+  /** Bytes of keys and values written by the application. */
   userBytes: number;
+  /** Bytes appended to the WAL. */
   logBytes: number;
+  /** Memtable flushes. */
   flushes: number;
+  /** Bytes written by flushes. */
   flushBytes: number;
+  /** Compactions that merged SSTables. */
   compactions: number;
+  /** Compactions that only moved an SSTable to the next level. */
   moves: number;
+  /** Bytes read by compactions. */
   compactionReadBytes: number;
+  /** Bytes written by compactions. */
   compactionWriteBytes: number;
+  /** Reads that could not be served from memory. */
   coldReads: number;
+  /** Writes that were throttled by backpressure. */
   delayedWrites: number;
+  /** Writes that stalled until a flush or compaction finished. */
   stoppedWrites: number;
-  /** From 0, none, to 1: writers stand still. */
+  /** Write backpressure, from 0 (none) to 1 (writes are stalled). */
   pressure: number;
-  /** What keeps the store from taking writes. */
+  /** The error that currently prevents writes, if any. */
   trouble?: Error;
-  /** What background work failed with and has not overcome, by its name. */
+  /** Unresolved errors of background tasks, by task name. */
   backgroundErrors: Record<string, Error>;
-  /** Transactions, for a store in IndexedDB. */
+  /** Committed transactions. IndexedDB only. */
   transactions?: number;
 }
+/**
+ * One step of a read.
+ *
+ * - `memory`: a hash table lookup. `"apart"` means that the value is in a large-value file, and `"older"` that the
+ *   read needs an older version than the one in the hash table.
+ * - `memtable`: a memtable lookup.
+ * - `table`: an SSTable was consulted.
+ * - `filter`: a Bloom filter check.
+ * - `block`: a data, index or filter block was read.
+ */
 export type ExplainStep =
   | { layer: "memory"; answer: "hit" | "deleted" | "apart" | "older" | "miss" }
   | { layer: "memtable"; memtable: number; found: boolean }
   | { layer: "table"; table: number; level: number }
   | { layer: "filter"; table: number; mayHold: boolean }
   | { layer: "block"; table: number; kind: string; offset: number; bytes: number; source: "pinned" | "cache" | "storage" };
+/** The path that a read took through the engine. */
 export interface Explanation {
+  /** Whether the key exists. */
   found: boolean;
+  /** Size of the encoded value. */
   valueBytes: number;
+  /** Duration of the read in milliseconds. */
   tookMs: number;
+  /** The steps, in order. */
   steps: ExplainStep[];
 }
+/** The result of `verify()`: how much was checked, and the problems found. */
 export interface Verified {
   tables: number;
   valuesFiles: number;

@@ -13,8 +13,8 @@ const DELETE_RANGE: u8 = 4;
 fn invalid(at: usize) -> Error {
     Error::new(
         ErrorKind::Invalid,
-        "reading an array of operations",
-        format!("what stands at byte {at} is not what the interface says"),
+        "decoding a flat array",
+        format!("malformed or truncated input at byte {at}"),
     )
 }
 

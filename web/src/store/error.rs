@@ -51,7 +51,7 @@ pub(crate) fn to_js(error: &Error) -> JsValue {
 /// The error of every call on an instance that has panicked.
 pub(crate) fn poisoned() -> JsValue {
     let message = crate::panic::poisoned().unwrap_or_default();
-    let thrown = js_sys::Error::new(&format!("the instance has panicked: {message}"));
+    let thrown = js_sys::Error::new(&format!("the engine panicked: {message}"));
     thrown.set_name("TrilithError");
     let _ = Reflect::set(&thrown, &"code".into(), &"poisoned".into());
     thrown.into()

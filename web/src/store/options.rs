@@ -10,24 +10,26 @@ use crate::storage::{FileHost, HostFiles, IndexedDb, WebStorage};
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPES: &str = r#"
+/** Options for `Store.open`. */
 export interface StoreOptions {
-  /** Where the store lies. Memory by default. */
+  /** The storage backend. Defaults to "memory". */
   storage?: "memory" | { indexedDB: string } | { files: FileHost };
-  /** When a write is answered: synced ("always"), or handed to the system and synced each second ("everysec") or whenever
-   *  the system likes ("no"). "everysec" by default. */
+  /** When to fsync: before each acknowledgement, once per second, or never explicitly. Defaults to "everysec". */
   sync?: "always" | "everysec" | "no";
-  /** All the memory that the store may use, in bytes. 32 MiB by default; at least 1 MiB. */
+  /** Memory budget in bytes. Defaults to 32 MiB. Values below 1 MiB are raised to 1 MiB. */
   memoryBytes?: number;
-  /** When a memtable is written to a table, in bytes. */
+  /** The size in bytes at which a memtable is flushed to an SSTable. */
   memtableBytes?: number;
-  /** Values from this length on are kept apart from the keys. 4096 by default. */
+  /** Values of at least this many bytes are stored in separate files. Defaults to 4096. */
   largeValueBytes?: number;
-  /** Where a segment of the log ends, in bytes. An eighth of the memory by default. */
+  /** WAL segment size in bytes. Defaults to an eighth of `memoryBytes`. */
   segmentBytes?: number;
-  /** How long opening a database may take, in milliseconds. 10 s by default. */
+  /** Timeout for opening an IndexedDB database, in milliseconds. Defaults to 10,000. */
   openTimeoutMs?: number;
-  /** Functions are added that let go of locks, connections and handles. To be called when the instance has panicked,
-   *  before another one opens the store. */
+  /**
+   * The store appends functions to this array that release its locks, connections and file handles. After a panic,
+   * call them before opening the store in a new instance.
+   */
   releases?: (() => void)[];
 }
 "#;
@@ -55,9 +57,7 @@ fn number(of: &JsValue, name: &str) -> Result<Option<f64>> {
     }
     match value.as_f64() {
         Some(number) if number >= 0.0 => Ok(Some(number)),
-        _ => Err(invalid(format!(
-            "{name} is not a number of bytes or milliseconds"
-        ))),
+        _ => Err(invalid(format!("{name} must be a non-negative number"))),
     }
 }
 
@@ -73,9 +73,7 @@ pub(super) fn options_of(given: &JsValue) -> Result<Options> {
             Some("everysec") => Sync::EverySecond,
             Some("no") => Sync::No,
             _ => {
-                return Err(invalid(
-                    "sync is one of \"always\", \"everysec\" and \"no\"",
-                ));
+                return Err(invalid("sync must be \"always\", \"everysec\" or \"no\""));
             }
         },
     };
@@ -117,6 +115,6 @@ pub(super) fn storage_of(given: &JsValue) -> Result<WebStorage> {
         return Ok(WebStorage::Files(HostFiles::new(host, &releases)));
     }
     Err(invalid(
-        "storage is \"memory\", { indexedDB: name } or { files: host }",
+        "storage must be \"memory\", { indexedDB: name } or { files: host }",
     ))
 }

@@ -21,7 +21,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Bytes that are written at once.
 const BATCH_BYTES: usize = 256 << 10;
 
-/// An export in progress: of the store as it was when it began.
+/// An export in progress. It reads from a snapshot taken when it started.
 #[wasm_bindgen]
 pub struct Exporter(Rc<RefCell<Option<Export>>>);
 
@@ -71,7 +71,7 @@ impl Export {
 
 #[wasm_bindgen]
 impl Exporter {
-    /// The next piece of the file; `undefined` after the last.
+    /// Returns the next chunk of the file, or `undefined` at the end.
     #[wasm_bindgen(
         unchecked_return_type = "Uint8Array | undefined | Promise<Uint8Array | undefined>"
     )]
@@ -80,7 +80,7 @@ impl Exporter {
         answer(async move {
             let export = place.borrow_mut().take();
             let mut export = export.ok_or_else(|| {
-                let detail = "it has failed, or its last piece is still awaited";
+                let detail = "the previous call to next() failed or is still pending";
                 Error::new(ErrorKind::Invalid, "exporting", detail)
             })?;
             let piece = export.piece().await?;
@@ -90,7 +90,7 @@ impl Exporter {
     }
 }
 
-/// An import that is being collected. Nothing is written before the whole file is there.
+/// An import in progress. The file is buffered in memory, and nothing is written until `finish()`.
 #[wasm_bindgen]
 pub struct Importer {
     db: WebDb,
@@ -115,7 +115,7 @@ impl Importer {
 
 #[wasm_bindgen]
 impl Importer {
-    /// Takes the next piece of the file, of any length.
+    /// Appends a chunk of the file, of any size.
     pub fn push(&self, piece: &[u8]) -> std::result::Result<(), JsValue> {
         if let Some((_, writer)) = &mut *self.file.borrow_mut() {
             let pushed = writer.append(piece);
@@ -124,8 +124,8 @@ impl Importer {
         Ok(())
     }
 
-    /// Checks the file, writes its keys over those in the store, and returns how many were imported and how many had
-    /// types that are not supported. Expired keys are left out.
+    /// Verifies the file and writes its string keys, overwriting existing ones. Returns the number of keys imported
+    /// and the number skipped because of their type. Expired keys are ignored.
     #[wasm_bindgen(unchecked_return_type = "Promise<{ keys: number; skipped: number }>")]
     pub fn finish(&self) -> Answer {
         let (db, file) = (self.db.clone(), self.file.clone());
@@ -135,7 +135,7 @@ impl Importer {
                 Error::new(
                     ErrorKind::Invalid,
                     "importing",
-                    "it has been finished already",
+                    "finish() has already been called",
                 )
             })?;
             drop(writer);

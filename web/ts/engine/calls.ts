@@ -14,20 +14,21 @@ export interface ScanRequest {
   fields: number;
 }
 
+/** The result of `Store.import()`. Keys that had already expired are in neither count. */
 export interface ImportResult {
-  /** Keys that were taken. */
+  /** Number of keys imported. */
   keys: number;
-  /** Keys of types that are not kept here. */
+  /** Number of keys skipped because they are not Redis strings. */
   skipped: number;
 }
 
-/** Numbers about a store, and where it runs. */
+/** Statistics returned by `Store.stats()`. Counters start at 0 when the engine opens the store. */
 export interface Stats extends Omit<StoreStats, 'trouble' | 'backgroundErrors'> {
-  /** What keeps the store from taking writes. */
+  /** The error that currently prevents writes, if any. */
   trouble?: string | undefined;
-  /** What background work failed with and has not overcome, by its name. */
+  /** Unresolved errors of background tasks, by task name. */
   backgroundErrors: Record<string, string>;
-  /** How often the instance had to be rebuilt behind a panic. */
+  /** Number of times the WebAssembly instance was recreated, normally after a panic. */
   rebuilt: number;
 }
 

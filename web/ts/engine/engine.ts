@@ -120,7 +120,7 @@ export class Engine {
     };
     try {
       const loaded = await instantiate(makeInstance, this.#options.module, (message) => {
-        panicked(new TrilithError('poisoned', `the instance has panicked while it opened the store (${message})`));
+        panicked(new TrilithError('poisoned', `the engine panicked while opening the store (${message})`));
         // Not from within the panic.
         queueMicrotask(() => this.#onEnd(generation, message));
       });
@@ -134,7 +134,7 @@ export class Engine {
 
   /** The instance has panicked: what it held is let go of, and another takes its place. */
   #onEnd(generation: number, message: string): void {
-    const what = `the instance has panicked (${message})`;
+    const what = `the engine panicked (${message})`;
     const errorOf = (isWrite: boolean): TrilithError => new TrilithError(isWrite ? 'unknown' : 'poisoned', what);
     // It was being closed, and will never report that it is.
     if (this.#state.is === 'closed') this.#rejectWaiting(errorOf);
@@ -148,7 +148,7 @@ export class Engine {
       }
     }
     if (this.#options.isKept) void this.#begin(REBUILD_PATIENCE_MS).catch(() => {});
-    else this.#state = { is: 'broken', error: new TrilithError('lost', `${what}, and a store in memory ends with it`) };
+    else this.#state = { is: 'broken', error: new TrilithError('lost', `${what} and the in-memory store lost its data`) };
     this.#rejectWaiting(errorOf);
     for (const listener of this.#listeners) listener.missed();
   }
@@ -165,7 +165,7 @@ export class Engine {
     if (this.#state.is === 'open') return this.#now(isWrite, call, this.#state.running);
     if (this.#state.is === 'opening') return this.#state.done.then(() => this.run(isWrite, call));
     if (this.#state.is === 'broken') throw this.#state.error;
-    throw new TrilithError('closed', 'the store was closed');
+    throw new TrilithError('closed', 'the store is closed');
   }
 
   #now<T>(isWrite: boolean, call: (store: Store, running: Running) => MaybePromise<T>, running: Running): MaybePromise<T> {

@@ -2,7 +2,7 @@
 import type { WasmExports, WasmMemory, WasmModule } from '../platform/globals.js';
 import { TrilithError } from '../store/errors.js';
 
-/** Where the wasm module is: its address, its bytes, or the compiled module. */
+/** A source for the WebAssembly module: a URL (or a path, in Node), its bytes, a `Response`, or a compiled module. */
 export type WasmSource = string | URL | ArrayBuffer | Uint8Array | Response | WasmModule;
 
 /** What the engine may call into from outside a call of ours: tasks, timers, events, finalisers. */
@@ -46,7 +46,7 @@ const isTrap = (error: unknown): boolean =>
 const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WasmModule> => {
   if (source instanceof WebAssembly.Module) return source;
   if (!(typeof Response === 'function' && source instanceof Response)) return WebAssembly.compile(source as BufferSource);
-  if (!source.ok) throw new Error(`${source.url} answers ${source.status}`);
+  if (!source.ok) throw new Error(`${source.url} returned HTTP ${source.status}`);
   const isTyped = source.headers.get('content-type')?.startsWith('application/wasm') ?? false;
   return isTyped ? WebAssembly.compileStreaming(source) : WebAssembly.compile(await source.arrayBuffer());
 };
@@ -77,7 +77,8 @@ export const moduleOf = async (source: WasmSource, read: Read): Promise<WasmModu
   } catch (cause) {
     const what = source instanceof URL || typeof source === 'string' ? ` from ${source}` : '';
     const said = cause instanceof Error ? cause.message : String(cause);
-    throw new TrilithError('failed', `the wasm module does not load${what} (${said}); options.wasm says where it is`, { cause });
+    const message = `cannot load the WebAssembly module${what} (${said}); set options.wasm to its location`;
+    throw new TrilithError('failed', message, { cause });
   }
 };
 
@@ -101,7 +102,7 @@ export const instantiate = async <I extends AnyInstance>(
       all[name] = (...args: unknown[]): unknown => {
         if (ended) {
           if (isEntered) return NO_VALUES;
-          throw new TrilithError('poisoned', 'the instance has panicked');
+          throw new TrilithError('poisoned', 'the engine panicked');
         }
         try {
           return (value as (...args: unknown[]) => unknown)(...args);
@@ -109,7 +110,7 @@ export const instantiate = async <I extends AnyInstance>(
           if (!isTrap(error)) throw error;
           end((error as Error).message);
           if (isEntered) return NO_VALUES;
-          throw new TrilithError('poisoned', `the instance has panicked (${(error as Error).message})`, { cause: error });
+          throw new TrilithError('poisoned', `the engine panicked (${(error as Error).message})`, { cause: error });
         }
       };
     }

@@ -55,7 +55,7 @@ export class Session implements Backend {
   #at<K extends keyof Kinds>(handle: Handle, kind: K): Kinds[K] {
     this.#forgetWhatIsGone();
     const held = this.#held.get(handle);
-    if (held?.is !== kind) throw new TrilithError('lost', `the ${kind} is gone`, { reason: 'owner' });
+    if (held?.is !== kind) throw new TrilithError('lost', `the ${kind} is no longer valid`, { reason: 'owner' });
     return held.object as Kinds[K];
   }
 

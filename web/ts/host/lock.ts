@@ -119,7 +119,7 @@ export class Lock {
   }
 
   #taken(pid: string | undefined) {
-    const holder = !pid ? 'another process' : Number(pid) === process.pid ? 'this process already' : `process ${pid}`;
+    const holder = !pid ? 'another process' : Number(pid) === process.pid ? 'this process' : `process ${pid}`;
     return Object.assign(new Error(`${this.#directory} is open in ${holder}`), { code: 'ELOCKED' });
   }
 
@@ -194,7 +194,7 @@ export class Lock {
     }
     fs.rmSync(file, { force: true });
     // Where the lock holds the store, the note is for older versions only.
-    if (!isLocked) throw Object.assign(new Error(`there is no room for ${file}`), { code: 'ENOSPC' });
+    if (!isLocked) throw Object.assign(new Error(`cannot write ${file}: no space left`), { code: 'ENOSPC' });
   }
 
   #newNote(file: string, isLocked: boolean) {

@@ -100,7 +100,7 @@ export class OpfsFiles implements FileHost {
       this.#lock = await this.#access(this.#root, LOCK, true);
     } catch (error) {
       if ((error as { code?: unknown }).code === 'ELOCKED') {
-        throw coded('ELOCKED', `${this.#name} is open in another tab or worker: close that one, or let it do the work`);
+        throw coded('ELOCKED', `${this.#name} is open in another tab or worker`);
       }
       throw error;
     }
@@ -126,7 +126,7 @@ export class OpfsFiles implements FileHost {
     if (this.#isReleased) {
       // It would stand in the way of who opens the store next.
       handle.close();
-      throw coded('ECLOSED', `opening ${name}: the store was let go of meanwhile`);
+      throw coded('ECLOSED', `opening ${name}: the store was closed`);
     }
     return handle;
   }
@@ -197,7 +197,7 @@ export class OpfsFiles implements FileHost {
     bytes.set(meta, HEADER_BYTES);
     guarded('writing META', () => {
       // Longer first: a handle that cannot grow has changed nothing.
-      if (slot.write(bytes, { at: 0 }) !== bytes.length) throw coded('ENOSPC', 'there is no room');
+      if (slot.write(bytes, { at: 0 }) !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
       slot.truncate(bytes.length);
       slot.flush();
     });
@@ -240,7 +240,7 @@ export class OpfsFiles implements FileHost {
 
   async #openFile(name: string): Promise<AccessHandle> {
     const number = this.#current.get(name);
-    if (number === undefined) throw coded('ENOENT', `there is no ${name}`);
+    if (number === undefined) throw coded('ENOENT', `no such file: ${name}`);
     const { directory, plain } = await this.#place(name, false);
     const file = `${plain}~${number}`;
     const handle = await this.#access(directory, file, false);
@@ -256,11 +256,11 @@ export class OpfsFiles implements FileHost {
 
   write(handle: AccessHandle, offset: number, bytes: Uint8Array): void {
     const written = guarded('writing', () => handle.write(bytes, { at: offset }));
-    if (written !== bytes.length) throw coded('ENOSPC', 'there is no room');
+    if (written !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
   }
 
   truncate(handle: AccessHandle, length: number): void {
-    guarded('cutting', () => handle.truncate(length));
+    guarded('truncating', () => handle.truncate(length));
   }
 
   sync(handle: AccessHandle): void {
@@ -283,7 +283,7 @@ export class OpfsFiles implements FileHost {
   async #rename(from: string, to: string): Promise<void> {
     const { directory, plain } = await this.#place(from, false);
     const number = this.#current.get(from);
-    if (number === undefined) throw coded('ENOENT', `there is no ${from}`);
+    if (number === undefined) throw coded('ENOENT', `no such file: ${from}`);
     const isOpen = [...this.#open].find(([, place]) => place.directory === directory && place.file === `${plain}~${number}`);
     if (isOpen) guarded('flushing', () => isOpen[0].flush());
     const source = await (await directory.getFileHandle(`${plain}~${number}`)).getFile();
@@ -297,7 +297,7 @@ export class OpfsFiles implements FileHost {
 
   async #remove(name: string): Promise<void> {
     const number = this.#current.get(name);
-    if (number === undefined) throw coded('ENOENT', `there is no ${name}`);
+    if (number === undefined) throw coded('ENOENT', `no such file: ${name}`);
     this.#current.delete(name);
     const { directory, plain } = await this.#place(name, false);
     await this.#removeFile(directory, `${plain}~${number}`);

@@ -27,7 +27,7 @@ const resultOf = (request: IDBOpenDBRequest, timeoutMs: number): Promise<IDBData
   new Promise((resolve, reject) => {
     const timer = setTimeout(() => {
       request.onsuccess = () => { (request.result as IDBDatabase | undefined)?.close(); };
-      reject(new TrilithError('locked', 'the database is not deleted yet', { reason: 'blocked' }));
+      reject(new TrilithError('locked', 'timed out deleting the IndexedDB database', { reason: 'blocked' }));
     }, timeoutMs);
     request.onsuccess = () => {
       clearTimeout(timer);
@@ -53,7 +53,7 @@ const destroyDatabase = async ({ name, openTimeoutMs }: EngineSettings): Promise
   }
   const isStore = OBJECT_STORES.every((store) => database.objectStoreNames.contains(store));
   database.close();
-  if (!isStore) throw new TrilithError('invalid', `the database "${name}" is not a store of this package`);
+  if (!isStore) throw new TrilithError('invalid', `IndexedDB database "${name}" is not a Trilith store`);
   await resultOf(indexedDB.deleteDatabase(name), openTimeoutMs);
 };
 

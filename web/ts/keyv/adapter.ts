@@ -5,13 +5,15 @@
 import type { OpenOptions } from '../store/options.js';
 import type { BatchStep, Store } from '../store/store.js';
 
+/** The options of `open`, without `keys`, `values` and `signal`. */
 export type KeyvTrilithOptions = Omit<OpenOptions<unknown>, 'keys' | 'values' | 'signal'>;
 export type OpenValues = (name: string, options: KeyvTrilithOptions) => Promise<Store<unknown>>;
 
+/** An entry for `setMany()`. */
 export interface KeyvEntry {
   key: string;
   value: unknown;
-  /** It goes after so many milliseconds; never, if that is 0. */
+  /** TTL in milliseconds. 0 or `undefined` means no expiry; a negative TTL deletes the key. */
   ttl?: number | undefined;
 }
 
@@ -19,11 +21,11 @@ export interface KeyvEntry {
 const SEPARATOR = '\0';
 const CLEARED_AT_ONCE = 1000;
 
-/** What the entries make their `KeyvTrilith` of. */
+/** The base class of `KeyvTrilith`. */
 export class KeyvAdapter implements AsyncDisposable {
-  /** Keys of one namespace are kept apart from those of others. Set by Keyv. */
+  /** The namespace, set by Keyv. Keys are stored as namespace, NUL, key. */
   namespace: string | undefined;
-  /** Keyv 5 walks over the entries of stores that speak a dialect it knows, and looks at nothing else here. */
+  /** For Keyv 5, which enables `iterator()` only for adapters that declare a dialect it knows. */
   readonly opts: Record<string, unknown> = { dialect: 'sqlite' };
   readonly #openStore: OpenValues;
   readonly #options: KeyvTrilithOptions;
@@ -38,7 +40,7 @@ export class KeyvAdapter implements AsyncDisposable {
     this.#options = options;
   }
 
-  /** The store beneath. Opens it. */
+  /** Returns the underlying store, opening it if necessary. */
   async store(): Promise<Store<unknown>> {
     if (typeof this.#given !== 'string') return this.#given;
     this.#opened ??= this.#openStore(this.#given, this.#options).catch((error: unknown) => {
@@ -59,43 +61,49 @@ export class KeyvAdapter implements AsyncDisposable {
     return { type: 'put', key: named, value, ttl: ttl || undefined };
   }
 
+  /** Returns the value of a key, or `undefined` if the key does not exist. */
   async get<T = unknown>(key: string): Promise<T | undefined> {
     const named = this.#prefix + key;
     return (await (await this.store()).get(named)) as T | undefined;
   }
 
+  /** Returns the values of `keys` in the same order, with `undefined` for missing keys. */
   async getMany<T = unknown>(keys: string[]): Promise<(T | undefined)[]> {
     const named = keys.map((key) => this.#prefix + key);
     return (await (await this.store()).getMany(named)) as (T | undefined)[];
   }
 
+  /** Sets a key, with an optional TTL in milliseconds. An `undefined` value or a negative TTL deletes the key. */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
     const step = this.#step({ key, value, ttl });
     await (await this.store()).batch([step]);
     return true;
   }
 
+  /** Sets several keys atomically. */
   async setMany(entries: KeyvEntry[]): Promise<boolean[]> {
     const steps = entries.map((entry) => this.#step(entry));
     await (await this.store()).batch(steps);
     return entries.map(() => true);
   }
 
+  /** Returns whether a key exists. */
   async has(key: string): Promise<boolean> {
     const named = this.#prefix + key;
     return (await this.store()).has(named);
   }
 
+  /** Returns whether each key exists. */
   async hasMany(keys: string[]): Promise<boolean[]> {
     return Promise.all(keys.map((key) => this.has(key)));
   }
 
-  /** Whether the key was there. */
+  /** Deletes a key and returns whether it existed. */
   async delete(key: string): Promise<boolean> {
     return (await this.deleteMany([key])) !== false;
   }
 
-  /** Whether each key was there; `false` if none was, as Keyv 5 asks only for that. */
+  /** Deletes keys and returns whether each existed. Returns `false` if none did, because Keyv 5 expects a boolean. */
   async deleteMany(keys: string[]): Promise<boolean[] | false> {
     const named = keys.map((key) => this.#prefix + key);
     const store = await this.store();
@@ -104,7 +112,7 @@ export class KeyvAdapter implements AsyncDisposable {
     return were.includes(true) && were;
   }
 
-  /** Removes all keys of the namespace; where there is none, the keys that are in no namespace. */
+  /** Deletes all keys in the namespace. Without a namespace, deletes only keys that have none. */
   async clear(): Promise<void> {
     const prefix = this.#prefix;
     const store = await this.store();
@@ -120,7 +128,7 @@ export class KeyvAdapter implements AsyncDisposable {
     await store.batch(steps);
   }
 
-  /** The same keys, without the namespace, and their values. */
+  /** Iterates over the entries that `clear()` would delete. Keys are returned without the namespace. */
   async *iterator(): AsyncGenerator<[key: string, value: unknown], void> {
     const prefix = this.#prefix;
     const store = await this.store();
@@ -129,6 +137,7 @@ export class KeyvAdapter implements AsyncDisposable {
     }
   }
 
+  /** Closes the store if this adapter opened it. A store passed to the constructor stays open. */
   async disconnect(): Promise<void> {
     const opened = this.#opened;
     this.#opened = undefined;

@@ -10,14 +10,16 @@ import { LevelSnapshot } from './snapshot.js';
 export type ByteStore = Store<Uint8Array, Uint8Array>;
 export type OpenBytes = (name: string, options: OpenOptions<Uint8Array, 'bytes'>) => Promise<ByteStore>;
 
-/** What the store itself is told: where it lies, and so on. Keys and values are level's business. */
+/** The options of `open`, without `keys`, `values` and `signal`. abstract-level handles encodings. */
 export type StoreOptions = Omit<OpenOptions<Uint8Array, 'bytes'>, 'keys' | 'values' | 'signal'>;
 
+/** Options for `TrilithLevel`. */
 export interface LevelOptions<K, V> extends AbstractDatabaseOptions<K, V> {
+  /** Options for the underlying store. */
   store?: StoreOptions | undefined;
 }
 
-/** A range as abstract-level hands it down: bytes. */
+/** Range options as abstract-level passes them to an implementation, with keys encoded as bytes. */
 export interface LevelRange {
   gt?: Uint8Array;
   gte?: Uint8Array;
@@ -31,7 +33,7 @@ export interface LevelRange {
 type Operation = { type: 'put'; key: Uint8Array; value: Uint8Array } | { type: 'del'; key: Uint8Array };
 
 interface WriteOptions {
-  /** Synced before it is answered. */
+  /** Fsync the write before resolving. */
   sync?: boolean;
 }
 
@@ -47,7 +49,7 @@ export const rangeOf = ({ gt, gte, lt, lte }: LevelRange): KeyRange => ({
 
 const CLEARED_AT_ONCE = 1000;
 
-/** What the entries make their `TrilithLevel` of. */
+/** The base class of `TrilithLevel`. */
 export class LevelDatabase<K = string, V = string> extends AbstractLevel<Uint8Array, K, V> {
   readonly #openStore: OpenBytes;
   readonly #location: string;
@@ -73,12 +75,16 @@ export class LevelDatabase<K = string, V = string> extends AbstractLevel<Uint8Ar
     this.#options = store ?? {};
   }
 
-  /** The name of the store: in Node its directory. */
+  /** The name of the store. In Node, the path of its data directory. */
   get location(): string {
     return this.#location;
   }
 
-  /** The store beneath, while the database is open: for what level has no name for. */
+  /**
+   * The underlying store, for features that abstract-level lacks.
+   *
+   * @throws {TrilithError} `closed` if the database is not open
+   */
   get store(): ByteStore {
     if (!this.#store) throw new TrilithError('closed', 'the database is not open');
     return this.#store;

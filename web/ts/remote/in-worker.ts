@@ -15,13 +15,13 @@ const started = async (start: () => Worker, timeoutMs: number): Promise<Worker |
   }
   let timer: ReturnType<typeof setTimeout> | undefined;
   const why = await new Promise<string | undefined>((resolve) => {
-    timer = setTimeout(() => { resolve(`nothing was heard of it for ${timeoutMs} ms`); }, timeoutMs);
+    timer = setTimeout(() => { resolve(`timed out after ${timeoutMs} ms`); }, timeoutMs);
     worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
       if ('ready' in data) resolve(undefined);
     };
     worker.onerror = (event) => {
       event.preventDefault();
-      resolve(event.message || 'its script does not load');
+      resolve(event.message || 'its script failed to load');
     };
   });
   clearTimeout(timer);
@@ -82,7 +82,7 @@ export const inWorker = async (
       else if ('closed' in data) onClosed(data.error && TrilithError.from(data.error));
       else if (!('ready' in data)) backend.receive(data);
     };
-    worker.onmessageerror = () => { fail(new TrilithError('failed', 'the worker said what cannot be read')); };
+    worker.onmessageerror = () => { fail(new TrilithError('failed', 'cannot deserialize a message from the worker')); };
     worker.onerror = (event) => { reject(new TrilithError('failed', `the worker failed (${event.message})`)); };
     try {
       const { wasm } = settings;

@@ -114,11 +114,11 @@ export class RemoteBackend implements Backend {
     for (const idle of this.#idle.splice(0)) idle();
     return rest.filter(({ request: [, method], isAccepted, reject }) => {
       if (WRITES.has(method) && isAccepted) {
-        reject(new TrilithError('unknown', 'the tab that owned the store ended in the middle of the write'));
+        reject(new TrilithError('unknown', 'the tab that owned the store exited during the write'));
         return false;
       }
       if (HELD.has(method)) {
-        reject(new TrilithError('lost', 'what was held is gone', { reason: 'owner' }));
+        reject(new TrilithError('lost', 'the operation was interrupted', { reason: 'owner' }));
         return false;
       }
       return true;
@@ -143,7 +143,7 @@ export class RemoteBackend implements Backend {
   async close(): Promise<void> {
     this.#flush();
     await this.#sender.close();
-    this.fail(new TrilithError('closed', 'the store was closed'));
+    this.fail(new TrilithError('closed', 'the store is closed'));
   }
 
   terminate(error: TrilithError): void {

@@ -5,9 +5,11 @@
 // also smaller, and whatever version replays it cannot misread it as data.
 import { TrilithError } from '../store/errors.js';
 
-/** Where the script of a ring is kept. */
+/** Custom storage for a ring's script. */
 export interface RingStorage {
+  /** Returns the saved script, or `undefined` if there is none. */
   load(): Promise<string | undefined>;
+  /** Replaces the saved script. */
   save(script: string): Promise<void>;
 }
 
@@ -23,7 +25,7 @@ const done = <T>(request: IDBRequest<T>): Promise<T> =>
 export const inIndexedDb = (name: string): RingStorage => {
   const within = async <T>(mode: IDBTransactionMode, use: (scripts: IDBObjectStore) => IDBRequest<T>): Promise<T> => {
     if (typeof indexedDB === 'undefined') {
-      throw new TrilithError('invalid', 'there is no IndexedDB here; a ring can be kept by { load, save } of your own');
+      throw new TrilithError('invalid', 'IndexedDB is not available (pass storage: { load, save } instead)');
     }
     let database: IDBDatabase | undefined;
     try {

@@ -20,7 +20,7 @@ const opened = async (
   make: (instance: Instance) => Inner,
   storage?: RingStorage,
 ) => {
-  checkProperties(setup, SETUP, 'the options');
+  checkProperties(setup, SETUP, 'options');
   checkChoice('time', setup.time, ['virtual', 'told', 'wall']);
   const module = await moduleOf(setup.wasm ?? ours, read);
   let ring: Ring | undefined;
@@ -43,12 +43,13 @@ const storageOf = ({ storage = 'memory', name = 'ring' }: RingKeeping): RingStor
   if (storage === 'memory') return undefined;
   if (storage === 'indexeddb') return inIndexedDb(name);
   if (typeof storage === 'object') return storage;
-  throw new TrilithError('invalid', `storage ${JSON.stringify(storage)}; a ring is kept in "memory", "indexeddb" or { load, save }`);
+  const choices = '"memory", "indexeddb" or { load, save }';
+  throw new TrilithError('invalid', `storage must be ${choices}, got ${JSON.stringify(storage)}`);
 };
 
 export const ringOpener = (read: Read, ours: () => WasmSource) => ({
   openRing: async (given: RingOptions & RingSetup & RingKeeping = {}): Promise<Ring> => {
-    checkProperties(given, OPTIONS, 'the options');
+    checkProperties(given, OPTIONS, 'options');
     const { time, speed, wasm, onAdvance, storage: place, name, ...options } = given;
     const storage = storageOf({ storage: place, name });
     const script = await storage?.load();
@@ -59,7 +60,7 @@ export const ringOpener = (read: Read, ours: () => WasmSource) => ({
     opened(read, ours(), setup, (instance) => instance.Ring.replay(script)),
 });
 
-/** Opens a ring. */
+/** The type of `openRing`. */
 export type OpenRing = ReturnType<typeof ringOpener>['openRing'];
-/** Opens a ring and does again what a script tells, up to its end. */
+/** The type of `replayRing`. */
 export type ReplayRing = ReturnType<typeof ringOpener>['replayRing'];

@@ -8,19 +8,22 @@ import type { Keeper } from './kept.js';
 import type { NodeView } from './node-view.js';
 import type { AskOptions, Load, Packet, Reply, Request, RingEvent, RingSetup, Setting, Verdict } from './options.js';
 
-/** What a node answered a request with. */
+/** An error reply from a simulated node. */
 export class RingError extends Error {
   override readonly name = 'RingError';
-  /** `unknown` for a write that may or may not take effect; behind any other nothing was written. */
+  /**
+   * The first word of the reply in lower case, such as `wrongtype`. `unknown` means that the write may or may not take
+   * effect. After any other code, nothing was written.
+   */
   readonly code: string;
 
   constructor(reply: string) {
     const code = reply.split(' ', 1)[0]!.toLowerCase();
     const cure = {
-      unknown: 'the write may or may not take effect: read it back',
-      refused: 'nothing was written: ask another node, or start this one',
+      unknown: 'read the key to find out whether the write took effect',
+      refused: 'use another node, or restart this one',
     }[code];
-    super(cure === undefined ? reply : `${reply}: ${cure}`);
+    super(cure === undefined ? reply : `${reply}; ${cure}`);
     this.code = code;
   }
 }
@@ -48,6 +51,10 @@ const textOf = (reply: Reply): string => {
   return reply instanceof Uint8Array ? new TextDecoder().decode(reply) : String(reply);
 };
 
+/**
+ * A simulated cluster, created by `openRing` or `replayRing`. Its nodes run the server's code, each with its own
+ * store, on a simulated network, disk and clock. Nodes are numbered from 1.
+ */
 export class Ring implements Disposable {
   readonly #inner: Inner;
   readonly #names: Names;
@@ -96,7 +103,7 @@ export class Ring implements Disposable {
 
   /** @internal */
   poison(message: string): void {
-    this.#end(new TrilithError('lost', `the ring's instance has panicked (${message}); open another ring`));
+    this.#end(new TrilithError('lost', `the ring panicked (${message})`));
   }
 
   #handOut(): { handed: number; awaited: number } {
@@ -121,73 +128,81 @@ export class Ring implements Disposable {
 
   // Asking
 
-  /** A client asks a node: `["SET", "key", "value"]`. Rejects with a RingError. */
+  /**
+   * Sends a command such as `['SET', 'key', 'value']` and returns the reply.
+   *
+   * @throws {RingError} on an error reply
+   */
   async ask(words: readonly (string | Uint8Array)[], options?: AskOptions): Promise<Reply> {
     return this.request(words, options).answer;
   }
 
-  /** The same, with the request's number in the trace and in frames. Throws where nothing could be asked. */
+  /** Like `ask()`, but also returns the request ID. Throws synchronously if the request cannot be sent. */
   request(words: readonly (string | Uint8Array)[], options: AskOptions = {}): Request {
-    checkProperties(options, ['node', 'w', 'r', 'weak'], 'the options');
+    checkProperties(options, ['node', 'w', 'r', 'weak'], 'options');
     const { node = 1, ...how } = options;
     const given = Object.fromEntries(Object.entries(how).filter(([, value]) => value !== undefined));
     const id = this.#do(() => this.#inner.ask(node, [...words], given));
     return { id, answer: this.#await(id) };
   }
 
-  /** The same, to be told which way it takes. */
+  /** Runs a command under `EXPLAIN`, which reports its path through the cluster. */
   async explain(words: readonly (string | Uint8Array)[], options: Pick<AskOptions, 'node'> = {}): Promise<Reply> {
-    checkProperties(options, ['node'], 'the options');
+    checkProperties(options, ['node'], 'options');
     const { node = 1 } = options;
     return this.#await(this.#do(() => this.#inner.explain(node, [...words])));
   }
 
+  /** Sets a key with `SET`. */
   async put(key: string, value: string | Uint8Array, options?: AskOptions): Promise<void> {
     await this.ask(['SET', key, value], options);
   }
 
-  /** The value as text; `undefined` if the key is not there. */
+  /** Reads a key with `GET`. Returns the value as a string, or `undefined` if the key does not exist. */
   async get(key: string, options?: AskOptions): Promise<string | undefined> {
     const reply = await this.ask(['GET', key], options);
     return reply === null ? undefined : textOf(reply);
   }
 
-  /** Whether the key was there. */
+  /** Deletes a key with `DEL` and returns whether it existed. */
   async delete(key: string, options?: AskOptions): Promise<boolean> {
     return (await this.ask(['DEL', key], options)) === 1;
   }
 
   // Time
 
-  /** Virtual milliseconds since it was opened. */
+  /** Virtual milliseconds since the ring was opened. */
   get nowMs(): number {
     return this.#do(() => this.#inner.nowMs);
   }
 
+  /** Advances virtual time by `ms` milliseconds. */
   advance(ms: number): void {
     this.#do(() => { this.#inner.advance(ms); });
     this.#handOut();
   }
 
-  /** To the next moment at which anything happens. */
+  /** Advances virtual time to the next scheduled simulator event. */
   step(): void {
     this.#do(() => { this.#inner.step(); });
     this.#handOut();
   }
 
-  /** Until there is a new row in the trace; 10 s at most. */
+  /** Advances virtual time until the trace has a new event, by at most 10 seconds. */
   advanceToEvent(): void {
     this.#do(() => { this.#inner.advanceToEvent(); });
     this.#handOut();
   }
 
-  /** Time passes with the clock on the wall from here on, `speed` times as fast. */
+  /** Advances virtual time continuously, at `speed` times the wall clock. */
   start(speed = 1): void {
-    if (!(speed > 0 && Number.isFinite(speed))) throw new TrilithError('invalid', `a speed of ${speed}`);
+    if (!(speed > 0 && Number.isFinite(speed))) {
+      throw new TrilithError('invalid', `speed must be a finite number above 0, got ${speed}`);
+    }
     this.#do(() => { this.#clock.start(speed); });
   }
 
-  /** Time stands still, but for who awaits an answer. */
+  /** Stops following the wall clock. Time still advances while a reply is pending, except with `time: 'told'`. */
   stop(): void {
     this.#clock.pause();
     if (this.#isDriven && this.#asked.size > 0) this.#clock.await();
@@ -195,86 +210,96 @@ export class Ring implements Disposable {
 
   // Doing
 
+  /** Kills a node's process. With `power: true`, simulates a power failure, which loses unsynced data. */
   kill(node: number, options: { power?: boolean | undefined } = {}): void {
-    checkProperties(options, ['power'], 'the options');
+    checkProperties(options, ['power'], 'options');
     this.#do(() => { this.#inner.kill(node, options.power); });
   }
 
+  /** Starts a node, killing it first if it is running. */
   restart(node: number): void {
     this.#do(() => { this.#inner.restart(node); });
   }
 
+  /** Suspends a node's process. */
   pause(node: number): void {
     this.#do(() => { this.#inner.pause(node); });
   }
 
+  /** Resumes a paused node. */
   resume(node: number): void {
     this.#do(() => { this.#inner.resume(node); });
   }
 
-  /** The disk is lost, and a new node comes up on the machine. */
+  /** Erases a node's disk. A new, empty node with the same number joins in its place. */
   wipe(node: number): void {
     this.#do(() => { this.#inner.wipe(node); });
   }
 
+  /** Partitions the network into groups of nodes. Unlisted nodes form one more group. */
   partition(groups: readonly (readonly number[])[]): void {
     this.#do(() => { this.#inner.partition(groups); });
   }
 
+  /** Ends the partition. Packet delay and loss stay in effect. */
   heal(): void {
     this.#do(() => { this.#inner.heal(); });
   }
 
-  /** Packets take up to so much longer: of one node, or of all. */
+  /** Delays packets by up to `ms` milliseconds, for one node or for all. 0 removes the delay. */
   delay(ms: number, node?: number): void {
     this.#do(() => { this.#inner.delay(ms, node); });
   }
 
-  /** Share of packets that are lost, 0 to 1. */
+  /** Drops a fraction of packets, from 0 to 1, for one node or for all. */
   drop(share: number, node?: number): void {
     this.#do(() => { this.#inner.drop(share, node); });
   }
 
+  /** Sets the offset of a node's wall clock in milliseconds, at most one day in either direction. */
   skew(node: number, ms: number): void {
     this.#do(() => { this.#inner.skew(node, ms); });
   }
 
+  /** Adds a node to the cluster. */
   addNode(): void {
     this.#do(() => { this.#inner.addNode(); });
   }
 
+  /** Moves a node's replicas to other nodes, then removes it from the cluster. */
   drainNode(node: number): void {
     this.#do(() => { this.#inner.drainNode(node); });
   }
 
+  /** Sets the replication factor, write quorum and read quorum. */
   setQuorum(n: number, w: number, r: number): void {
     this.#do(() => { this.#inner.setQuorum(n, w, r); });
   }
 
-  /** Clients ask by themselves. */
+  /** Starts, changes or stops a generated workload. */
   load(load: Load): void {
-    checkProperties(load, ['perS', 'keys', 'pattern', 'reads', 'valueBytes'], 'the load');
+    checkProperties(load, ['perS', 'keys', 'pattern', 'reads', 'valueBytes'], 'load');
     this.#do(() => { this.#inner.load(load); });
   }
 
-  /** Any of these in a script's words: `"kill 2"`. The request's id, if it is one. */
+  /** Performs an action in script syntax, such as `'kill 2'`. Returns the request ID if the action is a request. */
   act(action: string): number | undefined {
     return this.#do(() => this.#inner.act(action));
   }
 
-  /** What an action may cost beyond what N, W and R promise, in a sentence. */
+  /** Returns a warning if an action could lose data despite N, W and R. Does not perform the action. */
   price(action: string): string | undefined {
     return this.#do(() => this.#inner.price(action));
   }
 
   // Seeing
 
-  /** The trace since the last call, as rows of numbers. */
+  /** Like `events()`, but returns a flat array with 10 numbers per event, in the field order of `RingEvent`. */
   rows(): Float64Array {
     return this.#do(() => this.#inner.events());
   }
 
-  /** The trace since the last call of this or of `rows`. */
+  /** Returns the trace events since the last call to `events()` or `rows()`. */
   events(): RingEvent[] {
     const rows = this.rows();
     const events: RingEvent[] = [];
@@ -288,62 +313,69 @@ export class Ring implements Disposable {
     return events;
   }
 
-  /** The names of message kinds: their codes in frames and in the trace are places in this list. */
+  /** The names of message types. Frames and trace events refer to them by index. */
   get messageKinds(): readonly string[] {
     return this.#names.messages;
   }
 
-  /** Rows that were dropped before those of the last call. */
+  /** Number of events dropped before the last `events()` or `rows()` result. At most 100,000 are buffered. */
   get eventsDropped(): number {
     return this.#do(() => this.#inner.eventsDropped);
   }
 
-  /** A picture of the moment, as one array: see the module's documentation. */
+  /**
+   * Returns the current nodes, ranges, packets and requests as a flat array, for rendering. The layout is documented
+   * in `web/src/ring/mod.rs` in the repository.
+   */
   frame(withHeartbeats = false): Float64Array {
     return this.#do(() => this.#inner.frame(withHeartbeats));
   }
 
+  /** Decodes one of the last 2,000 packets. Returns `undefined` for older and heartbeat-only packets. */
   packet(id: number): Packet | undefined {
     return this.#do(() => this.#inner.packet(id) as Packet | undefined);
   }
 
+  /** Returns the internal state of a node. */
   inspect(node: number): NodeView {
     return this.#do(() => this.#inner.inspect(node) as NodeView);
   }
 
+  /** Returns the current configuration and injected faults. */
   setting(): Setting {
     return this.#do(() => this.#inner.setting() as Setting);
   }
 
-  /** What the checkers say of everything so far. */
+  /** Checks the run so far for lost writes, stale reads and linearizability. */
   check(): Verdict {
     return this.#do(() => this.#inner.check() as Verdict);
   }
 
-  /** What does everything again, by `replayRing`. */
+  /** Returns a script that reproduces the run when passed to `replayRing`. */
   script(): string {
     return this.#do(() => this.#inner.script());
   }
 
-  /** Keeps what was done so far, where the ring was opened with a storage. By itself that is done every second. */
+  /** Saves the script now, if the ring has a `storage`. Changes are also saved automatically within a second. */
   async save(): Promise<void> {
     if (this.#ended) throw this.#ended;
     await this.#keeper?.save();
   }
 
-  /** Equal for equal runs, here and natively. */
+  /** Returns a hash of the trace. Identical runs have the same hash in browsers, Node and `trilith sim`. */
   traceHash(): string {
     return this.#do(() => this.#inner.traceHash());
   }
 
-  /** Ends the ring. What is awaited rejects. */
+  /** Stops the ring and frees its memory. Pending requests reject with `closed`. */
   close(): void {
     if (this.#ended) return;
     this.#keeper?.save().catch(() => {});
-    this.#end(new TrilithError('closed', 'the ring was closed'));
+    this.#end(new TrilithError('closed', 'the ring is closed'));
     this.#inner.free();
   }
 
+  /** Calls `close()`. */
   [Symbol.dispose](): void {
     this.close();
   }

@@ -1,8 +1,9 @@
 // Waiting that can be given up. What was asked for goes on; only nobody waits for it any more.
 import type { MaybePromise } from '../engine/calls.js';
 
+/** Options of a call that can be aborted. */
 export interface Abortable {
-  /** Ends the wait: the call rejects with the signal's reason. A write that was issued may still take effect. */
+  /** Aborts the call, which then rejects with the signal's reason. A write already issued may still take effect. */
   signal?: AbortSignal | undefined;
 }
 

@@ -15,21 +15,22 @@ export const checkProperties = (given: unknown, known: readonly string[], what: 
   }
   for (const name in given as object) {
     if (!known.includes(name)) {
-      throw new TrilithError('invalid', `${what}: unknown property ${JSON.stringify(name)}; the known ones are ${known.join(', ')}`);
+      throw new TrilithError('invalid', `${what}: unknown property ${JSON.stringify(name)} (expected ${known.join(', ')})`);
     }
   }
 };
 
 /** The same for options, which may be left out. */
 export const checkOptions = (given: unknown, known: readonly string[] = ['signal']): void => {
-  if (given !== undefined && given !== null) checkProperties(given, known, 'the options');
+  if (given !== undefined && given !== null) checkProperties(given, known, 'options');
 };
 
 /** @throws {TrilithError} `invalid` unless `value` is left out or is one of `allowed` */
 export const checkChoice = (name: string, value: unknown, allowed: readonly unknown[]): void => {
   if (value === undefined || allowed.includes(value)) return;
-  const shown = typeof value === 'string' ? JSON.stringify(value) : `of type ${typeof value}`;
-  throw new TrilithError('invalid', `${name} ${shown}; it is one of ${allowed.map((one) => JSON.stringify(one)).join(', ')}`);
+  const shown = typeof value === 'string' ? JSON.stringify(value) : typeof value;
+  const choices = allowed.map((one) => JSON.stringify(one)).join(', ');
+  throw new TrilithError('invalid', `${name} must be one of ${choices}, got ${shown}`);
 };
 
 /** `Array.from` alone would split a string into characters, and make an empty list of an object. */

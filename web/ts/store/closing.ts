@@ -15,7 +15,7 @@ export const closeOrTerminate = (closing: Promise<void>, backend: Gathered, time
         return;
       }
       clearInterval(timer);
-      const error = new TrilithError('unknown', `the store did not answer for ${timeoutMs} ms while it was closed, and was released without waiting`);
+      const error = new TrilithError('unknown', `the store was closed forcibly after ${timeoutMs} ms without progress`);
       reject(error);
       backend.terminate(error);
     }, Math.min(timeoutMs, MAX_DELAY_MS));

@@ -3,12 +3,13 @@ import { TrilithError } from './errors.js';
 import { decodeValue } from './revive.js';
 import { encodeValue } from './values.js';
 
-/** How values become bytes and come back. */
+/** A custom serializer for values. Pass it to `open` as the `values` option. */
 export interface Codec<V> {
+  /** Serializes a value. */
   encode(value: V): Uint8Array;
-  /** The bytes may be kept: they are nobody else's. */
+  /** Deserializes a value. It may keep a reference to `bytes`, unless `keepsNothing` is set. */
   decode(bytes: Uint8Array): V;
-  /** Decoding keeps nothing of the bytes: they need not be copied for it. */
+  /** Set to `true` if `decode` keeps no reference to its argument, which saves a copy per value. */
   readonly keepsNothing?: boolean;
 }
 
@@ -20,10 +21,16 @@ export interface StoreCodec<V> extends Omit<Codec<V>, 'encode'> {
 /** The value in bytes that belong to something larger. */
 export const decodePart = <V>(codec: StoreCodec<V>, part: Uint8Array): V => codec.decode(codec.keepsNothing ? part : part.slice());
 
-/** The codecs that have names. */
+/**
+ * A built-in codec.
+ *
+ * - `'json'`: the types that structured clone supports. JSON-compatible values are stored as plain JSON.
+ * - `'string'`: strings, stored as UTF-8.
+ * - `'bytes'`: `Uint8Array`s, stored unchanged.
+ */
 export type CodecName = 'json' | 'string' | 'bytes';
 
-/** A key. Strings are their UTF-8. */
+/** A key of at most 65,535 bytes. Strings are encoded as UTF-8, and keys are ordered bytewise. */
 export type Key = string | Uint8Array;
 
 /** Bytes both ways, strings as UTF-8. Stateless, so one of each is enough for a store. */
@@ -35,11 +42,12 @@ export class Text {
     return this.#encoder.encode(text);
   }
 
-  decode(bytes: Uint8Array, what: string): string {
+  decode(bytes: Uint8Array, what: 'key' | 'value'): string {
     try {
       return this.#decoder.decode(bytes);
     } catch (cause) {
-      throw new TrilithError('invalid', `${what} is not UTF-8; open the store with "bytes" to read it`, { cause });
+      const message = `${what} is not valid UTF-8 (open the store with ${what}s: "bytes" to read it)`;
+      throw new TrilithError('invalid', message, { cause });
     }
   }
 }
@@ -49,12 +57,12 @@ export const keyBytes = (key: Key, text: Text): Uint8Array => {
   if (typeof key === 'string') return text.encode(key);
   // The `slice` of a Buffer does not copy.
   if (key instanceof Uint8Array) return key.constructor === Uint8Array ? key : new Uint8Array(key.buffer, key.byteOffset, key.length);
-  throw new TrilithError('invalid', `a key of type ${typeof key}; it is a string or a Uint8Array`);
+  throw new TrilithError('invalid', `key must be a string or a Uint8Array, got ${typeof key}`);
 };
 
 const stringOf = (value: unknown): string => {
   if (typeof value === 'string') return value;
-  throw new TrilithError('invalid', `a value of type ${typeof value} in a store of strings`);
+  throw new TrilithError('invalid', `value must be a string with values: "string", got ${typeof value}`);
 };
 
 /** The codec of this name, or the one that is given. */
@@ -62,23 +70,24 @@ export const codecOf = <V>(codec: CodecName | Codec<V>, text: Text): StoreCodec<
   const named: Record<CodecName, StoreCodec<unknown>> = {
     json: {
       encode: (value) => encodeValue(value, (given) => text.encode(given)),
-      decode: (bytes) => decodeValue(bytes, (given) => text.decode(given, 'the value')),
+      decode: (bytes) => decodeValue(bytes, (given) => text.decode(given, 'value')),
       keepsNothing: true,
     },
     string: {
       encode: (value) => text.encode(stringOf(value)),
-      decode: (bytes) => text.decode(bytes, 'the value'),
+      decode: (bytes) => text.decode(bytes, 'value'),
       keepsNothing: true,
     },
     bytes: {
       encode: (value) => {
         if (value instanceof Uint8Array) return value;
-        throw new TrilithError('invalid', `a value of type ${typeof value} in a store of bytes`);
+        throw new TrilithError('invalid', `value must be a Uint8Array with values: "bytes", got ${typeof value}`);
       },
       decode: (bytes) => bytes,
     },
   };
   if (typeof codec === 'string' && Object.hasOwn(named, codec)) return named[codec] as StoreCodec<V>;
   if (typeof codec === 'object' && typeof codec.encode === 'function' && typeof codec.decode === 'function') return codec;
-  throw new TrilithError('invalid', `codec ${JSON.stringify(codec)}; it is "json", "string", "bytes" or { encode, decode }`);
+  const choices = '"json", "string", "bytes" or { encode, decode }';
+  throw new TrilithError('invalid', `values must be ${choices}, got ${JSON.stringify(codec)}`);
 };

@@ -1,6 +1,21 @@
 // What goes wrong, and what can be done about it. Codes and reasons are those of INTERFACE.md.
 
-/** What can be done about an error. */
+/**
+ * The category of a `TrilithError`. Codes are stable; messages are not.
+ *
+ * - `full`: the disk or the browser's quota is full. Nothing was written.
+ * - `read-only`: the store currently rejects writes. Nothing was written.
+ * - `unknown`: the write may or may not have taken effect.
+ * - `invalid`: an argument or option is invalid. Nothing was changed.
+ * - `locked`: the store is open elsewhere and cannot be shared.
+ * - `closed`: the store is closed.
+ * - `lost`: the store, or a scan, snapshot, export or import, is no longer usable.
+ * - `failed`: an I/O error or another failure of the platform.
+ * - `corrupt`: stored data or an imported file failed an integrity check.
+ * - `missing`: a file that the store needs does not exist.
+ * - `newer`: the data was written by a newer version.
+ * - `poisoned`: the engine panicked. A persistent store reopens automatically.
+ */
 export type ErrorCode =
   | 'full'
   | 'failed'
@@ -15,74 +30,84 @@ export type ErrorCode =
   | 'closed'
   | 'poisoned';
 
-/** What it was in particular, where that has a cure of its own. */
+/**
+ * The specific cause of a `TrilithError`, for causes that need their own handling.
+ *
+ * - `quota`: the site's storage quota is exhausted.
+ * - `blocked`: the call timed out waiting for another tab.
+ * - `refused`: the browser denied access to storage, or the database is not one that this version can open.
+ * - `versionchange`: another tab is deleting or upgrading the database.
+ * - `deleted`: the database was deleted while the store was open.
+ * - `memory`: there is not enough memory for another WebAssembly instance.
+ * - `owner`: the tab that owned the store exited, or the engine restarted after a panic.
+ */
 export type ErrorReason =
   | 'quota'
   | 'blocked'
   | 'refused'
   | 'versionchange'
   | 'deleted'
-  /** The page has no room for the instance that a store runs in. */
   | 'memory'
-  /** The tab that owned the store has ended, and what it held for this one with it. */
   | 'owner';
 
 const CURES: Record<ErrorCode, string> = {
-  full: 'nothing was written. Delete something or make room, then write again',
-  failed: 'try again; if it stays, look at what the storage says',
-  corrupt: 'import a copy, or delete the store and begin anew',
-  missing: 'import a copy, or delete the store and begin anew',
-  locked: 'close the store where it is open, or wait for that to end',
-  lost: 'open the store again',
-  invalid: 'nothing was changed. Correct the call',
-  newer: 'use the version of this package that has written the store, or a later one',
-  'read-only': 'nothing was written. stats().trouble says what keeps the store from writing',
-  unknown: 'the write may or may not have taken effect. Read it back, then decide',
-  closed: 'open the store again',
-  poisoned: 'call again: the store is rebuilt from what was written',
+  full: 'nothing was written; delete keys or free some space, then retry',
+  failed: 'retry once the cause is resolved',
+  corrupt: 'restore the data from a backup (to replace a corrupt store, call destroy() first)',
+  missing: 'if the file cannot be recovered, destroy() the store and import a backup',
+  locked: 'close the store wherever it is open, then retry',
+  lost: 'close it and open it again',
+  invalid: 'nothing was changed',
+  newer: 'upgrade this package to at least the version that wrote the data',
+  'read-only': 'nothing was written; see stats().trouble for the cause',
+  unknown: 'pending writes may or may not have taken effect; read the keys to find out',
+  closed: 'open it again to continue',
+  poisoned: 'retry the call: a persistent store reopens automatically',
 };
 
 const REASON_CURES: Record<ErrorReason, string> = {
-  quota: 'nothing was written. The browser gives this site no more room: delete something, or ask for more with persist()',
-  blocked: 'another tab holds on to the database: close it, then open again',
-  refused:
-    'the browser does not open it, or it is not a store of this package: allow this site to store data, or take another name. trilith/memory has stores that need no storage',
-  versionchange: 'another tab deletes the database. Open the store again when that is done',
-  deleted: 'the database was deleted from outside. Open the store again: it will be empty',
-  memory: 'the page has no room for one store more: close some that are open, then open it again',
-  owner: 'the tab that held it has ended. Begin the scan, snapshot or import again',
+  quota: 'nothing was written; delete keys, or call persist(), which raises the quota in some browsers',
+  blocked: "close this site's other tabs, then retry",
+  refused: 'allow this site to store data, choose another store name, or use trilith/memory, which needs no storage',
+  versionchange: 'another tab is deleting or upgrading the database; reopen the store when it has finished',
+  deleted: 'reopening the store creates an empty one',
+  memory: 'there is not enough memory for another store; close some stores, then retry',
+  owner: 'the owning tab exited or the engine restarted; start the scan, snapshot, export or import again',
 };
 
+/** Optional properties of a `TrilithError`. */
 export interface ErrorDetails {
   reason?: ErrorReason | undefined;
-  /** Where in the storage, if known: `"table 7"`. */
+  /** The affected file, if known, such as `"table 7"`. */
   object?: string | undefined;
-  /** Where in that, in bytes. */
+  /** The byte offset in that file, if known. */
   offset?: number | undefined;
   cause?: unknown;
 }
 
-/** An error as it goes from one tab or worker to another. */
+/** A `TrilithError` as plain data, for `postMessage`. */
 export interface PlainError extends Omit<ErrorDetails, 'cause'> {
   code: ErrorCode;
   message: string;
 }
 
-/** Everything that a store rejects with, but for the reason of an AbortSignal and what a codec throws. */
+/** The error type of this package. Calls can also reject with an abort reason or an error thrown by a codec. */
 export class TrilithError extends Error {
   override readonly name = 'TrilithError';
-  /** What can be done about it. */
+  /** The error category. */
   readonly code: ErrorCode;
-  /** What it was in particular. */
+  /** The specific cause, if it needs its own handling. */
   readonly reason: ErrorReason | undefined;
+  /** The affected file, if known, such as `"table 7"`. */
   readonly object: string | undefined;
+  /** The byte offset in that file, if known. */
   readonly offset: number | undefined;
   readonly #what: string;
 
-  /** `what` went wrong; what can be done is added to it. */
+  /** The message is `what`, followed by the standard advice for the reason or code. */
   constructor(code: ErrorCode, what: string, details: ErrorDetails = {}) {
     const cure = details.reason === undefined ? CURES[code] : REASON_CURES[details.reason];
-    super(what.endsWith(cure) ? what : `${what}: ${cure}`, details.cause === undefined ? {} : { cause: details.cause });
+    super(what.endsWith(cure) ? what : `${what}; ${cure}`, details.cause === undefined ? {} : { cause: details.cause });
     this.#what = what;
     this.code = code;
     this.reason = details.reason;
@@ -90,32 +115,35 @@ export class TrilithError extends Error {
     this.offset = details.offset;
   }
 
-  /** Of an error that came from elsewhere; any other is taken for a failure of the storage. */
+  /** Converts any thrown value to a `TrilithError`. Errors without a known code become `failed`. */
   static from(error: unknown): TrilithError {
     if (error instanceof TrilithError) return error;
     const { code, message, reason, object, offset } = (error ?? {}) as Partial<PlainError>;
     const isOurs = typeof code === 'string' && code in CURES;
     // What storage, locks and channels answer where site data is blocked.
     if (!isOurs && (error as Error | undefined)?.name === 'SecurityError') {
-      return new TrilithError('failed', `this page may not store anything (${String(message)})`, { reason: 'refused', cause: error });
+      return new TrilithError('failed', `storage access was denied (${String(message)})`, { reason: 'refused', cause: error });
     }
     const said = typeof message === 'string' ? message : String(error);
     return new TrilithError(isOurs ? code : 'failed', said, isOurs ? { reason, object, offset } : { cause: error });
   }
 
-  /** The same for who has another cure. */
+  /** Returns a new error with the same description, the given code, and this error as its cause. */
   as(code: ErrorCode): TrilithError {
     return new TrilithError(code, this.#what, { cause: this });
   }
 
-  /** What of it can be sent. */
+  /** Returns the error as plain data, for `postMessage`. */
   plain(): PlainError {
     const { code, message, reason, object, offset } = this;
     return { code, message, reason, object, offset };
   }
 }
 
-/** Whether it is an error of this package, of this code if one is given; also if it is from another copy or frame. */
+/**
+ * Returns whether `error` is a `TrilithError`, with the given code if there is one. Unlike `instanceof`, it also
+ * recognizes errors from another frame or another copy of this package.
+ */
 export const isTrilithError = (error: unknown, code?: ErrorCode): error is TrilithError => {
   const known = error as Partial<TrilithError> | null | undefined;
   return known?.name === 'TrilithError' && (code === undefined || known.code === code);

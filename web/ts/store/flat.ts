@@ -28,7 +28,7 @@ const viewOf = (flat: Uint8Array): DataView => new DataView(flat.buffer, flat.by
 /** @throws {TrilithError} `invalid` */
 export const checkKey = (key: Uint8Array): void => {
   if (key.length > KEY_BYTES_MAX) {
-    throw new TrilithError('invalid', `a key of ${key.length} bytes; ${KEY_BYTES_MAX} is the most`);
+    throw new TrilithError('invalid', `key is too long (${key.length} bytes, maximum ${KEY_BYTES_MAX})`);
   }
 };
 
@@ -48,10 +48,10 @@ const check = (change: Change): void => {
   if (change.type === 'clear' && change.end) checkKey(change.end);
   if (change.type !== 'put') return;
   if (change.value.length > VALUE_BYTES_MAX) {
-    throw new TrilithError('invalid', `a value of ${change.value.length} bytes; ${VALUE_BYTES_MAX} is the most`);
+    throw new TrilithError('invalid', `value is too large (${change.value.length} bytes, maximum ${VALUE_BYTES_MAX})`);
   }
   if (change.ttlMs !== undefined && !(Number.isFinite(change.ttlMs) && change.ttlMs > 0)) {
-    throw new TrilithError('invalid', `a time to live of ${change.ttlMs} ms; it is a number above 0`);
+    throw new TrilithError('invalid', `ttl must be a finite number of milliseconds above 0, got ${change.ttlMs}`);
   }
 };
 
@@ -128,7 +128,7 @@ export function* decodeChanges(flat: Uint8Array): Generator<Change> {
       const endLength = u32();
       yield { type: 'clear', start: raw(startLength), end: endLength === NOTHING ? undefined : raw(endLength) };
     } else {
-      throw new TrilithError('corrupt', `operation ${kind} is not known`);
+      throw new TrilithError('corrupt', `unknown operation type ${kind} in a change notification`);
     }
   }
 }

@@ -5,39 +5,53 @@ import type { Abortable } from './abort.js';
 import type { Codec, CodecName } from './codec.js';
 import type { KeyForm } from './reader.js';
 
-/** When a write is answered: synced to the disk; handed to the system and synced each second; or whenever it likes. */
+/**
+ * When writes are fsynced. In every mode an acknowledged write survives a crash of the tab or process.
+ *
+ * - `'always'`: before the write is acknowledged. It survives a power failure, except in OPFS, where recently created
+ *   files can be lost.
+ * - `'everysec'`: once per second. A power failure can lose the last second of writes.
+ * - `'no'`: when the browser or operating system decides.
+ */
 export type Durability = 'always' | 'everysec' | 'no';
 
+/** A storage backend: `'indexeddb'` or `'opfs'` in browsers, `'files'` in Node, `'memory'` in both. */
 export type StorageName = 'indexeddb' | 'opfs' | 'files' | 'memory';
 
+/** Options for `open` and `destroy`. Unknown options are rejected with `invalid`. */
 export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable {
-  /** Where the store lies. By default files in Node (the name is a directory), IndexedDB in browsers, and memory where
-   *  there is neither. "opfs" needs a worker. */
+  /**
+   * The storage backend. Defaults to `'files'` in Node, `'indexeddb'` in browsers, and `'memory'` where neither
+   * exists. `'opfs'` (the origin private file system) works only in a dedicated worker.
+   */
   storage?: StorageName | undefined;
-  /** How values become bytes: "json" by default, which is JSON for what JSON can say, and takes what structured clone carries. */
+  /** The codec for values: a built-in one or your own. Defaults to `'json'`. */
   values?: CodecName | Codec<V> | undefined;
-  /** How keys are given back: "string" by default. Both are taken. */
+  /** The type of returned keys. Defaults to `'string'`. Methods always accept both strings and bytes. */
   keys?: F | undefined;
-  /** "everysec" by default. */
+  /** When writes are fsynced. Defaults to `'everysec'`. */
   durability?: Durability | undefined;
-  /** Runs in a worker, where there are any: true by default for stores that are kept, in browsers. */
+  /**
+   * Whether to run the engine in a Web Worker, or a function that creates a worker running `trilith/worker`. Defaults
+   * to `true` for persistent stores in browsers. If the worker cannot start, the engine runs in the calling thread and
+   * `onNotice` is called.
+   */
   worker?: boolean | (() => WebWorker) | undefined;
-  /** Several tabs and workers share the store: true by default, in browsers. */
+  /** Whether several tabs and workers can open the store at once. Defaults to `true`. IndexedDB and OPFS only. */
   shared?: boolean | undefined;
-  /** Where the wasm module is, if not beside this package's files. */
+  /** Where to load the WebAssembly module from. Defaults to the file shipped with this package. */
   wasm?: WasmSource | undefined;
-  /** All the memory that the store may use, in bytes. 32 MiB by default; at least 1 MiB. */
+  /** The engine's memory budget in bytes. Defaults to 32 MiB. Values below 1 MiB are raised to 1 MiB. */
   memoryBytes?: number | undefined;
-  /** When a memtable is written to a table, in bytes. */
+  /** The size in bytes at which a memtable is flushed to an SSTable. By default it is derived from `memoryBytes`. */
   memtableBytes?: number | undefined;
-  /** Values from this length on are kept apart from the keys. 4096 by default. */
+  /** Values of at least this many bytes go to separate files, so compaction does not copy them. Defaults to 4096. */
   largeValueBytes?: number | undefined;
-  /** How long opening may take, in milliseconds. 10 s by default. */
+  /** How long `open` waits for the worker, IndexedDB or the owning tab, in milliseconds. Defaults to 10,000. */
   openTimeoutMs?: number | undefined;
-  /** How long closing may go without progress, in milliseconds, before the store is released as it is. 30 s by default. */
+  /** How long `close()` waits without progress before it closes forcibly, in milliseconds. Defaults to 30,000. */
   closeTimeoutMs?: number | undefined;
-  /** Told when something is not as it was asked for, and the store goes on: a worker that does not start. By default the
-   *  console is told. */
+  /** Receives warnings, such as a worker that failed to start. Defaults to `console.warn`. */
   onNotice?: ((notice: string) => void) | undefined;
 }
 

@@ -3,17 +3,17 @@ import { checkProperties } from './arguments.js';
 import { keyBytes, type Key, type Text } from './codec.js';
 import { TrilithError } from './errors.js';
 
-/** Keys with a prefix, or between bounds; all of them where nothing is said. */
+/** A range of keys, given by a prefix or by bounds. With neither, it covers all keys. */
 export interface KeyRange {
-  /** Keys that begin with this. Goes with no bound. */
+  /** Matches keys that start with this prefix. Cannot be combined with bounds. */
   prefix?: Key | undefined;
-  /** Greater than. */
+  /** Exclusive lower bound. Cannot be combined with `gte`. */
   gt?: Key | undefined;
-  /** Greater than, or this one. */
+  /** Inclusive lower bound. */
   gte?: Key | undefined;
-  /** Less than. */
+  /** Exclusive upper bound. Cannot be combined with `lte`. */
   lt?: Key | undefined;
-  /** Less than, or this one. */
+  /** Inclusive upper bound. */
   lte?: Key | undefined;
 }
 
@@ -26,12 +26,12 @@ export const RANGE_PROPERTIES = ['prefix', 'gt', 'gte', 'lt', 'lte'];
  */
 export const rangeIn = <T extends KeyRange>(given: Key | T, options: readonly string[]): Partial<T> => {
   if (typeof given === 'string' || given instanceof Uint8Array) return { prefix: given } as Partial<T>;
-  checkProperties(given, [...RANGE_PROPERTIES, ...options], 'the range');
+  checkProperties(given, [...RANGE_PROPERTIES, ...options], 'range');
   // An instance of a class may hide its fields, and would stand for all keys.
   const prototype: unknown = Object.getPrototypeOf(given);
   const isPlain = prototype === null || Object.getPrototypeOf(prototype) === null;
   if (!isPlain && ![...RANGE_PROPERTIES, ...options].some((name) => name in given)) {
-    throw new TrilithError('invalid', `the range: expected a prefix, or an object with ${RANGE_PROPERTIES.join(', ')}`);
+    throw new TrilithError('invalid', `range: expected a prefix, or an object with ${RANGE_PROPERTIES.join(', ')}`);
   }
   return given;
 };
@@ -62,7 +62,7 @@ export const byteRange = ({ prefix, gt, gte, lt, lte }: KeyRange, text: Text): B
   const bounds = [gt, gte, lt, lte].filter((bound) => bound !== undefined);
   const isTwice = (gt !== undefined && gte !== undefined) || (lt !== undefined && lte !== undefined);
   if ((prefix !== undefined && bounds.length > 0) || isTwice) {
-    throw new TrilithError('invalid', 'a range has a prefix, or one of gt and gte and one of lt and lte');
+    throw new TrilithError('invalid', 'range: cannot combine prefix with bounds, gt with gte, or lt with lte');
   }
   if (prefix !== undefined) {
     const start = keyBytes(prefix, text);

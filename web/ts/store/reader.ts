@@ -4,7 +4,7 @@ import type { Key, StoreCodec, Text } from './codec.js';
 import { keyBytes } from './codec.js';
 import { checkKey } from './flat.js';
 
-/** How keys are given back. */
+/** Whether keys are returned as strings or as `Uint8Array`s. */
 export type KeyForm = 'string' | 'bytes';
 
 export interface Context<V, K> {

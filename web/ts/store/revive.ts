@@ -6,7 +6,7 @@ const VIEW = /^(DataView|(Big)?(Int|Uint|Float)\d+(Clamped)?Array)$/;
 const ERRORS = { Error, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError };
 
 const unknown = (what: string): never => {
-  throw new TrilithError('newer', `a value holds ${what}, which this version does not know`);
+  throw new TrilithError('newer', `cannot decode value: unsupported type ${what}`);
 };
 
 class Decoder {
@@ -86,7 +86,7 @@ class Decoder {
       case 'file':
         return this.#note(new File([this.#take(slot[2])], slot[3], { type: slot[1], lastModified: slot[4] }));
       default:
-        return unknown(`a ${String(slot[0])}`);
+        return unknown(String(slot[0]));
     }
   }
 
@@ -117,7 +117,7 @@ class Decoder {
     const { buffer } = this.#take(length);
     if (type === 'ArrayBuffer') return buffer;
     const made = VIEW.test(type) ? (globalThis as unknown as Record<string, typeof Uint8Array | undefined>)[type] : undefined;
-    return made ? new made(buffer) : unknown(`a ${type}`);
+    return made ? new made(buffer) : unknown(type);
   }
 }
 

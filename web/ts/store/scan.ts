@@ -8,13 +8,15 @@ import { decodePage } from './flat.js';
 import { byteRange, rangeIn, type KeyRange } from './range.js';
 import type { Context } from './reader.js';
 
+/** The range and options of `scan()`, `keys()` and `values()`. */
 export interface ScanOptions extends KeyRange, Abortable {
-  /** From the last key to the first. */
+  /** Iterate in descending key order. */
   reverse?: boolean | undefined;
-  /** At most so many. */
+  /** The maximum number of results. Unlimited by default. */
   limit?: number | undefined;
 }
 
+/** A key and its value. */
 export type Entry<V, K> = [key: K, value: V];
 
 /** `undefined` gives entries. */
@@ -27,7 +29,7 @@ const FIELDS = { keys: 1, values: 2, both: 3 } as const;
 
 const checkLimit = (limit: number): void => {
   if (limit === Infinity || (Number.isInteger(limit) && limit >= 0)) return;
-  throw new TrilithError('invalid', `a limit of ${limit}; it is a whole number from 0 on`);
+  throw new TrilithError('invalid', `limit must be a non-negative integer, got ${limit}`);
 };
 
 /** A cursor that is let go of when the walk ends, however it ends. */

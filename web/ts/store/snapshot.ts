@@ -6,7 +6,7 @@ import type { Key } from './codec.js';
 import { bytesOf, type Context } from './reader.js';
 import { release, scanEntries, scanKeys, scanValues, type Entry, type ScanOptions } from './scan.js';
 
-/** A store as it was when `snapshot()` was called. Holds that state until it is closed. */
+/** A read-only, point-in-time view of a store. It pins memory and files until it is closed. */
 export class Snapshot<V, K = string> implements AsyncDisposable {
   readonly #context: Context<V, K>;
   readonly #handle: Handle;
@@ -17,7 +17,7 @@ export class Snapshot<V, K = string> implements AsyncDisposable {
     this.#handle = handle;
   }
 
-  /** The value of a key at that time; `undefined` if it was not there. */
+  /** Returns the value of a key in the snapshot, or `undefined` if the key did not exist. */
   async get(key: Key, options?: Abortable): Promise<V | undefined> {
     checkOptions(options);
     const signal = options?.signal;
@@ -27,24 +27,27 @@ export class Snapshot<V, K = string> implements AsyncDisposable {
     return bytes && this.#context.codec.decode(bytes);
   }
 
-  /** Entries in the order of their keys' bytes. */
+  /** Iterates over the entries in a range, in bytewise key order. A string or `Uint8Array` is a prefix. */
   scan(options: Key | ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
     return scanEntries(this.#context, options, this.#handle);
   }
 
+  /** Like `scan()`, but yields only keys. */
   keys(options: Key | ScanOptions = {}): AsyncIterableIterator<K> {
     return scanKeys(this.#context, options, this.#handle);
   }
 
+  /** Like `scan()`, but yields only values. */
   values(options: Key | ScanOptions = {}): AsyncIterableIterator<V> {
     return scanValues(this.#context, options, this.#handle);
   }
 
-  /** Lets go of the state. Scans that were begun go on. */
+  /** Releases the snapshot. Scans that have already started are not affected. */
   close(): void {
     release(this.#context.backend, this.#handle);
   }
 
+  /** Calls `close()`. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.close();
     await Promise.resolve();

@@ -16,12 +16,16 @@ import { Snapshot } from './snapshot.js';
 import { Export, importFrom, type ImportSource } from './transfer.js';
 import { Watch, type Watches } from './watch.js';
 
+/** Options for `put()` and `compareAndSet()`. */
 export interface PutOptions extends Abortable {
-  /** The key goes after so many milliseconds. */
+  /**
+   * TTL in milliseconds; by default the key does not expire. Expiry follows the wall clock, so expired keys can
+   * reappear if the clock is set back.
+   */
   ttl?: number | undefined;
 }
 
-/** A step of a batch. */
+/** One operation in a `batch()`. `ttl` is in milliseconds. */
 export type BatchStep<V> =
   | { type: 'put'; key: Key; value: V; ttl?: number | undefined }
   | { type: 'delete'; key: Key }
@@ -34,7 +38,7 @@ const STEP_PROPERTIES = new Map<unknown, readonly string[]>([
   ['clear', ['type', ...RANGE_PROPERTIES]],
 ]);
 
-/** Where a store's engine runs. */
+/** Where the engine runs: in the calling thread (`'here'`) or in a Web Worker. */
 export type Place = 'here' | 'worker';
 
 export interface StoreParts<V, K> {
@@ -51,11 +55,13 @@ export interface StoreParts<V, K> {
 }
 
 /**
- * A store that is open. Writes take effect in the order in which they are issued, awaited or not. A read sees every write
- * that was fulfilled before it was issued; one that is under way may be seen or not.
+ * An open key-value store, created by `open`.
+ *
+ * Writes take effect in the order they are issued, whether or not they are awaited. A read sees every write that
+ * resolved before the read was issued; it may or may not see writes that are still pending.
  */
 export class Store<V, K = string> implements AsyncDisposable {
-  /** Whether its engine runs in a worker of its own or in this realm. */
+  /** Whether this store runs in a Web Worker or in the calling thread. In both cases another tab may own it. */
   readonly place: Place;
   readonly #context: Context<V, K> & { backend: Gathered };
   readonly #watches: Watches;
@@ -78,7 +84,7 @@ export class Store<V, K = string> implements AsyncDisposable {
     this.place = place;
   }
 
-  /** The value of a key; `undefined` if it is not there. */
+  /** Returns the value of a key, or `undefined` if the key does not exist. */
   async get(key: Key, options?: Abortable): Promise<V | undefined> {
     this.#check(options);
     const work = this.#context.backend.get(bytesOf(this.#context, key));
@@ -86,24 +92,27 @@ export class Store<V, K = string> implements AsyncDisposable {
     return bytes && this.#context.codec.decode(bytes);
   }
 
-  /** The values of many keys, in their order. */
+  /** Returns the values of `keys` in the same order, with `undefined` for missing keys. */
   async getMany(keys: Iterable<Key>, options?: Abortable): Promise<(V | undefined)[]> {
-    const flat = encodeKeys(listOf(keys, 'the keys', (key) => bytesOf(this.#context, key)));
+    const flat = encodeKeys(listOf(keys, 'keys', (key) => bytesOf(this.#context, key)));
     const values = decodeValues(await this.#call(options, 'getMany', flat));
     return values.map((bytes) => bytes && decodePart(this.#context.codec, bytes));
   }
 
-  /** Whether a key is there. */
+  /** Returns whether a key exists. */
   async has(key: Key, options?: Abortable): Promise<boolean> {
     return this.#call(options, 'has', bytesOf(this.#context, key));
   }
 
-  /** When a key goes, in milliseconds since the Unix epoch: 0 for never, `undefined` if it is not there. */
+  /** Returns a key's expiry time in Unix milliseconds, 0 if it has no TTL, or `undefined` if it does not exist. */
   async deadline(key: Key, options?: Abortable): Promise<number | undefined> {
     return this.#call(options, 'deadline', bytesOf(this.#context, key));
   }
 
-  /** Sets a key. Fulfilled when the write is as durable as the store was opened for. */
+  /**
+   * Sets a key, replacing its value and TTL. Resolves when the write is as durable as the `durability` option
+   * requires. The encoded value can be at most 512 MiB.
+   */
   async put(key: Key, value: V, options?: PutOptions): Promise<void> {
     this.#check(options, PUT_OPTIONS);
     const { codec } = this.#context;
@@ -111,20 +120,20 @@ export class Store<V, K = string> implements AsyncDisposable {
     return this.#write([change], options?.signal);
   }
 
-  /** Removes a key, if it is there. */
+  /** Deletes a key. Does nothing if the key does not exist. */
   async delete(key: Key, options?: Abortable): Promise<void> {
     this.#check(options);
     return this.#write([{ type: 'delete', key: bytesOf(this.#context, key) }], options?.signal);
   }
 
-  /** Does all of it or nothing, also through a crash. Later steps on a key win. */
+  /** Applies operations atomically, even across a crash. If several affect the same key, the last one wins. */
   async batch(steps: Iterable<BatchStep<V>>, options?: Abortable): Promise<void> {
     this.#check(options);
-    const changes = listOf(steps, 'the steps', (step) => this.#changeOf(step));
+    const changes = listOf(steps, 'batch', (step) => this.#changeOf(step));
     if (changes.length > 0) await this.#write(changes, options?.signal);
   }
 
-  /** Removes all keys of a range, or with a prefix; without an argument, all keys. */
+  /** Deletes all keys in a range. A string or `Uint8Array` is a prefix. Without a range, deletes every key. */
   async clear(range: Key | (KeyRange & Abortable) = {}, options?: Abortable): Promise<void> {
     const given = rangeIn(range, ['signal']);
     checkOptions(options);
@@ -134,8 +143,12 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /**
-   * Sets a key to `value` (`undefined`: removes it) if its value is `expected` (`undefined`: if it is not there), and tells
-   * whether it was so. Values are compared as bytes: an object whose properties come in another order is another value.
+   * Atomically sets a key to `value` if its current value equals `expected`, and returns whether it did.
+   *
+   * Values are compared in encoded form, so objects with the same properties in a different order are not equal.
+   *
+   * @param expected The expected value, or `undefined` to require that the key does not exist.
+   * @param value The new value, or `undefined` to delete the key.
    */
   async compareAndSet(
     key: Key,
@@ -160,36 +173,40 @@ export class Store<V, K = string> implements AsyncDisposable {
     return unlessAborted(signal, done);
   }
 
-  /** Entries in the order of their keys' bytes, as they were when this was called. */
+  /**
+   * Iterates over the entries in a range, in bytewise key order. A string or `Uint8Array` is a prefix. The scan reads
+   * from an implicit snapshot and does not see later writes.
+   */
   scan(options: Key | ScanOptions = {}): AsyncIterableIterator<Entry<V, K>> {
     this.#check();
     return scanEntries(this.#context, options);
   }
 
-  /** The same, keys only. */
+  /** Like `scan()`, but yields only keys. */
   keys(options: Key | ScanOptions = {}): AsyncIterableIterator<K> {
     this.#check();
     return scanKeys(this.#context, options);
   }
 
-  /** The same, values only. */
+  /** Like `scan()`, but yields only values. */
   values(options: Key | ScanOptions = {}): AsyncIterableIterator<V> {
     this.#check();
     return scanValues(this.#context, options);
   }
 
+  /** Iterates over all entries, like `scan()`. */
   [Symbol.asyncIterator](): AsyncIterableIterator<Entry<V, K>> {
     return this.scan();
   }
 
-  /** The store as it is now. To be closed, as it keeps what it shows. */
+  /** Creates a point-in-time view of the store. Close it after use: it pins memory and files. */
   async snapshot(options?: Abortable): Promise<Snapshot<V, K>> {
     const handle = this.#context.newHandle();
     await this.#call(options, 'snapshot', handle);
     return new Snapshot(this.#context, handle);
   }
 
-  /** Changes of keys that begin with `prefix`, whoever makes them, from now on. */
+  /** Subscribes to changes of keys that start with `prefix`, including changes made by other tabs and workers. */
   watch(prefix: Key = '', options: Abortable = {}): Watch<V, K> {
     this.#check();
     checkOptions(options);
@@ -220,50 +237,57 @@ export class Store<V, K = string> implements AsyncDisposable {
     Promise.resolve(this.#context.backend.call('watch', false)).catch(() => {});
   }
 
-  /** How many keys there are in a range; in all where none is said. Walks over them. */
+  /** Counts the keys in a range, or in the whole store. This scans the range. */
   async size(range: Key | (KeyRange & Abortable) = {}): Promise<number> {
     const given = rangeIn(range, ['signal']);
     const { start, end } = byteRange(given, this.#context.text);
     return this.#call({ signal: given.signal }, 'count', start, end);
   }
 
-  /** Numbers about the store. */
+  /** Returns storage engine statistics. */
   async stats(options?: Abortable): Promise<Stats> {
     return this.#call(options, 'stats');
   }
 
-  /** What the store takes at present. Where it is not all writes, it comes back to that by itself once there is room. */
+  /** Returns which writes the store currently accepts. A full store returns to `'read-write'` once space is freed. */
   async access(options?: Abortable): Promise<Access> {
     return (await this.stats(options)).access;
   }
 
-  /** Reads a key and tells which way the read took. */
+  /** Reads a key and reports which layers of the engine the read consulted. */
   async explain(key: Key, options?: Abortable): Promise<Explanation> {
     return this.#call(options, 'explain', bytesOf(this.#context, key));
   }
 
-  /** What was acknowledged so far survives a loss of power from here on. */
+  /** Fsyncs all acknowledged writes, so that they survive a power failure. */
   async sync(options?: Abortable): Promise<void> {
     return this.#call(options, 'sync');
   }
 
   /**
-   * Asks the browser to keep what this site stores when room is short, which it may ask the user about. Whether it does:
-   * if not, it may delete the store of a site that is not used for long. Files in Node are kept, memory is not.
+   * Requests persistent storage, so that the browser does not evict this site's data when space runs low or the site
+   * goes unused. The browser may prompt the user.
+   *
+   * @returns Whether the data is protected from eviction. Always `true` for files in Node and `false` for memory.
    */
   async persist(): Promise<boolean> {
     this.#check();
     return this.#persist();
   }
 
-  /** The store as an RDB file, in pieces. */
+  /** Exports the store as an RDB snapshot, in chunks. Each key becomes a Redis string holding the encoded value. */
   export(options: Abortable = {}): Export {
     this.#check();
     checkOptions(options);
     return new Export(this.#context.backend, this.#context.newHandle, options);
   }
 
-  /** Writes what is in an RDB file over what is in the store. Nothing is written before all of it was read and checked. */
+  /**
+   * Imports the string keys of an RDB snapshot, overwriting existing keys with the same names.
+   *
+   * The whole file is buffered in memory and verified before anything is written. The writes are not atomic: a failure
+   * at that stage can leave some of the keys imported.
+   */
   async import(source: ImportSource, options: Abortable = {}): Promise<ImportResult> {
     this.#check(options);
     await this.#inTurn.idle();
@@ -271,9 +295,9 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /**
-   * Ends the store in good order: what was issued is done first. Calls from now on reject with `closed`.
+   * Waits for pending writes, then closes the store. Later calls fail with `closed`.
    *
-   * @throws {TrilithError} `unknown` if it makes no progress for `closeTimeoutMs`: the store is released all the same
+   * @throws {TrilithError} `unknown` if there is no progress for `closeTimeoutMs`; the store is still released
    */
   close(): Promise<void> {
     this.#isClosed = true;
@@ -282,9 +306,9 @@ export class Store<V, K = string> implements AsyncDisposable {
   }
 
   /**
-   * Closes the store and deletes it from its storage.
+   * Closes the store and deletes its data.
    *
-   * @throws {TrilithError} `locked` if it is open elsewhere too: then it is only closed here
+   * @throws {TrilithError} `locked` if the store is also open elsewhere; this handle is closed but nothing is deleted
    */
   async destroy(options?: Abortable): Promise<void> {
     checkOptions(options);
@@ -308,12 +332,13 @@ export class Store<V, K = string> implements AsyncDisposable {
     }
   }
 
+  /** Calls `close()`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
 
   #check(options?: Abortable, known?: readonly string[]): void {
-    if (this.#isClosed) throw new TrilithError('closed', 'the store was closed');
+    if (this.#isClosed) throw new TrilithError('closed', 'the store is closed');
     checkOptions(options, known);
     options?.signal?.throwIfAborted();
   }
@@ -325,8 +350,8 @@ export class Store<V, K = string> implements AsyncDisposable {
 
   #changeOf(step: BatchStep<V>): Coming {
     const known = STEP_PROPERTIES.get((step as BatchStep<V> | undefined)?.type);
-    if (!known) throw new TrilithError('invalid', 'a step of a batch is of type "put", "delete" or "clear"');
-    checkProperties(step, known, 'a step of the batch');
+    if (!known) throw new TrilithError('invalid', 'batch operation: type must be "put", "delete" or "clear"');
+    checkProperties(step, known, 'batch operation');
     if (step.type === 'put') {
       const key = bytesOf(this.#context, step.key);
       return { type: 'put', key, value: this.#context.codec.encode(step.value), ttlMs: step.ttl };

@@ -3,10 +3,10 @@ import type { Backend, Handle, ImportResult } from '../engine/calls.js';
 import { unlessAborted, type Abortable } from './abort.js';
 import { release } from './scan.js';
 
-/** Where an import comes from: pieces of any length. */
+/** The contents of an RDB file, whole or in chunks of any size. */
 export type ImportSource = AsyncIterable<Uint8Array> | Iterable<Uint8Array> | ReadableStream<Uint8Array> | Uint8Array | Blob;
 
-/** The pieces of a file: to be walked over, or as a stream for a Response or a file. */
+/** An RDB snapshot of a store, as an async iterable of chunks. Each iteration or stream starts a new export. */
 export class Export implements AsyncIterable<Uint8Array> {
   readonly #pieces: () => AsyncGenerator<Uint8Array>;
 
@@ -28,12 +28,12 @@ export class Export implements AsyncIterable<Uint8Array> {
     };
   }
 
-  /** The store as it is when this is called. */
+  /** Yields the file in chunks. The snapshot is taken when the first chunk is requested. */
   [Symbol.asyncIterator](): AsyncGenerator<Uint8Array> {
     return this.#pieces();
   }
 
-  /** The same as a stream. */
+  /** Returns the file as a stream, for example to pass to `new Response()` or to pipe to a file. */
   stream(): ReadableStream<Uint8Array> {
     const pieces = this.#pieces();
     return new ReadableStream<Uint8Array>({

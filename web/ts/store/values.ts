@@ -96,7 +96,7 @@ class Encoder {
 
   refuse(type: string): never {
     const where = this.#path.length === 0 ? '' : ` at ${pathOf(this.#path)}`;
-    throw new TrilithError('invalid', `a value of type ${type}${where} cannot be stored`);
+    throw new TrilithError('invalid', `cannot store a value of type ${type}${where}`);
   }
 
   /** The slot of all of a value. */
@@ -222,13 +222,13 @@ const read = async (parts: readonly (Uint8Array | Blob)[]): Promise<Uint8Array> 
   try {
     return new Uint8Array(await new Blob(copies as BlobPart[]).arrayBuffer());
   } catch (cause) {
-    throw new TrilithError('invalid', `a file could not be read (${String(cause)})`, { cause });
+    throw new TrilithError('invalid', `cannot read a Blob or File in the value (${String(cause)})`, { cause });
   }
 };
 
 const encoded = (value: unknown, encode: (text: string) => Uint8Array): Uint8Array | Promise<Uint8Array> => {
   if (isPlain(value)) return encode(JSON.stringify(value));
-  if (value === undefined) throw new TrilithError('invalid', 'a value of type undefined: delete the key instead');
+  if (value === undefined) throw new TrilithError('invalid', 'cannot store undefined (use delete() to remove a key)');
   const encoder = new Encoder();
   const slot = encoder.whole(value);
   if (!encoder.isSpecial) return encode(JSON.stringify(value));
@@ -250,6 +250,6 @@ export const encodeValue = (value: unknown, encode: (text: string) => Uint8Array
     return encoded(value, encode);
   } catch (cause) {
     if (!(cause instanceof RangeError)) throw cause;
-    throw new TrilithError('invalid', `a value is too long, or nested too deeply (${cause.message})`, { cause });
+    throw new TrilithError('invalid', `value is too large or nested too deeply (${cause.message})`, { cause });
   }
 };

@@ -4,14 +4,19 @@ import type { Abortable } from './abort.js';
 import { decodeChanges, type Change } from './flat.js';
 import { overlap, startsWith, type ByteRange } from './range.js';
 
-/** What has happened to keys that are watched. */
+/**
+ * A change to watched keys.
+ *
+ * - `put`: a key was set.
+ * - `delete`: a key was deleted.
+ * - `clear`: the keys from `start` (inclusive) to `end` (exclusive; `undefined` if unbounded) were deleted.
+ * - `missed`: changes may have been missed, so reload any state derived from the store. Sent after another tab takes
+ *   over the store, after the engine restarts, after an import, and when 10,000 events are left unread.
+ */
 export type WatchEvent<V, K> =
   | { type: 'put'; key: K; value: V; ttlMs?: number }
   | { type: 'delete'; key: K }
-  /** All keys from `start` on and before `end` were removed; `undefined` is no bound. */
   | { type: 'clear'; start: K; end: K | undefined }
-  /** Changes may have been missed: read again what you show. Comes when another tab takes the store over, when it had to
-   *  be rebuilt, behind an import, and when this walk was not read from for too long. */
   | { type: 'missed' };
 
 /** Events that wait to be taken; beyond that they are dropped, and said to be missed. */
@@ -22,9 +27,9 @@ export interface WatchContext<V, K> {
   decode(bytes: Uint8Array): V;
 }
 
-/** Changes of keys with a prefix, from the call of `watch` on. */
+/** A subscription to changes, created by `Store.watch()`. It ends when the store is closed. */
 export class Watch<V, K> implements AsyncIterableIterator<WatchEvent<V, K>>, AsyncDisposable {
-  /** Fulfilled when every change is heard that is made from then on, in whichever tab. */
+  /** Resolves when the subscription is active. From then on, changes made by any tab are reported. */
   readonly ready: Promise<void>;
   readonly #context: WatchContext<V, K>;
   readonly #range: ByteRange & { prefix: Uint8Array };
@@ -56,6 +61,7 @@ export class Watch<V, K> implements AsyncIterableIterator<WatchEvent<V, K>>, Asy
     return this;
   }
 
+  /** Waits for the next event. */
   next(): Promise<IteratorResult<WatchEvent<V, K>>> {
     return new Promise((resolve, reject) => {
       this.#takers.push({ resolve, reject });
@@ -63,12 +69,14 @@ export class Watch<V, K> implements AsyncIterableIterator<WatchEvent<V, K>>, Asy
     });
   }
 
+  /** Ends the subscription and discards unread events. */
   return(): Promise<IteratorResult<WatchEvent<V, K>>> {
     this.#events = [];
     this.finish({});
     return Promise.resolve({ done: true, value: undefined });
   }
 
+  /** Calls `return()`. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.return();
   }

@@ -74,7 +74,7 @@ export class TabsBackend implements Backend {
         if (error) reject(error);
         else resolve();
       });
-      const blocked = new TrilithError('locked', 'the tab that owns the store does not answer', { reason: 'blocked' });
+      const blocked = new TrilithError('locked', 'timed out waiting for the tab that owns the store', { reason: 'blocked' });
       timer = setTimeout(() => { reject(blocked); }, settings.openTimeoutMs);
     });
     try {
@@ -206,7 +206,7 @@ export class TabsBackend implements Backend {
     if (method === 'watch') this.#isWatching = args[0] as boolean;
     const role = this.#role;
     if (role.is === 'owner') return role.session.call(method, ...args);
-    if (role.is === 'closed') throw new TrilithError('closed', 'the store was closed');
+    if (role.is === 'closed') throw new TrilithError('closed', 'the store is closed');
     if (role.is === 'failed') this.#seek();
     return this.#remote.call(method, ...args);
   }
@@ -238,7 +238,7 @@ export class TabsBackend implements Backend {
 
   async #end(): Promise<void> {
     this.#role = { is: 'closed' };
-    this.#remote.fail(new TrilithError('closed', 'the store was closed'));
+    this.#remote.fail(new TrilithError('closed', 'the store is closed'));
     this.#leaving.abort();
     this.#letGo?.();
     this.#common.close();

@@ -95,7 +95,7 @@ impl Appended {
         let error = Error::new(
             ErrorKind::Closed,
             "writing",
-            "it was opened again elsewhere",
+            "the file was reopened or removed",
         );
         let waiting = {
             let state = &mut *self.state.borrow_mut();
@@ -190,8 +190,8 @@ impl Future for Settle {
             return Poll::Ready(Err(error.clone()));
         }
         if this.upto > state.end {
-            let detail = format!("only {} bytes were appended, not {}", state.end, this.upto);
-            let error = Error::new(ErrorKind::Invalid, "settling", detail);
+            let detail = format!("offset {} is beyond the end at {}", this.upto, state.end);
+            let error = Error::new(ErrorKind::Invalid, "syncing", detail);
             return Poll::Ready(Err(error.on(file.object())));
         }
         if file.written.get() < this.upto

@@ -55,7 +55,7 @@ impl HostFile {
 
     fn check(&self) -> Result<(), JsValue> {
         match self.abandoned.get() {
-            true => Err(js_sys::Error::new("the store was abandoned").into()),
+            true => Err(js_sys::Error::new("the storage has been released").into()),
             false => Ok(()),
         }
     }
@@ -103,21 +103,21 @@ impl HostReader {
         let fail = |error: Error| error.on(self.file.object()).at(offset);
         let end = offset.checked_add(u64::from(len));
         if end.is_none_or(|end| end > self.len) {
-            let detail = format!("{len} bytes were asked for and it ends at {}", self.len);
+            let detail = format!("cannot read {len} bytes: the file ends at {}", self.len);
             return Err(fail(Error::corrupt(DOING, detail)));
         }
         if self.file.abandoned.get() {
             return Err(fail(Error::new(
                 ErrorKind::Closed,
                 DOING,
-                "it was abandoned",
+                "the storage has been released",
             )));
         }
         let host = &self.file.host;
         let bytes = host.read(&self.file.handle, offset as f64, len);
         let bytes = bytes.map_err(|thrown| fail(failure(DOING, &thrown)))?;
         if bytes.length() != len {
-            let detail = format!("only {} of {len} bytes are there", bytes.length());
+            let detail = format!("short read: got {} of {len} bytes", bytes.length());
             return Err(fail(Error::corrupt(DOING, detail)));
         }
         Ok(bytes.to_vec().into())

@@ -10,46 +10,52 @@ use crate::host::property;
 #[wasm_bindgen(typescript_custom_section)]
 const TYPES: &str = r#"
 /**
- * Keeps files. Where a method may return a promise it may also return its value. What is thrown has a `code`: "ENOSPC",
- * "EDQUOT" and "EFBIG" mean that there is no room, "ENOENT" that there is no such file, "ELOCKED" that another holds the
- * store, "EBLOCKED" that the browser lets this page store nothing; anything else is a failure. Names are paths of plain parts, separated by "/".
+ * File system access for a store. File names are relative paths separated by "/".
+ *
+ * Errors are classified by their `code`: "ENOSPC", "EDQUOT" and "EFBIG" (storage is full), "ENOENT" (no such file),
+ * "ELOCKED" (the store is open elsewhere) and "EBLOCKED" (the browser denies storage access). Any other error is
+ * reported as `failed`.
  */
 export interface FileHost {
-  /** Locks the store and says what is there; files that a crash left unfinished are removed first. */
+  /** Locks the store, removes files left incomplete by a crash, and lists the rest. */
   load(): FileHostContents | Promise<FileHostContents>;
-  /** Replaces the blob, atomically and synced. */
+  /** Replaces the manifest atomically and durably. */
   commit(meta: Uint8Array): void | Promise<void>;
-  /** A new, empty file in the place of what had its name. Handles to that one go on. */
+  /** Creates an empty file and returns its handle. Handles to a file that it replaces stay valid. */
   create(name: string): unknown;
-  /** A handle to a file that is there. At most one is asked for at a time. */
+  /** Opens an existing file and returns its handle. The store opens at most one handle per file at a time. */
   open(name: string): unknown;
-  /** Bytes of a file, read at once; fewer where it ends. */
+  /** Reads synchronously. Returns fewer than `length` bytes only at the end of the file. */
   read(handle: unknown, offset: number, length: number): Uint8Array;
-  /** Writes all of the bytes, at once. They survive the process. */
+  /** Writes all bytes synchronously. They must survive a crash of the process. */
   write(handle: unknown, offset: number, bytes: Uint8Array): void;
-  /** Cuts a file. */
+  /** Truncates a file to `length` bytes. */
   truncate(handle: unknown, length: number): void;
-  /** What was written survives a loss of power. */
+  /** Fsyncs a file's contents. */
   sync(handle: unknown): void | Promise<void>;
-  /** The same for the file's name. */
+  /** Fsyncs a file's directory entry. */
   syncName(name: string): void | Promise<void>;
+  /** Closes a handle. */
   close(handle: unknown): void;
+  /** Renames a file, replacing `to` if it exists. */
   rename(from: string, to: string): void | Promise<void>;
-  /** Handles to the file go on. */
+  /** Deletes a file. Its open handles stay valid. */
   remove(name: string): void | Promise<void>;
-  /** Bytes that can still be stored, if that is known. */
+  /** Returns the free space in bytes, if known. */
   room(): number | undefined | Promise<number | undefined>;
-  /** The host of another directory, beside this one's. */
+  /** Returns a host for a sibling directory, for checkpoints. */
   beside(directory: string): FileHost;
-  /** Lets go of the lock and of all handles. */
+  /** Releases the lock and closes all handles. */
   release(): void;
 }
 
+/** The result of `FileHost.load()`. */
 export interface FileHostContents {
+  /** The manifest, if there is one. */
   meta?: Uint8Array;
-  /** Names and lengths of all files, one after the other. */
+  /** File names alternating with their sizes in bytes. */
   files: (string | number)[];
-  /** Identifies the machine's boot, where that is known: 32 hexadecimal digits. */
+  /** The machine's boot ID as 32 hexadecimal digits, if known. */
   boot?: string;
 }
 "#;

@@ -85,11 +85,11 @@ impl HostFiles {
 
     fn check_loaded(&self) -> Result<()> {
         let detail = match (self.0.abandoned.get(), self.0.loaded.get()) {
-            (true, _) => "it was abandoned",
-            (false, false) => "the storage was not loaded",
+            (true, _) => "the storage has been released",
+            (false, false) => "the storage is not loaded",
             (false, true) => return Ok(()),
         };
-        Err(Error::new(ErrorKind::Closed, "using the store", detail))
+        Err(Error::new(ErrorKind::Closed, "accessing the store", detail))
     }
 
     fn entry(&self, object: &Object) -> Option<Rc<Entry>> {
@@ -116,7 +116,7 @@ impl HostFiles {
         doing: &'static str,
     ) -> Result<(Rc<HostFile>, Rc<Entry>)> {
         let Some(entry) = self.entry(object) else {
-            let detail = "there is no such object";
+            let detail = "no such file";
             return Err(Error::new(ErrorKind::Missing, doing, detail).on(object.clone()));
         };
         let open = entry.file.borrow().upgrade();
@@ -172,7 +172,7 @@ impl HostFiles {
         self.check_loaded()?;
         let done = settled(self.0.host.commit(&Uint8Array::from(&meta[..]))).await;
         done.map(drop)
-            .map_err(|thrown| failure("replacing the store's meta blob", &thrown))
+            .map_err(|thrown| failure("writing the manifest", &thrown))
     }
 
     pub(super) async fn create(&self, object: Object) -> Result<HostWriter> {
@@ -194,13 +194,13 @@ impl HostFiles {
     }
 
     pub(super) async fn resume(&self, object: Object, cut_at: u64) -> Result<HostWriter> {
-        const DOING: &str = "resuming the file";
+        const DOING: &str = "reopening the file";
         self.check_loaded()?;
         let (file, entry) = self.file(&object, DOING).await?;
         entry.retire();
         let len = file.written.get();
         if len < cut_at {
-            let detail = format!("it has {len} bytes and should have {cut_at}");
+            let detail = format!("file is truncated: {len} bytes, expected {cut_at}");
             return Err(Error::corrupt(DOING, detail).on(object).at(len));
         }
         let fail = |thrown: JsValue| failure(DOING, &thrown).on(object.clone());
@@ -255,7 +255,7 @@ impl HostFiles {
 
     pub(super) async fn room(&self) -> Result<Option<u64>> {
         let room = settled(self.0.host.room()).await;
-        let room = room.map_err(|thrown| failure("asking for free space", &thrown))?;
+        let room = room.map_err(|thrown| failure("checking free space", &thrown))?;
         Ok(room.as_f64().map(|room| room as u64))
     }
 
@@ -266,7 +266,7 @@ impl HostFiles {
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> Result<()> {
-        const DOING: &str = "making a checkpoint";
+        const DOING: &str = "creating a checkpoint";
         const PIECE_BYTES: u64 = 1 << 20;
         let host = self.0.host.beside(&to);
         let copy = Self::new(
@@ -275,7 +275,7 @@ impl HostFiles {
         );
         let there = copy.load().await?;
         if there.meta.is_some() {
-            let detail = format!("there is a store in {to:?} already");
+            let detail = format!("{to:?} already contains a store");
             return Err(Error::new(ErrorKind::Invalid, DOING, detail));
         }
         copy.remove(

@@ -10,7 +10,7 @@ use super::rows::ROW_BYTES;
 use super::transaction::Mode;
 use super::{IndexedDb, name_of};
 
-const DOING: &str = "making a checkpoint";
+const DOING: &str = "creating a checkpoint";
 /// Rows that are copied with one transaction.
 const ROWS_AT_ONCE: usize = 16;
 
@@ -27,7 +27,7 @@ impl IndexedDb {
             return Err(Error::new(
                 ErrorKind::Invalid,
                 DOING,
-                format!("there is a store in {:?} already", copy.0.name),
+                format!("{:?} already contains a store", copy.0.name),
             ));
         }
         // Objects without a blob are left from an attempt that was not completed.
@@ -50,7 +50,7 @@ impl IndexedDb {
     async fn copy_object(&self, copy: &Self, object: &Object, len: u64) -> Result<()> {
         let file = self.find(object, DOING)?;
         if file.len.get() < len {
-            let detail = format!("it has {} bytes and should have {len}", file.len.get());
+            let detail = format!("file has {} bytes, expected {len}", file.len.get());
             return Err(Error::corrupt(DOING, detail).at(file.len.get()));
         }
         let reader = RowReader::new(file, self.0.connection.clone());

@@ -160,10 +160,7 @@ impl Connection {
                 return Err(Error::new(
                     ErrorKind::Locked,
                     doing::BLOCKED,
-                    format!(
-                        "it did not within {} ms: close the site's other tabs, then open the store again",
-                        self.open_timeout.as_millis()
-                    ),
+                    format!("timed out after {} ms", self.open_timeout.as_millis()),
                 ));
             }
         };
@@ -189,7 +186,7 @@ impl Connection {
                 gone.borrow_mut().get_or_insert(Error::new(
                     ErrorKind::Lost,
                     doing::VERSION_CHANGE,
-                    "another tab deletes it or changes its version, and was let: open the store again",
+                    "the connection was closed after a versionchange event",
                 ));
             })
         };
@@ -213,7 +210,7 @@ impl Connection {
                 ErrorKind::Invalid,
                 doing::REFUSED,
                 format!(
-                    "the database {:?} is not a store's: choose another name",
+                    "the IndexedDB database {:?} is not a Trilith store",
                     self.name
                 ),
             ));
@@ -261,26 +258,26 @@ fn deleted() -> Error {
     Error::new(
         ErrorKind::Lost,
         doing::DELETED,
-        "it was deleted from outside, with everything in it; opening the store again makes an empty one",
+        "the database and all its data were deleted while the store was open",
     )
 }
 
 fn refused(error: Option<&web_sys::DomException>) -> Error {
     let Some(error) = error else {
-        return Error::new(ErrorKind::Failed, doing::REFUSED, "the browser refused");
+        return Error::new(ErrorKind::Failed, doing::REFUSED, "access was denied");
     };
     match error.name().as_str() {
         "VersionError" => Error::new(
             ErrorKind::Newer,
             doing::REFUSED,
-            "a later version has made it: load that version",
+            "the database was created by a newer version of this package, or by another application",
         ),
         "QuotaExceededError" => Failure::Quota.into_error(doing::REFUSED),
         name => Error::new(
             ErrorKind::Failed,
             doing::REFUSED,
             format!(
-                "the browser refused, as in some private windows: {name}: {}; use memory instead",
+                "the browser rejected the request, as some do in private windows ({name}: {})",
                 error.message()
             ),
         ),
@@ -293,7 +290,7 @@ fn open_request(name: &str) -> Result<IdbOpenDbRequest> {
         return Err(Error::new(
             ErrorKind::Failed,
             doing::REFUSED,
-            "there is no IndexedDB here: use memory, or files in Node",
+            "IndexedDB is not available in this environment",
         ));
     };
     factory

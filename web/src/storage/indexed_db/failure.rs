@@ -8,15 +8,15 @@ use web_sys::DomException;
 /// [`reason_of`](crate::store).
 pub(crate) mod doing {
     /// Another tab keeps the database from being opened.
-    pub(crate) const BLOCKED: &str = "waiting for another tab to let go of the database";
+    pub(crate) const BLOCKED: &str = "waiting for another tab to release the database";
     /// The browser refuses to open it.
     pub(crate) const REFUSED: &str = "opening the database";
     /// It has been deleted while it was open.
-    pub(crate) const DELETED: &str = "finding the database again";
+    pub(crate) const DELETED: &str = "reconnecting to the database";
     /// Another tab wants to delete it or to change its version.
-    pub(crate) const VERSION_CHANGE: &str = "keeping the database open";
+    pub(crate) const VERSION_CHANGE: &str = "accessing the database";
     /// There is no room.
-    pub(crate) const QUOTA: &str = "finding room for a transaction";
+    pub(crate) const QUOTA: &str = "committing a transaction";
 }
 
 /// Why a transaction or a request failed.
@@ -46,12 +46,12 @@ impl Failure {
             Self::Quota => Error::new(
                 ErrorKind::Full,
                 self::doing::QUOTA,
-                "the browser gives this site no more room: delete something, or ask for more with persist()",
+                "the browser's storage quota for this site is exhausted",
             ),
             Self::Broken(detail) => Error::new(
                 ErrorKind::Failed,
                 doing,
-                format!("{detail}; open the store again"),
+                format!("{detail} (the store may have to be reopened)"),
             ),
             Self::Gone(error) => error,
         }

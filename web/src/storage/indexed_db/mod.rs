@@ -127,7 +127,8 @@ impl IndexedDb {
 
     /// See [`WebStorage::abandon`](super::WebStorage::abandon).
     pub fn abandon(&self) {
-        let error = Error::new(ErrorKind::Closed, "using the store", "it was abandoned");
+        let detail = "the storage has been released";
+        let error = Error::new(ErrorKind::Closed, "accessing the store", detail);
         self.0.connection.give_up(error);
         self.0.hold.take();
     }
@@ -169,7 +170,7 @@ impl IndexedDb {
         if self.0.loaded.get() {
             return Ok(());
         }
-        let detail = "the storage was not loaded";
+        let detail = "the storage is not loaded";
         Err(Error::new(
             ErrorKind::Invalid,
             "writing to the store",
@@ -221,7 +222,7 @@ impl IndexedDb {
         self.check_loaded()?;
         let meta = Request::PutMeta(Uint8Array::from(&meta[..]));
         let done = self.change(vec![meta], Mode::Strict).await;
-        done.map_err(|failure| failure.into_error("replacing the store's meta blob"))
+        done.map_err(|failure| failure.into_error("writing the manifest"))
     }
 
     pub(super) async fn create(&self, object: Object) -> Result<RowWriter> {
@@ -248,13 +249,13 @@ impl IndexedDb {
             if !file.removed.get() {
                 self.0.objects.borrow_mut().remove(&object);
             }
-            failure.into_error("creating an object").on(object)
+            failure.into_error("creating the file").on(object)
         })?;
         Ok(self.writer(file, 0, Vec::new(), 0))
     }
 
     pub(super) async fn resume(&self, object: Object, cut_at: u64) -> Result<RowWriter> {
-        const DOING: &str = "resuming an object";
+        const DOING: &str = "reopening the file";
         self.check_loaded()?;
         let file = self.find(&object, DOING)?;
         self.retire(&file);
@@ -262,7 +263,7 @@ impl IndexedDb {
         let _ = self.change(Vec::new(), Mode::Relaxed).await;
         let len = file.len.get();
         if cut_at > len {
-            let detail = format!("it has {len} bytes and should have {cut_at}");
+            let detail = format!("file is truncated: {len} bytes, expected {cut_at}");
             return Err(Error::corrupt(DOING, detail).on(object).at(len));
         }
         let row_start = file.rows_of(cut_at, cut_at).first().copied().unwrap_or(0);
@@ -301,12 +302,12 @@ impl IndexedDb {
     }
 
     pub(super) fn open(&self, object: &Object) -> Result<RowReader> {
-        let file = self.find(object, "opening an object")?;
+        let file = self.find(object, "opening the file")?;
         Ok(RowReader::new(file, self.0.connection.clone()))
     }
 
     pub(super) async fn replace(&self, from: Object, to: Object) -> Result<()> {
-        const DOING: &str = "replacing an object";
+        const DOING: &str = "renaming the file";
         self.check_loaded()?;
         to.check_name()?;
         let file = self.find(&from, DOING)?;
@@ -348,7 +349,7 @@ impl IndexedDb {
             }
         }
         let done = self.change(requests, Mode::Relaxed).await;
-        done.map_err(|failure| failure.into_error("removing objects"))
+        done.map_err(|failure| failure.into_error("removing files"))
     }
 
     pub(super) async fn room(&self) -> Result<Option<u64>> {
@@ -357,5 +358,5 @@ impl IndexedDb {
 }
 
 fn missing(doing: &'static str, object: &Object) -> Error {
-    Error::new(ErrorKind::Missing, doing, "there is no such object").on(object.clone())
+    Error::new(ErrorKind::Missing, doing, "no such file").on(object.clone())
 }

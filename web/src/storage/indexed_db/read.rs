@@ -43,7 +43,7 @@ impl RowReader {
             Some(end) if end <= self.len => Ok(end),
             _ => Err(self.corrupt(
                 offset,
-                format!("{len} bytes were asked for and it ends at {}", self.len),
+                format!("cannot read {len} bytes: the file ends at {}", self.len),
             )),
         }
     }
@@ -94,7 +94,7 @@ impl RowReader {
         assemble(&rows, offset, end).ok_or_else(|| {
             self.corrupt(
                 offset,
-                "the database has not all of its rows any more: somebody has deleted from it"
+                "rows are missing from the IndexedDB database; it may have been modified externally"
                     .into(),
             )
         })

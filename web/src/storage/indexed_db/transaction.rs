@@ -194,7 +194,7 @@ pub(super) fn result_of(request: &IdbRequest) -> Result<JsValue, Failure> {
 /// The same for a list.
 pub(super) fn list_of(request: &IdbRequest) -> Result<Array, Failure> {
     let result = result_of(request)?.dyn_into::<Array>();
-    result.map_err(|result| Failure::Broken(format!("a list was asked for and {result:?} came")))
+    result.map_err(|result| Failure::Broken(format!("expected an array result, got {result:?}")))
 }
 
 /// The key of a row.

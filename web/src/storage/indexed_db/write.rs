@@ -133,7 +133,7 @@ impl Appended {
         let error = Error::new(
             ErrorKind::Closed,
             "writing",
-            "it was opened again elsewhere",
+            "the file was reopened or removed",
         );
         self.fail(error);
     }
@@ -171,9 +171,9 @@ impl Appended {
             return Some(Err(error.clone()));
         }
         (upto > state.end).then(|| {
-            let detail = format!("only {} bytes were appended, not {upto}", state.end);
+            let detail = format!("offset {upto} is beyond the end at {}", state.end);
             let object = self.file.object.borrow().clone();
-            Err(Error::new(ErrorKind::Invalid, "settling", detail).on(object))
+            Err(Error::new(ErrorKind::Invalid, "syncing", detail).on(object))
         })
     }
 }
