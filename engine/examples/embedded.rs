@@ -1,5 +1,6 @@
-//! The engine on a host of its own choosing: here storage in memory and virtual time, as in tests and
-//! simulations. Nothing in it needs files, threads or a clock.
+//! Uses the async API with in-memory storage and a simulated clock, without files or threads.
+//!
+//! Run with `cargo run -p trilith --example embedded`.
 
 use std::time::Duration;
 
@@ -24,19 +25,16 @@ async fn play(runtime: TestRuntime) -> Result<()> {
 
     let mut users = db.scan(Range::prefix(b"user:").reversed())?;
     while let Some((key, value)) = users.next().await? {
-        println!("{} is {}", key.escape_ascii(), value.escape_ascii());
+        println!("{} = {}", key.escape_ascii(), value.escape_ascii());
     }
     let kim = before.get(b"user:2").await?;
-    println!("in the snapshot user:2 still is {kim:?}");
+    println!("user:2 in the snapshot: {kim:?}");
 
-    // An hour takes no time here.
+    // The clock is simulated, so the sleep below takes no real time.
     db.put_for(b"session", b"open", Duration::from_secs(3600))
         .await?;
     runtime.sleep(Duration::from_secs(3601)).await;
-    println!(
-        "an hour later the session is {:?}",
-        db.get(b"session").await?
-    );
+    println!("session after its TTL: {:?}", db.get(b"session").await?);
 
     drop((users, before));
     db.close().await

@@ -1,10 +1,10 @@
-//! What placement does as a cluster grows, beside what `hash(key) % nodes` would do.
+//! Measures how many replicas move when a node joins, compared with placement by `hash % nodes`.
 //!
-//! The figures of docs/internals/placement.md: `cargo run --release -p trilith --example placement`.
+//! Prints the tables in docs/internals/placement.md: `cargo run --release -p trilith --example placement`.
 #![allow(
     clippy::disallowed_methods,
     clippy::disallowed_types,
-    reason = "it measures"
+    reason = "this example measures real time"
 )]
 
 use std::collections::BTreeMap;
@@ -20,9 +20,10 @@ fn main() -> Result<()> {
         (256, &[3, 4, 5, 6, 7, 8, 9, 10, 100][..]),
         (16384, &[3, 4, 5, 6, 7, 8, 9, 10, 100, 1000]),
     ] {
-        println!("{ranges} ranges, {COPIES} copies of each\n");
+        println!("{ranges} ranges, replication factor {COPIES}\n");
         println!(
-            "| nodes | copies moved | ideal | naive | masters moved | ideal | copies max/mean | masters max/mean | time |"
+            "| nodes | replicas moved | ideal | naive | leaders moved | ideal | replicas max/mean | \
+             leaders max/mean | time |"
         );
         println!("|---|---|---|---|---|---|---|---|---|");
         for &nodes in sizes {
@@ -33,7 +34,7 @@ fn main() -> Result<()> {
     Ok(())
 }
 
-/// Prints what happens when the last of `nodes` joins the others.
+/// Prints the table row for growing a cluster from `nodes - 1` to `nodes` nodes.
 fn grow_by_one(ranges: u16, nodes: u64) -> Result<()> {
     let alone = Table::with_ranges(NodeId(1), ranges)?;
     let old = place(&alone, &members(nodes - 1), COPIES);
@@ -79,7 +80,7 @@ fn max_to_mean<'a>(holders: impl Iterator<Item = &'a NodeId>, nodes: u64) -> f64
     f64::from(max) * nodes as f64 / f64::from(total)
 }
 
-/// The copies that move if each range's lie on the node of number `hash % nodes` and those that follow.
+/// Counts the replicas that move if each range is placed on node `hash % nodes` and its successors.
 fn naive_moves(ranges: u16, nodes: u64) -> usize {
     let holds = |range: u16, nodes: u64, node: u64| {
         let hash = u64::from(range).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;

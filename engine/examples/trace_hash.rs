@@ -1,6 +1,7 @@
-//! Prints what a few simulated runs come to. The same lines on every platform show that a seed decides
-//! everything; `tests/all wasm` compares this machine's with those of wasm32. Each script is printed below its line:
-//! `tests/all web` has the npm package replay it, in Node and in a page.
+//! Runs a few simulations and prints their trace hashes, to check that a seed gives the same run on every platform.
+//!
+//! `tests/all wasm` compares the native output with that of wasm32. `tests/all web` replays the printed scripts with
+//! the npm package, in Node.js and in a browser.
 //!
 //! `cargo run --release -p trilith --example trace_hash`
 
@@ -9,7 +10,7 @@ use trilith::ring::Quorum;
 use trilith::sim::live::{Ring, Script};
 use trilith::sim::{FaultKind, Setup, Simulation};
 
-/// What a visitor of a page may have done: a node dies in the middle of writes, another one is cut off, a disk is lost.
+/// A typical demo session: a node crash under load, a network partition and a lost disk.
 const SCRIPT: &str = "trilith-ring 1; nodes=4; 900000 load 50 30 hot 30 24; 1400123 kill 2; \
     1700000 ask 1 0/0 SET user:001 Alex; 1900000 partition 1,2/3,4; 2300000 heal; 2300001 restart 2; \
     2400000 delay 20 3; 2700000 wipe 4; 3000000 ask 3 3/3 GET user:001; 3300000 end";
@@ -40,7 +41,7 @@ fn main() -> trilith::Result<()> {
         let mut ring = Ring::replay(&script)?;
         let verdict = ring.check();
         println!(
-            "seed {seed}, a script: {} acknowledged, green {}, trace {}\n{script}",
+            "seed {seed}, script: {} acknowledged, checks passed: {}, trace {}\n{script}",
             verdict.acknowledged,
             verdict.green,
             ring.trace_hash()

@@ -1,11 +1,26 @@
-//! Trilith's engine: a hash table in memory over an LSM tree over a ring of nodes.
+//! An embeddable, ordered key-value store: an in-memory hash table in front of an LSM tree, with a write-ahead log
+//! (WAL).
 //!
-//! The crate does not depend on an operating system. It gets bytes from a [`Storage`] and time,
-//! randomness and tasks from a [`Runtime`], so the same code runs under tokio over files, in a web
-//! page over IndexedDB and in a deterministic simulator.
+//! Keys and values are byte strings, and keys are ordered bytewise. A [`Db`] supports point reads and writes, atomic
+//! batches, compare-and-set, range deletes, TTLs, snapshots, scans in both directions, and online checkpoints.
 //!
-//! The root items, [`storage`] and [`runtime`] are the stable interface. The other modules serve the server and the
-//! npm package, and may change.
+//! This crate does no I/O and starts no threads. It reads and writes through a [`Storage`] and takes time, randomness
+//! and background tasks from a [`Runtime`], so the same code runs on files, in a browser and in a deterministic
+//! simulator. **To keep a store in a directory, call `trilith_server::open`** from the `trilith-server` crate, which
+//! implements both traits and adds a blocking API.
+//!
+//! # Where to start
+//!
+//! - [`Db`]: the async API, with an example.
+//! - [`Options`] and [`Sync`]: memory use and durability.
+//! - [`Batch`], [`Snapshot`], [`Scan`] and [`Range`]: atomic writes and consistent reads.
+//! - [`ErrorKind`]: what can fail, and whether a failed write was applied.
+//! - [`storage`] and [`runtime`]: the traits to implement for a new platform.
+//!
+//! # Stability
+//!
+//! The stable API consists of the items at the crate root and the [`storage`] and [`runtime`] modules. Modules hidden
+//! from this documentation exist for the server and the npm package, and may change in any release.
 
 pub use trilith_store::{
     Batch, Contents, Db, Durability, Error, ErrorKind, Explanation, FaultyStorage, MaybeSend,

@@ -1,4 +1,6 @@
-//! A durable store in a directory, from plain threads: `embed [DIRECTORY]`.
+//! A tour of the blocking API: writes, TTLs, batches, snapshots, scans and checkpoints.
+//!
+//! Run with `cargo run -p trilith-server --example embed [DIRECTORY]`. The default is a temporary directory.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,7 +14,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         None => std::env::temp_dir().join(format!("trilith-embed-{}", std::process::id())),
     };
     let options = Options {
-        // An acknowledged write survives a power loss.
+        // Sync every write, so that it survives a power failure.
         sync: Sync::Always,
         memory_bytes: 64 << 20,
         ..Options::default()
@@ -27,8 +29,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let before = store.snapshot();
     store.put(b"balance:1", b"0")?;
-    println!("balance:1 was {:?}", before.get(b"balance:1")?);
-    println!("balance:1 is  {:?}", store.get(b"balance:1")?);
+    println!("balance:1 in the snapshot: {:?}", before.get(b"balance:1")?);
+    println!("balance:1 now: {:?}", store.get(b"balance:1")?);
     drop(before);
 
     for pair in store.scan(Range::prefix(b"balance:").reversed())? {
@@ -36,7 +38,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("{} = {}", key.escape_ascii(), value.escape_ascii());
     }
 
-    // Which way a read takes, while the key is in memory alone and when it is in a table too.
+    // Trace two lookups: a hit in the hash table, then a missing key after a flush.
     println!("{}", store.explain(b"user:1")?);
     store.flush()?;
     println!("{}", store.explain(b"user:2")?);
@@ -46,8 +48,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     drop(store);
 
     let copy = open_with(directory.join("copy"), Options::default())?;
-    println!("the copy has {:?}", copy.get(b"user:1")?);
-    println!("the copy is sound: {}", copy.verify()?.is_sound());
+    println!("user:1 in the checkpoint: {:?}", copy.get(b"user:1")?);
+    println!("checkpoint is intact: {}", copy.verify()?.is_sound());
     copy.close()?;
     drop(copy);
 

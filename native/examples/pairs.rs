@@ -1,4 +1,4 @@
-//! Counts what is in a store, and writes to it: `pairs [DIRECTORY [put KEY VALUE]]`.
+//! Counts the key-value pairs in a store, optionally writing one first: `pairs DIRECTORY [put KEY VALUE]`.
 
 use trilith::Range;
 

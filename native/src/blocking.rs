@@ -1,7 +1,8 @@
-//! Calling the engine without an async runtime, and telling the code below whether it may block.
+//! Running the async API without an async runtime.
 //!
-//! A thread that may block does its own reads and syncs inside `poll`: handing them to another thread
-//! would only add two switches. A worker of an async runtime must never be marked so.
+//! A thread can be marked as allowed to block. [`FileStorage`](crate::FileStorage) then reads and syncs directly on
+//! that thread, inside `poll`, which saves two context switches per operation. Never mark a worker thread of an async
+//! runtime.
 
 use std::cell::Cell;
 use std::future::Future;
@@ -16,20 +17,20 @@ thread_local! {
     static PARKED: Cell<Option<Parker>> = const { Cell::new(None) };
 }
 
-/// Whether this thread may wait for the disk inside `poll`.
+/// Returns `true` if the current thread may block on disk I/O inside `poll`.
 #[inline]
 pub fn is_allowed() -> bool {
     ALLOWED.get()
 }
 
-/// Marks this thread as one that may block, until the guard is dropped.
+/// Allows the current thread to block until the returned guard is dropped.
 pub fn allow() -> Allowed {
     Allowed {
         before: ALLOWED.replace(true),
     }
 }
 
-/// While it lives, its thread may block. See [`allow`].
+/// The guard returned by [`allow`]. Dropping it restores the thread's previous setting.
 #[must_use]
 #[derive(Debug)]
 pub struct Allowed {
@@ -42,8 +43,12 @@ impl Drop for Allowed {
     }
 }
 
-/// Runs `future` to its end on this thread, which may block meanwhile. A future that is ready at once
-/// costs a few nanoseconds beyond its own poll.
+/// Runs `future` to completion on the current thread.
+///
+/// Disk I/O runs directly on this thread, so do not call this from an async task. The overhead for a future that is
+/// immediately ready is a few nanoseconds.
+///
+/// # Examples
 ///
 /// ```
 /// assert_eq!(trilith_server::block_on(async { 40 + 2 }), 42);

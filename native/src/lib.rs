@@ -1,7 +1,43 @@
-//! Trilith natively: a store in a directory of files, tasks on named threads, and (with the feature
-//! `server`, on by default) the server that speaks to Redis clients.
+//! Trilith on the local file system: an embedded key-value store, and the Redis-compatible server built on it.
 //!
-//! Without default features this is the embedded store, and pulls in no async runtime.
+//! [`open`] returns a [`Store`], an ordered key-value store in a directory. Its methods block and need no async
+//! runtime; [`Store::db`] gives access to the async API. `Options`, `Batch`, `Range` and `Error` are defined in the
+//! [`trilith`] crate, so depend on that as well.
+//!
+//! # Examples
+//!
+//! ```
+//! use trilith::{Batch, Range};
+//!
+//! # fn main() -> trilith::Result<()> {
+//! # let dir = tempfile::tempdir().unwrap();
+//! # let path = dir.path().join("data");
+//! let store = trilith_server::open(&path)?;
+//!
+//! let mut batch = Batch::new();
+//! batch.put(b"user:1", b"Alex").put(b"user:2", b"Kim");
+//! store.write(batch)?;
+//!
+//! assert_eq!(store.get(b"user:1")?.unwrap(), b"Alex"[..]);
+//! assert_eq!(store.scan(Range::prefix(b"user:"))?.count(), 2);
+//! store.close()?;
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! # Features
+//!
+//! All features are enabled by default. To embed the store, set `default-features = false`, which avoids the
+//! dependencies on tokio and rustls.
+//!
+//! | Feature | Enables |
+//! |---|---|
+//! | `server` | The server, with replication, TLS, scripting and backups |
+//! | `operate` | `trilith cluster`, `follow`, `verify` and `checkpoint`; implies `server` |
+//! | `bench` | `trilith bench` |
+//! | `sim` | `trilith sim` |
+//!
+//! The modules that these features enable implement the `trilith` binary, and may change in any release.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 #[cfg(feature = "server")]

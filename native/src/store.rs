@@ -1,4 +1,4 @@
-//! The embedded store: a directory of files, called without an async runtime.
+//! The blocking API of an embedded store.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,10 +9,15 @@ use trilith::{Batch, Db, Explanation, Options, Range, Result, Stats};
 
 use crate::{FileStorage, NativeRuntime, block_on, blocking};
 
-/// The engine's store over files and threads; its methods are async and run on any executor.
+/// A [`Db`] backed by a directory. Its methods are async and work with any executor.
 pub type FileDb = Db<FileStorage, NativeRuntime>;
 
-/// Opens the store in the directory at `path`, or makes one there, with the default [`Options`].
+/// Opens the store in the directory `path` with the default [`Options`], creating it if necessary.
+///
+/// # Errors
+/// `Locked` if the store is already open in this or another process. See [`Db::open`] for the other errors.
+///
+/// # Examples
 ///
 /// ```
 /// # fn main() -> trilith::Result<()> {
@@ -24,14 +29,16 @@ pub type FileDb = Db<FileStorage, NativeRuntime>;
 /// store.close()
 /// # }
 /// ```
-///
-/// # Errors
-/// As [`Db::open`]: `Locked` while another process has it open, `Corrupt`, `Missing`, `Newer`.
 pub fn open(path: impl AsRef<Path>) -> Result<Store> {
     open_with(path, Options::default())
 }
 
-/// Opens the store in the directory at `path`, or makes one there.
+/// Opens the store in the directory `path` with the given options, creating it if necessary.
+///
+/// # Errors
+/// See [`open`].
+///
+/// # Examples
 ///
 /// ```
 /// # fn main() -> trilith::Result<()> {
@@ -42,50 +49,52 @@ pub fn open(path: impl AsRef<Path>) -> Result<Store> {
 /// # store.close()
 /// # }
 /// ```
-///
-/// # Errors
-/// As [`open`].
 pub fn open_with(path: impl AsRef<Path>, options: Options) -> Result<Store> {
     let storage = FileStorage::new(path.as_ref());
     let db = block_on(Db::open(storage, NativeRuntime::new(), options))?;
     Ok(Store { db })
 }
 
-/// A store in a directory. Cloning shares it; use it from as many threads as you like.
+/// An ordered key-value store in a directory, created by [`open`] or [`open_with`].
 ///
-/// Each method blocks the calling thread until it is done. From async code use [`Store::db`], whose
-/// methods are the same and await instead.
+/// Handles are cheap to clone and can be shared between threads. Methods block the calling thread; in async code, use
+/// [`Store::db`] instead.
+///
+/// Call [`Store::close`] when you are done: dropping a store does not sync its write-ahead log (WAL). The directory
+/// stays locked until every handle, [`Snapshot`] and [`Scan`] has been dropped.
 #[derive(Clone)]
 pub struct Store {
     db: FileDb,
 }
 
 impl Store {
-    /// The same store for async code.
+    /// Returns the async API of this store, which also has some less common methods.
     pub fn db(&self) -> &FileDb {
         &self.db
     }
 
-    /// Sets `key` to `value`.
+    /// Sets `key` to `value`, replacing any previous value and TTL.
+    ///
+    /// When this returns, the write is as durable as [`Options::sync`] specifies.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         block_on(self.db.put(key, value))
     }
 
-    /// Sets `key` to `value` for `ttl`.
+    /// Sets `key` to `value` with a time to live, rounded down to whole milliseconds with a minimum of one.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub fn put_for(&self, key: &[u8], value: &[u8], ttl: Duration) -> Result<()> {
         block_on(self.db.put_for(key, value, ttl))
     }
 
-    /// The value of `key`, or `None`.
+    /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     #[inline]
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let mut value = Vec::new();
@@ -95,8 +104,14 @@ impl Store {
         Ok(None)
     }
 
-    /// Appends the value of `key` to `out`; `false` if there is none. Spares the allocation that
-    /// [`Store::get`] makes.
+    /// Appends the value of `key` to `out`. Returns `false` if the key does not exist.
+    ///
+    /// Reusing `out` avoids the allocation that [`Store::get`] makes.
+    ///
+    /// # Errors
+    /// See [`Db::get`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # fn main() -> trilith::Result<()> {
@@ -109,9 +124,6 @@ impl Store {
     /// # store.close()
     /// # }
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::get`].
     #[inline]
     pub fn get_into(&self, key: &[u8], out: &mut Vec<u8>) -> Result<bool> {
         let now = {
@@ -129,31 +141,40 @@ impl Store {
         Ok(found.is_some())
     }
 
-    /// The values of several keys, each as [`Store::get`] would answer, faster than one after the other.
+    /// Returns the values of `keys`, in the same order.
+    ///
+    /// This is faster than calling [`Store::get`] in a loop. The reads are not atomic; use a [`Store::snapshot`] for a
+    /// consistent view.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     pub fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Bytes>>> {
         block_on(self.db.get_many(keys))
     }
 
-    /// Deletes `key`, whether it is there or not.
+    /// Deletes `key`. Deleting a key that does not exist is not an error.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub fn delete(&self, key: &[u8]) -> Result<()> {
         block_on(self.db.delete(key))
     }
 
-    /// Deletes every key from `start` on and before `end` (`None`: to the last key).
+    /// Deletes all keys from `start` (inclusive) to `end` (exclusive), or to the end of the keyspace if `end` is
+    /// `None`.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub fn delete_range(&self, start: &[u8], end: Option<&[u8]>) -> Result<()> {
         block_on(self.db.delete_range(start, end))
     }
 
-    /// Writes a batch: all of it or nothing.
+    /// Applies `batch` atomically.
+    ///
+    /// # Errors
+    /// See [`Db::write`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # fn main() -> trilith::Result<()> {
@@ -165,18 +186,18 @@ impl Store {
     /// # store.close()
     /// # }
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::write`].
     pub fn write(&self, batch: Batch) -> Result<()> {
         block_on(self.db.write(batch))
     }
 
-    /// Sets `key` to `value` (`None`: removes it) if its value is `expected` (`None`: if it is not there), and tells
-    /// whether it was so. The new value expires at `deadline_ms`, in milliseconds since the Unix epoch; 0 is never.
+    /// Atomically sets `key` to `value` if its current value equals `expected`. Returns `true` if it did.
+    ///
+    /// - An `expected` of `None` requires that the key does not exist or has expired.
+    /// - A `value` of `None` deletes the key.
+    /// - `deadline_ms` is the new value's expiry time in milliseconds since the Unix epoch, or 0 for no TTL.
     ///
     /// # Errors
-    /// As [`Db::compare_and_set`].
+    /// See [`Db::put`].
     pub fn compare_and_set(
         &self,
         key: &[u8],
@@ -187,7 +208,12 @@ impl Store {
         block_on(self.db.compare_and_set(key, expected, value, deadline_ms))
     }
 
-    /// Walks the keys of `range` as they are now.
+    /// Returns an iterator over `range`. It does not see later writes.
+    ///
+    /// # Errors
+    /// See [`Db::scan`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # fn main() -> trilith::Result<()> {
@@ -203,16 +229,15 @@ impl Store {
     /// # store.close()
     /// # }
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::scan`].
     pub fn scan(&self, range: Range) -> Result<Scan> {
         Ok(Scan {
             scan: self.db.scan(range)?,
         })
     }
 
-    /// The store as it is now, to be read from later.
+    /// Returns a read-only view of the store at this point in time.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # fn main() -> trilith::Result<()> {
@@ -232,60 +257,69 @@ impl Store {
         }
     }
 
-    /// Writes everything that is in memory to tables.
+    /// Flushes all memtables to SSTables. This is not needed for durability; see [`Store::sync`].
     ///
     /// # Errors
-    /// As [`Db::flush`].
+    /// See [`Db::flush`].
     pub fn flush(&self) -> Result<()> {
         block_on(self.db.flush())
     }
 
-    /// Merges everything into the last level, dropping what is dead.
+    /// Compacts all data into the last level, reclaiming the space of overwritten, deleted and expired keys.
     ///
     /// # Errors
-    /// As [`Db::compact`].
+    /// See [`Db::compact`].
     pub fn compact(&self) -> Result<()> {
         block_on(self.db.compact())
     }
 
-    /// Waits until no flush and no compaction is under way or due.
+    /// Waits until no flush or compaction is running or pending.
     ///
     /// # Errors
-    /// As [`Db::quiesce`].
+    /// See [`Db::quiesce`].
     pub fn quiesce(&self) -> Result<()> {
         block_on(self.db.quiesce())
     }
 
-    /// Syncs the log: everything acknowledged so far then survives a power loss.
+    /// Syncs the WAL, so that every write acknowledged so far survives a power failure.
     ///
     /// # Errors
-    /// As [`Db::sync`].
+    /// See [`Db::sync`].
     pub fn sync(&self) -> Result<()> {
         block_on(self.db.sync())
     }
 
-    /// Makes a complete copy of the store in the directory `to`, which must be empty or not be there.
+    /// Creates a consistent copy of the store in the directory `to`, without blocking writes.
+    ///
+    /// `to` must be empty or not exist. SSTables are hard-linked if possible, and copied otherwise.
     ///
     /// # Errors
-    /// As [`Db::checkpoint`].
+    /// See [`Db::checkpoint`].
     pub fn checkpoint(&self, to: impl Into<PathBuf>) -> Result<()> {
         block_on(self.db.checkpoint(to.into()))
     }
 
-    /// Reads everything and checks every checksum and invariant.
+    /// Reads all stored data and verifies its checksums and structure.
+    ///
+    /// Corruption is listed in the result's `problems`; `is_sound` returns `true` if there are none.
     ///
     /// # Errors
-    /// As [`Db::verify`].
+    /// See [`Db::verify`].
     pub fn verify(&self) -> Result<Verified> {
         block_on(self.db.verify())
     }
 
-    /// Numbers about the store.
+    /// Returns the store's current statistics.
     pub fn stats(&self) -> Stats {
         self.db.stats()
     }
 
-    /// Reads `key` and tells which way the read took.
+    /// Looks up `key` and reports which memtables, SSTables, filters and blocks were consulted.
+    ///
+    /// # Errors
+    /// See [`Db::get`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # fn main() -> trilith::Result<()> {
@@ -296,32 +330,34 @@ impl Store {
     /// # store.close()
     /// # }
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::get`].
     pub fn explain(&self, key: &[u8]) -> Result<Explanation> {
         block_on(self.db.explain(key))
     }
 
-    /// Ends the store in good order.
+    /// Syncs the WAL and stops the background tasks. Later writes through any handle fail with `Closed`.
+    ///
+    /// To reopen the directory, first drop every handle, snapshot and scan.
     ///
     /// # Errors
-    /// As [`Db::close`].
+    /// See [`Db::close`].
     pub fn close(&self) -> Result<()> {
         block_on(self.db.close())
     }
 }
 
-/// A walk over keys. As an iterator it copies each pair; [`Scan::next_pair`] gives references.
+/// An iterator over a range of keys, created by [`Store::scan`] or [`Snapshot::scan`].
+///
+/// The iterator copies each key and value; [`Scan::next_pair`] borrows them instead. A scan pins memtables and
+/// SSTables, so drop it when you are done: scans that are left idle can make writes fail with `Full`.
 pub struct Scan {
     scan: trilith::Scan<FileStorage, NativeRuntime, BatchesOnly>,
 }
 
 impl Scan {
-    /// The next key and value, where they lie; `None` past the last.
+    /// Returns the next key and value without copying them, or `None` at the end of the range.
     ///
     /// # Errors
-    /// Those of storage.
+    /// See [`Db::get`].
     pub fn next_pair(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         block_on(self.scan.next())
     }
@@ -336,25 +372,28 @@ impl Iterator for Scan {
     }
 }
 
-/// A store as it was. See [`Store::snapshot`].
+/// A read-only, point-in-time view of a store, created by [`Store::snapshot`].
+///
+/// Keys that expire after the snapshot was taken remain visible in it. Compaction cannot reclaim the versions that a
+/// snapshot sees until it is dropped.
 #[derive(Clone)]
 pub struct Snapshot {
     snapshot: trilith::Snapshot<FileStorage, NativeRuntime, BatchesOnly>,
 }
 
 impl Snapshot {
-    /// The value of `key` at the time of the snapshot.
+    /// Returns the value that `key` had when the snapshot was taken.
     ///
     /// # Errors
-    /// Those of storage.
+    /// See [`Db::get`].
     pub fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         block_on(self.snapshot.get(key))
     }
 
-    /// Walks the keys of `range` at the time of the snapshot.
+    /// Returns an iterator over `range` in this snapshot.
     ///
     /// # Errors
-    /// Those of storage.
+    /// See [`Db::scan`].
     pub fn scan(&self, range: Range) -> Result<Scan> {
         Ok(Scan {
             scan: self.snapshot.scan(range)?,

@@ -1,47 +1,50 @@
-//! The error type: the operation, its object and offset, and the kind of error.
-//!
-//! The kind tells a caller what can be done about it; everything else is for people who read the message.
+//! The error type. Callers match on the kind; the rest of an error is for display.
 
 use std::fmt;
 use std::sync::Arc;
 
 use crate::storage::Object;
 
-/// The engine's result.
+/// A [`Result`](std::result::Result) whose error type defaults to [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// What a caller can do about an [`Error`].
+/// The category of an [`Error`].
+///
+/// A write that fails with [`Unknown`](Self::Unknown) may have been applied. One that fails with
+/// [`Invalid`](Self::Invalid), [`Full`](Self::Full), [`ReadOnly`](Self::ReadOnly) or [`Closed`](Self::Closed) was not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum ErrorKind {
-    /// No room is left on the storage. Nothing was written; free some space and try again.
+    /// The storage is out of space, or open scans are pinning the memory that writes need. Nothing was written. Free
+    /// space or drop the scans, then retry.
     Full,
-    /// The storage refused or failed an operation.
+    /// A storage operation failed, for example with an I/O error or a permission error.
     Failed,
-    /// Bytes that were read are not the bytes that were written.
+    /// Stored data failed a checksum or a consistency check.
     Corrupt,
-    /// An object that should be there is not.
+    /// A file that the store needs does not exist.
     Missing,
-    /// Another process or tab holds the store.
+    /// The store is already open, in this or another process or browser tab.
     Locked,
-    /// The connection to the storage is gone; open the store again.
+    /// The connection to the storage was lost. Reopen the store.
     Lost,
-    /// The request itself makes no sense; it changed nothing.
+    /// An argument is invalid or exceeds a limit. Nothing was changed.
     Invalid,
-    /// The store was written by a newer version of the engine; it was not touched.
+    /// The store uses a format that this version does not support. It was not modified.
     Newer,
-    /// The store takes no writes at present; nothing was written.
+    /// The store is rejecting writes because of an earlier error. Nothing was written.
     ReadOnly,
-    /// Whether the write survives is not known; read it back before deciding.
+    /// The outcome of the write is unknown: it may or may not have been applied. Read the key before retrying.
     Unknown,
-    /// The store has been closed.
+    /// The store is closed.
     Closed,
-    /// The process has no file descriptor left. Nothing was written; try again once it has closed some.
+    /// The process or the system has run out of file descriptors. Nothing was written. Close files or raise the limit,
+    /// then retry.
     OutOfDescriptors,
 }
 
 impl ErrorKind {
-    /// The kind's stable name, as it appears in messages and metrics.
+    /// Returns the stable name of this kind, as used in messages and metrics.
     pub fn name(self) -> &'static str {
         match self {
             Self::Full => "full",
@@ -60,15 +63,20 @@ impl ErrorKind {
     }
 }
 
-/// An error of the engine or of its storage. Cheap to clone: every waiter of a failed sync gets it.
+/// An error from the store or its [`Storage`](crate::Storage).
+///
+/// Match on [`kind`](Self::kind) to handle an error. The message gives the operation, the object and offset if known,
+/// the kind and the cause; its wording may change between releases. Cloning an error is cheap.
+///
+/// # Examples
 ///
 /// ```
 /// # use trilith_store as trilith;
 /// use trilith::{Error, ErrorKind, Object};
-/// let error = Error::new(ErrorKind::Corrupt, "reading a block", "checksum differs")
+/// let error = Error::new(ErrorKind::Corrupt, "reading a block", "checksum mismatch")
 ///     .on(Object::Table(7))
 ///     .at(4096);
-/// assert_eq!(error.to_string(), "reading a block of table 7 at offset 4096: corrupt: checksum differs");
+/// assert_eq!(error.to_string(), "reading a block: table 7 at offset 4096: corrupt: checksum mismatch");
 /// ```
 #[derive(Clone)]
 pub struct Error(Arc<Inner>);
@@ -83,7 +91,8 @@ struct Inner {
 }
 
 impl Error {
-    /// An error of `kind` met while `doing` something (a gerund: "reading a block").
+    /// Creates an error. `doing` names the operation that failed, such as "reading a block", and `detail` gives the
+    /// cause.
     pub fn new(kind: ErrorKind, doing: &'static str, detail: impl Into<String>) -> Self {
         Self(Arc::new(Inner {
             kind,
@@ -94,12 +103,12 @@ impl Error {
         }))
     }
 
-    /// An error for bytes that do not read back as they were written.
+    /// Creates an error of kind [`ErrorKind::Corrupt`].
     pub fn corrupt(doing: &'static str, detail: impl Into<String>) -> Self {
         Self::new(ErrorKind::Corrupt, doing, detail)
     }
 
-    /// Names the object, unless a deeper layer already did.
+    /// Sets the affected object, unless one is already set.
     #[must_use]
     pub fn on(mut self, object: Object) -> Self {
         let inner = Arc::make_mut(&mut self.0);
@@ -107,7 +116,7 @@ impl Error {
         self
     }
 
-    /// Names the byte offset within the object, unless a deeper layer already did.
+    /// Sets the byte offset within the object, unless one is already set.
     #[must_use]
     pub fn at(mut self, offset: u64) -> Self {
         let inner = Arc::make_mut(&mut self.0);
@@ -115,34 +124,34 @@ impl Error {
         self
     }
 
-    /// The same error under another kind: a failed sync is `Unknown` to the writer that waited for it.
+    /// Changes the kind, keeping everything else.
     #[must_use]
     pub fn into_kind(mut self, kind: ErrorKind) -> Self {
         Arc::make_mut(&mut self.0).kind = kind;
         self
     }
 
-    /// What the caller can do about it.
+    /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         self.0.kind
     }
 
-    /// What was being done.
+    /// Returns the operation that failed, such as "reading a block".
     pub fn doing(&self) -> &'static str {
         self.0.doing
     }
 
-    /// What was wrong, without the rest of the message.
+    /// Returns the cause, without the operation, object or kind.
     pub fn detail(&self) -> &str {
         &self.0.detail
     }
 
-    /// The object it happened on, if one was involved.
+    /// Returns the affected object, if any.
     pub fn object(&self) -> Option<&Object> {
         self.0.object.as_ref()
     }
 
-    /// The byte offset within the object, if known.
+    /// Returns the byte offset within the object, if known.
     pub fn offset(&self) -> Option<u64> {
         self.0.offset
     }
@@ -153,7 +162,7 @@ impl fmt::Display for Error {
         let inner = &*self.0;
         f.write_str(inner.doing)?;
         if let Some(object) = &inner.object {
-            write!(f, " of {object}")?;
+            write!(f, ": {object}")?;
         }
         if let Some(offset) = inner.offset {
             write!(f, " at offset {offset}")?;

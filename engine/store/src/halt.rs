@@ -28,7 +28,7 @@ impl Halt {
             _ => Error::new(
                 ErrorKind::Invalid,
                 "running a command",
-                "it needs more memory than one command may take: raise maxmemory",
+                "per-command memory limit exceeded; raise maxmemory",
             ),
         }
     }

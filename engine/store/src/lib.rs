@@ -1,6 +1,6 @@
-//! Trilith's storage engine: a hash table in memory over an LSM tree over a write-ahead log. It knows nothing of Redis.
+//! Trilith's storage engine: an in-memory hash table in front of an LSM tree, with a write-ahead log.
 //!
-//! Depend on the crate `trilith` instead, which re-exports the stable part of this one.
+//! This is an internal crate. Depend on `trilith`, which re-exports its stable API.
 #![cfg_attr(test, allow(clippy::disallowed_methods, clippy::disallowed_types))]
 #![cfg_attr(
     target_arch = "wasm32",

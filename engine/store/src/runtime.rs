@@ -1,76 +1,90 @@
-//! The interface to the host besides storage: time, randomness, tasks.
+//! The [`Runtime`] trait, through which the store gets time, randomness and background tasks.
 
 use std::time::Duration;
 
 use crate::storage::{MaybeSend, MaybeSync};
 
-/// The kind of work of a spawned task, so that a host can give each its own thread or priority.
+/// The class of a background task. A runtime can give each class its own thread or priority.
+///
+/// An embedded store uses only `Flush`, `Compaction`, `Upkeep` and `Warm`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Work {
-    /// Turning a frozen memtable into tables. Writers wait for it when it falls behind.
+    /// Writing immutable memtables to SSTables. Writes stall if this falls behind.
     Flush,
-    /// Merging tables. Long, and never urgent.
+    /// Merging SSTables. Long-running, low priority.
     Compaction,
-    /// Short periodic duties: the sync of each second, expiry, probing for space, populating memory before it is
-    /// written to.
+    /// Short maintenance tasks: syncing, rotating and repairing the WAL, expiring keys, checking free space and
+    /// prefaulting memory.
     Upkeep,
-    /// Replicas of ranges that come to a node, are compared and leave it. Long; clients have priority.
+    /// Transferring, comparing and removing replicas in a cluster. Long-running, low priority.
     Copies,
-    /// A ring's ticks, and its work after a storage operation has ended. Short, and must not be delayed by anything
-    /// that blocks: a node that is late is taken for dead.
+    /// Cluster timers and storage completions. These tasks are short and must not share a thread with anything that
+    /// blocks, because a node that responds late is considered down.
     Ring,
-    /// Appending to the archive: a task that writes a little each second. Flushes wait for it.
+    /// Appending to the AOF, about once per second. Flushes wait for this task.
     Archive,
-    /// Writing all keys out: a snapshot, or a new base of the AOF. One task at a time; long, and clients have priority.
+    /// Writing an RDB snapshot or rewriting the AOF. One task at a time; long-running, low priority.
     Dump,
-    /// Recording which keys are in use, and reading them back after a restart. Never urgent; one task.
+    /// Saving the hot-key list and loading those keys after a restart. One task, low priority.
     Warm,
 }
 
-/// The host's clock, random numbers and scheduler. The engine has no other source of time, randomness or tasks.
+/// Clocks, randomness and task scheduling for a store.
+///
+/// The store has no other source of these, so a deterministic runtime makes the store deterministic.
+/// `trilith_server::NativeRuntime` implements this trait with operating system threads.
 pub trait Runtime: Clone + MaybeSend + MaybeSync + 'static {
-    /// Time since some fixed moment; never goes back.
+    /// Returns the time elapsed since an arbitrary fixed point. It must never decrease.
     fn monotonic(&self) -> Duration;
 
-    /// Milliseconds since the Unix epoch, from the clock that the store's callers read, too: with a clock that lags
-    /// behind, keys live longer than they were given. Called on every read of a key that expires.
+    /// Returns the wall-clock time in milliseconds since the Unix epoch.
+    ///
+    /// This is called on every read of a key that has a TTL. Use the same clock as the application: with a coarse
+    /// clock that lags behind it, keys outlive their TTL.
     fn wall_ms(&self) -> u64;
 
-    /// Fresh random bits.
+    /// Returns a new random number on each call.
     fn seed(&self) -> u64;
 
-    /// Ready after `time`.
+    /// Returns a future that completes after `time`.
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> + MaybeSend;
 
-    /// Yields in long work: ready at once where work has its own thread, after the event loop has turned in a page.
+    /// Called periodically by long-running tasks to let other work run.
+    ///
+    /// It may complete immediately if the task has its own thread. In a browser it should yield to the event loop.
     fn breathe(&self) -> impl Future<Output = ()> + MaybeSend;
 
-    /// Yields to other tasks on this thread that are ready: what they write is then written in one go. A node's writes
-    /// call it; hosts without threads that many tasks share have nothing to do.
+    /// Yields to the other runnable tasks on this thread, so that their writes can be grouped with the caller's.
+    ///
+    /// Only server nodes call this. The default completes immediately, which is enough unless many tasks share a
+    /// thread.
     fn let_others_go(&self) -> impl Future<Output = ()> + MaybeSend {
         std::future::ready(())
     }
 
-    /// Runs `task` beside the caller, on the thread or queue that the host keeps for `work`.
+    /// Runs `task` in the background, on the thread or queue assigned to `work`.
     fn spawn<F: Future<Output = ()> + MaybeSend + 'static>(&self, work: Work, task: F);
 
-    /// Called once for each large, long-lived, randomly accessed region, so that a host that can may ask for huge
-    /// pages. Must not change what the region holds.
+    /// Hints that a large, long-lived, randomly accessed memory region would benefit from huge pages.
+    ///
+    /// Called once per region. It must not change the region's contents. The default does nothing.
     fn advise_huge(&self, start: *const u8, bytes: usize) {
         let _ = (start, bytes);
     }
 
-    /// Called for a part of such a region that will soon be written to for the first time, so that a host that can may
-    /// populate its pages. Must not change what the region holds.
+    /// Hints that part of such a region is about to be written for the first time, so its pages can be prefaulted.
+    ///
+    /// It must not change the region's contents. The default does nothing.
     fn populate(&self, start: *const u8, bytes: usize) {
         let _ = (start, bytes);
     }
 
-    /// Called for a part of such a region that holds nothing any more, so that a host that can may take its pages back.
-    /// It may be written to again.
+    /// Hints that part of such a region is unused, so its pages can be returned to the operating system.
+    ///
+    /// The memory must remain writable. The default does nothing.
     ///
     /// # Safety
-    /// The region must be there, and no code may rely on its content, which may become zeroes.
+    /// The range must be valid, allocated memory, and no code may rely on its contents, which may be zeroed.
     unsafe fn release(&self, start: *const u8, bytes: usize) {
         let _ = (start, bytes);
     }

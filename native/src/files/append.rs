@@ -30,7 +30,7 @@ const BUFFER_FULL: usize = 1 << 20;
 /// A buffer that one huge append has grown beyond this is let go.
 const BUFFER_KEPT: usize = 4 << 20;
 
-/// Appends to one object. See [`trilith::Writer`].
+/// The [`trilith::Writer`] of a [`FileStorage`](super::FileStorage).
 pub struct FileWriter(Arc<AppendFile>);
 
 impl Writer for FileWriter {
@@ -174,7 +174,7 @@ impl AppendFile {
         }
         if self.written() < upto {
             let detail = format!("only {} bytes were appended, not {upto}", self.written());
-            return Err(Error::new(ErrorKind::Invalid, "settling", detail).on(self.object.clone()));
+            return Err(Error::new(ErrorKind::Invalid, "flushing", detail).on(self.object.clone()));
         }
         Ok(())
     }
@@ -225,7 +225,7 @@ impl AppendFile {
         let error = Error::new(
             ErrorKind::Closed,
             "writing",
-            "it was opened again elsewhere",
+            "the file was reopened or replaced by another writer",
         );
         let mut failures = self.failures.lock();
         failures.write.get_or_insert(error.on(self.object.clone()));
@@ -394,7 +394,7 @@ mod tests {
             let error = block_on(writer.settle(end, to)).unwrap_err();
             assert_eq!(error.kind(), ErrorKind::Failed);
             assert!(
-                error.to_string().starts_with("syncing of archive device"),
+                error.to_string().starts_with("syncing: archive device"),
                 "{error}"
             );
         }

@@ -15,7 +15,7 @@ use super::failure::failure;
 use super::names;
 use crate::sys;
 
-const DOING: &str = "making a checkpoint";
+const DOING: &str = "creating a checkpoint";
 
 pub(super) fn make(
     of: &Directory,
@@ -28,7 +28,10 @@ pub(super) fn make(
     check_free(to)?;
     if building.symlink_metadata().is_ok() {
         names::remove_unfinished_store(&building).map_err(|error| {
-            let detail = format!("{} is in the way: {error}", building.display());
+            let detail = format!(
+                "cannot remove the temporary directory {}: {error}",
+                building.display()
+            );
             Error::new(ErrorKind::Invalid, DOING, detail)
         })?;
     }
@@ -46,7 +49,7 @@ pub(super) fn make(
 
 fn building_path(to: &Path) -> Result<PathBuf> {
     let Some(name) = to.file_name() else {
-        let detail = format!("{} does not name a directory", to.display());
+        let detail = format!("{} is not a valid directory name", to.display());
         return Err(Error::new(ErrorKind::Invalid, DOING, detail));
     };
     let mut name = name.to_owned();
@@ -68,7 +71,10 @@ fn check_free(to: &Path) -> Result<()> {
     if is_free {
         return Ok(());
     }
-    let detail = format!("something is at {} already", to.display());
+    let detail = format!(
+        "{} already exists and is not an empty directory",
+        to.display()
+    );
     Err(Error::new(ErrorKind::Invalid, DOING, detail))
 }
 
@@ -99,7 +105,7 @@ fn bring(object: &Object, from: &Path, to: &Path, len: u64) -> Result<()> {
     let source = sys::open(from, cfg!(windows)).map_err(fail)?;
     let there = source.metadata().map_err(fail)?.len();
     if there < len {
-        let detail = format!("it has {there} bytes and should have {len}");
+        let detail = format!("file is truncated: expected {len} bytes, found {there}");
         return Err(Error::corrupt(DOING, detail).at(there));
     }
     // Only tables never change again. A file system that refuses links gets a copy.

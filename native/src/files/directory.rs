@@ -119,7 +119,7 @@ impl Directory {
         if self.lock.lock().is_some() {
             return Ok(());
         }
-        let detail = "the storage was not loaded";
+        let detail = "the storage is not locked; call Storage::load first";
         Err(Error::new(
             ErrorKind::Invalid,
             "writing to the store",
@@ -130,7 +130,7 @@ impl Directory {
     pub(super) fn commit(&self, meta: &[u8]) -> Result<()> {
         self.check_held()?;
         let _alone = self.commits.lock();
-        let doing = "replacing the store's META";
+        let doing = "writing the manifest (META)";
         let new = self.root.join(names::META_NEW);
         if let Err(error) = write_synced(&new, meta) {
             // The old blob is in place; of the new one nothing should stay.
@@ -176,7 +176,7 @@ impl Directory {
     ) -> Result<FileWriter> {
         self.check_held()?;
         let path = names::path_of(&self.root, &object)?;
-        let fail = |error: io::Error| failure("resuming the file", &error).on(object.clone());
+        let fail = |error: io::Error| failure("reopening the file", &error).on(object.clone());
         if let Some(below) = &self.below {
             below.lift(&object, &path)?.map_err(fail)?;
         }
@@ -184,8 +184,8 @@ impl Directory {
         self.take_over(&object);
         let len = file.metadata().map_err(fail)?.len();
         if len < cut_at {
-            let detail = format!("it has {len} bytes and should have {cut_at}");
-            return Err(Error::corrupt("resuming the file", detail)
+            let detail = format!("file is truncated: expected {cut_at} bytes, found {len}");
+            return Err(Error::corrupt("reopening the file", detail)
                 .on(object)
                 .at(len));
         }

@@ -37,7 +37,7 @@ const BESIDE: [&str; 3] = ["archive", "cluster.json", names::META_NEW];
 /// How long the lock is waited for: its holder in this process may be about to release it.
 const LOCKED_FOR: Duration = Duration::from_secs(10);
 
-const DOING: &str = "putting a recovered store in its place";
+const DOING: &str = "installing the recovered store";
 
 /// An exchange that has begun. The directory is locked until it ends; what is unfinished then is removed.
 #[derive(Debug)]

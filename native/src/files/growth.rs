@@ -66,7 +66,7 @@ impl Growth {
             }
             // Without it writes are slower and no less safe. If the disk is full, they will say so.
             Err(error) => {
-                tracing::debug!(%error, "no space was set aside");
+                tracing::debug!(%error, "cannot preallocate file space");
                 self.can_reserve = false;
             }
         }
@@ -96,7 +96,7 @@ impl Growth {
         for at in (end..self.window_end).step_by(ZEROES.len()) {
             let len = ZEROES.len().min((self.window_end - at) as usize);
             if let Err(error) = sys::write_all_at(file, &ZEROES[..len], at) {
-                return tracing::debug!(%error, "the log was not filled with zeroes");
+                return tracing::debug!(%error, "cannot zero-fill the WAL");
             }
         }
     }

@@ -46,7 +46,9 @@ pub(super) fn take(root: &Path) -> Result<File> {
 pub(super) fn locked(root: &Path, pid: Option<u32>) -> Error {
     let root = root.display();
     let detail = match pid {
-        Some(pid) if pid == std::process::id() => format!("{root} is open in this process already"),
+        Some(pid) if pid == std::process::id() => format!(
+            "{root} is already open in this process; close the store and drop all its handles first"
+        ),
         Some(pid) => format!("{root} is open in process {pid}"),
         None => format!("{root} is open in another process"),
     };

@@ -1,8 +1,8 @@
-//! A store in a directory of files.
+//! [`FileStorage`], which keeps a store in a directory.
 //!
-//! Writes go to the page cache on the thread that waits for them: that is memory speed, unless the kernel slows a
-//! thread that has long written faster than the disk takes it. What waits for the disk runs on the storage's own
-//! threads, unless the calling thread [may block](crate::blocking): then it waits itself.
+//! Writes go to the page cache on the calling thread, and block only if the kernel throttles a sustained writer.
+//! Syncs, uncached reads and directory operations run on the storage's own threads, unless the calling thread [may
+//! block](crate::blocking).
 
 mod append;
 mod below;
@@ -45,9 +45,12 @@ pub(crate) use failure::failure;
 /// Threads for reads that miss the page cache, and for whatever else waits on the directory.
 const JOB_THREADS: usize = 4;
 
-/// The storage in one directory. See [`trilith::Storage`]; clones share it.
+/// A [`Storage`] that keeps each object in a file in one directory.
 ///
-/// The directory stays locked until the last clone and the last writer are dropped.
+/// Clones share the directory. [`Storage::load`] locks it until all clones and writers have been dropped. Most
+/// applications call [`open`](crate::open) and do not use this type directly.
+///
+/// # Examples
 ///
 /// ```
 /// use trilith::{Durability::Synced, Object, Storage, Writer};
@@ -77,12 +80,14 @@ struct Shared {
 }
 
 impl FileStorage {
-    /// The storage in the directory `root`, which [`Storage::load`] creates if need be.
+    /// Creates a storage for the directory `root`. No I/O happens until [`Storage::load`], which creates the directory
+    /// if necessary.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self::of(Directory::new(root.into(), None))
     }
 
-    /// The store in the directory `below`, which is only read: what is written goes to `root`, which holds nothing yet.
+    /// Creates a copy-on-write view of the store in `below`, which is never modified. Changes go to `root`, which must
+    /// be empty.
     pub fn over(below: &Path, root: &Path) -> Self {
         let below = below::Below::new(below.to_owned());
         Self::of(Directory::new(root.to_owned(), Some(below)))
@@ -103,7 +108,7 @@ impl FileStorage {
         self.0.holds_tables.store(true, Relaxed);
     }
 
-    /// The directory.
+    /// Returns the path of the directory.
     pub fn path(&self) -> &Path {
         self.0.directory.root()
     }
@@ -179,7 +184,7 @@ impl Storage for FileStorage {
 
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + Send {
         self.run(|directory| {
-            sys::room(directory.root()).map_err(|error| failure("asking for free space", &error))
+            sys::room(directory.root()).map_err(|error| failure("checking free space", &error))
         })
     }
 }

@@ -14,7 +14,7 @@ use super::tables::TableFile;
 use crate::workers::Queue;
 use crate::{blocking, sys};
 
-/// Reads one object. See [`trilith::Reader`].
+/// The [`trilith::Reader`] of a [`FileStorage`](super::FileStorage).
 #[derive(Clone)]
 pub struct FileReader(Arc<ReadFile>);
 
@@ -118,10 +118,7 @@ impl ReadFile {
         if end.is_some_and(|end| end <= self.len) {
             return Ok(());
         }
-        let detail = format!(
-            "{len} bytes were asked for and the file ends at {}",
-            self.len
-        );
+        let detail = format!("cannot read {len} bytes: file ends at {}", self.len);
         Err(Error::corrupt("reading", detail)
             .on(self.object.clone())
             .at(offset))

@@ -43,8 +43,10 @@ static OPEN: LazyLock<Cache<u64, Arc<File>>> = LazyLock::new(|| {
 
 static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 
-/// Sets how many tables and files of large values all stores of this process together keep open: at least 4 and at most
-/// 8,192. The default is a quarter of the soft limit on open files. Other files are opened again when they are read.
+/// Limits the number of SSTables and values files kept open by all stores in this process.
+///
+/// `tables` is clamped to between 4 and 8,192. The default is a quarter of the soft limit on open files. Files beyond
+/// the limit are closed, and reopened on demand.
 pub fn set_max_open_tables(tables: u64) {
     OPEN.set_capacity(tables.clamp(MIN_OPEN_TABLES, MAX_OPEN_TABLES));
 }
@@ -157,7 +159,7 @@ impl Drop for TableFile {
         OPEN.remove(&self.key);
         let Location { path, is_removed } = self.location.get_mut();
         if *is_removed && let Err(error) = names::ignore_missing(fs::remove_file(&path)) {
-            tracing::warn!(%error, path = %path.display(), "could not remove a table; opening the store will");
+            tracing::warn!(%error, path = %path.display(), "cannot remove an obsolete SSTable; retrying on the next open");
         }
     }
 }

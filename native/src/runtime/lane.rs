@@ -135,7 +135,7 @@ impl Lane {
         match threads::start(queue.name, move || work(&queue)) {
             Ok(thread) => Some(thread),
             Err(error) => {
-                tracing::error!(%error, name = self.queue.name, "a thread could not be started");
+                tracing::error!(%error, name = self.queue.name, "cannot start a thread");
                 None
             }
         }
@@ -247,7 +247,7 @@ impl Queue {
     fn run(&self, runnable: Runnable) {
         // The panic's message has been printed by the hook; the other tasks of this thread go on.
         if panic::catch_unwind(AssertUnwindSafe(|| runnable.run())).is_err() {
-            tracing::error!(name = self.name, "a background task panicked");
+            tracing::error!(name = self.name, "background task panicked");
         }
     }
 }

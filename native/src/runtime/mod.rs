@@ -1,8 +1,7 @@
-//! The engine's host on threads of its own: a clock, random numbers, timers, and a thread for each kind of work.
+//! [`NativeRuntime`], which runs a store's background tasks on dedicated threads.
 //!
-//! Flushes, compactions and upkeep never run on the workers of an async runtime, and never on each other's threads: a
-//! long compaction delays no flush. Tasks may block there. What is long and never urgent leaves the processors to
-//! threads that serve clients (`shift`).
+//! Each class of [`Work`] has its own threads, so background tasks never occupy an async executor and a long
+//! compaction never delays a flush. Long-running, low-priority work yields the CPU to threads that serve clients.
 
 mod lane;
 mod shift;
@@ -20,19 +19,21 @@ use crate::sys;
 use lane::Lane;
 use timer::{Sleep, Timer};
 
-/// The host of an engine on this machine. See [`trilith::Runtime`]; clones share it.
+/// A [`Runtime`] that uses the system clock and operating system threads.
 ///
-/// Its threads start when first needed and end with [`shutdown`](Self::shutdown) or the last clone;
-/// tasks that are not done by then are dropped.
+/// Clones share the threads. They start on first use, and stop when [`shutdown`](Self::shutdown) is called or the last
+/// clone is dropped. Unfinished tasks are then dropped.
 #[derive(Clone)]
 pub struct NativeRuntime(Arc<Shared>);
 
-/// How many threads each kind of work gets.
+/// Thread counts for [`NativeRuntime::with_threads`].
+///
+/// A store runs one flush and one compaction at a time, so more threads help only if several stores share a runtime.
 #[derive(Clone, Copy, Debug)]
 pub struct Threads {
-    /// For flushes.
+    /// Number of flush threads. Default: 1.
     pub flush: usize,
-    /// For compactions.
+    /// Number of compaction threads. Default: 1.
     pub compaction: usize,
 }
 
@@ -59,12 +60,12 @@ struct Shared {
 }
 
 impl NativeRuntime {
-    /// A runtime with one thread for each kind of work.
+    /// Creates a runtime with one thread for each class of [`Work`].
     pub fn new() -> Self {
         Self::with_threads(Threads::default())
     }
 
-    /// A runtime with so many threads; each kind of work has one at least.
+    /// Creates a runtime with the given thread counts. A count of 0 is treated as 1.
     pub fn with_threads(threads: Threads) -> Self {
         Self(Arc::new(Shared {
             started: Instant::now(),
@@ -80,8 +81,9 @@ impl NativeRuntime {
         }))
     }
 
-    /// Drops all tasks and ends their threads: waits for the polls that are under way, unless called
-    /// from within one. Tasks that are spawned later are dropped at once.
+    /// Drops all tasks and stops the threads. Tasks spawned afterwards are dropped immediately.
+    ///
+    /// This waits for polls in progress to return, unless it is called from one of the runtime's tasks.
     pub fn shutdown(&self) {
         let Shared {
             ring,

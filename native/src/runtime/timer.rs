@@ -48,7 +48,7 @@ impl Timer {
         let started = threads::start("trilith-timer", move || timer.serve());
         if let Err(error) = &started {
             // The next sleeper tries again.
-            tracing::error!(%error, "the timer's thread could not be started");
+            tracing::error!(%error, "cannot start the timer thread");
         }
         started.is_ok()
     }

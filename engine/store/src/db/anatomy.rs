@@ -10,16 +10,16 @@ use super::layer::Layer;
 use crate::lsm::levels::LEVELS;
 use crate::{Runtime, Storage};
 
-/// See the module.
+/// The memtables, SSTables and WAL segments of a store, returned by [`Db::anatomy`].
 #[derive(Clone, Debug, Serialize)]
 pub struct Anatomy {
-    /// Being written to.
+    /// The memtable that receives writes.
     pub active: MemtableAnatomy,
-    /// Waiting to be flushed, the newest first.
+    /// Immutable memtables waiting to be flushed, newest first.
     pub frozen: Vec<MemtableAnatomy>,
-    /// The tables of each level, from 0 on; in level 0 the newest last, else in order of their keys.
+    /// The SSTables of each level, starting at level 0. Level 0 is ordered newest first, the others by key.
     pub levels: Vec<Vec<TableAnatomy>>,
-    /// Segments of the log that are kept, the oldest first.
+    /// IDs of the live WAL segments, oldest first.
     pub segments: Vec<u64>,
 }
 
@@ -60,7 +60,7 @@ pub struct TableAnatomy {
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
-    /// What the store is made of at this moment, part by part.
+    /// Lists the store's current memtables, SSTables and WAL segments, for debugging and visualization.
     pub fn anatomy(&self) -> Anatomy {
         let view = self.core().tree.view();
         let mut memtables = view.memtables().map(|memtable| MemtableAnatomy {

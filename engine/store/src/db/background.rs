@@ -28,7 +28,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 // What is not flushed is in the log.
                 Err(_) if context.is_stopping() => return,
                 Err(error) => {
-                    tracing::error!(%error, "a flush failed; trying again");
+                    tracing::error!(%error, "flush failed; retrying");
                     self.run_short(&error);
                     context.counters.set_background_error(FLUSH, Some(error));
                     context.notify();
@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 Ok(()) => counters.set_background_error(COMPACTION, None),
                 Err(error) if error.kind() == ErrorKind::Closed => return,
                 Err(error) => {
-                    tracing::error!(%error, "a compaction failed");
+                    tracing::error!(%error, "compaction failed");
                     if error.kind() == ErrorKind::Corrupt {
                         self.tree.mark_damaged(&choice);
                     }
@@ -167,7 +167,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             // A repair syncs the log itself.
             let is_repairing = self.wal.lock().is_repairing();
             if !is_repairing && let Err(error) = self.sync_all().await {
-                tracing::warn!(%error, "the log could not be synced");
+                tracing::warn!(%error, "cannot sync the WAL");
             }
         }
     }
@@ -176,7 +176,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     pub(super) fn spawn_rotation(&self, epoch: u64) {
         self.spawn(Work::Upkeep, move |this| async move {
             if let Err(error) = this.rotate(epoch).await {
-                tracing::warn!(%error, "the log could not change its segment");
+                tracing::warn!(%error, "cannot rotate the WAL");
                 this.repair(error, epoch);
             }
             this.wal.end_rotation();

@@ -25,8 +25,17 @@ const PUT_UNTIL: u8 = 2;
 const DELETE: u8 = 3;
 const DELETE_RANGE: u8 = 4;
 
-/// Writes that are applied atomically: after a crash all of them are there or none, and no reader sees some without the
-/// others. Later operations of a batch win over earlier ones on the same key.
+/// A sequence of writes that [`Db::write`](crate::Db::write) applies atomically.
+///
+/// Readers see either all of a batch or none of it, also after a crash. Operations are applied in order, so the last
+/// write to a key wins.
+///
+/// Size limits are checked when the batch is written, and depend on the memory budget. With the default
+/// [`Options`](crate::Options), a batch can hold about 28 MiB and a few hundred thousand operations. Each put or
+/// delete counts as its key, its value and 64 bytes; separately stored values do not count. The encoded batch,
+/// including such values, must be smaller than 1 GiB.
+///
+/// # Examples
 ///
 /// ```
 /// # use trilith_store as trilith;
@@ -44,12 +53,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Sets `key` to `value`.
+    /// Adds a write that sets `key` to `value`, with no TTL.
     pub fn put(&mut self, key: &[u8], value: &[u8]) -> &mut Self {
         self.check(key, value);
         self.ops.reserve(key.len() + value.len() + 16);
@@ -60,7 +69,8 @@ impl Batch {
         self.counted()
     }
 
-    /// Sets `key` to `value` until `deadline_ms` (milliseconds since the Unix epoch; 0 for ever).
+    /// Adds a write that sets `key` to `value` and expires at `deadline_ms`, in milliseconds since the Unix epoch. A
+    /// deadline of 0 means no TTL.
     pub fn put_until(&mut self, key: &[u8], value: &[u8], deadline_ms: u64) -> &mut Self {
         if deadline_ms == 0 {
             return self.put(key, value);
@@ -74,7 +84,7 @@ impl Batch {
         self.counted()
     }
 
-    /// Deletes `key`, whether it is there or not.
+    /// Adds a delete of `key`. The key does not have to exist.
     pub fn delete(&mut self, key: &[u8]) -> &mut Self {
         self.check(key, &[]);
         self.ops.push(DELETE);
@@ -82,8 +92,8 @@ impl Batch {
         self.counted()
     }
 
-    /// Deletes every key from `start` on and before `end` (`None`: to the last key), at the cost of one
-    /// write however many they are.
+    /// Adds a delete of all keys from `start` (inclusive) to `end` (exclusive), or to the end of the keyspace if `end`
+    /// is `None`. This counts as one operation, regardless of the number of keys.
     pub fn delete_range(&mut self, start: &[u8], end: Option<&[u8]>) -> &mut Self {
         self.check(start, &[]);
         self.check(end.unwrap_or_default(), &[]);
@@ -96,17 +106,17 @@ impl Batch {
         self.counted()
     }
 
-    /// How many operations it holds.
+    /// Returns the number of operations in the batch.
     pub fn len(&self) -> u64 {
         self.count
     }
 
-    /// Whether it holds none.
+    /// Returns `true` if the batch has no operations.
     pub fn is_empty(&self) -> bool {
         self.count == 0
     }
 
-    /// Bytes it takes in the log.
+    /// Returns the encoded size of the operations, in bytes.
     pub fn bytes(&self) -> usize {
         self.ops.len()
     }
@@ -121,11 +131,10 @@ impl Batch {
 
     fn check(&mut self, key: &[u8], value: &[u8]) {
         if key.len() > KEY_BYTES_MAX {
-            self.invalid
-                .get_or_insert("a key is longer than 65,535 bytes");
+            self.invalid.get_or_insert("key exceeds 65,535 bytes");
         }
         if value.len() > VALUE_BYTES_MAX {
-            self.invalid.get_or_insert("a value is longer than 512 MiB");
+            self.invalid.get_or_insert("value exceeds 512 MiB");
         }
     }
 
@@ -241,12 +250,7 @@ impl<'a> Iterator for Ops<'a> {
         if op.is_none() {
             self.left = 0;
         }
-        Some(op.ok_or_else(|| {
-            Error::corrupt(
-                "applying a batch",
-                "its payload is not one that a batch writes",
-            )
-        }))
+        Some(op.ok_or_else(|| Error::corrupt("applying a batch", "malformed payload")))
     }
 }
 

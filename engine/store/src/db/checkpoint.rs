@@ -6,11 +6,13 @@ use crate::storage::Durability;
 use crate::{Object, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
-    /// Makes a complete copy of the store at `to`, as it is at this moment, without stopping writers.
-    /// Tables are linked where the host can.
+    /// Creates a consistent copy of the store at `to`, without blocking writes.
+    ///
+    /// The checkpoint contains every write acknowledged before the call, and opens like any other store. SSTables are
+    /// hard-linked if the storage supports it, and copied otherwise.
     ///
     /// # Errors
-    /// `Invalid` if something is at `to`, and those of storage.
+    /// `Invalid` if the destination is not empty, or the storage's error.
     pub async fn checkpoint(&self, to: S::Place) -> Result<()> {
         let (core, tree) = (self.core(), &self.core().tree);
         let files = tree.keep_files();

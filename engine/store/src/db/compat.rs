@@ -28,10 +28,10 @@ impl<S: Storage, R: Runtime> Db<S, R> {
 
     /// Fails: use [`Db::checkpoint`].
     pub async fn save(&self) -> Result<Result<()>, Busy> {
-        let detail = "an embedded store has no archive: make a checkpoint instead";
+        let detail = "not supported by an embedded store; create a checkpoint instead";
         Ok(Err(Error::new(
             ErrorKind::Invalid,
-            "writing a snapshot",
+            "writing an RDB snapshot",
             detail,
         )))
     }

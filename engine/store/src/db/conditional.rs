@@ -70,9 +70,18 @@ impl<'a> Conditional<'a> {
 }
 
 impl<S: Storage, R: Runtime> Db<S, R> {
-    /// Sets `key` to `value` (`None`: removes it) if its value is `expected` (`None`: if it is not there), as of the
-    /// moment when all writes before this one have taken effect. Tells whether it was so. The new value expires at
-    /// `deadline_ms`, in milliseconds since the Unix epoch; 0 is never.
+    /// Atomically sets `key` to `value` if its current value equals `expected`. Returns `true` if it did.
+    ///
+    /// - An `expected` of `None` requires that the key does not exist or has expired.
+    /// - A `value` of `None` deletes the key.
+    /// - `deadline_ms` is the new value's expiry time in milliseconds since the Unix epoch, or 0 for no TTL.
+    ///
+    /// The comparison sees all earlier writes.
+    ///
+    /// # Errors
+    /// See [`Db::put`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # use trilith_store as trilith;
@@ -86,9 +95,6 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     /// # db.close().await
     /// # }).unwrap();
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::put`].
     pub async fn compare_and_set(
         &self,
         key: &[u8],

@@ -13,7 +13,7 @@ pub(super) fn new_store<R: Runtime>(contents: &Contents, runtime: &R) -> Result<
         return Err(Error::new(
             ErrorKind::Missing,
             "opening the store",
-            "its manifest is missing, but there is data: restore the manifest, or recover from an archive",
+            "found data but no manifest; restore the manifest or recover from an archive",
         )
         .on(object.clone()));
     }
@@ -23,7 +23,7 @@ pub(super) fn new_store<R: Runtime>(contents: &Contents, runtime: &R) -> Result<
         return Err(Error::new(
             ErrorKind::Missing,
             "opening the store",
-            "its manifest is missing, but there is an archive: recover from that",
+            "found an archive but no manifest; recover from the archive",
         )
         .on(object.clone()));
     }
@@ -67,7 +67,7 @@ pub(super) async fn segments_of<S: Storage>(
         return Err(Error::new(
             ErrorKind::Missing,
             "opening the store",
-            "a segment of the log is missing",
+            "WAL segment not found",
         )
         .on(Object::Segment(manifest.log_start)));
     }
@@ -85,12 +85,10 @@ pub(super) async fn segments_of<S: Storage>(
         && manifest.log_synced.segment >= manifest.log_start
         && manifest.log_synced.offset > 0
     {
-        return Err(Error::new(
-            ErrorKind::Missing,
-            "opening the store",
-            "the log is missing",
-        )
-        .on(Object::Segment(manifest.log_synced.segment)));
+        return Err(
+            Error::new(ErrorKind::Missing, "opening the store", "WAL not found")
+                .on(Object::Segment(manifest.log_synced.segment)),
+        );
     }
     Ok(segments)
 }

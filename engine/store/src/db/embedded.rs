@@ -43,7 +43,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
             .iter()
             .any(|range| !range.configuration.is_empty())
         {
-            let detail = "it is a ring's: open it with its node";
+            let detail = "this store belongs to a server node; open it with trilith serve";
             return Err(Error::new(ErrorKind::Newer, "opening the store", detail));
         }
         let flushed = manifest.ranges.first();
@@ -57,14 +57,14 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         start: u64,
         committed: &mut VecDeque<Pending<bool>>,
     ) -> Result<()> {
-        let fail = |kind, detail: String| Err(Error::new(kind, "replaying the log", detail));
+        let fail = |kind, detail: String| Err(Error::new(kind, "replaying the WAL", detail));
         let Replayed {
             kind, range, index, ..
         } = record;
         if kind != LogKind::Entry || range != 0 {
             return fail(
                 ErrorKind::Newer,
-                format!("a {kind:?} record of range {range}: this store is a ring's"),
+                format!("{kind:?} record for range {range}: this store belongs to a server node"),
             );
         }
         if index > last.0 + 1 {
@@ -216,7 +216,7 @@ async fn check_condition<'e, S: Storage, R: Runtime>(
     }) = Conditional::decode(entry.payload())
     else {
         let detail = format!(
-            "entry {} is not a batch: this store was written by a node",
+            "entry {} is not a batch: this store belongs to a server node",
             entry.index
         );
         return Err(Error::corrupt("applying an entry", detail));

@@ -1,7 +1,4 @@
-//! The public interface of one store.
-//!
-//! A [`Db`] is layer 1 over layer 2 over the log, in one keyspace ordered by bytes. Handles are cheap to
-//! clone and may be used from as many threads and tasks as there are.
+//! [`Db`], the public interface of a store: a hash table, an LSM tree and a WAL over one ordered keyspace.
 
 mod anatomy;
 mod applier;
@@ -58,7 +55,21 @@ pub(crate) use self::write::as_rejection;
 use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
 
-/// A store. See the [module](self).
+/// A handle to an ordered key-value store.
+///
+/// Keys and values are byte strings, and keys are ordered bytewise. Handles are cheap to clone and can be shared
+/// between threads and tasks. The async methods work with any executor. `S` is the [`Storage`] and `R` the
+/// [`Runtime`]; leave `L` at its default.
+///
+/// Call [`close`](Self::close) when you are done. Dropping the last handle stops the background tasks, but does not
+/// wait for them or sync the write-ahead log (WAL).
+///
+/// Dropping the future of a write does not cancel the write: it may still be applied.
+///
+/// # Examples
+///
+/// This example uses in-memory storage and a simulated runtime. For a store in a directory, see
+/// `trilith_server::open`.
 ///
 /// ```
 /// # use trilith_store as trilith;
@@ -99,12 +110,16 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for Handle<S, R, L> {
 }
 
 impl<S: Storage, R: Runtime> Db<S, R> {
-    /// Opens the store that is in `storage`, or makes one there. Replays what the log holds beyond the
-    /// tables.
+    /// Opens the store in `storage`, creating it if the storage is empty.
+    ///
+    /// Writes that had not been flushed to SSTables are recovered from the WAL.
     ///
     /// # Errors
-    /// `Locked` if the store is open elsewhere, `Corrupt` or `Missing` if what is there is not what was written,
-    /// `Newer` if a later version wrote it. Nothing is changed in these cases.
+    /// - `Locked` if the store is already open.
+    /// - `Corrupt` or `Missing` if a file is corrupt or missing.
+    /// - `Newer` if the store was written by a newer version or belongs to a server node.
+    ///
+    /// In these cases the stored data is not modified. Other storage errors are passed on.
     pub async fn open(storage: S, runtime: R, options: Options) -> Result<Self> {
         let opening = Opening::begin(storage, runtime, Embedded, options).await?;
         opening.apply_log().await?;
@@ -117,10 +132,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         &self.handle.0
     }
 
-    /// The value of `key`, or `None`.
+    /// Returns the value of `key`, or `None` if the key does not exist or has expired.
     ///
     /// # Errors
-    /// Those of storage: `Failed`, `Corrupt`, `Lost`.
+    /// `Corrupt` if a checksum does not match, or the storage's error if a read fails.
     #[inline]
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let mut value = Vec::new();
@@ -134,21 +149,25 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             .map(|(value, _)| value))
     }
 
-    /// The value of `key` and when it expires (milliseconds since the Unix epoch; 0 for never), or `None`.
+    /// Returns the value of `key` and its expiry time, or `None` if the key does not exist.
+    ///
+    /// The expiry time is in milliseconds since the Unix epoch, or 0 if the key has no TTL.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     pub async fn get_with_deadline(&self, key: &[u8]) -> Result<Option<(Bytes, u64)>> {
         let core = self.core();
         let found = core.tree.get_latest(key, &mut ()).await?;
         Ok(found.filter(|&(_, deadline_ms)| self.is_alive(deadline_ms)))
     }
 
-    /// When `key` expires (milliseconds since the Unix epoch; 0 for never), or `None` if it is not there.
-    /// Does not fetch a large value.
+    /// Returns the expiry time of `key`, or `None` if the key does not exist.
+    ///
+    /// The expiry time is in milliseconds since the Unix epoch, or 0 if the key has no TTL. Unlike
+    /// [`Db::get_with_deadline`], this does not read a separately stored value.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     pub async fn deadline(&self, key: &[u8]) -> Result<Option<u64>> {
         let core = self.core();
         let found = core.tree.find_latest(key, &mut ()).await?;
@@ -157,19 +176,20 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             .filter(|&deadline_ms| self.is_alive(deadline_ms)))
     }
 
-    /// Whether the tables are larger than the memory that caches their blocks, so that a read of them may
-    /// have to wait for the disk.
+    /// Returns `true` if the SSTables are larger than the block cache, so that reads may have to wait for the disk.
     pub fn outgrows_cache(&self) -> bool {
         let core = self.core();
         core.tree.view().levels.total_bytes() > core.tree.cache().capacity()
     }
 
-    /// Answers as far as that takes no waiting: `Some(true)` with the value appended to `out`, `Some(false)` if the key
-    /// is not there, `None` if [`Db::get`] must be awaited. Takes about as long as two cache misses if the hash table
-    /// knows the key, and otherwise asks the tables as far as their blocks are cached.
+    /// Looks up `key` without awaiting, using the hash table and any blocks that are available immediately.
+    ///
+    /// Returns `Some(true)` after appending the value to `out`, `Some(false)` if the key does not exist, or `None` if
+    /// the lookup would have to wait. In that case, call [`Db::get`]. A hit in the hash table costs about two CPU
+    /// cache misses.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     #[inline]
     pub fn get_now(&self, key: &[u8], out: &mut Vec<u8>) -> Result<Option<bool>> {
         let core = self.core();
@@ -177,8 +197,15 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
             .get_now(key, out, |meta| Some(self.is_alive(meta.deadline_ms)))
     }
 
-    /// The values of several keys, each as [`Db::get`] would answer. Faster than one after the other, as
-    /// their cache misses overlap. They are not of one moment: for that, take a [`Db::snapshot`].
+    /// Returns the values of `keys`, in the same order.
+    ///
+    /// This is faster than calling [`Db::get`] in a loop, because the hash table lookups overlap. The reads are not
+    /// atomic; use a [`Db::snapshot`] for a consistent view.
+    ///
+    /// # Errors
+    /// See [`Db::get`].
+    ///
+    /// # Examples
     ///
     /// ```
     /// # use trilith_store as trilith;
@@ -193,9 +220,6 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
     /// # db.close().await
     /// # }).unwrap();
     /// ```
-    ///
-    /// # Errors
-    /// As [`Db::get`].
     pub async fn get_many<K: AsRef<[u8]>>(&self, keys: &[K]) -> Result<Vec<Option<Bytes>>> {
         let core = self.core();
         let mut values = vec![None; keys.len()];
@@ -218,61 +242,68 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         Ok(values)
     }
 
-    /// Scans the keys of `range` as they are now.
+    /// Starts a scan over `range`. The scan does not see later writes.
     ///
     /// # Errors
-    /// Those of storage.
+    /// See [`Db::get`].
     pub fn scan(&self, range: Range) -> Result<Scan<S, R, L>> {
         Scan::new(Pin::new(&self.core().tree), range)
     }
 
-    /// The store as it is now, to be read from later.
+    /// Returns a read-only view of the store at this point in time.
     pub fn snapshot(&self) -> Snapshot<S, R, L> {
         Snapshot::new(&self.core().tree)
     }
 
-    /// Writes everything that is in memory to tables, and waits for it.
+    /// Flushes all memtables to SSTables and waits for the flush to finish.
+    ///
+    /// This is not needed for durability; see [`Db::sync`].
     ///
     /// # Errors
-    /// What keeps the flush from succeeding; nothing is lost.
+    /// The error that stopped the flush. No data is lost.
     pub async fn flush(&self) -> Result<()> {
         self.core().flush_all().await
     }
 
-    /// Merges everything that is in tables into the last level, dropping what is dead, and waits for it.
+    /// Flushes the memtables, compacts all SSTables into the last level, and waits for the compaction to finish.
+    ///
+    /// This reclaims the space of overwritten, deleted and expired keys, except for versions that a snapshot or scan
+    /// can still see. Compaction also runs automatically in the background.
     ///
     /// # Errors
-    /// What keeps a compaction from succeeding; nothing is lost.
+    /// The error that stopped the flush or the compaction. No data is lost.
     pub async fn compact(&self) -> Result<()> {
         self.core().flush_all().await?;
         self.core().tree.compact_all().await
     }
 
-    /// Waits until no flush and no compaction is under way or due.
+    /// Waits until no flush or compaction is running or pending.
     ///
     /// # Errors
-    /// What keeps background work from going on.
+    /// The error that stopped a background task.
     pub async fn quiesce(&self) -> Result<()> {
         self.core().tree.quiesce().await
     }
 
-    /// Syncs the log: everything acknowledged so far then survives a power loss.
+    /// Syncs the WAL, so that every write acknowledged so far survives a power failure.
     ///
     /// # Errors
-    /// `Unknown` if the sync failed.
+    /// `Unknown`, or the error that broke the WAL, if the writes could not be made durable.
     pub async fn sync(&self) -> Result<()> {
         self.core().sync_all().await
     }
 
-    /// What the store takes at present. It comes back to all writes by itself where that is possible.
+    /// Returns which writes the store currently accepts: all, only deletes, or none.
+    ///
+    /// After a temporary failure such as a full disk, the store resumes accepting writes automatically.
     pub fn access(&self) -> Access {
         self.core().context.health.access()
     }
 
-    /// Reads `key` and returns the path that the read took.
+    /// Looks up `key` and reports which memtables, SSTables, filters and blocks were consulted.
     ///
     /// # Errors
-    /// As [`Db::get`].
+    /// See [`Db::get`].
     pub async fn explain(&self, key: &[u8]) -> Result<Explanation> {
         Ok(self.explain_steps(key).await?.0)
     }
@@ -290,30 +321,34 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         Ok((explanation, after_ns))
     }
 
-    /// Ends the store cleanly: syncs the log, records that the end was clean, ends the background work. Other handles
-    /// get `Closed` from now on.
+    /// Syncs the WAL, records a clean shutdown and waits for the background tasks to stop.
+    ///
+    /// Later writes through any handle fail with `Closed`. Closing again does nothing. The storage stays locked until
+    /// every handle, snapshot and scan has been dropped.
     ///
     /// # Errors
-    /// If the last sync fails. The store is closed all the same.
+    /// Fails if the WAL cannot be synced or the manifest cannot be written. The store is closed regardless.
     pub async fn close(&self) -> Result<()> {
         self.core().close().await
     }
 
-    /// Waits, if it must, until writers are let in: call it before [`Db::submit`].
+    /// Waits until backpressure allows a write of `bytes` bytes.
+    ///
+    /// Call this before [`Db::submit`]. The other write methods apply backpressure themselves.
     ///
     /// # Errors
-    /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
+    /// `Full`, `ReadOnly` or `Closed` if writes are stalled and the store cannot accept more.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
         self.core().admit(bytes, Effect::Grows).await
     }
 
-    /// Bytes of what was written that are in memory and in the log, and not yet in tables.
+    /// Returns the total size of the memtables: data that is in the WAL but not yet in SSTables.
     pub fn unflushed_bytes(&self) -> usize {
         let view = self.core().tree.view();
         view.memtables().map(|memtable| memtable.bytes()).sum()
     }
 
-    /// The host.
+    /// Returns the runtime that the store was opened with.
     #[inline]
     pub fn runtime(&self) -> &R {
         &self.core().context.runtime

@@ -94,12 +94,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         match self.log {
             LogState::Sound => core.grow_reserve(),
             LogState::Full(error) => {
-                tracing::warn!(%error, "the storage is full; the store is read-only until there is room");
+                tracing::warn!(%error, "storage is full; read-only until space is freed");
                 core.context.health.refuse_writes(error.clone());
                 core.spawn_repair(error);
             }
             LogState::Failed => {
-                tracing::warn!("the log cannot be synced: it is written anew");
+                tracing::warn!("cannot sync the WAL; rewriting it");
                 core.stop_on_error(core.rewrite_log().await).await?;
                 core.grow_reserve();
             }

@@ -34,13 +34,13 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     /// Runs a repair that has begun.
     pub(crate) fn spawn_repair(&self, error: Error) {
-        tracing::warn!(%error, "the log failed; no writes are taken while it is repaired");
+        tracing::warn!(%error, "WAL failed; rejecting writes until it is repaired");
         self.run_short(&error);
         self.spawn(Work::Upkeep, |this| async move {
             let Err(error) = this.repair_log(error).await else {
-                return tracing::info!("the log is repaired: writes are taken again");
+                return tracing::info!("WAL repaired; accepting writes again");
             };
-            tracing::error!(%error, "the log could not be repaired: read-only until reopened");
+            tracing::error!(%error, "cannot repair the WAL; read-only until the store is reopened");
             L::log_failed(&this).await;
             this.wal.set_broken(error);
         });
@@ -81,7 +81,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 ErrorKind::Failed if attempts < MAX_ATTEMPTS => {}
                 _ => return Err(error),
             }
-            tracing::debug!(%error, "the log could not be repaired; trying again");
+            tracing::debug!(%error, "cannot repair the WAL; retrying");
             if !waits_for_space(&error) {
                 self.context.sleep(RETRY).await;
             }
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 Ok(Some(free)) if free < MIN_FREE_BYTES => {}
                 Ok(_) => return,
                 // An attempt will show what is wrong.
-                Err(error) => return tracing::warn!(%error, "cannot tell how much room there is"),
+                Err(error) => return tracing::warn!(%error, "cannot determine free space"),
             }
         }
     }
@@ -119,7 +119,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         drop(applying);
         if let Err(error) = self.tree.remove(old).await {
             // They are removed when the store is opened next.
-            tracing::warn!(%error, "could not remove the segments of the log that failed");
+            tracing::warn!(%error, "cannot remove the failed WAL's segments");
         }
         Ok(())
     }

@@ -180,7 +180,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             .await
         {
             Ok(()) => pieces.end = 0,
-            Err(error) => tracing::warn!(%error, "the reserve could not be removed"),
+            Err(error) => tracing::warn!(%error, "cannot release reserved space"),
         }
         std::mem::take(&mut pieces.complete)
     }
@@ -210,7 +210,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         if self.reserve.is_short()
             && let Err(error) = self.fill_reserve().await
         {
-            tracing::debug!(%error, "the reserve is not whole");
+            tracing::debug!(%error, "cannot refill reserved space");
         }
     }
 
@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         if self.reserve.is_short.swap(true, SeqCst) {
             return;
         }
-        tracing::warn!(%error, "the storage is full; only deletes are taken until there is room");
+        tracing::warn!(%error, "storage is full; accepting only deletes until space is freed");
         self.spawn(Work::Upkeep, Self::make_room_again);
     }
 
@@ -241,7 +241,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             if freed_at != Some(applied) {
                 match self.free_what_is_dead().await {
                     Ok(()) => freed_at = Some(applied),
-                    Err(error) => tracing::debug!(%error, "could not free what is dead"),
+                    Err(error) => tracing::debug!(%error, "cannot reclaim space"),
                 }
             }
             if self.is_at_ease() && self.fill_reserve().await.is_ok() {

@@ -19,11 +19,11 @@ const LOOKS_APART: Duration = Duration::from_secs(1);
 const CACHE_BYTES_LEAST: usize = 256 << 10;
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
-    /// Changes [`Options::memory_bytes`](crate::Options::memory_bytes) until the store is opened again. Returns the
-    /// resulting budget, which is more than `bytes` where the parts cannot be so small.
+    /// Changes the memory budget ([`Options::memory_bytes`](crate::Options::memory_bytes)) of the open store.
     ///
-    /// Memory is released once what it held has been flushed. A store that gets more than it was opened with caches
-    /// more, and takes no larger writes.
+    /// Returns the effective budget, which is larger than `bytes` if the store cannot shrink that far. The change is
+    /// not persisted. Memory is released gradually, as memtables are flushed. Anything above the initial budget goes
+    /// to the block cache and does not raise the batch size limit.
     pub fn set_memory_bytes(&self, bytes: usize) -> usize {
         let core = self.core();
         let opened = core.context.options.budget();
@@ -56,7 +56,7 @@ async fn give_up_memory_forever<S: Storage, R: Runtime, L: Layer<S, R>>(core: Ar
         if core.tree.is_full(&core.tree.view().active)
             && let Err(error) = core.flush_all().await
         {
-            tracing::debug!(%error, "a memtable beyond the memory budget waits to be flushed");
+            tracing::debug!(%error, "cannot flush a memtable that exceeds the memory budget");
         }
         // SAFETY: `release` is called for chunks that no memtable owns and no slot points at. A reader that still
         // reads there for an old slot reads atomic words, and trusts none of them (see `memory`).

@@ -12,79 +12,80 @@ use crate::lsm::levels::LEVELS;
 use crate::memory::MemoryStats;
 use crate::{Error, Runtime, Storage};
 
-/// One level of the tree.
+/// Statistics for one level of the LSM tree.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LevelStats {
-    /// Tables in it.
+    /// Number of SSTables.
     pub tables: usize,
-    /// Their bytes.
+    /// Total size of the SSTables, in bytes.
     pub bytes: u64,
 }
 
-/// A store's numbers at one moment. Counts are since it was opened.
+/// Statistics returned by [`Db::stats`]. Counters start at zero when the store is opened.
 #[derive(Clone, Debug, Default)]
 pub struct Stats {
-    /// About how many keys there are: records in memtables and tables, less two for each tombstone. Off by
-    /// the versions and tombstones that compaction has not met yet, in either direction.
+    /// Estimated number of keys: all records, minus two for each tombstone in an SSTable. It can be too high or too
+    /// low until compaction has removed old versions and tombstones.
     pub records_estimate: u64,
-    /// The store's write counter.
+    /// Sequence number of the latest visible write.
     pub seq: u64,
-    /// The levels of the tree, from 0 on.
+    /// Number and size of the SSTables in each level, starting at level 0.
     pub levels: Vec<LevelStats>,
-    /// Bytes in files of large values.
+    /// Total size of the values files, which hold large values, in bytes.
     pub values_bytes: u64,
-    /// Bytes in the active memtable.
+    /// Size of the active memtable, in bytes.
     pub memtable_bytes: usize,
-    /// Memtables that wait to be flushed.
+    /// Number of immutable memtables waiting to be flushed.
     pub frozen_memtables: usize,
-    /// Segments of the log that are kept.
+    /// Number of live WAL segments.
     pub segments: usize,
-    /// Bytes of keys and values that were written.
+    /// Bytes of keys and values written by the application.
     pub user_bytes: u64,
-    /// Bytes appended to the log.
+    /// Bytes appended to the WAL.
     pub log_bytes: u64,
-    /// Memtables flushed.
+    /// Number of completed flushes.
     pub flushes: u64,
-    /// Bytes that flushes wrote.
+    /// Bytes written by flushes.
     pub flush_bytes: u64,
-    /// Compactions that merged.
+    /// Number of compactions that merged SSTables.
     pub compactions: u64,
-    /// Compactions that only moved a table down.
+    /// Number of compactions that moved SSTables to a lower level without rewriting them.
     pub moves: u64,
-    /// Bytes that compactions read.
+    /// Bytes read by compactions.
     pub compaction_read_bytes: u64,
-    /// Bytes that compactions wrote.
+    /// Bytes written by compactions.
     pub compaction_write_bytes: u64,
-    /// Reads that memory could not answer.
+    /// Number of reads that missed the hash table.
     pub cold_reads: u64,
-    /// Writes that were slowed down.
+    /// Number of writes delayed by backpressure.
     pub delayed_writes: u64,
-    /// Writes that had to wait for background work.
+    /// Number of write stalls, in which a write had to wait for a flush or compaction.
     pub stopped_writes: u64,
-    /// Backpressure, from 0 (none) to 1 (writers are stopped).
+    /// Current backpressure, from 0 (none) to 1 (writes are stalled).
     pub pressure: f64,
-    /// The hash table and its arena.
+    /// Statistics for the hash table and the memory that holds its records.
     pub memory: MemoryStats,
-    /// The block cache.
+    /// Statistics for the block cache.
     pub cache: BlockCacheStats,
-    /// What background work failed with and has not overcome, by its name.
+    /// The latest error of each background task that is currently failing, keyed by task: `flush`, `compaction` or
+    /// `apply`.
     pub background_errors: BTreeMap<&'static str, Error>,
-    /// What keeps the store from taking writes, if anything.
+    /// The reason why the store is rejecting some or all writes, if it is.
     pub trouble: Option<Error>,
-    /// Tails that the last opening cut off.
+    /// Torn WAL tails that were truncated when the store was opened.
     pub cuts: Vec<crate::log::Cut>,
-    /// The recorded keys in use, and how far they have been read back into memory.
+    /// Progress of saving and loading hot keys.
     pub warm: WarmStats,
 }
 
 impl Stats {
-    /// Bytes in all tables and files of large values.
+    /// Returns the total size of the SSTables and values files, in bytes. The WAL is not included.
     pub fn stored_bytes(&self) -> u64 {
         self.levels.iter().map(|level| level.bytes).sum::<u64>() + self.values_bytes
     }
 
-    /// Bytes written to tables for each byte written by the user: flushes and compactions, without the
-    /// log.
+    /// Returns the bytes written by flushes and compactions per byte written by the application. The WAL is not
+    /// included.
     pub fn write_amplification(&self) -> f64 {
         (self.flush_bytes + self.compaction_write_bytes) as f64 / self.user_bytes.max(1) as f64
     }
@@ -108,7 +109,7 @@ impl Counters {
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
-    /// Numbers about the store.
+    /// Returns the store's current statistics.
     pub fn stats(&self) -> Stats {
         let core = self.core();
         let view = core.tree.view();

@@ -6,35 +6,37 @@ use super::wal::Segment;
 use crate::log::{Expected, SegmentReader};
 use crate::{Error, Object, Result, Runtime, Storage};
 
-/// What [`super::Db::verify`] has read, and what is wrong.
+/// The result of [`Db::verify`].
 #[derive(Clone, Debug, Default)]
 pub struct Verified {
-    /// Tables read from end to end.
+    /// Number of SSTables checked.
     pub tables: usize,
-    /// Files of large values read from end to end.
+    /// Number of values files checked.
     pub values_files: usize,
-    /// Segments of the log read.
+    /// Number of WAL segments checked.
     pub segments: usize,
-    /// Records in the tables.
+    /// Number of records in the SSTables.
     pub records: u64,
-    /// Entries in the log.
+    /// Number of entries in the WAL.
     pub entries: u64,
-    /// Everything that is not as it should be; each error names object and offset.
+    /// The problems found, each with its object and offset where known.
     pub problems: Vec<Error>,
 }
 
 impl Verified {
-    /// Whether all is well.
+    /// Returns `true` if no problems were found.
     pub fn is_sound(&self) -> bool {
         self.problems.is_empty()
     }
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
-    /// Reads everything and checks every checksum and invariant.
+    /// Reads all SSTables, values files and the synced part of the WAL, and verifies their checksums and structure.
+    ///
+    /// Corruption and read errors are listed in the result's `problems`; `is_sound` returns `true` if there are none.
     ///
     /// # Errors
-    /// Only if the store is closed; what is wrong with the data is in the answer.
+    /// Fails only if an earlier fatal error has stopped the store.
     pub async fn verify(&self) -> Result<Verified> {
         self.core().context.health.check_alive()?;
         let mut verified = Verified::default();

@@ -100,7 +100,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 return Err(Error::new(
                     ErrorKind::Full,
                     "writing",
-                    "open scans hold the memory that writes need: finish or drop them, or raise the budget",
+                    "open scans are pinning memtables; finish or drop them, or raise the memory budget",
                 ));
             }
             context.sleep(PINNED_POLL).await;

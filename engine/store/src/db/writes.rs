@@ -15,22 +15,28 @@ use super::{Db, Embedded};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Db<S, R> {
-    /// Sets `key` to `value`. When this returns, the write is as durable as
-    /// [`Options::sync`](super::Options::sync) says.
+    /// Sets `key` to `value`, replacing any previous value and TTL.
+    ///
+    /// When this returns, the write is visible to readers and as durable as [`Options::sync`](super::Options::sync)
+    /// specifies.
     ///
     /// # Errors
-    /// `Invalid` for a key over 64 KiB or a value over 512 MiB; `Full`, `ReadOnly` and `Closed` when nothing
-    /// was written; `Unknown` when it may have been.
+    /// - `Invalid` if the key exceeds 65,535 bytes or the value exceeds 512 MiB. Nothing was written.
+    /// - `Full`, `ReadOnly` or `Closed` if the store is not accepting writes. Nothing was written.
+    /// - `Unknown` if the write may or may not have been applied.
     pub async fn put(&self, key: &[u8], value: &[u8]) -> Result<()> {
         let payload = batch::put_payload(key, value, 0)?;
         self.write_batch(payload, key.len() + value.len(), Effect::Grows)
             .await
     }
 
-    /// Sets `key` to `value` for `ttl`; then it is gone. At least a millisecond.
+    /// Sets `key` to `value` with a time to live.
+    ///
+    /// `ttl` is rounded down to whole milliseconds, with a minimum of one. Expiry follows the wall clock, so the TTL
+    /// keeps running while the store is closed.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub async fn put_for(&self, key: &[u8], value: &[u8], ttl: Duration) -> Result<()> {
         let ttl_ms = u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1);
         let deadline_ms = self.runtime().wall_ms().saturating_add(ttl_ms);
@@ -39,31 +45,33 @@ impl<S: Storage, R: Runtime> Db<S, R> {
             .await
     }
 
-    /// Deletes `key`, whether it is there or not.
+    /// Deletes `key`. Deleting a key that does not exist is not an error.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub async fn delete(&self, key: &[u8]) -> Result<()> {
         let mut batch = Batch::new();
         batch.delete(key);
         self.write(batch).await
     }
 
-    /// Deletes every key from `start` on and before `end` (`None`: to the last key). Costs one write however
-    /// many keys there are.
+    /// Deletes all keys from `start` (inclusive) to `end` (exclusive), or to the end of the keyspace if `end` is
+    /// `None`.
+    ///
+    /// This writes one range tombstone, regardless of the number of keys.
     ///
     /// # Errors
-    /// As [`Db::put`].
+    /// See [`Db::put`].
     pub async fn delete_range(&self, start: &[u8], end: Option<&[u8]>) -> Result<()> {
         let mut batch = Batch::new();
         batch.delete_range(start, end);
         self.write(batch).await
     }
 
-    /// Writes a batch: all of it or nothing, also through a crash.
+    /// Applies `batch` atomically. An empty batch does nothing.
     ///
     /// # Errors
-    /// As [`Db::put`]; `Invalid` also for a batch that the memory budget can never hold.
+    /// See [`Db::put`]. Also fails with `Invalid` if the batch is too large for the memory budget; see [`Batch`].
     pub async fn write(&self, batch: Batch) -> Result<()> {
         if batch.is_empty() {
             return Ok(());
@@ -146,11 +154,15 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         })
     }
 
-    /// Appends an encoded entry. Its position in the order of all writes is fixed when this returns; await the answer
-    /// for what it did. Dropping it does not take the entry back.
+    /// Appends an already encoded WAL entry without waiting for it to become durable.
+    ///
+    /// This is a low-level method; applications should use [`Db::write`]. `payload` must be a batch or a
+    /// compare-and-set in the WAL's encoding, and `seed` is stored with it. The entry's position in the write order is
+    /// fixed when this returns. Await `reply` on the result for the outcome; dropping the result does not cancel the
+    /// write.
     ///
     /// # Errors
-    /// As [`Db::put`], before anything is written.
+    /// `Invalid`, `Full`, `ReadOnly` or `Closed`. Nothing was written.
     pub fn submit(&self, payload: Bytes, seed: u64) -> Result<Submitted<S, R>> {
         self.core()
             .tree
@@ -164,7 +176,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
     }
 }
 
-/// An entry from [`Db::submit`].
+/// A pending write, returned by [`Db::submit`].
 pub struct Submitted<S: Storage, R: Runtime> {
     core: Arc<Core<S, R, Embedded>>,
     ticket: Ticket,
@@ -172,10 +184,11 @@ pub struct Submitted<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Submitted<S, R> {
-    /// What the entry did, once it is durable and applied.
+    /// Waits until the entry is durable and applied, and returns whether the condition of a compare-and-set held.
     ///
     /// # Errors
-    /// `Full` if it was rolled back for lack of space; `Unknown` if it may or may not survive.
+    /// `Full` if the entry was rolled back for lack of space. `Unknown` if it may or may not have been applied, and
+    /// for a batch, which has no reply.
     pub async fn reply(self) -> Result<bool> {
         self.core.finish(self.ticket).await?;
         reply_in(&self.replies)
@@ -183,7 +196,7 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
 }
 
 pub(super) fn reply_in(replies: &Replies<bool>) -> Result<bool> {
-    let detail = "the entry was applied while the log was repaired";
+    let detail = "the write was applied during a WAL repair";
     let unknown = || Error::new(ErrorKind::Unknown, "waiting for a reply", detail);
     replies.take().pop().flatten().ok_or_else(unknown)
 }

@@ -21,8 +21,8 @@ pub async fn replay<R: Reader>(reader: R, segment: u64, store: u128, last: bool)
     match records.finish().bytes {
         sound if sound <= len => Ok(()),
         _ => Err(Error::corrupt(
-            "replaying the log",
-            "it ends behind its end",
+            "replaying the WAL",
+            "end offset out of bounds",
         )),
     }
 }

@@ -249,8 +249,8 @@ impl<W: Writer> Log<W> {
 fn unopened(segment: u64) -> Error {
     Error::new(
         ErrorKind::Closed,
-        "appending to the log",
-        "it is still being replayed",
+        "appending to the WAL",
+        "replay is still in progress",
     )
     .on(Object::Segment(segment))
 }

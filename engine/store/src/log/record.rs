@@ -138,17 +138,17 @@ pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<Decoded<'_>, Damage> 
         return Err(if crc == 0 {
             Damage::Blank
         } else {
-            Damage::Broken("a length of zero under a checksum")
+            Damage::Broken("zero-length record with a checksum")
         });
     }
     if len > BODY_BYTES_MAX {
-        return Err(Damage::Broken("an impossible length"));
+        return Err(Damage::Broken("invalid record length"));
     }
     let Some(body) = rest.get(..len) else {
         return Err(Damage::Short(PREFIX_BYTES + len));
     };
     if checksum(&bytes[4..PREFIX_BYTES + len], frame.position) != crc {
-        return Err(Damage::Broken("the checksum differs"));
+        return Err(Damage::Broken("checksum mismatch"));
     }
     let (record, watermark) = decode_body(body, frame.base_time_ms)?;
     let synced_upto = match watermark {
@@ -163,7 +163,7 @@ pub(crate) fn decode(bytes: &[u8], frame: Frame) -> Result<Decoded<'_>, Damage> 
 }
 
 fn decode_body(body: &[u8], base_time_ms: u64) -> Result<(LogRecord<'_>, u64), Damage> {
-    const SHORT: Damage = Damage::Broken("fields run past the end of the record");
+    const SHORT: Damage = Damage::Broken("truncated record fields");
     let mut fields = Decoder::new(body);
     let kind = fields.u8().ok_or(SHORT)?;
     let kind = LogKind::from_u8(kind).ok_or(Damage::UnknownKind(kind))?;

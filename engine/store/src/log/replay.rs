@@ -138,7 +138,9 @@ impl<R: Reader> SegmentReader<R> {
         match self.expected.start {
             Some(expected) if expected != start => Err(self.corrupt(
                 0,
-                format!("it begins at position {start}, but the log before it ends at {expected}"),
+                format!(
+                    "segment starts at position {start}, but the previous one ends at {expected}"
+                ),
             )),
             _ => Ok(()),
         }
@@ -149,7 +151,7 @@ impl<R: Reader> SegmentReader<R> {
         let durable =
             self.expected.synced_upto > self.header.start || self.expected.synced_offset > 0;
         if !self.expected.last || durable || !self.is_blank_from(HEADER_BYTES as u64).await? {
-            return Err(self.corrupt(0, "the header is damaged".into()));
+            return Err(self.corrupt(0, "invalid segment header".into()));
         }
         self.end = Some(SegmentEnd {
             bytes: 0,
@@ -233,15 +235,15 @@ impl<R: Reader> SegmentReader<R> {
         let position = self.header.start + self.offset;
         let blank = damage == Damage::Blank && self.is_blank_from(self.offset).await?;
         let why = match damage {
-            Damage::Blank => "a record was never written, but something behind it was",
-            Damage::Short(_) => "the last record is incomplete",
+            Damage::Blank => "gap between records",
+            Damage::Short(_) => "incomplete last record",
             Damage::Broken(why) => why,
-            Damage::UnknownKind(_) => "a record of an unknown kind",
+            Damage::UnknownKind(_) => "unknown record type",
         };
         let promised = position < self.synced_upto
             || (!blank && (!self.expected.last || self.is_promised_behind().await?));
         if promised {
-            return Err(self.corrupt(self.offset, format!("{why}, and it had been synced")));
+            return Err(self.corrupt(self.offset, format!("{why} in synced data")));
         }
         let at_end = self.offset >= self.reader.len();
         self.end = Some(SegmentEnd {
@@ -283,15 +285,15 @@ impl<R: Reader> SegmentReader<R> {
     fn unknown_kind(&self, kind: u8) -> Error {
         Error::new(
             ErrorKind::Newer,
-            "replaying the log",
-            format!("a record of unknown kind {kind}: upgrade to open this store"),
+            "replaying the WAL",
+            format!("unknown record type {kind}; upgrade to open this store"),
         )
         .on(Object::Segment(self.expected.segment))
         .at(self.offset)
     }
 
     fn corrupt(&self, offset: u64, detail: String) -> Error {
-        Error::corrupt("replaying the log", detail)
+        Error::corrupt("replaying the WAL", detail)
             .on(Object::Segment(self.expected.segment))
             .at(offset)
     }

@@ -51,7 +51,7 @@ impl SegmentHeader {
     /// `Ok(None)` when the header was never completely written.
     pub(crate) fn decode(bytes: &[u8], segment: u64, store: u128) -> Result<Option<Self>> {
         let fail = |kind, detail: String| {
-            Err(Error::new(kind, "reading the header", detail)
+            Err(Error::new(kind, "reading the WAL header", detail)
                 .on(Object::Segment(segment))
                 .at(0))
         };
@@ -72,17 +72,17 @@ impl SegmentHeader {
             Some((MAGIC, VERSION, header)) => fail(
                 ErrorKind::Corrupt,
                 format!(
-                    "it is segment {} of store {:032x}, not of this store ({store:032x})",
+                    "file is segment {} of store {:032x}; this store is {store:032x}",
                     header.segment, header.store
                 ),
             ),
             Some((MAGIC, version, _)) => fail(
                 ErrorKind::Newer,
                 format!(
-                    "log format {version}; this version reads up to {VERSION}: upgrade to open it"
+                    "unsupported format version {version} (supported: up to {VERSION}); upgrade to open this store"
                 ),
             ),
-            _ => fail(ErrorKind::Corrupt, "it is not a log segment".into()),
+            _ => fail(ErrorKind::Corrupt, "not a WAL segment".into()),
         }
     }
 
@@ -145,6 +145,6 @@ mod tests {
         bytes[60..].copy_from_slice(&crc.to_le_bytes());
         let error = SegmentHeader::decode(&bytes, 4, 77).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Newer);
-        assert!(error.to_string().contains("log format 2"));
+        assert!(error.to_string().contains("format version 2"));
     }
 }

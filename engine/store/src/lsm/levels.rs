@@ -182,7 +182,7 @@ impl Levels {
             };
             if values.insert(file.id, fresh).is_some() {
                 return Err(
-                    Error::corrupt("editing the levels", "values file is there already")
+                    Error::corrupt("updating the levels", "duplicate values file")
                         .on(Object::Table(file.id)),
                 );
             }
@@ -226,8 +226,8 @@ impl Levels {
         match ids.first() {
             None => Ok(()),
             Some(&id) => Err(Error::corrupt(
-                "editing the levels",
-                "table to remove is in no level",
+                "updating the levels",
+                "SSTable to remove is in no level",
             )
             .on(Object::Table(id))),
         }
@@ -235,14 +235,14 @@ impl Levels {
 
     fn add(&mut self, level: usize, table: &Arc<TableMeta>) -> Result<()> {
         let refused =
-            |detail| Err(Error::corrupt("editing the levels", detail).on(Object::Table(table.id)));
+            |detail| Err(Error::corrupt("updating the levels", detail).on(Object::Table(table.id)));
         let Some(tables) = self.levels.get_mut(level) else {
             return refused("no such level");
         };
         let values = Arc::make_mut(&mut self.values);
         for used in &table.values {
             let Some(file) = values.get_mut(&used.id) else {
-                return refused("it refers to a values file that is not there");
+                return refused("SSTable refers to a missing values file");
             };
             file.referenced = file.referenced.saturating_add(used.bytes);
             file.referrers += 1;
@@ -280,33 +280,31 @@ impl Levels {
         let mut ids: Vec<u64> = self.all().map(|(_, table)| table.id).collect();
         ids.sort_unstable();
         if let Some(twice) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
-            let detail = "it is in the tree twice";
+            let detail = "duplicate SSTable";
             return Err(Error::corrupt(CHECKING, detail).on(Object::Table(twice[0])));
         }
         self.check_order()?;
         for (&id, file) in self.values.iter() {
             if ids.binary_search(&id).is_ok() {
-                let detail = "a values file has a table's id";
+                let detail = "values file and SSTable share an ID";
                 return Err(Error::corrupt(CHECKING, detail).on(Object::Table(id)));
             }
             if referenced.remove(&id) != Some((file.referenced, file.referrers)) {
-                let detail = "references to a values file are miscounted";
+                let detail = "wrong reference count for values file";
                 return Err(Error::corrupt(CHECKING, detail).on(Object::Table(id)));
             }
         }
         match referenced.first_key_value() {
             None => Ok(()),
-            Some((&id, _)) => Err(Error::corrupt(
-                CHECKING,
-                "a values file is referred to but not there",
-            )
-            .on(Object::Table(id))),
+            Some((&id, _)) => Err(
+                Error::corrupt(CHECKING, "referenced values file is missing").on(Object::Table(id)),
+            ),
         }
     }
 
     fn check_order(&self) -> Result<()> {
         let clash = |level: usize, a: &TableMeta, b: &TableMeta, how: &str| {
-            let detail = format!("tables {} and {} of level {level} {how}", a.id, b.id);
+            let detail = format!("SSTables {} and {} in level {level} {how}", a.id, b.id);
             Err(Error::corrupt(CHECKING, detail).on(Object::Table(b.id)))
         };
         for (i, newer) in self.levels[0].iter().enumerate() {

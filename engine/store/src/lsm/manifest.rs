@@ -180,7 +180,7 @@ impl Manifest {
         let mut manifest = Self::take(&mut input)?;
         manifest.typed = version > UNTYPED_VERSION;
         if !input.is_empty() {
-            return Err(damaged(blob, &input, "there are bytes behind its end"));
+            return Err(damaged(blob, &input, "trailing bytes"));
         }
         manifest.check()?;
         Ok(manifest)
@@ -192,16 +192,15 @@ impl Manifest {
             .windows(2)
             .any(|pair| pair[0].range >= pair[1].range)
         {
-            return Err(Error::corrupt(READING, "its ranges are out of order"));
+            return Err(Error::corrupt(READING, "ranges out of order"));
         }
         let tables = self.levels.all().map(|(_, table)| table.id);
         let mut ids = tables.chain(self.levels.values().keys().copied());
         match ids.find(|&id| id >= self.next_object) {
             None => Ok(()),
-            Some(id) => Err(
-                Error::corrupt(READING, "an object's id is still to be given out")
-                    .on(Object::Table(id)),
-            ),
+            Some(id) => {
+                Err(Error::corrupt(READING, "file ID was never allocated").on(Object::Table(id)))
+            }
         }
     }
 
@@ -236,10 +235,7 @@ impl Manifest {
         };
         let flags = need(input.u8(), "flags")?;
         if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH) != 0 {
-            return Err(Error::corrupt(
-                READING,
-                "it has flags that this version does not know",
-            ));
+            return Err(Error::corrupt(READING, "unknown flags"));
         }
         manifest.clean = flags & FLAG_CLEAN != 0;
         if flags & FLAG_HOST_EPOCH != 0 {
@@ -264,19 +260,19 @@ impl Manifest {
 fn open(blob: &[u8]) -> Result<(u32, &[u8])> {
     let mut header = Decoder::new(blob);
     if header.take(MAGIC.len()) != Some(MAGIC) {
-        return Err(Error::corrupt(READING, "it does not begin as a manifest does").at(0));
+        return Err(Error::corrupt(READING, "bad magic number").at(0));
     }
     let crc = need(header.u32(), "checksum")?;
     if crc32fast::hash(header.rest()) != crc {
-        return Err(Error::corrupt(READING, "checksum differs").at(CRC_AT as u64));
+        return Err(Error::corrupt(READING, "checksum mismatch").at(CRC_AT as u64));
     }
     // The checksum covers the version and has its place in all versions: a damaged blob is never
     // mistaken for a newer one.
     match need(header.u32(), "version")? {
-        0 => Err(Error::corrupt(READING, "there is no format version 0").at(VERSION_AT as u64)),
+        0 => Err(Error::corrupt(READING, "invalid format version 0").at(VERSION_AT as u64)),
         version if version > FORMAT_VERSION => {
             let detail = format!(
-                "it has format version {version}, this engine reads up to version {FORMAT_VERSION}"
+                "unsupported format version {version} (supported: up to version {FORMAT_VERSION})"
             );
             Err(Error::new(ErrorKind::Newer, READING, detail))
         }
@@ -289,7 +285,7 @@ fn damaged(blob: &[u8], input: &Decoder<'_>, detail: &str) -> Error {
 }
 
 fn need<T>(found: Option<T>, what: &str) -> Result<T> {
-    found.ok_or_else(|| Error::corrupt(READING, format!("it ends within, or has no valid, {what}")))
+    found.ok_or_else(|| Error::corrupt(READING, format!("truncated or invalid {what}")))
 }
 
 fn number(input: &mut Decoder<'_>, what: &str) -> Result<u64> {
@@ -346,10 +342,7 @@ fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
             0 => None,
             1 => Some(number(input, "vote")?),
             _ => {
-                return Err(Error::corrupt(
-                    READING,
-                    "a vote is neither there nor absent",
-                ));
+                return Err(Error::corrupt(READING, "invalid vote flag"));
             }
         },
         configuration: take_bytes(input, "configuration")?,
@@ -388,7 +381,7 @@ fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
         });
     }
     if number(input, "number of levels")? != LEVELS as u64 {
-        let detail = format!("it does not have {LEVELS} levels");
+        let detail = format!("expected {LEVELS} levels");
         return Err(Error::corrupt(READING, detail));
     }
     for level in 0..LEVELS {
@@ -399,9 +392,7 @@ fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
     let applied = Levels::default().apply(&edit)?;
     match applied.dead_values.first() {
         None => Ok(applied.levels),
-        Some(&id) => {
-            Err(Error::corrupt(READING, "no table refers to a values file").on(Object::Table(id)))
-        }
+        Some(&id) => Err(Error::corrupt(READING, "unreferenced values file").on(Object::Table(id))),
     }
 }
 
@@ -446,7 +437,7 @@ fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
         0 => Bound::Included(need(input.bytes(), "largest key")?.into()),
         1 => Bound::Excluded(need(input.bytes(), "end of keys")?.into()),
         2 => Bound::Unbounded,
-        _ => return Err(Error::corrupt(READING, "a largest key is of no known kind")),
+        _ => return Err(Error::corrupt(READING, "invalid kind of largest key")),
     };
     let smallest_seq = number(input, "smallest sequence number")?;
     let largest_seq = sum(smallest_seq, input, "largest sequence number")?;

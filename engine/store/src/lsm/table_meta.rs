@@ -96,21 +96,21 @@ impl TableMeta {
     /// Whether its fields are consistent.
     pub(super) fn check(&self) -> Result<()> {
         let complaint = if self.span().is_empty() {
-            "its largest key lies before its smallest"
+            "invalid key range"
         } else if self.smallest_seq > self.largest_seq || self.largest_seq > SEQ_MAX {
-            "its sequence numbers are out of order"
+            "invalid sequence number range"
         } else if self.deletes > self.entries || self.deadlines.count > self.entries {
-            "it counts more tombstones or deadlines than records"
+            "more tombstones or TTLs than records"
         } else if self.deadlines.min_ms > self.deadlines.max_ms {
-            "its deadlines are out of order"
+            "invalid expiry time range"
         } else if self.entries == 0 && self.range_deletes == 0 {
-            "it is empty"
+            "empty SSTable"
         } else if self.values.windows(2).any(|pair| pair[0].id >= pair[1].id) {
-            "its references to values are out of order"
+            "values file references out of order"
         } else {
             return Ok(());
         };
-        Err(Error::corrupt("checking a table's description", complaint).on(Object::Table(self.id)))
+        Err(Error::corrupt("checking SSTable metadata", complaint).on(Object::Table(self.id)))
     }
 }
 

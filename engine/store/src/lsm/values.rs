@@ -61,7 +61,7 @@ impl ValueRef {
     }
 
     pub(crate) fn decode(bytes: &[u8]) -> Result<Self, Damage> {
-        Self::try_decode(bytes).ok_or(Damage("malformed reference to a value"))
+        Self::try_decode(bytes).ok_or(Damage("malformed value reference"))
     }
 
     fn try_decode(bytes: &[u8]) -> Option<Self> {
@@ -115,7 +115,7 @@ impl<W: Writer> ValuesWriter<W> {
     /// Appends a value and returns its reference.
     pub fn add(&mut self, value: &[u8]) -> Result<ValueRef> {
         if value.len() > VALUE_BYTES_MAX {
-            let error = Error::new(ErrorKind::Invalid, WRITING, "it is too long");
+            let error = Error::new(ErrorKind::Invalid, WRITING, "value too large");
             return Err(error.on(Object::Table(self.id)));
         }
         let (body, compression) = match self.packer.pack(value, VALUE_BYTES_MAX) {
@@ -191,7 +191,7 @@ impl<R: Reader> ValuesReader<R> {
     pub async fn open(reader: R, id: u64) -> Result<Self> {
         let file_bytes = reader.len();
         if file_bytes < (HEADER_BYTES + FOOTER_BYTES) as u64 {
-            return Err(corrupt(OPENING, "too short for a values file", id, 0));
+            return Err(corrupt(OPENING, "file too short", id, 0));
         }
         let header = read(&reader, id, OPENING, 0, HEADER_BYTES as u32).await?;
         check_header(&header, id)?;
@@ -261,7 +261,7 @@ impl<R: Reader> ValuesReader<R> {
             Ok(len) if inside && reference.file == self.id => Ok(len),
             _ => Err(corrupt(
                 READING,
-                "reference points out of its file",
+                "value reference out of bounds",
                 self.id,
                 reference.offset,
             )),
@@ -273,7 +273,7 @@ impl<R: Reader> ValuesReader<R> {
         let value = value.and_then(|value| {
             let same = value.len() as u64 == reference.len;
             same.then_some(value)
-                .ok_or(Damage("value of another length than its reference says"))
+                .ok_or(Damage("value length does not match its reference"))
         });
         value.map_err(|damage| corrupt(READING, damage.0, self.id, reference.offset))
     }
@@ -306,7 +306,7 @@ impl<R: Reader> ValuesReader<R> {
         }
         if problems.is_empty() && (count, bytes) != (self.count, self.bytes) {
             let detail = format!(
-                "footer tells of {} values of {} bytes, there are {count} of {bytes}",
+                "footer lists {} values ({} bytes), found {count} ({bytes} bytes)",
                 self.count, self.bytes
             );
             problems.push(corrupt(VERIFYING, &detail, self.id, data_end));
@@ -319,12 +319,7 @@ impl<R: Reader> ValuesReader<R> {
     async fn verify_value(&self, at: u64, data_end: u64) -> Result<(u64, Result<u64>)> {
         let room = data_end - at;
         if room < VALUE_HEAD_BYTES as u64 {
-            return Err(corrupt(
-                VERIFYING,
-                "bytes that belong to no value",
-                self.id,
-                at,
-            ));
+            return Err(corrupt(VERIFYING, "trailing bytes", self.id, at));
         }
         let head = read(
             &self.reader,
@@ -342,7 +337,7 @@ impl<R: Reader> ValuesReader<R> {
         let Some(len) = len else {
             return Err(corrupt(
                 VERIFYING,
-                "a value runs out of the file",
+                "value extends past the end of the file",
                 self.id,
                 at,
             ));
@@ -361,13 +356,13 @@ impl<R: Reader> ValuesReader<R> {
 fn open_stored(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, Damage> {
     let mut head = Decoder::new(stored);
     let parts = (|| Some((head.u32()?, head.u8()?, head.u32()?)))();
-    let (crc, compression, len) = parts.ok_or(Damage("shorter than its head"))?;
+    let (crc, compression, len) = parts.ok_or(Damage("truncated value header"))?;
     let body = head.rest();
     if body.len() != len as usize {
-        return Err(Damage("value of another length than its head says"));
+        return Err(Damage("value length does not match its header"));
     }
     if checksum(body, compression, id, offset) != crc {
-        return Err(Damage("checksum differs"));
+        return Err(Damage("checksum mismatch"));
     }
     match compression {
         STORED_PLAIN => Ok(stored.slice(VALUE_HEAD_BYTES..)),
@@ -381,18 +376,18 @@ fn check_header(header: &[u8], id: u64) -> Result<()> {
     if !fields.starts_with(MAGIC) {
         return Err(corrupt(
             OPENING,
-            "not a values file: the magic bytes are missing",
+            "not a values file: bad magic number",
             id,
             0,
         ));
     }
     if crc32fast::hash(fields).to_le_bytes() != crc {
-        return Err(corrupt(OPENING, "checksum of the header differs", id, 0));
+        return Err(corrupt(OPENING, "header checksum mismatch", id, 0));
     }
     let mut decoder = Decoder::new(&fields[8..]);
     check_version(decoder.u32(), id)?;
     if decoder.u64() != Some(id) {
-        return Err(corrupt(OPENING, "it is another file's header", id, 0));
+        return Err(corrupt(OPENING, "wrong file ID in header", id, 0));
     }
     Ok(())
 }
@@ -401,15 +396,10 @@ fn check_header(header: &[u8], id: u64) -> Result<()> {
 fn check_footer(footer: &[u8], id: u64, at: u64) -> Result<(u64, u64)> {
     let (fields, ending) = footer.split_at(FOOTER_BYTES - 12);
     if !ending.ends_with(MAGIC) {
-        return Err(corrupt(
-            OPENING,
-            "the file is not complete: its footer is missing",
-            id,
-            at,
-        ));
+        return Err(corrupt(OPENING, "truncated file: no footer", id, at));
     }
     if crc32fast::hash(fields).to_le_bytes() != ending[..4] {
-        return Err(corrupt(OPENING, "checksum of the footer differs", id, at));
+        return Err(corrupt(OPENING, "footer checksum mismatch", id, at));
     }
     let mut decoder = Decoder::new(fields);
     let counts = decoder.u64().zip(decoder.u64());
@@ -417,17 +407,18 @@ fn check_footer(footer: &[u8], id: u64, at: u64) -> Result<(u64, u64)> {
     check_version(decoder.u32(), id)?;
     counts
         .filter(|_| file == Some(id))
-        .ok_or_else(|| corrupt(OPENING, "it is another file's footer", id, at))
+        .ok_or_else(|| corrupt(OPENING, "wrong file ID in footer", id, at))
 }
 
 fn check_version(version: Option<u32>, id: u64) -> Result<()> {
     match version {
         Some(VERSION) => Ok(()),
         Some(version) if version > VERSION => {
-            let detail = format!("format version {version}, this engine knows up to {VERSION}");
+            let detail =
+                format!("unsupported format version {version} (supported: up to {VERSION})");
             Err(Error::new(ErrorKind::Newer, OPENING, detail).on(Object::Table(id)))
         }
-        _ => Err(corrupt(OPENING, "impossible version", id, 8)),
+        _ => Err(corrupt(OPENING, "invalid format version", id, 8)),
     }
 }
 
@@ -447,12 +438,7 @@ async fn read<R: Reader>(
     let bytes = reader.read_at(offset, len).await;
     let bytes = bytes.map_err(|error| error.on(Object::Table(id)).at(offset))?;
     if bytes.len() != len as usize {
-        return Err(corrupt(
-            doing,
-            "the storage returned too few bytes",
-            id,
-            offset,
-        ));
+        return Err(corrupt(doing, "short read", id, offset));
     }
     Ok(bytes)
 }

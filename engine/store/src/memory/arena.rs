@@ -41,12 +41,8 @@ impl Arena {
         let chunk_words = chunk_bytes / 8;
         let count = arena_bytes / chunk_bytes;
         if u32::try_from(count).is_err() {
-            let detail = format!("{arena_bytes} bytes are more than can be addressed");
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                "allocating the arena",
-                detail,
-            ));
+            let detail = format!("{arena_bytes} bytes is too large; lower the memory budget");
+            return Err(Error::new(ErrorKind::Invalid, "allocating memory", detail));
         }
         let chunk = |_| Chunk {
             owner: AtomicU64::new(0),

@@ -158,12 +158,8 @@ impl Memory {
         advise: impl Fn(*const u8, usize),
     ) -> Result<Arc<Self>> {
         if arena_bytes < budget::ARENA_BYTES_MIN {
-            let detail = format!("{arena_bytes} bytes are too few");
-            return Err(Error::new(
-                ErrorKind::Invalid,
-                "allocating the arena",
-                detail,
-            ));
+            let detail = format!("{arena_bytes} bytes is too small; raise the memory budget");
+            return Err(Error::new(ErrorKind::Invalid, "allocating memory", detail));
         }
         let (buckets, doorkeeper_entries) = budget::table_parts(table_bytes);
         let arena = Arena::new(arena_bytes, budget::chunk_bytes(arena_bytes))?;

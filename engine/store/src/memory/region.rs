@@ -39,12 +39,11 @@ unsafe impl<T: Zeroable> Sync for Region<T> {}
 impl<T: Zeroable> Region<T> {
     pub(super) fn new(len: usize) -> Result<Self> {
         let refused = || {
-            let detail = format!("{len} times {} bytes cannot be had", size_of::<T>());
-            Error::new(
-                ErrorKind::Invalid,
-                "allocating the hash table's memory",
-                detail,
-            )
+            let detail = format!(
+                "cannot allocate {len} x {} bytes; lower the memory budget",
+                size_of::<T>()
+            );
+            Error::new(ErrorKind::Invalid, "allocating memory", detail)
         };
         let bytes = len.max(1).checked_mul(size_of::<T>()).ok_or_else(refused)?;
         let align = if bytes >= HUGE_PAGE_BYTES {

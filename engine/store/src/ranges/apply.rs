@@ -57,7 +57,7 @@ async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     if !core.layer.table.lock().holds_entries(range)? {
         match apply_entry(core, applier, range, &pending.entry).await {
             Err(error) if core.context.health.check_alive().is_ok() => {
-                tracing::error!(range, %error, "an entry of the log could not be applied");
+                tracing::error!(range, %error, "cannot apply a log entry");
             }
             applied => return applied,
         }

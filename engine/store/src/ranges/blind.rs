@@ -115,7 +115,7 @@ pub(super) async fn count_forever<S: Storage, R: Runtime, M: Machine>(core: &Ran
         match counted.await {
             Ok(()) => return core.context.counters.set_background_error(COUNTING, None),
             Err(error) => {
-                tracing::error!(%error, "the keys could not be counted; trying again");
+                tracing::error!(%error, "cannot count keys; retrying");
                 core.context
                     .counters
                     .set_background_error(COUNTING, Some(error));

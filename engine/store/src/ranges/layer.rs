@@ -120,7 +120,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         let (mut table, settings) = (replay.entries.finish(committed)?, replay.settings);
         if replay.has_lost_power || settings.failed || !core.wal.cuts().is_empty() {
             tracing::warn!(
-                "entries may have been forgotten: no range counts until it has caught up"
+                "WAL entries may have been lost; replicas do not count towards quorums until they catch up"
             );
             table.mark_amnesiac();
         }
@@ -172,7 +172,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
             return Some(Err(error));
         }
         if core.context.is_stopping() {
-            let detail = "the store is being closed";
+            let detail = "the store is closing";
             return Some(Err(Error::new(ErrorKind::Closed, "applying", detail)));
         }
         let wal = core.wal.lock();
@@ -263,7 +263,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     /// If this cannot be recorded, no more is known than after a crash.
     async fn log_failed(core: &RangeCore<S, R, M>) {
         if let Err(error) = update_settings(core, |settings| settings.failed = true).await {
-            tracing::error!(%error, "could not note that the log has failed");
+            tracing::error!(%error, "cannot record the WAL failure");
         }
     }
 

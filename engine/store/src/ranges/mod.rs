@@ -165,7 +165,7 @@ pub fn read_manifest(meta: &[u8]) -> Result<(u128, Vec<StoredRange>)> {
 fn no_such_range(range: u32, detail: &'static str) -> Error {
     Error::new(
         ErrorKind::Invalid,
-        "using a range",
+        "accessing a replica",
         format!("range {range}: {detail}"),
     )
 }

@@ -180,7 +180,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         {
             return Ok(());
         }
-        let detail = "the log is being repaired: try again";
+        let detail = "the WAL is being repaired; try again";
         Err(Error::new(ErrorKind::ReadOnly, "replacing a range", detail))
     }
 
@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             if !span.covers(&key) || last.as_ref().is_some_and(|last| *last >= key) {
                 return Err(crate::Error::corrupt(
                     "replacing a range",
-                    "its keys are out of order or belong to another range",
+                    "keys are out of order or belong to another range",
                 ));
             }
             let record = Record {

@@ -32,7 +32,7 @@ impl Lock {
             Err(_) => Err(Error::new(
                 ErrorKind::Locked,
                 "loading the store",
-                "it is already open",
+                "the store is already open",
             )),
         }
     }

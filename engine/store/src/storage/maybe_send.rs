@@ -2,22 +2,22 @@
 
 #[cfg(not(target_family = "wasm"))]
 mod native {
-    /// `Send`, except on wasm, where futures hold JavaScript values and there is one thread.
+    /// Equivalent to `Send`, except on WebAssembly, where every type implements it.
     pub trait MaybeSend: Send {}
     impl<T: Send + ?Sized> MaybeSend for T {}
 
-    /// `Sync`, except on wasm.
+    /// Equivalent to `Sync`, except on WebAssembly, where every type implements it.
     pub trait MaybeSync: Sync {}
     impl<T: Sync + ?Sized> MaybeSync for T {}
 }
 
 #[cfg(target_family = "wasm")]
 mod native {
-    /// `Send`, except on wasm, where futures hold JavaScript values and there is one thread.
+    /// Implemented by every type on WebAssembly, where futures hold JavaScript values. Elsewhere it requires `Send`.
     pub trait MaybeSend {}
     impl<T: ?Sized> MaybeSend for T {}
 
-    /// `Sync`, except on wasm.
+    /// Implemented by every type on WebAssembly. Elsewhere it requires `Sync`.
     pub trait MaybeSync {}
     impl<T: ?Sized> MaybeSync for T {}
 }

@@ -14,10 +14,12 @@ use super::{Contents, Durability, MaybeSend, Object, Reader, Storage, Writer};
 use crate::sorted::SortedMap;
 use crate::{Error, ErrorKind, Result};
 
-/// Objects in memory. Clones share them; a checkpoint goes to another, empty `MemoryStorage`.
+/// A [`Storage`] that keeps everything in memory, for tests and temporary stores.
 ///
-/// The store is locked from [`load`](Storage::load) until the handle that loaded it and all clones
-/// made of that handle since are dropped:
+/// Clones share the same objects. The destination of a checkpoint is another, empty `MemoryStorage`.
+///
+/// [`load`](Storage::load) locks the storage until the handle that loaded it, and all clones made from that handle
+/// afterwards, are dropped. To reopen a store, keep one handle and open clones of it:
 ///
 /// ```
 /// # use trilith_store as trilith;
@@ -52,19 +54,19 @@ struct Holdings {
 type Data = Arc<RwLock<Vec<u8>>>;
 
 impl MemoryStorage {
-    /// An empty store.
+    /// Creates an empty storage.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Bytes in all objects and the meta blob.
+    /// Returns the total size of all objects and the metadata blob, in bytes.
     pub fn bytes(&self) -> u64 {
         let held = self.store.held.lock();
         let objects: usize = held.objects.values().map(|data| data.read().len()).sum();
         (objects + held.meta.as_ref().map_or(0, Bytes::len)) as u64
     }
 
-    /// Releases the lock, as if the process that holds it had ended.
+    /// Releases the lock, as if the process holding it had exited.
     pub fn unlock(&self) {
         self.store.lock.force();
     }
@@ -76,7 +78,7 @@ impl MemoryStorage {
 }
 
 fn missing(doing: &'static str, object: &Object) -> Error {
-    Error::new(ErrorKind::Missing, doing, "there is no such object").on(object.clone())
+    Error::new(ErrorKind::Missing, doing, "no such object").on(object.clone())
 }
 
 impl Storage for MemoryStorage {
@@ -115,15 +117,17 @@ impl Storage for MemoryStorage {
     }
 
     async fn resume(&self, object: Object, cut_at: u64) -> Result<MemoryWriter> {
-        let data = self.find(&object, "resuming an object")?;
+        let data = self.find(&object, "reopening an object")?;
         {
             let mut bytes = data.write();
             let len = bytes.len() as u64;
             if cut_at > len {
-                let detail = format!("it is {len} bytes long");
-                return Err(Error::new(ErrorKind::Invalid, "resuming an object", detail)
-                    .on(object)
-                    .at(cut_at));
+                let detail = format!("object has only {len} bytes");
+                return Err(
+                    Error::new(ErrorKind::Invalid, "reopening an object", detail)
+                        .on(object)
+                        .at(cut_at),
+                );
             }
             bytes.truncate(cut_at as usize);
         }
@@ -141,7 +145,7 @@ impl Storage for MemoryStorage {
         let mut held = self.store.held.lock();
         match held.objects.remove(&from) {
             Some(data) => held.objects.insert(to, data),
-            None => return Err(missing("replacing an object", &from)),
+            None => return Err(missing("renaming an object", &from)),
         };
         Ok(())
     }
@@ -160,13 +164,13 @@ impl Storage for MemoryStorage {
         objects: Vec<(Object, u64)>,
         meta: Bytes,
     ) -> Result<()> {
-        const DOING: &str = "making a checkpoint";
+        const DOING: &str = "creating a checkpoint";
         let mut copies = SortedMap::new();
         for (object, len) in objects {
             let data = self.find(&object, DOING)?;
             let copy = data.read().get(..len as usize).map(<[u8]>::to_vec);
             let Some(copy) = copy else {
-                let detail = format!("it has no {len} bytes");
+                let detail = format!("object is shorter than {len} bytes");
                 return Err(Error::new(ErrorKind::Invalid, DOING, detail).on(object));
             };
             copies.insert(object, Arc::new(RwLock::new(copy)));
@@ -176,7 +180,7 @@ impl Storage for MemoryStorage {
             return Err(Error::new(
                 ErrorKind::Invalid,
                 DOING,
-                "the place is not empty",
+                "destination is not empty",
             ));
         }
         there.objects = copies;
@@ -189,7 +193,7 @@ impl Storage for MemoryStorage {
     }
 }
 
-/// Appends to an object in memory.
+/// The [`Writer`] of a [`MemoryStorage`].
 #[derive(Debug)]
 pub struct MemoryWriter {
     object: Object,
@@ -213,7 +217,7 @@ impl Writer for MemoryWriter {
             Ok(())
         } else {
             let detail = format!("only {len} bytes were appended");
-            Err(Error::new(ErrorKind::Invalid, "settling", detail)
+            Err(Error::new(ErrorKind::Invalid, "flushing", detail)
                 .on(self.object.clone())
                 .at(upto))
         };
@@ -221,7 +225,7 @@ impl Writer for MemoryWriter {
     }
 }
 
-/// Reads an object in memory.
+/// The [`Reader`] of a [`MemoryStorage`].
 #[derive(Clone, Debug)]
 pub struct MemoryReader {
     object: Object,
@@ -246,7 +250,7 @@ pub(super) fn slice(bytes: &[u8], offset: u64, len: u32) -> Option<&[u8]> {
 
 /// The error of a read that [`slice`] has no bytes for.
 pub(super) fn past_end(object: &Object, offset: u64, len: u32, held: usize) -> Error {
-    let detail = format!("{len} bytes were asked for and the object ends at {held}");
+    let detail = format!("cannot read {len} bytes: object ends at {held}");
     Error::corrupt("reading", detail)
         .on(object.clone())
         .at(offset)

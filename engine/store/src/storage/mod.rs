@@ -1,8 +1,10 @@
-//! The interface to the host's storage: whole objects, appended to and read at offsets, and one small blob (`meta`)
-//! that is replaced atomically.
+//! The [`Storage`] trait, through which the store persists its data, and two in-memory implementations.
 //!
-//! The engine never uses a path. A host keeps objects as files, as rows of IndexedDB or in memory, and promises exactly
-//! what is written on each method: the crash tests check every storage against it.
+//! A storage holds named, append-only [`Object`]s and one small metadata blob, the manifest, which is replaced
+//! atomically. The store never deals in paths, so objects can be files, IndexedDB rows or buffers in memory.
+//!
+//! Crash safety depends on the guarantees documented on each method. [`MemoryStorage`] is the simplest implementation,
+//! and [`FaultyStorage`] injects every failure that those guarantees allow.
 
 pub mod faulty;
 mod hold;
@@ -19,26 +21,29 @@ pub use faulty::FaultyStorage;
 pub use maybe_send::{MaybeSend, MaybeSync};
 pub use memory::{MemoryReader, MemoryStorage, MemoryWriter};
 
-/// The name of one stored object.
+/// The name of an object in a [`Storage`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Object {
-    /// A sorted table (or a file of large values): written once, then only read.
+    /// An SSTable or a values file. It is immutable once written.
     Table(u64),
-    /// A segment of the log: appended to, read again only by replay.
+    /// A segment of the write-ahead log (WAL). It is append-only, and is read during recovery and verification.
     Segment(u64),
-    /// A file of the archive (AOF, RDB, lost writes), under its own name.
+    /// An auxiliary file, named by a relative path: for example an AOF, an RDB snapshot or the hot-key list.
     Archive(Box<str>),
 }
 
 impl Object {
-    /// Folders within the archive are few: parts of a name in it, at most.
+    /// The maximum number of path components in an archive name.
     pub const ARCHIVE_DEPTH_MAX: usize = 4;
 
-    /// Fails if no storage takes this name, so that a name that works on one works on all: in the archive names are
-    /// paths of plain parts, and `.new` at the end is a storage's own mark of a half-written object.
+    /// Checks that this name is valid on every storage.
+    ///
+    /// An archive name has at most [`Self::ARCHIVE_DEPTH_MAX`] components, separated by `/`. Each is 1 to 200 bytes
+    /// long, is not `.` or `..`, and contains no backslash, colon or NUL. The suffix `.new` is reserved for a
+    /// storage's temporary files. Table and segment names are always valid.
     ///
     /// # Errors
-    /// `Invalid`.
+    /// `Invalid` if the name breaks these rules.
     pub fn check_name(&self) -> Result<()> {
         let Self::Archive(name) = self else {
             return Ok(());
@@ -56,8 +61,8 @@ impl Object {
         {
             return Ok(());
         }
-        let detail = format!("{name:?} is not a name that the archive takes");
-        Err(Error::new(ErrorKind::Invalid, "naming an object", detail).on(self.clone()))
+        let detail = format!("invalid archive file name {name:?}");
+        Err(Error::new(ErrorKind::Invalid, "checking a name", detail).on(self.clone()))
     }
 }
 
@@ -71,72 +76,82 @@ impl fmt::Display for Object {
     }
 }
 
-/// What a durable write survives.
+/// A durability level for appended bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Durability {
-    /// The end of this process, however sudden.
+    /// The bytes survive a crash of the process, as after `write`.
     Written,
-    /// The loss of power.
+    /// The bytes survive a power failure, as after `fsync`.
     Synced,
 }
 
-/// What a storage holds when it is opened.
+/// The contents of a storage, returned by [`Storage::load`].
 #[derive(Clone, Debug, Default)]
 pub struct Contents {
-    /// The blob of the last successful [`Storage::commit`]; `None` when there never was one.
+    /// The blob from the last successful [`Storage::commit`], or `None` if there has been none.
     pub meta: Option<Bytes>,
-    /// Every object and its length in bytes, in order of name.
+    /// All objects with their lengths in bytes, sorted by name.
     pub objects: Vec<(Object, u64)>,
-    /// Identifies the host's boot, where the host knows it: when it differs from that of the last
-    /// run, what was merely written may be gone.
+    /// The machine's boot ID, if known. If it has changed since the store was last open, unsynced writes may have been
+    /// lost.
     pub host_epoch: Option<u128>,
 }
 
-/// Where objects live. Cloning shares the same storage.
+/// Persistent storage for one store. Clones must refer to the same storage.
 ///
-/// Errors name the operation, the object and the offset; see [`crate::ErrorKind`] for what a caller can do about each
-/// kind.
+/// Errors should name the operation, object and offset. The store reacts to their [`ErrorKind`]: in particular, report
+/// lack of space as `Full`, so that writes resume when space is freed.
 pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
-    /// An object being appended to.
+    /// A handle for appending to an object.
     type Writer: Writer;
-    /// An object being read.
+    /// A handle for reading an object.
     type Reader: Reader;
-    /// Where a checkpoint goes: a directory natively, a database name in a page.
+    /// The destination of a checkpoint, such as a directory path or an IndexedDB database name.
     type Place: Clone + MaybeSend + MaybeSync + 'static;
 
-    /// Locks the storage and lists what is in it. Fails with `Locked` while another process or tab holds it. Called
-    /// once, before anything else.
+    /// Takes an exclusive lock on the storage and lists its contents. Called once, before any other method.
+    ///
+    /// # Errors
+    /// `Locked` if the lock is already held, for example by another process or browser tab.
     fn load(&self) -> impl Future<Output = Result<Contents>> + MaybeSend;
 
-    /// Replaces the meta blob, atomically and synced: after a crash at any moment it is the old one
-    /// or the new one, and the new one once this has returned. Objects that were synced before the
-    /// call are found after a crash if the new blob is.
+    /// Atomically and durably replaces the metadata blob.
+    ///
+    /// A crash during the call must leave either the old or the new blob; after it returns, the new one. If the new
+    /// blob survives a crash, so must every object that was synced before the call.
     fn commit(&self, meta: Bytes) -> impl Future<Output = Result<()>> + MaybeSend;
 
-    /// Creates an empty object, replacing what had its name.
+    /// Creates an empty object, replacing any object with the same name.
     fn create(&self, object: Object) -> impl Future<Output = Result<Self::Writer>> + MaybeSend;
 
-    /// Opens an object to append behind its first `cut_at` bytes. The bytes after them are dropped, and that is durable
-    /// before any later append can be.
+    /// Truncates an existing object to `cut_at` bytes and opens it for appending.
+    ///
+    /// The truncation must become durable before any later append does.
     fn resume(
         &self,
         object: Object,
         cut_at: u64,
     ) -> impl Future<Output = Result<Self::Writer>> + MaybeSend;
 
-    /// Opens an object to read. Sees all bytes that were durable (at least `Written`) before the call.
+    /// Opens an object for reading. The reader must see all bytes that reached [`Durability::Written`] before the
+    /// call.
     fn open(&self, object: Object) -> impl Future<Output = Result<Self::Reader>> + MaybeSend;
 
-    /// Renames `from` to `to` atomically, replacing `to`; durable when it returns.
+    /// Atomically renames `from` to `to`, replacing any existing `to`. The rename must be durable when this returns.
     fn replace(&self, from: Object, to: Object) -> impl Future<Output = Result<()>> + MaybeSend;
 
-    /// Removes objects; those that are not there are ignored. Readers that are open go on reading. A crash may bring
-    /// removed objects back.
+    /// Removes objects, ignoring those that do not exist.
+    ///
+    /// Open readers must keep working. The removal need not be durable: objects may reappear after a crash.
     fn remove(&self, objects: Vec<Object>) -> impl Future<Output = Result<()>> + MaybeSend;
 
-    /// Makes a complete, synced store at `to` from the first bytes of each object (all of them are durable; linked
-    /// where the length is the whole and the host can, copied otherwise) and `meta`. Fails with `Invalid` when
-    /// something is at `to` already.
+    /// Creates a complete, synced store at `to` from `meta` and a prefix of each object.
+    ///
+    /// `objects` gives the length of each prefix; those bytes are already durable. An object that is included in full
+    /// may be hard-linked instead of copied.
+    ///
+    /// # Errors
+    /// `Invalid` if `to` exists and is not empty.
     fn checkpoint(
         &self,
         to: Self::Place,
@@ -144,28 +159,33 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
         meta: Bytes,
     ) -> impl Future<Output = Result<()>> + MaybeSend;
 
-    /// Whether a store keeps some room in reserve here, so that one that has filled the storage can still be opened and
-    /// deleted from. For storages in which only the store itself can make room.
+    /// Returns whether the store should reserve some space, so that it can still be opened and accept deletes when the
+    /// storage is full.
+    ///
+    /// Return `true` if only the store itself can free space, as under a browser's quota. The default is `false`.
     fn keeps_reserve(&self) -> bool {
         false
     }
 
-    /// Bytes that can still be stored, where the host knows.
+    /// Returns the free space in bytes, or `None` if it is unknown.
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + MaybeSend;
 }
 
-/// Appends to one object.
+/// A handle for appending to one object.
 pub trait Writer: MaybeSend + MaybeSync + 'static {
-    /// Adds bytes behind those already appended and returns the object's length with them. Buffers; never waits for the
-    /// disk. Appended bytes may be lost until [`Self::settle`] has made them durable.
+    /// Appends `bytes` and returns the new length of the object.
+    ///
+    /// This must buffer the bytes and not wait for the disk. They may be lost until [`Self::settle`] has completed.
     fn append(&mut self, bytes: &[u8]) -> Result<u64>;
 
-    /// Ready when the object's first `upto` bytes have reached durability `to`. All calls that wait at one time share
-    /// one write and one sync. Dropping the future abandons the wait, not the write.
+    /// Waits until the first `upto` bytes of the object have reached the durability level `to`.
     ///
-    /// After a failed `Synced` call the object is never synced again: this and every later wait for bytes past the last
-    /// successful sync gets the error. A failed `Written` call (no space) has left a prefix of the bytes behind that
-    /// were not durable; [`Storage::resume`] cuts it.
+    /// Concurrent calls share one write and one sync. Dropping the future does not cancel the write.
+    ///
+    /// # Errors
+    /// A failed sync is permanent: the object must not be synced again, and every later call for bytes beyond the last
+    /// successful sync must return the same error. A failed write, for example on a full disk, may leave a prefix of
+    /// the pending bytes in the object; [`Storage::resume`] truncates it.
     fn settle(
         &self,
         upto: u64,
@@ -173,19 +193,22 @@ pub trait Writer: MaybeSend + MaybeSync + 'static {
     ) -> impl Future<Output = Result<()>> + MaybeSend + use<Self>;
 }
 
-/// Reads one object; it does not change meanwhile, unless it is a segment.
+/// A handle for reading one object. Only WAL segments can grow while they are being read.
 pub trait Reader: Clone + MaybeSend + MaybeSync + 'static {
-    /// Length in bytes when it was opened.
+    /// Returns the length that the object had when it was opened, in bytes.
     fn len(&self) -> u64;
 
-    /// Whether the object holds nothing.
+    /// Returns `true` if the length is zero.
     fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The bytes, if they can be had without waiting for the disk; `None` if not.
+    /// Reads `len` bytes at `offset` if that is possible without waiting. Otherwise returns `None`.
     fn read_now(&self, offset: u64, len: u32) -> Option<Result<Bytes>>;
 
-    /// The bytes. Reading past the end is `Corrupt`: the engine only asks for what it wrote.
+    /// Reads exactly `len` bytes at `offset`.
+    ///
+    /// # Errors
+    /// `Corrupt` if the range extends past the end of the object, because the store only reads what it has written.
     fn read_at(&self, offset: u64, len: u32) -> impl Future<Output = Result<Bytes>> + MaybeSend;
 }

@@ -12,14 +12,14 @@ const READ_ONLY: u8 = 2;
 const FAILED: u8 = 3;
 const CLOSED: u8 = 4;
 
-/// Which writes a store takes at present. It can always be read.
+/// Which writes a store currently accepts. Reads are always allowed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// All writes.
+    /// All writes are accepted.
     ReadWrite,
-    /// Deletes and nothing else, as the storage is full.
+    /// Only deletes are accepted, because the storage is full.
     DeleteOnly,
-    /// No write.
+    /// All writes are rejected.
     ReadOnly,
 }
 
@@ -145,7 +145,7 @@ impl Health {
 
     /// The store has been closed.
     pub(crate) fn close(&self) {
-        let because = Error::new(ErrorKind::Closed, "using the store", "it has been closed");
+        let because = Error::new(ErrorKind::Closed, "using the store", "the store is closed");
         self.raise(CLOSED, because);
     }
 
@@ -165,7 +165,7 @@ impl Health {
             None => Error::new(
                 ErrorKind::ReadOnly,
                 "writing",
-                "the store was being repaired: try again",
+                "the WAL was being repaired; try again",
             ),
         }
     }

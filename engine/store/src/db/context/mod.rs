@@ -48,8 +48,8 @@ pub(crate) enum OnFull {
 
 /// The error of background work that is cut short because the store is closing.
 pub fn closing() -> Error {
-    let detail = "the store is being closed";
-    Error::new(ErrorKind::Closed, "working in the background", detail)
+    let detail = "the store is closing";
+    Error::new(ErrorKind::Closed, "running a background task", detail)
 }
 
 /// Counts running background tasks. It is apart from the context so that a task can release the storage before it
@@ -218,7 +218,7 @@ impl<S: Storage, R: Runtime> Context<S, R> {
     /// Removes the output of failed work. What cannot be removed now is removed when the store is opened next.
     pub(crate) async fn discard(&self, objects: Vec<Object>) {
         if let Err(error) = self.storage.remove(objects).await {
-            tracing::warn!(%error, "could not remove files that are not used");
+            tracing::warn!(%error, "cannot remove obsolete files");
         }
     }
 }

@@ -5,43 +5,60 @@ use std::time::Duration;
 use crate::archive::ArchiveOptions;
 use crate::lsm::compaction::CompactionOptions;
 
-/// When a write is durable enough to be answered.
+/// When the write-ahead log (WAL) is synced to disk.
+///
+/// In every mode a write is handed to the storage before it is acknowledged, so it survives a crash of the process.
+/// The modes differ in what survives a power failure or an operating system crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Sync {
-    /// Synced before every answer: an acknowledged write survives a power loss.
+    /// Sync before acknowledging each write. No acknowledged write is lost. Concurrent writes share one sync.
     Always,
-    /// Written before every answer, synced each second: it survives the process; a power loss can take
-    /// the last second.
+    /// Sync once per second. About the last second of writes can be lost. This is the default.
     #[default]
     EverySecond,
-    /// Written before every answer, synced when the host chooses to.
+    /// Leave syncing to the operating system. The WAL is still synced when a memtable is flushed, when a segment is
+    /// full, and by [`Db::sync`](crate::Db::sync) and [`Db::close`](crate::Db::close).
     No,
 }
 
-/// How a store is opened. Everything has a default that suits a server of moderate size.
+/// Options for opening a store.
+///
+/// Options are not persisted, and can differ each time a store is opened.
+///
+/// # Examples
+///
+/// ```
+/// # use trilith_store as trilith;
+/// use trilith::{Options, Sync};
+/// let options = Options { sync: Sync::Always, memory_bytes: 64 << 20, ..Options::default() };
+/// # let _ = options;
+/// ```
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// When a write is answered.
+    /// When the WAL is synced. Default: [`Sync::EverySecond`].
     pub sync: Sync,
-    /// All the memory that the store may use, in bytes: hash table, memtables, block cache, filters,
-    /// indexes and log buffers share it. At least 1 MiB; 256 MiB by default.
+    /// Memory budget in bytes, shared by the hash table, memtables, block cache, filters, indexes and WAL buffers.
+    /// Values below 1 MiB are treated as 1 MiB. Default: 256 MiB.
     pub memory_bytes: usize,
-    /// When a memtable is frozen, in bytes; by default 64 MiB, or less where the budget is small.
+    /// Size in bytes at which a memtable is flushed. It is capped at about 11% of the memory budget. Default: `None`,
+    /// which means 64 MiB or that cap, whichever is smaller.
     pub memtable_bytes: Option<usize>,
-    /// Values from this length on are separated: kept in files of their own, so that compaction does not copy them.
+    /// Values of at least this many bytes are stored separately from their keys, in values files, so that compaction
+    /// does not rewrite them. The threshold is capped at 512 KiB, or less with a small memory budget. Default: 4096.
     pub large_value_bytes: usize,
-    /// Where a log segment ends, in bytes.
+    /// Target size of a WAL segment, in bytes. Default: 64 MiB.
     pub segment_bytes: u64,
-    /// How tables are merged; by default in proportion to the memtable.
+    /// Compaction tuning. Its type is not part of the stable API. Default: `None`, which derives SSTable and level
+    /// sizes from the memtable size.
     pub compaction: Option<CompactionOptions>,
-    /// The most that compaction may write in a second, in bytes; `None` for no limit.
+    /// Rate limit for compaction writes, in bytes per second. Default: `None`, no limit.
     pub compaction_bytes_per_second: Option<u64>,
-    /// Compress blocks with LZ4 where that saves enough.
+    /// Whether to compress blocks with LZ4. Blocks that compress poorly are stored uncompressed. Default: `true`.
     pub compress: bool,
-    /// What a node writes besides its store, for Redis's tools and for people. A store without ranges has none.
+    /// AOF and RDB settings of a server node. An embedded store ignores them.
     pub archive: ArchiveOptions,
-    /// How often the keys in use are recorded, if they have changed, so that a store that is opened again reads them
-    /// back into memory; they are recorded at a close, too. `None`, the default: neither recorded nor read back.
+    /// How often to save the list of hot keys, which are loaded back into memory when the store is reopened. The list
+    /// is saved only if it has changed, and also on close. Default: `None`, which disables saving and loading.
     pub warm_restart_every: Option<Duration>,
 }
 

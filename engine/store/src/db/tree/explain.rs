@@ -30,49 +30,52 @@ pub(crate) trait DbTrace: Trace {
 
 impl DbTrace for () {}
 
-/// One step of a read.
+/// One step of a lookup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// The hash table was probed.
     HashTable {
-        /// What it knew: "hit", "deleted", "apart" (a separated value), "older" or "miss".
+        /// The result: "hit", "deleted", "apart" (a hit whose value is stored separately), "older" (the reader needs
+        /// an older version than the cached one) or "miss".
         answer: &'static str,
     },
     /// A memtable was searched.
     Memtable {
-        /// Its number.
+        /// The memtable's ID.
         memtable: u64,
-        /// Whether it had a version.
+        /// Whether it contained a version of the key.
         found: bool,
     },
-    /// A table was considered.
+    /// An SSTable whose key range covers the key was searched.
     Table {
-        /// Its number.
+        /// The SSTable's ID.
         table: u64,
-        /// The level it is on.
+        /// The SSTable's level.
         level: usize,
     },
-    /// A table's bloom filter was asked.
+    /// An SSTable's Bloom filter was checked.
     Filter {
-        /// The table.
+        /// The SSTable's ID.
         table: u64,
-        /// Its answer: `false` spared the table.
+        /// `false` if the filter ruled the key out, so that the SSTable was skipped.
         may_hold: bool,
     },
     /// A block was read.
     Block(BlockRead),
 }
 
-/// The path that a read took through the layers, in order, and its result.
+/// A trace of one lookup, returned by [`Db::explain`](crate::Db::explain).
+///
+/// Its `Display` output has one line per step. The text is meant for people and may change between releases.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Explanation {
-    /// Each layer that was asked, and its answer.
+    /// The steps of the lookup, in order.
     pub steps: Vec<Step>,
-    /// Whether the key was there.
+    /// Whether the key exists.
     pub found: bool,
-    /// Length of the value, in bytes.
+    /// Length of the value in bytes, or 0 if the key was not found.
     pub value_bytes: usize,
-    /// How long it took, in nanoseconds of the host's monotonic clock.
+    /// Duration of the lookup in nanoseconds, measured by the runtime's monotonic clock.
     pub took_ns: u64,
 }
 
@@ -150,43 +153,50 @@ impl fmt::Display for Explanation {
         for step in &self.steps {
             writeln!(f, "{step}")?;
         }
-        let (found, bytes) = (
-            if self.found { "found" } else { "not found" },
-            self.value_bytes,
-        );
-        write!(f, "{found}, {bytes} bytes, in {} ns", self.took_ns)
+        match self.found {
+            true => write!(f, "found, {} bytes,", self.value_bytes)?,
+            false => f.write_str("not found")?,
+        }
+        write!(f, " in {} ns", self.took_ns)
     }
 }
 
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::HashTable { answer } => write!(f, "hash table: {answer}"),
+            Self::HashTable { answer } => {
+                let answer = match *answer {
+                    "apart" => "hit, value stored separately",
+                    "older" => "newer version only",
+                    other => other,
+                };
+                write!(f, "hash table: {answer}")
+            }
             Self::Memtable { memtable, found } => {
                 write!(
                     f,
                     "memtable {memtable}: {}",
-                    if *found { "has it" } else { "has it not" }
+                    if *found { "hit" } else { "miss" }
                 )
             }
-            Self::Table { table, level } => write!(f, "level {level}, table {table}"),
+            Self::Table { table, level } => write!(f, "SSTable {table} (level {level})"),
             Self::Filter { table, may_hold } => {
                 let answer = if *may_hold {
-                    "may hold it"
+                    "possible match"
                 } else {
-                    "holds it not"
+                    "no match"
                 };
-                write!(f, "  filter of table {table}: {answer}")
+                write!(f, "  Bloom filter of SSTable {table}: {answer}")
             }
             Self::Block(read) => {
                 let source = match read.source {
-                    BlockSource::Pinned => "open table",
+                    BlockSource::Pinned => "pinned blocks",
                     BlockSource::Cache => "block cache",
                     BlockSource::Storage => "storage",
                 };
                 write!(
                     f,
-                    "  {:?} block of table {} at {}, {} bytes, from the {source}",
+                    "  {:?} block of SSTable {} at offset {}: {} bytes from {source}",
                     read.kind, read.table, read.offset, read.bytes
                 )
             }

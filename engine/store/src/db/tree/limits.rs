@@ -45,13 +45,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) fn check_size(&self, payload_bytes: usize, needs: &Needs) -> Result<()> {
         let invalid = |detail| Err(Error::new(ErrorKind::Invalid, "writing a batch", detail));
         if payload_bytes > crate::log::PAYLOAD_BYTES_MAX {
-            return invalid(format!("it is too large: {payload_bytes} bytes; split it"));
+            return invalid(format!(
+                "batch of {payload_bytes} bytes is too large; split it"
+            ));
         }
         let (chunk, slots) = (self.memory.chunk_bytes(), self.memory.slots());
         let most = self.entry_bytes_max();
         if needs.bytes > most || needs.records > slots / 5 {
             return invalid(format!(
-                "it is too large: {} records of {} bytes where the memory budget allows {} of {most}; split it",
+                "batch is too large ({} records, {} bytes): the memory budget allows {} records, {most} bytes; \
+                 split it",
                 needs.records,
                 needs.bytes,
                 slots / 5
@@ -59,7 +62,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         if needs.largest_bytes > chunk {
             return invalid(format!(
-                "a record of {} bytes is too long for the memory budget, which allows {chunk}",
+                "record is too large ({} bytes): the memory budget allows {chunk}",
                 needs.largest_bytes
             ));
         }

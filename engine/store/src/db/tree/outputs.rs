@@ -263,8 +263,8 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
         if self.tree.context.is_stopping() {
             return Err(Error::new(
                 ErrorKind::Closed,
-                "writing a table",
-                "the store is being closed",
+                "writing an SSTable",
+                "the store is closing",
             ));
         }
         if let (Some(rate), true) = (
@@ -305,7 +305,7 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
                         .large(reference.offset & u64::from(u32::MAX))
                 })
                 .ok_or_else(|| {
-                    Error::corrupt("flushing", "a memtable lacks one of its large values")
+                    Error::corrupt("flushing", "large value not found in its memtable")
                 })?,
             LargeValues::Tables { rewrite, .. } if !rewrite.contains(&reference.file) => {
                 return Ok(None);
@@ -335,9 +335,7 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
 
     async fn fetch(&self, view: &Arc<View<S>>, reference: &ValueRef) -> Result<Bytes> {
         let value = self.tree.fetch(view, reference).await?;
-        value.ok_or_else(|| {
-            Error::corrupt("compacting", "a record refers to a file that is not there")
-        })
+        value.ok_or_else(|| Error::corrupt("compacting", "record refers to a missing values file"))
     }
 
     /// Removes what was made so far, as the work has failed. What cannot be removed now is removed when the store is

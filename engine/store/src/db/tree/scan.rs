@@ -20,24 +20,24 @@ use crate::{Result, Runtime, Storage};
 /// memory and files from being reused.
 const RECORDS_BETWEEN_LOOKS: u32 = 1024;
 
-/// Which keys, and in which order.
+/// The bounds and direction of a scan. Keys are compared bytewise.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Range {
-    /// The first key; `None` from the very first.
+    /// Inclusive lower bound, or `None` for no lower bound.
     pub start: Option<Bytes>,
-    /// The first key that is not wanted; `None` up to the very last.
+    /// Exclusive upper bound, or `None` for no upper bound.
     pub end: Option<Bytes>,
-    /// From the last key to the first.
+    /// Whether to scan in descending order. `start` remains the lower bound.
     pub reverse: bool,
 }
 
 impl Range {
-    /// Every key.
+    /// Returns the range of all keys.
     pub fn all() -> Self {
         Self::default()
     }
 
-    /// From `start` on and before `end`.
+    /// Returns the range from `start` (inclusive) to `end` (exclusive).
     pub fn between(start: &[u8], end: &[u8]) -> Self {
         Self {
             start: Some(Bytes::copy_from_slice(start)),
@@ -46,7 +46,7 @@ impl Range {
         }
     }
 
-    /// From `start` on.
+    /// Returns the range of all keys greater than or equal to `start`.
     pub fn from(start: &[u8]) -> Self {
         Self {
             start: Some(Bytes::copy_from_slice(start)),
@@ -55,7 +55,9 @@ impl Range {
         }
     }
 
-    /// Keys that begin with `prefix`.
+    /// Returns the range of all keys that start with `prefix`.
+    ///
+    /// # Examples
     ///
     /// ```
     /// # use trilith_store as trilith;
@@ -78,7 +80,7 @@ impl Range {
         }
     }
 
-    /// The same keys from the last to the first.
+    /// Reverses the direction of the scan, keeping the bounds.
     #[must_use]
     pub fn reversed(mut self) -> Self {
         self.reverse = !self.reverse;
@@ -86,9 +88,11 @@ impl Range {
     }
 }
 
-/// A scan of the live keys of a range, as they were when it began. Later writes do not show in it.
+/// A cursor over a range of keys, created by [`Db::scan`](crate::Db::scan) or
+/// [`Snapshot::scan`](crate::Snapshot::scan).
 ///
-/// [`Scan::next`] returns references to each record where it lies, without copying. `L` is the kind of store.
+/// A scan sees the store as it was when the scan or its snapshot was created. It pins memtables and SSTables, so drop
+/// it when you are done: scans that are left idle can make writes fail with `Full`.
 pub struct Scan<S: Storage, R: Runtime, L = ()> {
     pin: Pin<S, R>,
     range: Range,
@@ -118,16 +122,22 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         })
     }
 
-    /// The next key and its value; `None` past the last.
+    /// Returns the next key and value, or `None` at the end of the range.
+    ///
+    /// The slices are borrowed from the scan and are valid until the next call.
+    ///
+    /// # Errors
+    /// `Corrupt` if a checksum does not match, or the storage's error if a read fails.
     pub async fn next(&mut self) -> Result<Option<(&[u8], &[u8])>> {
         let next = self.next_until().await?;
         Ok(next.map(|(key, value, _)| (key, value)))
     }
 
-    /// The next key, its value and when it expires, in milliseconds since the Unix epoch (0 for never).
+    /// Like [`Scan::next`], but also returns the key's expiry time in milliseconds since the Unix epoch, or 0 if it
+    /// has no TTL.
     ///
     /// # Errors
-    /// As [`Scan::next`].
+    /// See [`Scan::next`].
     pub async fn next_until(&mut self) -> Result<Option<(&[u8], &[u8], u64)>> {
         if self.until_look == 0 {
             self.look_for_newer_view()?;
@@ -190,7 +200,7 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         value.ok_or_else(|| {
             crate::Error::corrupt(
                 "reading a large value",
-                "a record refers to a file that is not there",
+                "record refers to a missing values file",
             )
         })
     }

@@ -162,8 +162,10 @@ impl<S: Storage, R: Runtime> Drop for Pin<S, R> {
     }
 }
 
-/// The store as it was when the snapshot was taken. Cheap to take; while it lives, compaction keeps the versions that
-/// it sees.
+/// A read-only, point-in-time view of a store, created by [`Db::snapshot`](crate::Db::snapshot).
+///
+/// A snapshot does not see later writes, and keys that expire after it was taken remain visible in it. Snapshots are
+/// cheap to create and clone, but compaction cannot reclaim the versions that a snapshot sees until it is dropped.
 pub struct Snapshot<S: Storage, R: Runtime, L> {
     pin: Pin<S, R>,
     layer: PhantomData<fn() -> L>,
@@ -186,7 +188,10 @@ impl<S: Storage, R: Runtime, L> Snapshot<S, R, L> {
         }
     }
 
-    /// The value of `key` at the time of the snapshot; what has expired since is still there.
+    /// Returns the value that `key` had when the snapshot was taken.
+    ///
+    /// # Errors
+    /// See [`Db::get`](crate::Db::get).
     pub async fn get(&self, key: &[u8]) -> Result<Option<Bytes>> {
         let found = self.pin.tree.get(key, self.pin.seq, &mut ()).await?;
         let alive =
@@ -194,12 +199,15 @@ impl<S: Storage, R: Runtime, L> Snapshot<S, R, L> {
         Ok(alive.map(|(value, _)| value))
     }
 
-    /// Scans the keys of `range` at the time of the snapshot.
+    /// Starts a scan over `range` in this snapshot.
+    ///
+    /// # Errors
+    /// See [`Db::get`](crate::Db::get).
     pub fn scan(&self, range: Range) -> Result<Scan<S, R, L>> {
         Scan::new(self.pin.clone(), range)
     }
 
-    /// The store's write counter at the time of the snapshot.
+    /// Returns the sequence number of the last write that this snapshot sees.
     pub fn seq(&self) -> u64 {
         self.pin.seq
     }

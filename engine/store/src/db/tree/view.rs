@@ -92,7 +92,7 @@ impl<S: Storage> View<S> {
             Error::new(
                 ErrorKind::Missing,
                 "reading",
-                "the manifest names a table that is not open",
+                "SSTable is in the manifest but not open",
             )
             .on(Object::Table(id))
         })

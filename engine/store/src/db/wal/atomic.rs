@@ -45,7 +45,7 @@ pub(crate) fn entries_of(record: &Replayed) -> Result<Vec<Replayed>> {
     let mut from = Decoder::new(&record.payload);
     let mut entries = Vec::new();
     while !from.is_empty() {
-        let damaged = || Error::corrupt("replaying the log", "entries that belong together");
+        let damaged = || Error::corrupt("replaying the WAL", "malformed cross-range batch");
         entries.push(take(&mut from, record.position).ok_or_else(damaged)?);
     }
     Ok(entries)

@@ -66,7 +66,7 @@ impl<S: Storage, T> Tail<S, T> {
             return None;
         }
         if ticket.epoch < rolled_back.epoch {
-            let detail = "the log was repaired more than once while this write waited";
+            let detail = "the WAL was repaired more than once during this write";
             return Some(Err(Error::new(ErrorKind::Unknown, "writing", detail)));
         }
         if ticket.position <= rolled_back.kept_upto {

@@ -85,7 +85,7 @@ impl<'a, S: Storage, R: Runtime, T> WalReader<'a, S, R, T> {
         let end = reader.finish();
         if let Some(cut) = &end.cut {
             let (offset, why) = (cut.offset, &cut.why);
-            tracing::warn!(segment, offset, why, "cut a torn tail off the log");
+            tracing::warn!(segment, offset, why, "truncated a torn WAL tail");
             self.wal.cuts.lock().push(cut.clone());
         }
         self.before = Some((segment, end));

@@ -130,7 +130,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             Ok(writer) => writer,
             Err(error) => {
                 // The current segment is sound, and grows until this succeeds.
-                tracing::warn!(%error, "no new segment of the log could be created");
+                tracing::warn!(%error, "cannot create a WAL segment");
                 self.context.sleep(ROTATION_RETRY).await;
                 return Ok(());
             }

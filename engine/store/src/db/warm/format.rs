@@ -28,7 +28,7 @@ const SECTION_BYTES_MAX: usize = SECTION_BYTES + KEY_BYTES_MAX + 16;
 const KEYS: u8 = 1;
 const END: u8 = 2;
 
-const READING: &str = "reading the keys in use";
+const READING: &str = "reading the hot-key list";
 
 /// The name of the file.
 pub(super) const NAME: &str = "warm/hot.keys";
@@ -136,11 +136,11 @@ impl<R: Reader> KeysReader<R> {
         let header = this.take(HEADER_BYTES).await?;
         let (magic, version) = header.split_at(MAGIC.len());
         if magic != MAGIC {
-            return Err(corrupt("it does not begin as such a file does", 0));
+            return Err(corrupt("bad magic number", 0));
         }
         if version != VERSION.to_le_bytes() {
             let version = Decoder::new(version).u32().unwrap_or_default();
-            let detail = format!("its version is {version}, and this engine knows {VERSION}");
+            let detail = format!("unsupported format version {version} (supported: {VERSION})");
             let kind = match version {
                 0 => ErrorKind::Corrupt,
                 _ => ErrorKind::Newer,
@@ -157,16 +157,16 @@ impl<R: Reader> KeysReader<R> {
         let mut fields = Decoder::new(&frame);
         let (Some(crc), Some(kind), Some(length)) = (fields.u32(), fields.u8(), fields.u32())
         else {
-            return Err(corrupt("a section is torn", start));
+            return Err(corrupt("truncated section", start));
         };
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         if length > SECTION_BYTES_MAX {
-            return Err(corrupt("a section is too long", start));
+            return Err(corrupt("section too long", start));
         }
         let body = self.take(length).await?;
         let section = [&frame[4..], &body].concat();
         if checksum(&section, start) != crc {
-            return Err(corrupt("the checksum of a section differs", start));
+            return Err(corrupt("checksum mismatch", start));
         }
         match kind {
             KEYS => {
@@ -177,7 +177,7 @@ impl<R: Reader> KeysReader<R> {
             END if Decoder::new(&body).u64() == Some(self.keys) && length == 8 => {
                 Ok(Next::End(self.keys))
             }
-            _ => Err(corrupt("a section is not what it should be", start)),
+            _ => Err(corrupt("malformed section", start)),
         }
     }
 
@@ -185,7 +185,7 @@ impl<R: Reader> KeysReader<R> {
     async fn take(&mut self, len: usize) -> Result<bytes::Bytes> {
         let left = self.reader.len().saturating_sub(self.offset);
         if left < len as u64 {
-            return Err(corrupt("it ends too early", self.offset));
+            return Err(corrupt("unexpected end of file", self.offset));
         }
         if len == 0 {
             return Ok(bytes::Bytes::new());
@@ -242,14 +242,14 @@ impl Section {
         }
         let is_first = self.at == 0;
         let (Some(shared), Some(own)) = (rest.varint(), rest.bytes()) else {
-            return Err("a key is torn");
+            return Err("truncated key");
         };
         let shared = usize::try_from(shared).unwrap_or(usize::MAX);
         if shared > self.key.len() || shared.saturating_add(own.len()) > KEY_BYTES_MAX {
-            return Err("a key has an impossible length");
+            return Err("invalid key length");
         }
         if !is_first && own <= &self.key[shared..] {
-            return Err("keys are not in order");
+            return Err("keys out of order");
         }
         self.key.truncate(shared);
         self.key.extend_from_slice(own);

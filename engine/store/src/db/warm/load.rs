@@ -37,25 +37,16 @@ impl<S: Storage, R: Runtime> Task<S, R> {
             Ok(Ended::Stopped) => return false,
             Ok(Ended::All(of)) => {
                 self.warm.keys_noted.store(of, Relaxed);
-                tracing::info!(
-                    keys,
-                    of,
-                    took_ms,
-                    "keys that were in use are back in memory"
-                );
+                tracing::info!(keys, of, took_ms, "hot keys loaded");
             }
             Ok(Ended::Full) => {
-                tracing::info!(
-                    keys,
-                    took_ms,
-                    "keys that were in use are back in memory, as many as there is room for"
-                );
+                tracing::info!(keys, took_ms, "hot keys loaded until the cache was full");
             }
             Err(error) if matches!(error.kind(), ErrorKind::Corrupt | ErrorKind::Newer) => {
-                tracing::warn!(%error, keys, "the note of keys in use is of no use from here on");
+                tracing::warn!(%error, keys, "ignoring the rest of the hot-key list");
             }
             Err(error) => {
-                tracing::warn!(%error, keys, "keys that were in use could not be read back");
+                tracing::warn!(%error, keys, "cannot load hot keys");
             }
         }
         true

@@ -113,7 +113,7 @@ impl<S: Storage, R: Runtime> Task<S, R> {
                 return;
             }
             if let Err(error) = self.note_hot_keys().await {
-                tracing::warn!(%error, "the keys in use could not be noted");
+                tracing::warn!(%error, "cannot save the hot-key list");
             }
             if is_last {
                 return;

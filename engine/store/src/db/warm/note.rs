@@ -27,7 +27,7 @@ impl<S: Storage, R: Runtime> Task<S, R> {
         }
         let room = self.context.storage.room().await?;
         if room.is_some_and(|room| room < gathered.file_bytes() + MIN_FREE_BYTES) {
-            tracing::debug!(?room, "there is no room to note the keys in use");
+            tracing::debug!(?room, "not enough space to save the hot-key list");
             return Ok(());
         }
         let draft = draft_of(format::NAME);

@@ -29,7 +29,7 @@ pub(crate) const ENTRY_HEAD_BYTES_MAX: usize = 48;
 const KIND_MASK: u8 = 0b11_1111;
 const HAS_DEADLINE: u8 = 0x80;
 
-const OUT_OF_BOUNDS: Damage = Damage("entry runs out of its block");
+const OUT_OF_BOUNDS: Damage = Damage("entry extends past its block");
 
 /// Builds one block after another in the same buffers.
 pub(crate) struct BlockBuilder {
@@ -211,14 +211,14 @@ impl Block {
     pub(crate) fn new(bytes: Bytes) -> Result<Self, Damage> {
         let (rest, count) = bytes
             .split_last_chunk::<4>()
-            .ok_or(Damage("block without a restart count"))?;
+            .ok_or(Damage("block has no restart count"))?;
         let count = u32::from_le_bytes(*count) as usize;
         let entries_end = count
             .checked_mul(4)
             .and_then(|restarts| rest.len().checked_sub(restarts))
-            .ok_or(Damage("block shorter than its restarts"))?;
+            .ok_or(Damage("block too short for its restart array"))?;
         if (count == 0) != (entries_end == 0) {
-            return Err(Damage("block with entries but no restarts, or the reverse"));
+            return Err(Damage("restart count does not match the entries"));
         }
         Ok(Self { bytes, entries_end })
     }
@@ -250,7 +250,7 @@ impl Block {
         let offset = self.bytes[at..].first_chunk::<4>().ok_or(OUT_OF_BOUNDS)?;
         let offset = u32::from_le_bytes(*offset) as usize;
         if offset >= self.entries_end {
-            return Err(Damage("restart points out of its block"));
+            return Err(Damage("restart point out of bounds"));
         }
         Ok(offset)
     }
@@ -329,7 +329,7 @@ impl Block {
         while at < self.entries_end {
             let entry = self.entry(at)?;
             if entry.shared > key_len {
-                return Err(Damage("entry shares more than there is"));
+                return Err(Damage("invalid shared key length"));
             }
             // Sharing past the first difference means differing there likewise: still before.
             if entry.shared <= matched {

@@ -201,7 +201,7 @@ impl BlockCursor {
         }
         let entry = block.entry(at)?;
         if entry.shared > self.keys.len() {
-            return Err(Damage("entry shares more than there is"));
+            return Err(Damage("invalid shared key length"));
         }
         self.keys.truncate(entry.shared);
         self.keys.extend_from_slice(&block.bytes()[entry.suffix()]);
@@ -228,9 +228,7 @@ impl BlockCursor {
         while at < end {
             let entry = block.entry(at)?;
             if entry.shared > len || self.interval.len() == RESTART_INTERVAL_MAX as usize {
-                return Err(Damage(
-                    "entry shares more than there is, or lies too far from a restart",
-                ));
+                return Err(Damage("invalid shared key length or restart interval"));
             }
             let shared = start..start + entry.shared;
             start = self.keys.len();
@@ -241,7 +239,7 @@ impl BlockCursor {
             at = entry.next();
         }
         if at != end || self.interval.is_empty() {
-            return Err(Damage("restart points between entries"));
+            return Err(Damage("misaligned restart point"));
         }
         Ok(())
     }

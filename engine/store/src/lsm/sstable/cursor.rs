@@ -260,9 +260,10 @@ impl<R: Reader> TableCursor<R> {
             return entries(table, handle, block?);
         }
         self.ahead.fill(plan, bytes);
-        let stored = self.ahead.get(handle).ok_or_else(|| {
-            Damage("the storage returned too few bytes").error(READING, table.id, handle.offset)
-        })?;
+        let stored = self
+            .ahead
+            .get(handle)
+            .ok_or_else(|| Damage("short read").error(READING, table.id, handle.offset))?;
         take_in(table, kind, handle, &stored, self.fill_cache)
     }
 }
@@ -295,7 +296,7 @@ fn entries<R>(table: &Inner<R>, handle: Handle, block: CachedBlock) -> Result<Bl
     match block {
         CachedBlock::Entries(block) => Ok(block),
         CachedBlock::Filter(_) => {
-            let damage = Damage("a filter block where entries were expected");
+            let damage = Damage("unexpected filter block");
             Err(damage.error(READING, table.id, handle.offset))
         }
     }

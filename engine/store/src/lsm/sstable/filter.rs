@@ -54,7 +54,7 @@ impl FilterShape {
             (1..=LINES_PER_BLOCK_MAX as u32).contains(&lines)
         };
         if !sane {
-            return Err(Damage("filter of an impossible shape"));
+            return Err(Damage("invalid filter size"));
         }
         Ok(Self { blocks, lines })
     }
@@ -118,7 +118,7 @@ pub(crate) fn may_hold(block: &[u8], line: usize, hash: u64) -> Result<bool, Dam
     let at = line * LINE_BYTES;
     let line = block
         .get(at..at + LINE_BYTES)
-        .ok_or(Damage("filter block shorter than its lines"))?;
+        .ok_or(Damage("truncated filter block"))?;
     Ok(bits(hash).all(|bit| line[bit / 8] >> (bit % 8) & 1 == 1))
 }
 

@@ -76,21 +76,22 @@ impl Footer {
         let bytes = checked(tail).map_err(|damage| corrupt(damage.0))?;
         let version = Decoder::new(&bytes[bytes.len() - 16..]).u32().unwrap_or(0);
         if version > VERSION {
-            let detail = format!("format version {version}, this engine knows up to {VERSION}");
+            let detail =
+                format!("unsupported format version {version} (supported: up to {VERSION})");
             return Err(Error::new(ErrorKind::Newer, DOING, detail).on(Object::Table(id)));
         }
         if version != VERSION || bytes.len() != FOOTER_BYTES {
-            return Err(corrupt("impossible version or length"));
+            return Err(corrupt("invalid version or length"));
         }
         let footer = Self::fields(bytes).ok_or_else(|| corrupt("malformed"))?;
         if footer.table != id {
             return Err(corrupt(&format!(
-                "it is the footer of table {}",
+                "found the footer of table {}",
                 footer.table
             )));
         }
         if !footer.is_consistent(file_bytes) {
-            return Err(corrupt("its parts do not fill the file"));
+            return Err(corrupt("block offsets do not match the file size"));
         }
         Ok(footer)
     }
@@ -156,20 +157,20 @@ fn checked(tail: &[u8]) -> Result<&[u8], Damage> {
     let start = tail
         .len()
         .checked_sub(ENDING_BYTES)
-        .ok_or(Damage("file too short for a table"))?;
+        .ok_or(Damage("file too short for an SSTable"))?;
     let mut ending = Decoder::new(&tail[start..]);
     let (len, _version, crc) = (ending.u32(), ending.u32(), ending.u32());
     if ending.rest() != MAGIC {
-        return Err(Damage("not a table: the magic bytes are missing"));
+        return Err(Damage("not an SSTable: bad magic number"));
     }
     let bytes = len
         .and_then(|len| usize::try_from(len).ok())
         .filter(|&len| len >= ENDING_BYTES)
         .and_then(|len| tail.len().checked_sub(len))
         .map(|start| &tail[start..])
-        .ok_or(Damage("impossible length"))?;
+        .ok_or(Damage("invalid length"))?;
     if Some(crc32fast::hash(&bytes[..bytes.len() - 12])) != crc {
-        return Err(Damage("checksum differs"));
+        return Err(Damage("checksum mismatch"));
     }
     Ok(bytes)
 }

@@ -113,11 +113,11 @@ pub(crate) fn unseal(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, Dama
     let body_len = stored
         .len()
         .checked_sub(TRAILER_BYTES)
-        .ok_or(Damage("shorter than its trailer"))?;
+        .ok_or(Damage("truncated block"))?;
     let (body, trailer) = stored.split_at(body_len);
     let (compression, crc) = (trailer[0], &trailer[1..]);
     if checksum(body, compression, id, offset).to_le_bytes() != crc {
-        return Err(Damage("checksum differs"));
+        return Err(Damage("checksum mismatch"));
     }
     match compression {
         STORED_PLAIN => Ok(stored.slice(..body_len)),
@@ -130,15 +130,15 @@ pub(crate) fn unseal(stored: &Bytes, id: u64, offset: u64) -> Result<Bytes, Dama
 pub(crate) fn decompress(body: &[u8], bytes_max: usize) -> Result<Bytes, Damage> {
     let (len, packed) = body
         .split_first_chunk::<4>()
-        .ok_or(Damage("compressed block without a length"))?;
+        .ok_or(Damage("compressed block has no length"))?;
     let len = usize::try_from(u32::from_le_bytes(*len)).unwrap_or(usize::MAX);
     if len > bytes_max || len / 255 > packed.len() {
-        return Err(Damage("compressed block claims an impossible length"));
+        return Err(Damage("invalid uncompressed length"));
     }
     let mut block = vec![0; len];
     match lz4_flex::block::decompress_into(packed, &mut block) {
         Ok(written) if written == len => Ok(block.into()),
-        _ => Err(Damage("compressed block does not decompress to its length")),
+        _ => Err(Damage("decompression failed")),
     }
 }
 

@@ -45,9 +45,9 @@ impl Handle {
             let len = u32::try_from(decoder.varint()?).ok()?;
             decoder.is_empty().then_some(Self { offset, len })
         })()
-        .ok_or(Damage("malformed handle"))?;
+        .ok_or(Damage("malformed block handle"))?;
         if handle.offset < within.start || handle.end() > within.end {
-            return Err(Damage("handle points out of its part of the file"));
+            return Err(Damage("block handle out of bounds"));
         }
         Ok(handle)
     }

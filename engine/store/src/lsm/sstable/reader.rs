@@ -25,7 +25,7 @@ use crate::storage::{Object, Reader};
 use crate::{Error, Result};
 
 pub(crate) const READING: &str = "reading a block";
-const OPENING: &str = "opening a table";
+const OPENING: &str = "opening an SSTable";
 
 /// Read at once when a table is opened: in most tables this includes all that stays in memory.
 const TAIL_BYTES: u64 = 16 << 10;
@@ -234,10 +234,7 @@ impl<R: Reader> Inner<R> {
                 .find(lookup, block)
                 .map(Next::Done)
                 .map_err(|damage| damage.error(READING, self.id, at)),
-            _ => {
-                Err(Damage("two blocks of different kinds in one place")
-                    .error(READING, self.id, at))
-            }
+            _ => Err(Damage("unexpected block type").error(READING, self.id, at)),
         }
     }
 
@@ -462,7 +459,7 @@ async fn read<R: Reader>(reader: &R, id: u64, offset: u64, len: u32) -> Result<B
     };
     let bytes = bytes.map_err(|error| named(error, id, offset))?;
     if bytes.len() != len as usize {
-        let damage = Damage("the storage returned too few bytes");
+        let damage = Damage("short read");
         return Err(damage.error(OPENING, id, offset));
     }
     Ok(bytes)

@@ -91,10 +91,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
                     && parts.top.bytes() == self.table.top.bytes();
                 if !same {
                     let at = self.table.footer.top.offset;
-                    self.problem(
-                        at,
-                        "what lies on the disk is not what the table was opened with",
-                    );
+                    self.problem(at, "file changed since it was opened");
                 }
             }
         }
@@ -114,7 +111,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             let block = match block.await {
                 Ok(block) if block.len() == shape.block_bytes() => Some(block),
                 Ok(_) => {
-                    self.problem(handle.offset, "filter block of a wrong length");
+                    self.problem(handle.offset, "wrong filter block length");
                     None
                 }
                 Err(error) => {
@@ -144,7 +141,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
                         self.ahead.fill(handle, bytes);
                     }
                 }
-                let missing = Damage("the storage returned too few bytes");
+                let missing = Damage("short read");
                 let stored = self.ahead.get(handle).ok_or(missing);
                 stored.map_err(|damage| damage.error(DOING, id, handle.offset))?
             }
@@ -160,10 +157,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
         );
         for (separator, handle) in top {
             if handle.offset != self.index_end {
-                self.problem(
-                    handle.offset,
-                    "index blocks do not lie one behind the other",
-                );
+                self.problem(handle.offset, "index blocks are not contiguous");
             }
             self.index_end = handle.end();
             let block = self.read(handle, self.table.footer.index()).await;
@@ -186,10 +180,10 @@ impl<'a, R: Reader> Verifier<'a, R> {
         }
         if self.complete {
             if self.index_end != self.table.footer.top.offset {
-                self.problem(self.index_end, "bytes that no index entry leads to");
+                self.problem(self.index_end, "bytes not covered by the index");
             }
             if self.data_end != self.table.footer.filter_offset {
-                self.problem(self.data_end, "bytes that no index entry leads to");
+                self.problem(self.data_end, "bytes not covered by the index");
             }
         }
     }
@@ -197,14 +191,11 @@ impl<'a, R: Reader> Verifier<'a, R> {
     async fn walk_index_block(&mut self, block: &Block, at: u64, separator: &Place) {
         let entries = self.separators(block, at, BlockKind::Data);
         if entries.last().is_some_and(|(last, _)| last != separator) {
-            self.problem(
-                at,
-                "the top index has another separator for this index block",
-            );
+            self.problem(at, "separator does not match the top-level index");
         }
         for (separator, handle) in entries {
             if self.data_end != u64::MAX && handle.offset != self.data_end {
-                self.problem(handle.offset, "data blocks do not lie one behind the other");
+                self.problem(handle.offset, "data blocks are not contiguous");
             }
             self.data_end = handle.end();
             let block = self.read(handle, self.table.footer.data()).await;
@@ -231,11 +222,11 @@ impl<'a, R: Reader> Verifier<'a, R> {
         let walked = each_record(block, |record| {
             let place = (record.key.to_vec(), Reverse(record.seq));
             if entries.last().is_some_and(|(last, _)| *last >= place) {
-                wrong.push("separators are not in order");
+                wrong.push("separators out of order");
             }
             match self.table.handle(record.value, kind, at) {
                 Ok(handle) => entries.push((place, handle)),
-                Err(_) => wrong.push("a malformed handle"),
+                Err(_) => wrong.push("malformed block handle"),
             }
         });
         if let Err(damage) = walked {
@@ -257,14 +248,14 @@ impl<'a, R: Reader> Verifier<'a, R> {
                 .as_ref()
                 .is_none_or(|(key, seq)| (key.as_slice(), *seq) < place);
             if !after_last {
-                wrong.insert("records are not in order, or before the separator");
+                wrong.insert("record out of order or before the previous separator");
             }
             if place > (separator.0.as_slice(), separator.1) {
-                wrong.insert("a record lies after its block's separator");
+                wrong.insert("record after its block's separator");
             }
             let new_key = self.last.as_ref().is_none_or(|(key, _)| key != record.key);
             if new_key && !self.filter_knows(record.key) {
-                wrong.insert("the filter does not know a key");
+                wrong.insert("key missing from the Bloom filter");
             }
             if self.tally.properties.entries == 0 {
                 self.smallest_key = record.key.to_vec();
@@ -323,7 +314,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
             ..counted
         };
         if counted != *stated {
-            let detail = format!("properties are {stated:?}, counted were {counted:?}");
+            let detail = format!("properties mismatch: stored {stated:?}, computed {counted:?}");
             self.problem(footer.properties.offset, detail);
         }
     }
@@ -337,14 +328,14 @@ fn each_record(block: &Block, mut show: impl FnMut(Record<'_>)) -> Result<(), Da
         let entry = block.entry(at)?;
         if restart < block.restarts() && block.restart(restart)? == at {
             if entry.shared != 0 {
-                return Err(Damage("a restart without a whole key"));
+                return Err(Damage("restart point without a full key"));
             }
             restart += 1;
         }
         at = entry.next();
     }
     if restart != block.restarts() {
-        return Err(Damage("a restart points between entries"));
+        return Err(Damage("misaligned restart point"));
     }
     let mut cursor = BlockCursor::new(Direction::Forward);
     cursor.reset(block.clone());

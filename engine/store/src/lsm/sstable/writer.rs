@@ -15,7 +15,7 @@ use crate::record::{KEY_BYTES_MAX, RangeDelete, Record, SEQ_MAX, hash_key};
 use crate::storage::{Durability, MaybeSend, Object, Writer};
 use crate::{Error, ErrorKind, Result};
 
-const DOING: &str = "writing a table";
+const DOING: &str = "writing an SSTable";
 
 /// How a table is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,7 +115,7 @@ impl<W: Writer> TableWriter<W> {
                 last_key[common..].first() < record.key[common..].first()
             };
             if !follows {
-                return Err(self.invalid("the records are not in order"));
+                return Err(self.invalid("records out of order"));
             }
         }
         if let Err(damage) = self.tally.add(&record) {
@@ -141,13 +141,13 @@ impl<W: Writer> TableWriter<W> {
 
     fn check_limits(&self, record: &Record<'_>) -> Result<()> {
         if record.key.len() > KEY_BYTES_MAX {
-            return Err(self.invalid("a key is too long"));
+            return Err(self.invalid("key too long"));
         }
         if record.seq > SEQ_MAX {
-            return Err(self.invalid("a sequence number is too large"));
+            return Err(self.invalid("sequence number too large"));
         }
         if record.value.len() > INLINE_VALUE_BYTES_MAX {
-            return Err(self.invalid("a value is too large to lie in a table"));
+            return Err(self.invalid("value too large to store inline"));
         }
         Ok(())
     }
@@ -155,7 +155,7 @@ impl<W: Writer> TableWriter<W> {
     /// Adds a range delete, in any order and at any time.
     pub fn add_range_delete(&mut self, range: &RangeDelete) -> Result<()> {
         if !ranges::is_sound(range) {
-            return Err(self.invalid("a range delete is empty or beyond the limits"));
+            return Err(self.invalid("range delete is empty or exceeds limits"));
         }
         self.tally.add_range_delete(range);
         self.ranges.push(range.clone());
@@ -282,7 +282,7 @@ fn store(
 ) -> Result<Handle> {
     let stored = sealer.seal(block, id, *offset);
     let len = u32::try_from(stored.len())
-        .map_err(|_| Error::new(ErrorKind::Invalid, DOING, "a block exceeds 4 GiB"))?;
+        .map_err(|_| Error::new(ErrorKind::Invalid, DOING, "block exceeds 4 GiB"))?;
     writer.append(stored)?;
     let handle = Handle {
         offset: *offset,

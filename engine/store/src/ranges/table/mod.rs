@@ -139,7 +139,10 @@ impl RangeTable {
         wal: &mut WalGuard<'_, S, R, T>,
     ) -> Result<()> {
         if self.live(range)?.incarnation != incarnation {
-            return Err(no_such_range(range, "another incarnation of it is here"));
+            return Err(no_such_range(
+                range,
+                "this node has a different incarnation of the replica",
+            ));
         }
         wal.check_not_broken()?;
         for operation in operations {
@@ -227,8 +230,11 @@ impl RangeTable {
     fn live(&self, range: u32) -> Result<&RangeState> {
         match self.ranges.get_dense(range) {
             Some(state) if !state.destroyed => Ok(state),
-            Some(_) => Err(no_such_range(range, "it has been destroyed here")),
-            None => Err(no_such_range(range, "it is not here")),
+            Some(_) => Err(no_such_range(
+                range,
+                "the replica was removed from this node",
+            )),
+            None => Err(no_such_range(range, "no replica on this node")),
         }
     }
 
@@ -237,7 +243,7 @@ impl RangeTable {
         self.live(range)?;
         self.ranges
             .get_dense_mut(range)
-            .ok_or_else(|| no_such_range(range, "it is not here"))
+            .ok_or_else(|| no_such_range(range, "no replica on this node"))
     }
 
     /// The version of a hard state that is about to be logged.

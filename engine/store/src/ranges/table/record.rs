@@ -73,7 +73,7 @@ impl Extra {
                 configuration: bytes.slice_ref(input.rest()),
             })
         })();
-        extra.ok_or_else(|| damaged("a range's record"))
+        extra.ok_or_else(|| damaged("range record"))
     }
 }
 
@@ -112,7 +112,7 @@ impl Settings {
                     leap,
                 })
             }
-            _ => Err(damaged("the settings")),
+            _ => Err(damaged("settings record")),
         }
     }
 }
@@ -160,7 +160,7 @@ impl StoredHardState {
                 flags,
             })
         })();
-        hard_state.ok_or_else(|| damaged("a hard state"))
+        hard_state.ok_or_else(|| damaged("hard state"))
     }
 }
 
@@ -178,22 +178,22 @@ pub(super) fn truncate(range: u32, index: u64, time_ms: u64) -> LogRecord<'stati
 }
 
 fn damaged(what: &str) -> Error {
-    Error::corrupt("opening the ranges", format!("{what} is damaged"))
+    Error::corrupt("loading ranges", format!("malformed {what}"))
 }
 
 fn not_a_rings() -> Error {
     Error::new(
         ErrorKind::Invalid,
-        "opening the ranges",
-        "the store was not made by a ring: its entries belong to no range",
+        "loading ranges",
+        "this is an embedded store, not a node's data directory",
     )
 }
 
 fn newer() -> Error {
     Error::new(
         ErrorKind::Newer,
-        "opening the ranges",
-        "a later version wrote it: upgrade to open this store",
+        "loading ranges",
+        "written by a newer version; upgrade to open this store",
     )
 }
 

@@ -44,10 +44,13 @@ impl RangeTable {
     /// Fails unless a replica may begin here.
     pub(in crate::ranges) fn check_absent(&self, new: &Replacement) -> Result<()> {
         match self.ranges.get(&new.range) {
-            Some(state) if !state.destroyed => Err(no_such_range(new.range, "it is here already")),
-            Some(state) if new.incarnation <= state.incarnation => {
-                Err(no_such_range(new.range, "this incarnation was destroyed"))
+            Some(state) if !state.destroyed => {
+                Err(no_such_range(new.range, "this node already has a replica"))
             }
+            Some(state) if new.incarnation <= state.incarnation => Err(no_such_range(
+                new.range,
+                "this incarnation of the replica was removed",
+            )),
             _ => Ok(()),
         }
     }

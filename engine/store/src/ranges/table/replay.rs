@@ -13,7 +13,7 @@ use crate::log::{LogKind, Replayed};
 use crate::ranges::{AMNESIAC, Applied, Machine, StoredHardState};
 use crate::{Error, ErrorKind, Result};
 
-const REPLAYING: &str = "replaying the log";
+const REPLAYING: &str = "replaying the WAL";
 
 /// What is known of the ranges while the log is read.
 pub(in crate::ranges) struct Replay {
@@ -78,7 +78,7 @@ impl Replay {
     fn add_one(&mut self, machine: &impl Machine, replayed: Replayed, start: u64) -> Result<()> {
         let Some(state) = self.table.ranges.get_dense_mut(replayed.range) else {
             let detail = format!(
-                "a record of range {}, which this store does not hold: it may not be a ring's",
+                "record for unknown range {}; this may be an embedded store",
                 replayed.range
             );
             return Err(Error::new(ErrorKind::Invalid, REPLAYING, detail));
@@ -98,7 +98,7 @@ impl Replay {
                 self.table.hard_version = self.table.hard_version.max(hard_state.version);
             }
             LogKind::Snapshot | LogKind::Atomic => {
-                let detail = "a record of another kind: upgrade to open this store";
+                let detail = "unsupported record type; upgrade to open this store";
                 return Err(Error::new(ErrorKind::Newer, REPLAYING, detail));
             }
         }

@@ -11,28 +11,27 @@ use crate::storage::Object;
 /// A disk writes these whole or not at all.
 const SECTOR_BYTES: usize = 512;
 
-/// What a crash ends, and how much of the unpromised data survives it.
+/// The type of a simulated crash, which determines what data survives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CrashMode {
-    /// The process: all that was written survives, and nothing that was only appended.
+    /// A process crash. Written bytes survive; bytes that were only appended are lost.
     ProcessKilled,
-    /// The process, in the middle of its work: a prefix of what was only appended may survive, and
-    /// removed objects may come back.
+    /// A process crash during I/O. A prefix of the appended bytes may also survive, and removed objects may reappear.
     ProcessKilledTorn {
-        /// Draws what survives.
+        /// Seed for choosing what survives.
         seed: u64,
     },
-    /// The machine: all that was synced survives, and nothing else.
+    /// A power failure. Only synced bytes survive.
     PowerLoss,
-    /// The machine, with its disk at work: anything may survive of what was not synced.
+    /// A power failure during I/O. Any part of the unsynced data may also survive, possibly corrupted.
     PowerLossTorn {
-        /// Draws what survives.
+        /// Seed for choosing what survives.
         seed: u64,
     },
 }
 
 impl CrashMode {
-    /// The exact modes, and the torn ones with each of these seeds.
+    /// Returns the two exact modes, followed by both torn modes for each of `seeds`.
     pub fn all(seeds: impl IntoIterator<Item = u64>) -> impl Iterator<Item = Self> {
         let torn = seeds.into_iter().flat_map(|seed| {
             [
@@ -45,12 +44,12 @@ impl CrashMode {
             .chain(torn)
     }
 
-    /// Whether what was not synced may be lost.
+    /// Returns `true` if written but unsynced data can be lost.
     pub fn loses_power(self) -> bool {
         matches!(self, Self::PowerLoss | Self::PowerLossTorn { .. })
     }
 
-    /// Whether something may survive in part.
+    /// Returns `true` if writes can survive partially.
     pub fn is_torn(self) -> bool {
         self.dice().is_some()
     }

@@ -86,7 +86,7 @@ impl File {
 
     /// Why this writer may not be used any more, if so.
     pub(super) fn refusal(&self, writer: u64) -> Option<Error> {
-        let detail = "another writer has taken over";
+        let detail = "superseded by another writer";
         (self.writer != writer).then(|| Error::new(ErrorKind::Invalid, "appending", detail))
     }
 
@@ -198,7 +198,7 @@ impl Disk {
         let before = self.meta.as_ref().map_or(0, Bytes::len);
         let more = meta.len().saturating_sub(before) as u64;
         // A full disk has no room for the copy that is to replace the old one.
-        self.need_room(more.max(u64::from(self.full)), "committing the meta blob")?;
+        self.need_room(more.max(u64::from(self.full)), "writing the manifest")?;
         self.meta = Some(meta);
         for (object, id) in std::mem::take(&mut self.removed) {
             if self.durable.get(&object) == Some(&id) {
@@ -226,10 +226,10 @@ impl Disk {
     }
 
     pub(super) fn resume(&mut self, object: &Object, cut_at: u64) -> Result<(FileId, u64)> {
-        const DOING: &str = "resuming an object";
+        const DOING: &str = "reopening an object";
         let (id, len) = self.find(object, DOING)?;
         if cut_at > len {
-            let detail = format!("it is {len} bytes long");
+            let detail = format!("object has only {len} bytes");
             return Err(Error::new(ErrorKind::Invalid, DOING, detail).at(cut_at));
         }
         let writer = self.fresh_id();
@@ -249,7 +249,7 @@ impl Disk {
         match self.live.get(object) {
             Some(id) => Ok((*id, self.files[id].live.len() as u64)),
             None => {
-                let detail = "there is no such object";
+                let detail = "no such object";
                 Err(Error::new(ErrorKind::Missing, doing, detail).on(object.clone()))
             }
         }
@@ -257,7 +257,7 @@ impl Disk {
 
     pub(super) fn replace(&mut self, from: &Object, to: Object) -> Result<()> {
         to.check_name()?;
-        let (id, _) = self.find(from, "replacing an object")?;
+        let (id, _) = self.find(from, "renaming an object")?;
         self.live.remove(from);
         self.durable.remove(from);
         self.live.insert(to.clone(), id);
@@ -276,11 +276,11 @@ impl Disk {
     }
 
     pub(super) fn copies(&self, objects: &[(Object, u64)]) -> Result<Vec<(Object, Vec<u8>)>> {
-        const DOING: &str = "making a checkpoint";
+        const DOING: &str = "creating a checkpoint";
         let copy = |(object, len): &(Object, u64)| {
             let (id, held) = self.find(object, DOING)?;
             if *len > held {
-                let detail = format!("{len} bytes were asked for and it has {held}");
+                let detail = format!("expected {len} bytes, found {held}");
                 return Err(Error::new(ErrorKind::Invalid, DOING, detail).on(object.clone()));
             }
             let bytes = self.files[&id].live[..*len as usize].to_vec();
@@ -295,9 +295,9 @@ impl Disk {
         copies: Vec<(Object, Vec<u8>)>,
         meta: Option<Bytes>,
     ) -> Result<()> {
-        const DOING: &str = "making a checkpoint";
+        const DOING: &str = "creating a checkpoint";
         if self.meta.is_some() || !self.live.is_empty() {
-            let detail = "the place is not empty";
+            let detail = "destination is not empty";
             return Err(Error::new(ErrorKind::Invalid, DOING, detail));
         }
         let bytes: usize = copies.iter().map(|(_, bytes)| bytes.len()).sum();
@@ -430,9 +430,5 @@ impl Disk {
 }
 
 fn full(doing: &'static str, room: u64) -> Error {
-    Error::new(
-        ErrorKind::Full,
-        doing,
-        format!("there is room for {room} bytes"),
-    )
+    Error::new(ErrorKind::Full, doing, format!("only {room} bytes free"))
 }

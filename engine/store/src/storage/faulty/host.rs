@@ -173,10 +173,10 @@ impl Storage for FaultyStorage {
         let bytes = objects.iter().map(|(_, len)| len).sum();
         self.run(OpKind::Checkpoint, names, bytes, |state, ticket| {
             if Arc::ptr_eq(&self.core, &to.core) {
-                let detail = "a store cannot be its own checkpoint";
+                let detail = "source and destination are the same";
                 return Err(Error::new(
                     ErrorKind::Invalid,
-                    "making a checkpoint",
+                    "creating a checkpoint",
                     detail,
                 ));
             }
@@ -197,7 +197,7 @@ impl Storage for FaultyStorage {
     }
 }
 
-/// Appends to an object of a [`FaultyStorage`].
+/// The writer of a [`FaultyStorage`].
 #[derive(Debug)]
 pub struct FaultyWriter {
     handle: Handle,
@@ -242,7 +242,7 @@ impl Writer for FaultyWriter {
     }
 }
 
-/// Reads an object of a [`FaultyStorage`].
+/// The reader of a [`FaultyStorage`].
 #[derive(Clone, Debug)]
 pub struct FaultyReader {
     handle: Handle,

@@ -1,54 +1,54 @@
-//! Storage that fails on purpose: every crash, error and torn byte that the [`Storage`](crate::Storage) contract
-//! allows, where a [`Plan`] says so. It must never promise less than the contract, nor more.
+//! Fault injection for testing crash recovery and error handling.
 //!
-//! # The fault model
+//! [`FaultyStorage`] is an in-memory storage that crashes, fails, tears writes and flips bits according to a [`Plan`].
+//! It provides exactly the guarantees of the [`Storage`](crate::Storage) contract, and no more.
 //!
-//! **Three states of a byte.** Appended: in the process's own buffer. Written: seen by readers, kept when the process
-//! is killed. Synced: kept when power is lost. A `settle` call moves exactly the bytes that it was asked for (and those
-//! that other calls wait for at the same moment), never the rest of the buffer.
+//! # Fault model
 //!
-//! **Names.** An object that is created is found after a power loss once its first `Synced` `settle` call has
-//! succeeded, or once [`replace`](crate::Storage::replace) has named it; a commit alone does not make an unsynced
-//! object durable. Until then the object that had the name before comes back. `replace` makes the name durable, but not
-//! bytes that were never synced. A removed object may come back until a later [`commit`](crate::Storage::commit) has
-//! succeeded. Bytes that [`resume`](crate::Storage::resume) cuts off may come back after a power loss until something
-//! behind the cut is durable.
+//! **Bytes** pass through three states. *Appended* bytes are in the process's buffer. *Written* bytes are visible to
+//! readers and survive a process crash. *Synced* bytes survive a power failure. A `settle` call advances only the
+//! bytes that it and concurrent calls requested, not the rest of the buffer.
 //!
-//! **Crashes.** A plan crashes before, during or after one operation; from then on everything fails
-//! with `Lost`, that operation included. [`FaultyStorage::restart`] gives what survived, as the
-//! [`CrashMode`] says, and can be asked again with another mode or seed:
-//! - [`ProcessKilled`](CrashMode::ProcessKilled): what was written, exactly.
-//! - [`ProcessKilledTorn`](CrashMode::ProcessKilledTorn): besides, any prefix of what was appended;
-//!   any removed objects whose removal no commit followed come back.
-//! - [`PowerLoss`](CrashMode::PowerLoss): what was synced, exactly; the host's epoch changes.
-//! - [`PowerLossTorn`](CrashMode::PowerLossTorn): besides, each unsynced append survives whole, in
-//!   part, not at all, or with zeros or garbage in some of its 512-byte sectors, later ones perhaps
-//!   without earlier ones; each name that was not durable is drawn, old or new.
+//! **Names.** A new object survives a power failure once a `Synced` `settle` call on it has succeeded, or once
+//! [`replace`](crate::Storage::replace) has renamed it. A commit alone is not enough. Until then, a power failure
+//! restores the object that previously had the name. `replace` makes the name durable, but not unsynced bytes. A
+//! removed object may reappear until a later [`commit`](crate::Storage::commit) succeeds. Bytes truncated by
+//! [`resume`](crate::Storage::resume) may reappear after a power failure until a later append is durable.
 //!
-//! "During" means: half of the bytes of an `append` or `settle` call, half of the objects of a `remove` call, a
-//! checkpoint with its objects but no meta. Everything else is atomic, and "during" is "after".
+//! **Crashes** happen before, during or after an operation. That operation and all later ones fail with `Lost`.
+//! [`FaultyStorage::restart`] returns the surviving data, and can be called repeatedly with different modes and seeds:
 //!
-//! **Errors.** A `Written` `settle` call that fails leaves a prefix behind (what there is room for, or half); that
-//! writer can no longer be used, and [`resume`](crate::Storage::resume) gives a new one. A `Synced` `settle` call first
-//! writes: if that fails, with `Full` too, it counts as a failed `Written` call. If the sync itself fails, the bytes
-//! are written and not synced, and the object can never be synced past its last synced byte, not by another writer nor
-//! by the next process, until it is created anew or the machine is restarted. Every other operation that fails has
-//! changed nothing.
+//! - [`ProcessKilled`](CrashMode::ProcessKilled): exactly the written bytes survive.
+//! - [`ProcessKilledTorn`](CrashMode::ProcessKilledTorn): in addition, any prefix of the appended bytes may survive,
+//!   and objects removed since the last commit may reappear.
+//! - [`PowerLoss`](CrashMode::PowerLoss): exactly the synced bytes survive, and the host epoch changes.
+//! - [`PowerLossTorn`](CrashMode::PowerLossTorn): in addition, each unsynced append survives fully, partly or not at
+//!   all, or with zeros or garbage in some of its 512-byte sectors. Later appends may survive without earlier ones.
+//!   Each name that was not durable refers to the old or the new object, at random.
 //!
-//! **Capacity** counts the written bytes of objects that have a name, and the meta blob.
+//! A crash *during* an operation applies half of the bytes of an `append` or `settle`, removes half of the objects of
+//! a `remove`, or leaves a checkpoint without its metadata blob. All other operations are atomic, so *during* is the
+//! same as *after*.
 //!
-//! **Bit rot** strikes at rest ([`FaultyStorage::flip`], [`FaultyStorage::tamper`]) or on one read
-//! ([`Fault::FlipRead`]); the meta blob is read by `load`.
+//! **Errors.** A failed `Written` `settle` call leaves a prefix of its bytes: as many as fit, or half. The writer is
+//! then unusable; call [`resume`](crate::Storage::resume) for a new one. A `Synced` `settle` call writes first, and a
+//! failure at that stage, including `Full`, behaves the same way. If the sync itself fails, the bytes are written but
+//! not synced, and no writer or process can sync the object further until it is recreated or the machine restarts. Any
+//! other failed operation has no effect.
 //!
-//! **Time.** Each asynchronous operation can stay pending for some polls, or until it is released. It has its number
-//! from its first poll on, and takes effect at its end. A `settle` call that is dropped while pending still takes
-//! effect, as its contract says. A host with a clock can delay the beginning of `settle` calls
-//! ([`FaultyStorage::set_pace`]).
+//! **Capacity** counts the written bytes of all named objects, plus the metadata blob.
 //!
-//! # Enumerating crashes
+//! **Bit rot** can affect stored data ([`FaultyStorage::flip`], [`FaultyStorage::tamper`]) or a single read
+//! ([`Fault::FlipRead`]). `load` counts as a read of the metadata blob.
 //!
-//! Run the workload once to count its operations, then once for each point where it can crash, and
-//! check what each mode leaves:
+//! **Timing.** An async operation can stay pending for a number of polls or until it is released. It gets its index
+//! when first polled and takes effect when it completes. A pending `settle` call takes effect even if it is dropped.
+//! [`FaultyStorage::set_pace`] adds latency to `settle` calls.
+//!
+//! # Testing every crash point
+//!
+//! Run the workload once to count its operations. Then run it again for each crash point, and check what survives in
+//! each mode:
 //!
 //! ```
 //! # use trilith_store as trilith;
@@ -82,7 +82,7 @@
 //! }
 //! ```
 //!
-//! Recovery is a workload too: give the survivor a plan of its own and crash it again.
+//! To test crashes during recovery, give the surviving storage a plan of its own.
 
 mod crash;
 mod disk;
@@ -113,10 +113,11 @@ pub use plan::{CrashPoint, Fault, Moment, Op, OpKind, Plan, When};
 use pace::Pace;
 use plan::Ticket;
 
-/// Storage in memory that fails where its plan says so. Clones share it; a checkpoint goes to another, empty
-/// `FaultyStorage`. Its behaviour is described in the [module's header](self).
+/// An in-memory storage that injects the faults in a [`Plan`]. See the [module documentation](self) for the fault
+/// model.
 ///
-/// It is locked from its load on as [`MemoryStorage`](super::MemoryStorage) is.
+/// Clones share the same objects. The destination of a checkpoint is another, empty `FaultyStorage`. Locking works as
+/// in [`MemoryStorage`](super::MemoryStorage).
 #[derive(Clone, Default)]
 pub struct FaultyStorage {
     core: Arc<Core>,
@@ -147,7 +148,7 @@ struct State {
 }
 
 fn lost(doing: &'static str) -> Error {
-    Error::new(ErrorKind::Lost, doing, "the storage has crashed")
+    Error::new(ErrorKind::Lost, doing, "simulated crash")
 }
 
 impl State {
@@ -223,70 +224,71 @@ impl State {
 }
 
 impl FaultyStorage {
-    /// An empty storage with no faults planned.
+    /// Creates an empty storage that injects no faults.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// An empty storage with faults planned.
+    /// Creates an empty storage that follows `plan`.
     pub fn with_plan(plan: Plan) -> Self {
         let storage = Self::new();
         storage.set_plan(plan);
         storage
     }
 
-    /// Replaces the plan. Operations keep their numbers; a rule that skips matches starts to count now.
+    /// Replaces the plan. Operation indexes are not reset, but [`When::after`] counts matches from this call.
     pub fn set_plan(&self, plan: Plan) {
         self.core.state.lock().plan = plan;
     }
 
-    /// Limits the bytes it can hold; `None` for no limit.
+    /// Sets the capacity in bytes, or removes the limit if `None`.
     pub fn set_capacity(&self, capacity_bytes: Option<u64>) {
         self.core.state.lock().disk.capacity_bytes = capacity_bytes;
     }
 
-    /// With `full` there is no room for one byte more, whatever the capacity.
+    /// Makes the storage report that it is full, regardless of its capacity, or undoes that.
     pub fn set_full(&self, full: bool) {
         self.core.state.lock().disk.full = full;
     }
 
-    /// Sets whether stores keep a reserve here, as in a browser; see
-    /// [`Storage::keeps_reserve`](super::Storage::keeps_reserve).
+    /// Sets the result of [`Storage::keeps_reserve`](super::Storage::keeps_reserve). Use `true` to model browser
+    /// storage.
     pub fn set_reserve(&self, keeps: bool) {
         self.core.state.lock().disk.keeps_reserve = keeps;
     }
 
-    /// Makes every `read_now` return that it would have to wait.
+    /// If `cold` is `true`, makes every `read_now` call return `None`.
     pub fn set_cold_reads(&self, cold: bool) {
         self.core.state.lock().cold_reads = cold;
     }
 
-    /// Keeps no [`log`](Self::log) from the next operation on, so that a long run does not take ever more memory. To be
-    /// called on a fresh storage, and again on what survives a crash.
+    /// Stops recording operations in the [`log`](Self::log), to bound the memory use of long runs.
+    ///
+    /// Call this before the first operation, and again on the storage that a restart returns.
     pub fn keep_no_log(&self) {
         self.core.state.lock().forgets = true;
     }
 
-    /// Crashes now, between two operations.
+    /// Crashes the storage immediately.
     pub fn crash(&self) {
         self.core.state.lock().crash();
     }
 
-    /// Whether it has crashed.
+    /// Returns `true` if the storage has crashed.
     pub fn is_crashed(&self) -> bool {
         self.core.state.lock().crashed
     }
 
-    /// Crashes, if nothing has crashed this storage yet, and gives what survives: a fresh storage with
-    /// no plan, operations counted from zero and the same capacity.
+    /// Crashes the storage if it is still running, and returns a new storage with the data that survives `mode`.
+    ///
+    /// The new storage has the same capacity and no plan, and its operation indexes start at zero.
     #[must_use]
     pub fn restart(&self, mode: CrashMode) -> Self {
         self.crash();
         self.survivor(mode)
     }
 
-    /// What a crash at this moment would leave, while this storage goes on. Everything that has been acknowledged by
-    /// now must be found in it.
+    /// Returns a new storage with the data that would survive a crash now, without crashing this one.
     #[must_use]
     pub fn survivor(&self, mode: CrashMode) -> Self {
         let survivor = Self::new();
@@ -294,39 +296,39 @@ impl FaultyStorage {
         survivor
     }
 
-    /// Releases the lock, as if the process that holds it had ended.
+    /// Releases the lock, as if the process holding it had exited.
     pub fn unlock(&self) {
         self.core.lock.force();
     }
 
-    /// Operations so far: the index that the next one gets.
+    /// Returns the number of operations so far, which is also the index of the next one.
     pub fn operations(&self) -> u64 {
         self.core.state.lock().operations
     }
 
-    /// Operations of one kind so far, failed ones included.
+    /// Returns the number of logged operations of `kind`, including failed ones.
     pub fn count(&self, kind: OpKind) -> usize {
         let state = self.core.state.lock();
         state.log.iter().filter(|op| op.kind == kind).count()
     }
 
-    /// Every operation so far, in order of index.
+    /// Returns all logged operations, in index order.
     pub fn log(&self) -> Vec<Op> {
         self.core.state.lock().log.clone()
     }
 
-    /// Syncs of the disk so far: `settle` calls that waited at the same time shared one, and those that found
-    /// everything synced already made none.
+    /// Returns the number of simulated disk syncs. Concurrent `settle` calls share one, and calls with nothing to sync
+    /// cause none.
     pub fn syncs(&self) -> u64 {
         self.core.state.lock().disk.syncs
     }
 
-    /// Operations that wait to be released, in order.
+    /// Returns the indexes of the operations blocked by [`Fault::Hold`], in ascending order.
     pub fn held(&self) -> Vec<u64> {
         self.core.state.lock().held.iter().copied().collect()
     }
 
-    /// Releases an operation that [`Fault::Hold`] holds.
+    /// Resumes an operation blocked by [`Fault::Hold`].
     pub fn release(&self, index: u64) {
         let waker = {
             let mut state = self.core.state.lock();
@@ -338,40 +340,40 @@ impl FaultyStorage {
         }
     }
 
-    /// Releases every held operation.
+    /// Resumes all operations blocked by [`Fault::Hold`].
     pub fn release_all(&self) {
         for index in self.held() {
             self.release(index);
         }
     }
 
-    /// Every object and the bytes written to it, in order of name.
+    /// Returns all objects with their written lengths, sorted by name.
     pub fn objects(&self) -> Vec<(Object, u64)> {
         self.core.state.lock().disk.objects()
     }
 
-    /// Every object that a power loss would leave and the bytes left of it, in order of name.
+    /// Returns the objects that would survive a power failure with their surviving lengths, sorted by name.
     pub fn durable_objects(&self) -> Vec<(Object, u64)> {
         self.core.state.lock().disk.durable_objects()
     }
 
-    /// An object's written bytes.
+    /// Returns the written bytes of `object`, or `None` if it does not exist.
     pub fn bytes_of(&self, object: &Object) -> Option<Vec<u8>> {
         let state = self.core.state.lock();
         Some(state.disk.file_named(object)?.live.clone())
     }
 
-    /// The bytes of an object that a power loss would leave.
+    /// Returns the bytes of `object` that would survive a power failure, or `None` if the object would not.
     pub fn durable_bytes_of(&self, object: &Object) -> Option<Vec<u8>> {
         self.core.state.lock().disk.durable_bytes_of(object)
     }
 
-    /// The meta blob of the last commit.
+    /// Returns the metadata blob from the last commit.
     pub fn meta(&self) -> Option<Bytes> {
         self.core.state.lock().disk.meta.clone()
     }
 
-    /// Flips bit `bit` (0 to 7) of one written byte at rest. False when there is no such byte.
+    /// Flips bit `bit` (0 to 7) of the stored byte at `offset`. Returns `false` if there is no such byte.
     pub fn flip(&self, object: &Object, offset: u64, bit: u8) -> bool {
         let mut flipped = false;
         self.tamper(object, |bytes| {
@@ -380,7 +382,7 @@ impl FaultyStorage {
         flipped
     }
 
-    /// Flips bit `bit` (0 to 7) of one byte of the meta blob at rest. False when there is none.
+    /// Flips bit `bit` (0 to 7) of the metadata blob's byte at `offset`. Returns `false` if there is no such byte.
     pub fn flip_meta(&self, offset: u64, bit: u8) -> bool {
         let mut state = self.core.state.lock();
         let Some(meta) = &state.disk.meta else {
@@ -392,7 +394,7 @@ impl FaultyStorage {
         flipped
     }
 
-    /// Changes an object's written bytes at rest, in any way. False when there is no such object.
+    /// Lets `change` modify the stored bytes of `object`. Returns `false` if the object does not exist.
     pub fn tamper(&self, object: &Object, change: impl FnOnce(&mut Vec<u8>)) -> bool {
         let mut state = self.core.state.lock();
         match state.disk.file_named_mut(object) {

@@ -28,8 +28,10 @@ where
 }
 
 impl FaultyStorage {
-    /// Makes each `settle` call from now on wait first for the future that `draw` returns, so that a write has a
-    /// duration and a crash something to lose. To be called again on what survives a crash.
+    /// Simulates disk latency: each later `settle` call first awaits the future that `draw` returns.
+    ///
+    /// This keeps writes in flight long enough for a crash to lose them. Call it again on the storage that a restart
+    /// returns.
     pub fn set_pace<W: Future<Output = ()> + MaybeSend + 'static>(
         &self,
         draw: impl Fn(Durability) -> W + MaybeSend + MaybeSync + 'static,

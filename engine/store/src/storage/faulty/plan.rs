@@ -10,7 +10,7 @@ use crate::random::Random;
 use crate::storage::{Durability, Object};
 use crate::{Error, ErrorKind};
 
-/// The operations of a storage, its writers and its readers.
+/// The type of an operation on a storage, writer or reader. Each variant is named after its method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[allow(missing_docs)]
 pub enum OpKind {
@@ -40,14 +40,14 @@ impl OpKind {
     pub(super) fn doing(self) -> &'static str {
         match self {
             Self::Load => "loading the store",
-            Self::Commit => "committing the meta blob",
+            Self::Commit => "writing the manifest",
             Self::Create => "creating an object",
-            Self::Resume => "resuming an object",
+            Self::Resume => "reopening an object",
             Self::Open => "opening an object",
-            Self::Replace => "replacing an object",
+            Self::Replace => "renaming an object",
             Self::Remove => "removing objects",
-            Self::Checkpoint => "making a checkpoint",
-            Self::Room => "asking for room",
+            Self::Checkpoint => "creating a checkpoint",
+            Self::Room => "checking free space",
             Self::Append => "appending",
             Self::SettleWritten => "writing",
             Self::SettleSynced => "syncing",
@@ -56,62 +56,62 @@ impl OpKind {
     }
 }
 
-/// One operation, as the storage's log records it.
+/// A logged storage operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Op {
-    /// Its place among all operations, from zero.
+    /// Position in the sequence of all operations, starting at zero.
     pub index: u64,
-    /// Its kind.
+    /// The type of the operation.
     pub kind: OpKind,
-    /// The objects it touches; `replace` has the old name first.
+    /// The objects involved. For `replace`, the old name comes first.
     pub objects: Vec<Object>,
-    /// Bytes appended, newly made durable, committed, copied or read.
+    /// Number of bytes appended, made durable, committed, copied or read.
     pub bytes: u64,
-    /// How it failed, if it did.
+    /// The kind of error, if the operation failed.
     pub failed: Option<ErrorKind>,
 }
 
-/// When a crash comes, seen from one operation.
+/// When a crash happens, relative to an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Moment {
-    /// The operation has had no effect.
+    /// Before the operation has any effect.
     Before,
-    /// It has had half of its effect, where it is not atomic.
+    /// Halfway through the operation. For an atomic operation this is the same as `After`.
     During,
-    /// It has had its effect, but its caller got no answer.
+    /// After the operation has taken effect, but before it returns.
     After,
 }
 
 impl Moment {
-    /// Every moment, in order.
+    /// All variants, in order.
     pub const ALL: [Self; 3] = [Self::Before, Self::During, Self::After];
 }
 
-/// What goes wrong with an operation.
+/// A fault to inject into an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The process or the machine ends here: [`FaultyStorage::restart`](super::FaultyStorage::restart)
-    /// says which.
+    /// The storage crashes. The mode passed to [`FaultyStorage::restart`](super::FaultyStorage::restart) determines
+    /// what survives.
     Crash(Moment),
-    /// The operation fails with `Failed`, as on an I/O error.
+    /// The operation fails with `Failed`, simulating an I/O error.
     Fail,
     /// The operation fails with `Full`.
     Full,
-    /// A read gives its bytes with this bit flipped (counted through them, modulo their number); so
-    /// does a load with the meta blob.
+    /// A read, or a load of the metadata blob, returns data with this bit flipped. The bit index is taken modulo the
+    /// number of bits read.
     FlipRead(u64),
-    /// The operation stays pending for so many polls; the seed draws the number from the range.
+    /// The operation stays pending for a pseudorandom number of polls.
     Delay {
-        /// How many polls.
+        /// The minimum and maximum number of polls.
         polls: RangeInclusive<u64>,
-        /// Decides, with the operation's index.
+        /// Seed for choosing the number, combined with the operation's index.
         seed: u64,
     },
-    /// The operation stays pending until it is released.
+    /// The operation stays pending until [`FaultyStorage::release`](super::FaultyStorage::release) is called.
     Hold,
 }
 
-/// A condition on an operation. Narrowed step by step from [`When::any`].
+/// A condition that selects the operations to which a fault applies.
 #[derive(Clone)]
 pub struct When {
     index: Option<u64>,
@@ -124,7 +124,7 @@ pub struct When {
 type Test = dyn Fn(&Op) -> bool + Send + Sync;
 
 impl When {
-    /// Every operation.
+    /// Matches every operation.
     pub fn any() -> Self {
         Self {
             index: None,
@@ -135,7 +135,7 @@ impl When {
         }
     }
 
-    /// The operation with this index.
+    /// Matches the operation with this index.
     pub fn index(index: u64) -> Self {
         Self {
             index: Some(index),
@@ -143,33 +143,33 @@ impl When {
         }
     }
 
-    /// Every operation of this kind.
+    /// Matches operations of this type.
     pub fn kind(kind: OpKind) -> Self {
         Self::any().or_kind(kind)
     }
 
-    /// Of this kind too.
+    /// Adds `kind` to the types that are matched.
     #[must_use]
     pub fn or_kind(mut self, kind: OpKind) -> Self {
         self.kinds.push(kind);
         self
     }
 
-    /// Only on this object.
+    /// Restricts the condition to operations on `object`.
     #[must_use]
     pub fn of(mut self, object: Object) -> Self {
         self.object = Some(object);
         self
     }
 
-    /// Only where `test` holds.
+    /// Restricts the condition to operations for which `test` returns `true`.
     #[must_use]
     pub fn matching(mut self, test: impl Fn(&Op) -> bool + Send + Sync + 'static) -> Self {
         self.test = Some(Arc::new(test));
         self
     }
 
-    /// Not for the first `skip` operations that match.
+    /// Skips the first `skip` matching operations.
     #[must_use]
     pub fn after(mut self, skip: u64) -> Self {
         self.skip = skip;
@@ -201,10 +201,12 @@ impl fmt::Debug for When {
     }
 }
 
-/// The faults to come.
+/// A deterministic list of rules for injecting faults.
 ///
-/// All rules that match an operation act on it: delays add up; of several crashes, errors or flips the first rule's
-/// counts.
+/// Every matching rule applies to an operation. Delays add up. If several rules specify a crash, an error or a bit
+/// flip, the first rule for each wins.
+///
+/// # Examples
 ///
 /// ```
 /// # use trilith_store as trilith;
@@ -228,47 +230,47 @@ struct Rule {
     spent: bool,
 }
 
-/// A place where a workload can crash: one operation, one moment.
+/// A point at which a workload can crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CrashPoint {
-    /// The operation's index.
+    /// The index of the operation.
     pub index: u64,
-    /// Before, during or after it.
+    /// When the crash happens, relative to that operation.
     pub moment: Moment,
 }
 
 impl CrashPoint {
-    /// The plan that crashes here and does nothing else.
+    /// Returns a plan whose only fault is a crash at this point.
     pub fn plan(self) -> Plan {
         Plan::new().once(When::index(self.index), Fault::Crash(self.moment))
     }
 }
 
 impl Plan {
-    /// No faults.
+    /// Creates a plan with no faults.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Every point where a workload of so many operations can crash.
+    /// Returns every crash point of a workload that performs `operations` operations.
     pub fn every_crash(operations: u64) -> impl Iterator<Item = CrashPoint> {
         (0..operations).flat_map(|index| Moment::ALL.map(|moment| CrashPoint { index, moment }))
     }
 
-    /// Makes every operation stay pending for up to `most` polls, drawn by the seed: tasks overlap in ways that differ
-    /// by seed.
+    /// Creates a plan that delays every operation by up to `most` polls. Different seeds give different interleavings
+    /// of tasks.
     pub fn slow(seed: u64, most: u64) -> Self {
         let polls = 0..=most;
         Self::new().always(When::any(), Fault::Delay { polls, seed })
     }
 
-    /// Adds a fault for the first operation that matches.
+    /// Adds a rule that injects `fault` into the first matching operation.
     #[must_use]
     pub fn once(self, when: When, fault: Fault) -> Self {
         self.rule(when, fault, true)
     }
 
-    /// Adds a fault for every operation that matches, until another plan is set.
+    /// Adds a rule that injects `fault` into every matching operation.
     #[must_use]
     pub fn always(self, when: When, fault: Fault) -> Self {
         self.rule(when, fault, false)
@@ -334,7 +336,7 @@ impl Ticket {
     }
 
     pub(super) fn planned_error(&self) -> Option<Error> {
-        let error = |kind| Error::new(kind, self.kind.doing(), "the plan has it fail");
+        let error = |kind| Error::new(kind, self.kind.doing(), "injected fault");
         self.error.map(error)
     }
 

@@ -94,7 +94,7 @@ impl Settling {
         }
         if self.upto > appended && file.broken.is_none() {
             let detail = format!("only {appended} bytes were appended");
-            return Err(Error::new(ErrorKind::Invalid, "settling", detail).at(self.upto));
+            return Err(Error::new(ErrorKind::Invalid, "flushing", detail).at(self.upto));
         }
         if ticket.crashes_during() {
             disk.settle_half(id, self.to);

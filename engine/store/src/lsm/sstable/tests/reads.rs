@@ -228,8 +228,11 @@ fn verify_finds_what_checksums_cannot() {
     block_on(writer.finish()).unwrap();
     let problems = block_on(open(&file.bytes()).unwrap().verify());
     assert!(!problems.is_empty());
-    let about_filter =
-        |problem: &crate::Error| problem.to_string().contains("filter does not know");
+    let about_filter = |problem: &crate::Error| {
+        problem
+            .to_string()
+            .contains("missing from the Bloom filter")
+    };
     assert!(problems.iter().any(about_filter), "{problems:?}");
 }
 

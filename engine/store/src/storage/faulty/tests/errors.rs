@@ -38,7 +38,7 @@ fn an_error_names_operation_and_object() {
     assert!(
         error
             .to_string()
-            .starts_with("opening an object of segment 1")
+            .starts_with("opening an object: segment 1")
     );
 }
 
