@@ -153,8 +153,8 @@ def plain(client, name):
         return 8
 
     def application_user():
-        """The user that docs/operations.md recommends for applications."""
-        with open(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/operations.md")) as file:
+        """The user that docs/security.md recommends for applications."""
+        with open(os.path.join(os.path.dirname(os.path.abspath(__file__)), "../../docs/security.md")) as file:
             rules = re.search(r"ACL SETUSER (app .*)", file.read())[1].split()
         nodes = [ClusterNode(host, port) for host, port in protocol.addresses()]
         for node in nodes:
