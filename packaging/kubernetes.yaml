@@ -8,7 +8,7 @@
 #   kubectl apply -f packaging/kubernetes.yaml
 #
 # Clients connect to trilith-clients:6379. To grow: kubectl scale statefulset trilith --replicas 5. Before scaling down,
-# drain and remove the nodes with the highest ordinals (docs/operations.md).
+# drain and remove the nodes with the highest ordinals (docs/deployment.md#kubernetes).
 
 # The service for clients. It routes to ready nodes only.
 apiVersion: v1
@@ -135,7 +135,7 @@ spec:
               memory: 1500Mi
               cpu: "1"
             limits:
-              memory: 2Gi
+              memory: 3Gi
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -1,4 +1,4 @@
-//! Clusters that have lost too many nodes for good, and the commands that docs/operations.md gives for that.
+//! Clusters that have lost too many nodes for good, and the commands that docs/troubleshooting.md gives for that.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -158,7 +158,7 @@ fn a_cluster_of_two_goes_on_without_the_node_that_had_the_list_of_members() {
     let mut cluster = start(directory.path(), 2, true);
     let told = recovers(&mut cluster, &[0]);
     assert!(
-        told.contains("No copy is at hand of the list of members"),
+        told.contains("No replica of the meta range is available"),
         "{told}"
     );
 }
@@ -179,7 +179,8 @@ fn an_operator_that_removes_a_node_too_early_is_told_what_comes_first() {
     let told = await_some("a refusal", PATIENCE, || {
         let removed = cluster.trilith(1, &["remove", &lost, "--yes"]).ok()?;
         let told = text(&removed);
-        told.contains("list of members").then_some(told)
+        told.contains("which stores the cluster map")
+            .then_some(told)
     })
     .unwrap();
     assert!(told.contains("trilith cluster recover all"), "{told}");
@@ -216,5 +217,8 @@ fn a_cluster_of_three_goes_on_with_one_node() {
 fn a_cluster_of_five_goes_on_with_two_nodes_and_says_which_ranges_are_lost() {
     let directory = tempfile::tempdir().unwrap();
     let told = recovers(&mut start(directory.path(), 5, true), &[0, 1, 2]);
-    assert!(told.contains("NO COPY is at hand of range"), "{told}");
+    assert!(
+        told.contains("DATA LOSS: no replica is available for "),
+        "{told}"
+    );
 }

@@ -8,6 +8,7 @@ import { withBrowser } from './harness.mjs';
 
 /** The current documents, and the READMEs of released versions: code that was based on them must keep working. */
 const READMES = [
+  '../../README.md',
   '../../web/README.md',
   '../../docs/embedding-javascript.md',
   '../fixtures/0.1.0/programs/web/README.md',

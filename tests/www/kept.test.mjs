@@ -44,9 +44,9 @@ test('what cannot be kept is said', () =>
       for (const { name } of await indexedDB.databases()) indexedDB.deleteDatabase(name);
     });
     await send('SET other yours');
-    await page.locator('.terminal .bad').getByText(/could not be saved in this browser: .*another tab deletes/).waitFor();
+    await page.locator('.terminal .bad').getByText(/could not be saved in this browser: .*another tab is deleting/).waitFor();
     await forget.click();
-    await page.getByRole('alert').getByText(/another tab deletes/).waitFor();
+    await page.getByRole('alert').getByText(/another tab is deleting/).waitFor();
   }));
 
 test('a link does the run again, to the same trace', () =>

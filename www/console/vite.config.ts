@@ -13,6 +13,8 @@ export default defineConfig({
     // A part of the native crate, so that Rust alone builds a node with its console.
     outDir: '../../native/console',
     emptyOutDir: true,
+    // For the third-party notices of a release (packaging/notices).
+    license: { fileName: 'LICENSES.txt' },
     // The crate names these files.
     rolldownOptions: { output: { entryFileNames: 'console.js', chunkFileNames: '[name].js', assetFileNames: '[name][extname]' } },
   },

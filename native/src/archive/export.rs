@@ -14,7 +14,7 @@ use super::node::{Draft, Node};
 use super::progress::Bar;
 use super::reading::Reading;
 use crate::last_map;
-use crate::operate::{Problem, put_out};
+use crate::operate::{Problem, count, put_out};
 use crate::server::human;
 use crate::{NativeRuntime, block_on};
 
@@ -50,7 +50,8 @@ pub fn export(args: &ExportArgs) -> Result<(), Problem> {
         })
         .to_string(),
         false => format!(
-            "Exported {keys} keys to {} ({}).",
+            "Exported {} to {} ({}).",
+            count(keys, "key"),
             args.to.display(),
             human(bytes)
         ),

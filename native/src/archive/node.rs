@@ -43,14 +43,11 @@ pub async fn open_in(storage: FileStorage, path: &Path, memory: u64) -> Result<N
 /// The remedies name no options: each tool has its own.
 fn not_opened(error: &trilith::Error, path: &Path) -> Problem {
     let failure = Failure::of_open(error, path);
+    // The server's advice for these two names its flag --data.
     let remedy = match error.kind() {
         ErrorKind::Locked => "stop that process, or specify another directory",
-        ErrorKind::Full | ErrorKind::Corrupt | ErrorKind::Missing | ErrorKind::Newer => {
-            return Problem::of(failure);
-        }
-        _ => {
-            "check that this user can read and write the directory, and check the open file limit (ulimit -n)"
-        }
+        ErrorKind::Invalid => "check that this is the data directory of a Trilith node",
+        _ => return Problem::of(failure),
     };
     Problem::failed(failure.what, remedy)
 }

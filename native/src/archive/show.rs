@@ -6,6 +6,7 @@ use trilith::restore::{FileReport, Loaded, Report, describe_skipped};
 
 use super::source::Source;
 use super::time;
+use crate::operate::count;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
 use crate::server::human;
 
@@ -27,8 +28,9 @@ pub fn covered_json(all: &[Covered]) -> Value {
 /// What came from where.
 pub fn report(source: &Source, report: &Report, keys: u64, where_to: &str) -> String {
     let mut text = format!(
-        "Loaded {} {where_to}: {keys} keys.\n",
-        source.path().display()
+        "Loaded {} {where_to}: {}.\n",
+        source.path().display(),
+        count(keys, "key")
     );
     if let Some(last) = report.last {
         text.push_str(&format!("Last write: {}.\n", time::show(last)));

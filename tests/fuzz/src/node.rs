@@ -58,7 +58,7 @@ fn proposal(data: &[u8]) -> bool {
     };
     let (after, reply) = apply_entry(Some(BEFORE.clone()), &entry).expect("no entry fails");
     decode_map(&after).expect("an entry leaves a sound map");
-    reply != Reply::error("ERR this is no proposal")
+    reply != Reply::error("ERR malformed change to the cluster map")
 }
 
 /// By the first byte a configuration file, the value of a setting, or the file LOCK.node.

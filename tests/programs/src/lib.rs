@@ -28,13 +28,26 @@ program!(Pairs, "", "0.1.0/programs/native/examples/pairs.rs");
 program!(Host, "", "0.1.0/programs/own/host.rs");
 program!(Store, "", "0.1.0/programs/own/store.rs");
 
-/// The README's lines, which open `data` where they are.
+/// Makes a doc test of a README's lines, which open `data` in the working directory.
+macro_rules! readme {
+    ($name:ident, $path:literal) => {
+        #[cfg(doctest)]
+        #[doc = "```"]
+        #[doc = "fn main() -> Result<(), Box<dyn std::error::Error>> {"]
+        #[doc = "let folder = tempfile::tempdir()?;"]
+        #[doc = "std::env::set_current_dir(&folder)?;"]
+        #[doc = include_str!($path)]
+        #[doc = "Ok(()) }"]
+        #[doc = "```"]
+        pub struct $name;
+    };
+}
+
+readme!(ReleasedReadme, "../../fixtures/0.1.0/programs/readme.rs");
+// A test in tests/tests/docs keeps this file equal to the example in today's README.
+readme!(Readme, "../readme.rs");
+
+/// The examples of the embedding guide. Each is a whole program that works in a temporary directory.
 #[cfg(doctest)]
-#[doc = "```"]
-#[doc = "fn main() -> Result<(), Box<dyn std::error::Error>> {"]
-#[doc = "let folder = tempfile::tempdir()?;"]
-#[doc = "std::env::set_current_dir(&folder)?;"]
-#[doc = include_str!("../../fixtures/0.1.0/programs/readme.rs")]
-#[doc = "Ok(()) }"]
-#[doc = "```"]
-pub struct Readme;
+#[doc = include_str!("../../../docs/embedding-rust.md")]
+pub struct EmbeddingRust;

@@ -289,9 +289,9 @@ fn one_nodes_directory_is_called_a_part_and_what_cannot_be_had_is_refused() -> i
         text(&part),
     ]);
     for words in [
-        "This is a part",
+        "Partial restore:",
         "of a cluster of 5 nodes",
-        "Missing are all keys of",
+        "MISSING: all keys of",
         "trilith restore --from",
     ] {
         assert!(said.contains(words), "{said}");
@@ -304,14 +304,14 @@ fn one_nodes_directory_is_called_a_part_and_what_cannot_be_had_is_refused() -> i
     arguments.extend(["--to", &then, "--into", text(&whole)]);
     let said = fails(&arguments);
     assert!(
-        said.contains("has all keys of") && said.contains("--partial"),
+        said.contains("has complete data") && said.contains("--partial"),
         "{said}"
     );
     assert!(!whole.exists());
     arguments.push("--partial");
     let said = succeeds(&arguments);
     assert!(said.contains("MISSING: all keys of"), "{said}");
-    assert!(said.contains("Not among the directories"), "{said}");
+    assert!(said.contains("No data directory was given"), "{said}");
     Ok(())
 }
 
@@ -339,7 +339,7 @@ fn a_node_that_a_range_has_just_come_to_names_the_others_and_gives_what_it_has()
     let into = root.path().join("part");
     let mut arguments = vec!["restore", "--from", text(&one), "--into", text(&into)];
     let said = fails(&arguments);
-    for words in ["newest state whole", "of a cluster of 2 nodes", "--partial"] {
+    for words in ["the AOF has a gap", "of a cluster of 2 nodes", "--partial"] {
         assert!(said.contains(words), "{said}");
     }
     assert!(!said.contains("--skip-unsupported"), "{said}");

@@ -23,7 +23,7 @@ fn a_torn_tail_is_told_mended_and_kept() -> io::Result<()> {
     let path = text(root.path());
     let said = succeeds(&["check-archive", path]);
     assert!(
-        said.contains("sound") && said.contains("Covered: 2023-11-"),
+        said.contains("OK") && said.contains("Restorable times: 2023-11-"),
         "{said}"
     );
 
@@ -32,7 +32,7 @@ fn a_torn_tail_is_told_mended_and_kept() -> io::Result<()> {
     fs::write(&file, torn)?;
     let said = fails(&["check-archive", path]);
     assert!(
-        said.contains("torn tail") && said.contains("--mend"),
+        said.contains("torn tail") && said.contains("--fix"),
         "{said}"
     );
     let found = checked(path);
@@ -64,7 +64,7 @@ fn damage_is_named_with_its_file_and_place() -> io::Result<()> {
     folder_of(root.path(), &bytes)?;
     let path = text(root.path());
     let said = fails(&["check-archive", path]);
-    assert!(said.contains("1 files are damaged"), "{said}");
+    assert!(said.contains("found 1 corrupt file"), "{said}");
     let error = checked(path)[0]["files"][0]["error"].to_string();
     assert!(
         error.contains("appendonly.aof.1.incr.aof") && error.contains("offset"),
@@ -94,9 +94,9 @@ fn garbage_at_the_end_is_cut_off_as_redis_check_aof_does_it() -> io::Result<()> 
         let file = folder_of(&folder, &damaged)?.with_file_name("appendonly.aof.1.incr.aof");
         let path = text(&folder);
         let said = fails(&["check-archive", path]);
-        assert!(said.contains("--mend"), "{said}");
+        assert!(said.contains("--fix"), "{said}");
         assert_eq!(fs::read(&file)?, damaged, "looking changes nothing");
-        succeeds(&["check-archive", path, "--mend"]);
+        succeeds(&["check-archive", path, "--fix"]);
         assert_eq!(fs::read(&file)?, sound);
         let kept = file.with_file_name(format!("appendonly.aof.1.incr.aof.cut-{}", sound.len()));
         assert_eq!(fs::read(kept)?, damaged[sound.len()..]);
@@ -128,7 +128,7 @@ fn a_newer_format_is_told_from_damage() -> io::Result<()> {
         fs::write(&file, [head.as_bytes(), b"\xff\0\0\0\0\0\0\0\0"].concat())?;
         let said = fails(&["check-archive", text(&file)]);
         assert_eq!(said.contains("newer format"), is_newer, "{said}");
-        assert_eq!(said.contains("files are damaged"), !is_newer, "{said}");
+        assert_eq!(said.contains("corrupt file"), !is_newer, "{said}");
         assert_eq!(checked(text(&file))[0]["files"][0]["newer"], is_newer);
     }
     Ok(())
@@ -153,7 +153,10 @@ fn a_file_of_valkey_is_imported() -> io::Result<()> {
 fn what_is_no_archive_is_said_to_be_none() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let said = fails(&["check-archive", text(root.path())]);
-    assert!(said.contains("holds no archive"), "{said}");
+    assert!(
+        said.contains("no AOF, RDB snapshot or backup found"),
+        "{said}"
+    );
     let file = root.path().join("picture.png");
     fs::write(&file, b"\x89PNG")?;
     let said = fails(&["check-archive", text(&file)]);
@@ -162,7 +165,7 @@ fn what_is_no_archive_is_said_to_be_none() -> io::Result<()> {
         "{said}"
     );
     let said = fails(&["export", "--from", text(root.path()), "--to", "x.rdb"]);
-    assert!(said.contains("no node's directory"), "{said}");
+    assert!(said.contains("not a Trilith data directory"), "{said}");
     let into = root.path().join("into");
     let said = fails(&[
         "restore",
@@ -171,6 +174,6 @@ fn what_is_no_archive_is_said_to_be_none() -> io::Result<()> {
         "--into",
         text(&into),
     ]);
-    assert!(said.contains("cannot be read"), "{said}");
+    assert!(said.contains("cannot read"), "{said}");
     Ok(())
 }

@@ -62,7 +62,7 @@ fn what_is_exported_is_loaded_by_redis() -> io::Result<()> {
 
     // What was there is not written over, and the node is as it was.
     let said = fails(&["export", "--from", text(&node), "--to", text(&rdb)]);
-    assert!(said.contains("is there already"), "{said}");
+    assert!(said.contains("already exists"), "{said}");
     assert_same(&served(&node)?, &pairs);
     Ok(())
 }
@@ -94,7 +94,7 @@ fn a_running_server_takes_what_is_imported() -> io::Result<()> {
     assert_same(&all_of(&mut server.connect()?)?, &Pairs::new());
     server.terminate(Duration::from_secs(30))?;
     let said = fails(&["import", text(&log), "--port", &port]);
-    assert!(said.contains("cannot be reached"), "{said}");
+    assert!(said.contains("cannot reach the server"), "{said}");
     Ok(())
 }
 

@@ -74,7 +74,7 @@ fn restore_and_recovery_bring_the_functions_of_their_moment() -> io::Result<()> 
         arguments.extend(from.iter().flat_map(|from| ["--from", text(from)]));
         arguments.extend(more);
         let said = succeeds(&arguments);
-        assert!(said.contains(&format!("functions: {expected}.")), "{said}");
+        assert!(said.contains(&format!("libraries: {expected}.")), "{said}");
         let found = functions(&Server::start(&into)?)?;
         assert_eq!(found, [expected], "{arguments:?}");
         io::Result::Ok(())

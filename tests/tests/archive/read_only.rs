@@ -103,6 +103,6 @@ fn a_directory_that_cannot_be_written_to_is_copied_to_one_that_can() -> io::Resu
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("Read-only file system"), "{said}");
-    assert!(!said.contains("another with --data"), "{said}");
+    assert!(!said.contains("--data"), "{said}");
     Ok(())
 }

@@ -164,7 +164,7 @@ fn a_store_that_is_lost_or_damaged_comes_back_whole() -> io::Result<()> {
         harm(&data)?;
         let said = refusal(&options(), &data);
         assert!(
-            said.contains(ASKED) && said.contains("has everything up to 20"),
+            said.contains(ASKED) && said.contains("is complete up to 20"),
             "{harmed}: {said}"
         );
         assert!(laid_aside(&data)?.is_empty(), "{harmed}");
@@ -172,7 +172,7 @@ fn a_store_that_is_lost_or_damaged_comes_back_whole() -> io::Result<()> {
         let server = recovering().start(&data)?;
         let said = server.output();
         assert!(
-            said.contains("was recovered from its archive") && said.contains(".base.rdb"),
+            said.contains("Recovered the store in") && said.contains(".base.rdb"),
             "{harmed}: {said}"
         );
         let found = all_of(&mut server.connect()?)?;
@@ -225,7 +225,7 @@ fn damage_that_is_met_when_the_log_is_applied_is_met_in_time() -> io::Result<()>
     server.kill()?;
     let server = recovering().start(&data)?;
     let said = server.output();
-    assert!(said.contains("was recovered from its archive"), "{said}");
+    assert!(said.contains("Recovered the store in"), "{said}");
     assert_same(&all_of(&mut server.connect()?)?, &expected);
     assert!(server.shutdown(LIMIT)?.success());
     assert_same(&held(&options(), &data)?, &expected);
@@ -273,7 +273,7 @@ fn a_damaged_archive_gives_what_it_can_and_says_what_it_does_not() -> io::Result
     let server = recovering().start(&data)?;
     let said = server.output();
     assert!(
-        said.contains("not from") && said.contains("checksum"),
+        said.contains("not used") && said.contains("checksum"),
         "{said}"
     );
     assert_same(&all_of(&mut server.connect()?)?, &expected);
@@ -290,7 +290,10 @@ fn a_damaged_archive_gives_what_it_can_and_says_what_it_does_not() -> io::Result
         fs::write(dump, "x")?;
     }
     let said = refusal(&recovering(), &data);
-    assert!(said.contains("Nor can it be recovered"), "{said}");
+    assert!(
+        said.contains("recovery from the archive also failed"),
+        "{said}"
+    );
     assert!(!files(&data, ".segment")?.is_empty(), "nothing was changed");
     Ok(())
 }
@@ -378,7 +381,7 @@ fn a_node_of_a_cluster_is_not_recovered_from_its_archive() -> io::Result<()> {
     })?;
     two.kill()?;
     one.kill()?;
-    let refused = "is not recovered from its archive";
+    let refused = "cannot recover from the archive";
     for data in [&first, &second] {
         fs::remove_file(data.join("META"))?;
         for options in [options(), recovering()] {

@@ -141,7 +141,7 @@ fn times_that_are_not_covered_are_refused_and_those_that_are_are_told() -> io::R
             text(&into),
         ]);
         assert!(
-            said.contains("it covers 2023-11-14T22:13:20Z to "),
+            said.contains("the archive covers 2023-11-14T22:13:20Z to "),
             "{said}"
         );
         assert!(!into.exists());
@@ -162,6 +162,6 @@ fn times_that_are_not_covered_are_refused_and_those_that_are_are_told() -> io::R
         serde_json::json!([{ "from": FIRST, "to": last }])
     );
     let said = fails(&["restore", "--from", text(&from), "--into", text(&into)]);
-    assert!(said.contains("is there already"), "{said}");
+    assert!(said.contains("already exists"), "{said}");
     Ok(())
 }

@@ -90,7 +90,7 @@ fn commands_say_what_is_wrong_and_end_with_a_code() {
     let nobody = trilith(&["status"], "127.0.0.1:1").unwrap();
     assert_eq!(nobody.status.code(), Some(1));
     assert!(
-        text(&nobody).contains("cannot be asked: nobody listens there"),
+        text(&nobody).contains("cannot query the node at 127.0.0.1:1: connection refused"),
         "{}",
         text(&nobody)
     );
@@ -107,7 +107,11 @@ fn a_node_by_itself_is_a_cluster_of_one() {
     let output = trilith(&["status"], &server.address().to_string()).unwrap();
     let shown = text(&output);
     assert!(output.status.success(), "{shown}");
-    for line in ["1 member", "all 257 ranges are in place"] {
+    for line in [
+        "1 member",
+        "N=1, W=1, R=1 in effect",
+        "all 257 ranges are online, with no redundancy",
+    ] {
         assert!(shown.contains(line), "{shown}");
     }
 }
@@ -265,11 +269,11 @@ fn a_cluster_that_lost_its_majority_is_recovered_from_one_node() {
     cluster.kill(2).unwrap();
     let asked = await_some("the loss", PATIENCE, || {
         let output = cluster.trilith(0, &["recover", "all"]).ok()?;
-        (output.status.code() == Some(2) && text(&output).contains("LOST")).then_some(output)
+        (output.status.code() == Some(2) && text(&output).contains("DATA LOSS")).then_some(output)
     })
     .unwrap();
     assert!(
-        text(&asked).contains("Nothing was done."),
+        text(&asked).contains("nothing was changed"),
         "{}",
         text(&asked)
     );
@@ -331,7 +335,10 @@ fn the_status_is_for_people_and_for_programs() {
         .start(directory.path())
         .unwrap();
     let text = run(&cluster, 1, &["status", "--watch"]);
-    assert!(text.contains("3 members; N 3, W 2, R 2; map "), "{text}");
+    assert!(
+        text.contains("3 members, cluster map ") && text.contains("replication: N=3, W=2, R=2\n"),
+        "{text}"
+    );
     assert!(text.contains("\nall 257 ranges are in place\n"), "{text}");
     assert!(!text.contains('\x1b'), "{text}");
     let json: Value = serde_json::from_str(&run(&cluster, 1, &["status", "--json"])).unwrap();

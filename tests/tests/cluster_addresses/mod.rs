@@ -57,13 +57,16 @@ fn members_that_are_not_found_are_named_and_none_is_to_be_removed() {
         }
         nodes.start([0; 3]);
         await_some("a word on it in the log", PATIENCE, || {
-            let told = "2 of 3 members cannot be reached where they were last known to be";
+            let told = "2 of 3 members are unreachable at their last known addresses";
             let output = nodes.output(1);
             (output.contains(told) && output.contains("--join HOST:PORT")).then_some(())
         })
         .unwrap();
         let status = nodes.status(1);
-        assert!(status.contains("their addresses have changed"), "{status}");
+        assert!(
+            status.contains("their addresses may have changed"),
+            "{status}"
+        );
         assert!(!status.contains("cluster remove"), "{status}");
         // One that is told where another is suffices.
         nodes.stop(2);

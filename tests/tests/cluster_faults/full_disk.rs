@@ -156,9 +156,9 @@ fn fill_the_disk(trial: &Trial, node: usize, ballast: &Path) {
 fn say_what_is_wrong(trial: &Trial, node: usize) {
     let output = trial.cluster.trilith(node, &["status"]).unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
-    assert!(text.contains("1 member takes no writes"), "{text}");
+    assert!(text.contains("1 member is rejecting writes"), "{text}");
     assert!(
-        text.contains("its disk is full") && text.contains("free some space there"),
+        text.contains("its disk is full") && text.contains("free some space, and writes resume"),
         "{text}"
     );
     let info = trial.cluster.connect(node).unwrap().call(&["INFO"]);

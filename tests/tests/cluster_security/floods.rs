@@ -38,7 +38,7 @@ fn refusals_logged(trial: &Trial, node: usize) -> usize {
     let output = trial.cluster.output(node);
     output
         .lines()
-        .filter(|line| line.contains("refused"))
+        .filter(|line| line.contains("rejected"))
         .count()
 }
 
@@ -61,9 +61,9 @@ fn a_frame_of_four_gigabytes_is_refused_and_takes_no_memory() {
     trial.says(
         0,
         &[
-            "refused",
+            "rejected",
             "peer=127.0.0.1:",
-            "a frame is too long: 4294967295 bytes",
+            "frame too large: 4294967295 bytes",
         ],
     );
     let logged = refusals_logged(&trial, 0);
@@ -85,7 +85,10 @@ fn connections_that_say_nothing_keep_nobody_out() {
         let _ = stream.write_all(said);
         held.push(stream);
     }
-    trial.says(0, &["refused", "peer=127.0.0.1:", "too many connections"]);
+    trial.says(
+        0,
+        &["rejected", "peer=127.0.0.1:", "too many unauthenticated"],
+    );
     // Those that are held now do not keep a node out.
     trial.one_more_joins();
     trial.is_unharmed();
@@ -95,7 +98,7 @@ fn connections_that_say_nothing_keep_nobody_out() {
         last_words(stream);
     }
     assert!(start.elapsed() < PATIENCE);
-    trial.says(0, &["refused", "nothing was heard for too long"]);
+    trial.says(0, &["rejected", "timed out waiting for data"]);
     let logged = refusals_logged(&trial, 0);
     assert!(logged < 20, "{logged} lines for {HELD} connections");
     has_not_grown(&trial, &before);
@@ -115,6 +118,6 @@ fn a_node_that_says_nothing_any_more_is_let_go() {
     for stream in &mut held {
         assert_eq!(last_words(stream), b"");
     }
-    trial.says(0, &["refused", "nothing was heard for too long"]);
+    trial.says(0, &["rejected", "timed out waiting for data"]);
     trial.is_unharmed();
 }

@@ -67,7 +67,7 @@ fn a_node_that_joins_without_credentials_does_not_open_the_bus_to_others() {
     names(
         &said,
         &[
-            "may not listen on 0.0.0.0",
+            "cannot expose the cluster bus on 0.0.0.0",
             "--secret-file",
             "--bus-tls-cert",
             "127.0.0.1",

@@ -14,8 +14,8 @@ fn a_peer_that_shows_no_certificate_of_the_cluster_is_refused() {
     let [ours, other] = ["cluster", "other"].map(Authority::new);
     let trial = guarded(&ours);
     for (node, shown, why) in [
-        (0, None, "it has shown none"),
-        (1, Some(other.sign(2900)), "another authority has signed it"),
+        (0, None, "the peer presented none"),
+        (1, Some(other.sign(2900)), "signed by an unknown CA"),
         (2, Some(ours.sign(2000)), "expired"),
     ] {
         // It learns of the refusal with the first answer.
@@ -23,7 +23,7 @@ fn a_peer_that_shows_no_certificate_of_the_cluster_is_refused() {
             connect(trial.bus(node), shown).and_then(|mut stream| shake_hands(&mut stream, None));
         assert!(answer.is_err(), "{why}: {answer:?}");
         let words = [
-            "refused",
+            "rejected",
             "peer=127.0.0.1:",
             "certificate",
             why,
@@ -36,7 +36,14 @@ fn a_peer_that_shows_no_certificate_of_the_cluster_is_refused() {
         let mut stream = intruder::connect(trial.bus(0));
         assert_eq!(shake_hands(&mut stream, secret).unwrap(), NO_TLS);
     }
-    trial.says(0, &["refused", "peer=127.0.0.1:", "speaks in the clear"]);
+    trial.says(
+        0,
+        &[
+            "rejected",
+            "peer=127.0.0.1:",
+            "uses TLS, but the peer does not",
+        ],
+    );
     // Or the others would be refused for some other reason.
     let mut stream = ours.connect(trial.bus(0)).unwrap();
     assert_eq!(shake_hands(&mut stream, None).unwrap(), 0);
@@ -49,15 +56,15 @@ fn a_node_without_a_certificate_of_the_cluster_does_not_join_and_says_why() {
     let mut trial = guarded(&ours);
     let directory = trial.file("");
     let said = trial.fails_to_join("without", &[]);
-    names(&said, &["only one of the two nodes has a certificate"]);
+    names(&said, &["only one of the two nodes uses TLS"]);
     names(&said, &["--bus-tls-cert"]);
     let said = trial.fails_to_join("other", &other.option(&directory, "other"));
-    names(&said, &["another authority has signed it", "--bus-tls-ca"]);
+    names(&said, &["signed by an unknown CA", "--bus-tls-ca"]);
     // It believes the cluster, and the cluster does not believe it.
     let half = other.option(&directory, "half");
     std::fs::write(trial.file("half.ca"), ours.pem()).unwrap();
     let said = trial.fails_to_join("half", &half);
-    names(&said, &["the peer refuses this node", "certificate"]);
+    names(&said, &["rejected by peer", "certificate"]);
     names(&said, &["--bus-tls-ca"]);
     assert!(!said.contains("PRIVATE KEY"), "{said}");
     trial.is_unharmed();
@@ -76,14 +83,14 @@ fn with_a_secret_and_certificates_it_takes_both() {
     let mut stream = ours.connect(trial.bus(0)).unwrap();
     let other = SECRET.to_uppercase();
     assert_eq!(shake_hands(&mut stream, Some(&other)).unwrap(), WRONG_PROOF);
-    trial.says(0, &["refused", "its secret is another"]);
+    trial.says(0, &["rejected", "secrets do not match"]);
     let mut stream = intruder::connect(trial.bus(0));
     assert_eq!(shake_hands(&mut stream, Some(SECRET)).unwrap(), NO_TLS);
     let mut stream = ours.connect(trial.bus(0)).unwrap();
     assert_eq!(shake_hands(&mut stream, Some(SECRET)).unwrap(), 0);
     let directory = trial.file("");
     let said = trial.fails_to_join("half", &ours.option(&directory, "half"));
-    names(&said, &["only one of the two nodes has a secret"]);
+    names(&said, &["missing cluster secret"]);
     trial.one_more_joins();
     trial.is_unharmed();
 }
@@ -102,7 +109,7 @@ fn the_version_is_exchanged_within() {
         intruder::head(VERSION, intruder::OTHER_VERSION),
         "{answer:?}"
     );
-    let speaks = format!("speaks version {}, and this node {VERSION}", VERSION - 1);
-    trial.says(0, &["refused", &speaks]);
+    let speaks = format!("uses version {}, this node version {VERSION}", VERSION - 1);
+    trial.says(0, &["rejected", &speaks]);
     trial.is_unharmed();
 }

@@ -30,9 +30,9 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
     trial.says(
         0,
         &[
-            "refused",
+            "rejected",
             "peer=127.0.0.1:",
-            "has a secret",
+            "missing cluster secret",
             "--secret-file",
         ],
     );
@@ -41,16 +41,23 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
     trial.says(
         1,
         &[
-            "refused",
+            "rejected",
             "peer=127.0.0.1:",
-            "its secret is another",
+            "secrets do not match",
             "--secret-file",
         ],
     );
     let mut stream = connect(trial.bus(2));
     stream.write_all(b"GET / HTTP/1.1\r\n\r\n").unwrap();
     assert_eq!(last_words(&mut stream), b"");
-    trial.says(2, &["refused", "peer=127.0.0.1:", "does not speak the bus"]);
+    trial.says(
+        2,
+        &[
+            "rejected",
+            "peer=127.0.0.1:",
+            "invalid cluster bus handshake",
+        ],
+    );
     trial.is_unharmed();
 }
 
@@ -58,12 +65,9 @@ fn a_peer_that_has_no_secret_or_another_is_refused() {
 fn a_node_without_the_secret_does_not_join_and_says_why() {
     let trial = guarded();
     let said = trial.fails_to_join("without", &[]);
-    names(
-        &said,
-        &["only one of the two nodes has a secret", "--secret-file"],
-    );
+    names(&said, &["missing cluster secret", "--secret-file"]);
     let said = trial.fails_to_join("other", &option(&trial.file(""), OTHER));
-    names(&said, &["its secret is another", "--secret-file"]);
+    names(&said, &["secrets do not match", "--secret-file"]);
     assert!(!said.contains(OTHER) && !said.contains(SECRET), "{said}");
     trial.is_unharmed();
 }
@@ -76,7 +80,7 @@ fn the_secret_is_nowhere_to_be_read() {
         arguments
     });
     shake_hands(&mut connect(trial.bus(0)), Some(OTHER)).unwrap();
-    trial.says(0, &["refused", "its secret is another"]);
+    trial.says(0, &["rejected", "secrets do not match"]);
     let mut shown = trial.fails_to_join("without", &[]);
     for node in 0..3 {
         let mut client = trial.cluster.connect(node).unwrap();

@@ -16,10 +16,15 @@ fn a_node_of_another_version_that_connects_is_refused() {
         let mut stream = connect(trial.bus(node));
         stream.write_all(&hello(version, true)).unwrap();
         assert_eq!(last_words(&mut stream), head(VERSION, OTHER_VERSION));
-        let speaks = format!("speaks version {version}, and this node {VERSION}");
+        let speaks = format!("uses version {version}, this node version {VERSION}");
         trial.says(
             node,
-            &["refused", "peer=127.0.0.1:", &speaks, "same version"],
+            &[
+                "rejected",
+                "peer=127.0.0.1:",
+                &speaks,
+                "upgrade the older node",
+            ],
         );
     }
     trial.is_unharmed();
@@ -41,7 +46,7 @@ fn a_node_of_another_version_that_is_connected_to_is_refused() {
         &directory.path().join("new"),
         &option(directory.path(), SECRET),
     );
-    let speaks = format!("speaks version 1, and this node {VERSION}");
-    names(&said, &[&speaks, "run the same version"]);
+    let speaks = format!("uses version 1, this node version {VERSION}");
+    names(&said, &[&speaks, "upgrade the older node"]);
     old.join().unwrap();
 }

@@ -129,6 +129,6 @@ fn a_client_that_waits_does_not_hold_up_a_shutdown() {
             .unwrap()
             .success()
     );
-    assert!(!trial.server.output().contains("did not end in time"));
+    assert!(!trial.server.output().contains("timed out draining"));
     assert!(client.receive().is_err());
 }

@@ -62,6 +62,6 @@ fn however_many_come_the_store_can_open_its_files() {
     assert_eq!(say(&mut client, "SET k v"), "OK");
     assert_eq!(say(&mut client, "SAVE"), "OK");
     let output = server.output();
-    assert!(!output.contains("could not be accepted"), "{output}");
+    assert!(!output.contains("cannot accept"), "{output}");
     drop(crowd);
 }

@@ -90,7 +90,10 @@ fn the_log_says_why_and_a_flood_does_not_fill_it() {
         raw.rest();
     }
     await_that("a line in the log", || {
-        trial.server.output().contains("a web page may be trying")
+        trial
+            .server
+            .output()
+            .contains("possible cross-protocol attack")
     });
     let lines = trial.server.output().matches("an HTTP request").count();
     assert!((1..20).contains(&lines), "{lines}");
@@ -102,5 +105,5 @@ fn tls_on_a_port_without_it_is_refused_at_once() {
     let mut raw = trial.raw();
     // A client's hello, whose end is yet to come.
     raw.send(b"\x16\x03\x01\x02\x00\x01");
-    assert!(raw.rest().contains("this is TLS"));
+    assert!(raw.rest().contains("received a TLS handshake"));
 }

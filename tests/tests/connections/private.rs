@@ -199,7 +199,7 @@ fn clients_of_this_machine_have_a_socket() {
     let other = ServerOptions::default().arguments(["--unixsocket", &socket]);
     let refused = other.start(&directory.path().join("other")).err().unwrap();
     assert!(
-        refused.to_string().contains("Another program listens"),
+        refused.to_string().contains("another process listens"),
         "{refused}"
     );
     trial.server.kill().unwrap();

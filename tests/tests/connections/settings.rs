@@ -52,7 +52,7 @@ fn settings_change_together_or_not_at_all() {
         ),
         (
             "CONFIG SET maxmemory-policy allkeys-lru",
-            "ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - argument must be noeviction: what does not fit into memory stays on disk",
+            "ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - argument must be noeviction: data that does not fit in memory is kept on disk",
         ),
         ("CONFIG GET save", "[save 300 1]"),
         ("CONFIG SET save 900", "OK"),
@@ -163,7 +163,10 @@ fn a_redis_conf_is_read_and_written_as_one() {
     let written = std::fs::read_to_string(&path).unwrap();
     assert_eq!(written, "# Mine.\r\ntimeout 400\r\nhz 10\r\n");
     let log = server.output();
-    assert!(log.contains("no counterpart: hz (line 3)"), "{log}");
+    assert!(
+        log.contains(&format!("unsupported directives in {file}: hz (line 3)")),
+        "{log}"
+    );
 }
 
 #[test]

@@ -90,5 +90,5 @@ fn the_placeholder_for_a_password_does_not_pass_for_one() {
         &mut server.connect().unwrap(),
         "CONFIG SET requirepass (hidden)",
     );
-    assert!(said.contains("give the password itself"), "{said}");
+    assert!(said.contains("placeholder shown by CONFIG GET"), "{said}");
 }

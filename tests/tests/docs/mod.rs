@@ -16,7 +16,7 @@ use shell::Shell;
 const BUILDS: [(&str, &str); 5] = [
     ("cargo run --release", "release"),
     ("cargo install --locked --path native", "cargo-install"),
-    ("npm install git+file:///path/to/trilith", "web-install"),
+    ("npm install git+file:///path/to/clone", "web-install"),
     ("cd www && npm ci && npm start", "build/demo"),
     ("tests/all", "unit/engine"),
 ];
@@ -58,6 +58,8 @@ macro_rules! pages {
 pages! {
     readme: "README.md",
     getting_started: "docs/getting-started.md",
+    backups: "docs/backups.md",
+    migrating: "docs/migrating.md",
 }
 
 #[test]
@@ -75,8 +77,17 @@ fn other_commands_of_the_first_pages_are_builds_that_a_step_runs() {
         for (number, _, line) in transcript::code_lines(&read(path), "sh") {
             let command = line.split(" #").next().unwrap().trim();
             let build = BUILDS.iter().find(|(known, _)| *known == command);
-            let (_, step) = build.unwrap_or_else(|| panic!("{path}:{number}: nothing runs {command}"));
+            let (_, step) =
+                build.unwrap_or_else(|| panic!("{path}:{number}: nothing runs {command}"));
             assert!(steps.contains(&format!("\"{step} ")), "no step {step}");
         }
     }
+}
+
+#[test]
+fn the_rust_example_of_the_readme_is_the_one_that_is_compiled() {
+    let (readme, compiled) = (read("README.md"), read("tests/programs/readme.rs"));
+    let shown = transcript::code_lines(&readme, "rust");
+    let shown: Vec<&str> = shown.into_iter().map(|(_, _, line)| line).collect();
+    assert_eq!(shown, compiled.lines().collect::<Vec<_>>());
 }

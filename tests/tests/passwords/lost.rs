@@ -44,7 +44,7 @@ fn a_lost_password_is_replaced_on_all_nodes_by_an_operator_with_the_files_of_one
     })
     .unwrap();
     let log = trial.cluster.output(1);
-    assert!(log.contains("was replaced on all nodes"), "{log}");
+    assert!(log.contains("was reset on all nodes"), "{log}");
     assert!(!log.contains(password), "{log}");
 }
 
@@ -76,7 +76,7 @@ fn where_no_node_has_its_data_no_password_is_replaced() {
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(
-        said.contains("no node has its data there") && said.contains("--data"),
+        said.contains("not a Trilith data directory") && said.contains("--data"),
         "{said}"
     );
     assert_eq!(directory.path().read_dir().unwrap().count(), 0);

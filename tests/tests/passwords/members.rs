@@ -141,7 +141,10 @@ fn a_member_that_cannot_tell_the_users_lets_nobody_in_until_others_do() {
             .start(&trial.data(2));
         let error = started.err().map(|error| error.to_string());
         let told = error.unwrap_or_default();
-        assert!(told.contains("cluster.json, which tells who"), "{told}");
+        assert!(
+            told.contains("cluster.json is missing or corrupt"),
+            "{told}"
+        );
         assert!(strangers.were_kept_out().contains_key("LOADING"));
     }
     trial.cluster.restart_all().unwrap();

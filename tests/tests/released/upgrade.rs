@@ -163,7 +163,7 @@ fn assert_understood(cluster: &Cluster) {
         .into_iter()
         .map(|node| cluster.output(node))
     {
-        for trouble in ["holds no packet", "differ", "has stopped"] {
+        for trouble in ["holds no packet", "invalid packet", "differ", "has stopped"] {
             assert!(!output.contains(trouble), "{output}");
         }
     }

@@ -369,15 +369,11 @@ mod tests {
         let mut store = Store::at(1_000_000);
         store.run("SET k before");
         for (value, version, said) in [
-            (
-                &b"\x1c\x01\x01a"[..],
-                14,
-                ": values of type array are not held",
-            ),
+            (&b"\x1c\x01\x01a"[..], 14, ": type array is not supported"),
             (
                 b"\x16\x01\x01f\x01vdeadline",
                 80,
-                ": deadlines of fields and members are not held",
+                ": TTLs on fields and members are not supported",
             ),
             // A type that Valkey does not have; no elements; too few; too many; one twice.
             (b"\x18\x01\x01a", 80, ""),

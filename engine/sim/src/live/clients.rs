@@ -30,10 +30,10 @@ const MAX_VALUE_BYTES: u32 = 64 << 10;
 const NO_SCRIPTS: Reply = Reply::error(
     "scripts and functions need a server: the simulated cluster has no Lua interpreter",
 );
-const REFUSED: Reply = Reply::error("REFUSED nobody takes connections there: nothing was done");
-const BROKEN_READ: Reply = Reply::error("BROKEN the connection broke before the answer came");
+const REFUSED: Reply = Reply::error("REFUSED connection refused; the command was not executed");
+const BROKEN_READ: Reply = Reply::error("BROKEN connection lost before the reply arrived");
 const BROKEN_WRITE: Reply =
-    Reply::error("UNKNOWN the connection broke: the write may or may not take effect");
+    Reply::error("UNKNOWN connection lost; the write may or may not take effect");
 
 /// An answer to a request.
 #[derive(Clone, Debug)]

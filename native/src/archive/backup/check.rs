@@ -11,7 +11,7 @@ use super::settings::{self, without_passwords};
 use crate::archive::time;
 use crate::block_on;
 use crate::operate::table::{Cell, Paint, Table, Tone, plain};
-use crate::operate::{Problem, put_out};
+use crate::operate::{Problem, count, put_out};
 use crate::server::human;
 
 /// Says whether every range is there and sound.
@@ -54,10 +54,10 @@ fn text_of(
     users: &BTreeMap<String, String>,
 ) -> String {
     let mut text = format!(
-        "{}: backup of {} ranges, {} keys, {}.\nStarted {}, finished {}.\n",
+        "{}: backup of {} ranges, {}, {}.\nStarted {}, finished {}.\n",
         folder.display(),
         manifest.ranges.len(),
-        manifest.keys(),
+        count(manifest.keys(), "key"),
         human(manifest.bytes()),
         time::show(manifest.begun_ms / 1000),
         time::show(manifest.ended_ms / 1000),

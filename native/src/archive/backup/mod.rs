@@ -30,7 +30,7 @@ use trilith::Runtime;
 
 use super::args::BackupArgs;
 use crate::NativeRuntime;
-use crate::operate::{Problem, put_out};
+use crate::operate::{Problem, count, put_out};
 use crate::server::human;
 
 pub use apply::carried;
@@ -130,8 +130,8 @@ impl<'a> Summary<'a> {
 
     fn text(&self, args: &BackupArgs, manifest: &Manifest, took: Duration) -> String {
         let mut text = format!(
-            "Backed up {} keys in {} ranges to {} ({}, {:.1} s).\n",
-            manifest.keys(),
+            "Backed up {} in {} ranges to {} ({}, {:.1} s).\n",
+            count(manifest.keys(), "key"),
             manifest.ranges.len(),
             args.to.display(),
             human(manifest.bytes()),
@@ -139,7 +139,7 @@ impl<'a> Summary<'a> {
         );
         let before = self.previous.map(|folder| folder.display().to_string());
         let before = before.unwrap_or_default();
-        for (count, how) in [
+        for (part, how) in [
             (self.transferred, "transferred from the cluster".to_owned()),
             (self.linked, format!("unchanged, hard-linked from {before}")),
             (self.copied, format!("unchanged, copied from {before}")),
@@ -148,12 +148,9 @@ impl<'a> Summary<'a> {
                 "reused from an interrupted attempt".to_owned(),
             ),
         ] {
-            if count.ranges > 0 {
-                text.push_str(&format!(
-                    "{} ranges ({}) {how}.\n",
-                    count.ranges,
-                    human(count.bytes)
-                ));
+            if part.ranges > 0 {
+                let ranges = count(part.ranges as u64, "range");
+                text.push_str(&format!("{ranges} ({}) {how}.\n", human(part.bytes)));
             }
         }
         if let Some(users) = &manifest.users {

@@ -6,6 +6,7 @@ use trilith::slot::RANGE_COUNT;
 
 use super::super::time;
 use super::{Archive, Plan};
+use crate::operate::count;
 use crate::operate::table::{Paint, Table, plain};
 
 /// For people. `where_to` is said behind "restored".
@@ -14,7 +15,8 @@ pub fn text(plan: &Plan, report: &Report, keys: u64, where_to: &str) -> String {
         Some(to) => format!("as of {}", time::show(to)),
         None => "at its latest state".to_owned(),
     };
-    let mut text = format!("Restored the cluster {moment} {where_to}: {keys} keys.\n");
+    let keys = count(keys, "key");
+    let mut text = format!("Restored the cluster {moment} {where_to}: {keys}.\n");
     if let Some(last) = report.last {
         text.push_str(&format!("Last write: {}.\n", time::show(last)));
     }

@@ -71,7 +71,7 @@ fn only_so_many_are_read_at_a_time_and_each_ends_with_its_connection() -> io::Re
     let Reply::Error(refused) = open(&mut one_more, "0")? else {
         panic!("there are too many");
     };
-    assert!(refused.contains("which is the most"), "{refused}");
+    assert!(refused.contains("already has the maximum"), "{refused}");
     // One that reads another range lets go of the first.
     assert!(matches!(open(&mut clients[0], "99")?, Reply::Bulk(_)));
     drop(clients.pop());

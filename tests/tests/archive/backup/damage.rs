@@ -47,11 +47,11 @@ fn a_damaged_file_is_refused_with_its_name_and_what_to_do() -> io::Result<()> {
         fs::write(&file, bytes)?;
         let said = fails(&["import", text(&to), "--port", &port]);
         assert!(
-            said.contains(&*name) && said.contains("damaged") && said.contains("another copy"),
+            said.contains(&*name) && said.contains("is corrupt") && said.contains("another copy"),
             "{said}"
         );
         let said = fails(&["check-archive", text(&to)]);
-        assert!(said.contains("1 of 256 files are damaged"), "{said}");
+        assert!(said.contains("1 of 256 files failed the check"), "{said}");
     }
     fs::remove_file(&file)?;
     let said = fails(&["import", text(&to), "--port", &port]);
@@ -76,7 +76,10 @@ fn a_manifest_without_a_range_and_a_folder_that_is_taken_are_refused() -> io::Re
     back_up(&source, &to, &[])?;
     let address = source.address(0).port().to_string();
     let said = fails(&["backup", "--port", &address, "--to", text(&to)]);
-    assert!(said.contains("a complete backup already"), "{said}");
+    assert!(
+        said.contains("already contains a complete backup"),
+        "{said}"
+    );
 
     let path = to.join("manifest.json");
     let mut changed = manifest(&to)?;
@@ -90,7 +93,7 @@ fn a_manifest_without_a_range_and_a_folder_that_is_taken_are_refused() -> io::Re
     assert!(!into.exists());
 
     let said = fails(&["backup", "--port", "1", "--to", text(&into)]);
-    assert!(said.contains("nobody listens there"), "{said}");
+    assert!(said.contains("connection refused"), "{said}");
     assert!(!into.exists());
     Ok(())
 }

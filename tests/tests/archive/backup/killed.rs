@@ -79,14 +79,14 @@ fn without_a_majority_there_is_no_backup_and_later_it_goes_on() -> io::Result<()
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(
-        error.contains("cannot be had from any node") && error.contains("give the same command"),
+        error.contains("from any node") && error.contains("run the same command again"),
         "{error}"
     );
     assert!(!to.join("manifest.json").exists());
     let into = root.path().join("into");
     let refused =
         crate::archive::files::fails(&["restore", "--from", text(&to), "--into", text(&into)]);
-    assert!(refused.contains("no complete backup"), "{refused}");
+    assert!(refused.contains("not a complete backup"), "{refused}");
 
     cluster.restart(1)?;
     cluster.restart(2)?;

@@ -83,14 +83,14 @@ fn a_new_cluster_gets_the_users_and_settings_of_the_backup() -> io::Result<()> {
         shown.contains("User app: on") && !shown.contains(hash),
         "{shown}"
     );
-    assert!(shown.contains("N 3, W 3, R 1."), "{shown}");
+    assert!(shown.contains("N=3, W=3, R=1."), "{shown}");
     let shown = succeeds(&["check-archive", text(&backup), "--json"]);
     assert!(shown.contains("app") && !shown.contains(hash), "{shown}");
 
     let into = cluster_of(1, root.path(), "into")?;
     let port = into.address(0).port().to_string();
     let said = succeeds(&["import", text(&backup), "--port", &port]);
-    for words in ["app", "N 3, W 3, R 1", "slowlog-max-len \"256\""] {
+    for words in ["app", "N=3, W=3, R=1", "slowlog-max-len \"256\""] {
         assert!(said.contains(words), "{words}: {said}");
     }
     assert!(is_let_in(&into, "app", "secret")? && !is_let_in(&into, "app", "other")?);
@@ -138,7 +138,7 @@ fn a_password_comes_back_only_with_a_client_that_knows_it() -> io::Result<()> {
     let alone = root.path().join("alone");
     let said = succeeds(&["restore", "--from", text(&to), "--into", text(&alone)]);
     assert!(
-        said.contains("with the passwords that they had: default"),
+        said.contains("users and their passwords: default"),
         "{said}"
     );
     let server = trilith_tests::ServerOptions::default().start(&alone);

@@ -73,7 +73,7 @@ fn a_backup_under_load_is_each_range_at_one_index_and_loads_into_other_sizes() -
         }
     }
     let said = succeeds(&["check-archive", text(&to)]);
-    assert!(said.contains("All files are sound"), "{said}");
+    assert!(said.contains("All range files are intact"), "{said}");
 
     // One node without others.
     let alone = root.path().join("alone");

@@ -134,7 +134,7 @@ fn a_node_is_restored_from_its_base_and_recovered_from_its_snapshot() -> io::Res
     let data = root.path().join("node");
     let expected = filled(&data, 2)?;
     let said = succeeds(&["check-archive", text(&data)]);
-    assert!(!said.contains("Not held"), "{said}");
+    assert!(!said.contains("Unsupported:"), "{said}");
     assert_same(
         &loaded(&["restore", "--from"], &data)?,
         &expected,
@@ -341,7 +341,7 @@ fn a_library_survives_import_recovery_backup_and_export() -> io::Result<()> {
     let [first, backup, second, dump] =
         ["first", "backup", "second", "dump.rdb"].map(|name| root.path().join(name));
     let said = succeeds(&["import", text(root.path()), "--into", text(&first)]);
-    assert!(said.contains("functions: kept."), "{said}");
+    assert!(said.contains("libraries: kept."), "{said}");
     let server = options().start(&first)?;
     rewrite(&mut server.connect()?)?;
     server.shutdown(LIMIT)?;

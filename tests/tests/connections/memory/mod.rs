@@ -21,7 +21,7 @@ const STRING_BYTES: usize = 4 * MIB;
 /// The length of a transaction, at most.
 const REQUEST_BYTES: usize = 2 * MIB;
 const PROGRAM_BYTES: usize = 48 * MIB;
-/// The bound of docs/operations.md.
+/// The bound of docs/configuration.md#peak-memory.
 const MAX_RESIDENT_BYTES: usize =
     PROGRAM_BYTES + MEMORY_BYTES + 3 * QUOTA_BYTES + 6 * (STRING_BYTES + REQUEST_BYTES);
 

@@ -1,7 +1,7 @@
 //! RDB, Redis's snapshot file: written as version 9 to 11, read from version 1 to 17, and as Valkey 9 writes it.
 //!
 //! A file to be read may hold anything that Redis wrote: strings are returned whole, collections in [pieces](Piece),
-//! and values of other types are named and skipped ([`Item::Unsupported`]). docs/archive.md describes the format as it
+//! and values of other types are named and skipped ([`Item::Unsupported`]). docs/internals/archive.md shows how a file
 //! is written.
 //!
 //! ```

@@ -286,7 +286,7 @@ fn libraries_that_are_left_out_are_not_a_success() -> io::Result<()> {
             load_library(source, "a", "f", 1)?;
             save(source)?;
             send(source, "ACL SETUSER default -function")?;
-            moving.assert_refused(&["--scan"], "libraries of functions");
+            moving.assert_refused(&["--scan"], "function libraries");
             let allowed = moving
                 .command(&["--scan", "--take-over", "--skip-unsupported"])?
                 .output()?;

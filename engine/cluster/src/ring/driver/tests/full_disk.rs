@@ -66,7 +66,7 @@ impl Cluster {
         ] {
             let error = self.error_of(0, line);
             assert!(
-                error.starts_with("READONLY no space is left"),
+                error.starts_with("READONLY out of disk space"),
                 "{line}: {error}"
             );
         }
@@ -119,7 +119,7 @@ fn a_cluster_of_one_refuses_writes_and_reads_on_until_there_is_room() {
     for n in 0..KEYS {
         let refused = cluster.error_of(0, &format!("SET key{n} b"));
         assert!(
-            refused.starts_with("READONLY no space is left"),
+            refused.starts_with("READONLY out of disk space"),
             "{refused}"
         );
         assert!(refused.contains("nothing was written"), "{refused}");
