@@ -56,14 +56,8 @@ impl Scattered {
 
     /// The reply to the command, joined from those to its parts.
     pub(super) fn gather(&self, command: &Command, replies: Vec<Reply>) -> Reply {
-        let failed = replies.iter().filter(|reply| reply.is_error()).count();
-        if failed > 0 {
-            // Some replies say that nothing was written, which is not true of all parts.
-            if command.is_write() && failed < replies.len() {
-                return HALF_DONE;
-            }
-            let first = replies.into_iter().find(Reply::is_error);
-            return first.unwrap_or(HALF_DONE);
+        if let Some(error) = error_of_parts(command, &replies) {
+            return error;
         }
         match command.unwrapped().1 {
             Command::MGet(keys) => {
@@ -88,6 +82,18 @@ impl Scattered {
             }
         }
     }
+}
+
+/// The error of a command that ran in parts, if any part failed. Most errors promise that nothing was written, so a write
+/// returns one of those only if that holds for every part.
+pub(super) fn error_of_parts(command: &Command, replies: &[Reply]) -> Option<Reply> {
+    let first = replies.iter().find(|reply| reply.is_error())?;
+    if command.is_write() && !replies.iter().all(Reply::is_error) {
+        return Some(HALF_DONE);
+    }
+    let is_unknown =
+        |reply: &&Reply| matches!(reply, Reply::Error(text) if text.starts_with("UNKNOWN"));
+    Some(replies.iter().find(is_unknown).unwrap_or(first).clone())
 }
 
 /// The same command for some of its keys.
@@ -152,6 +158,11 @@ mod tests {
         assert_eq!(
             spread.gather(&command, vec![refused.clone(), refused.clone()]),
             refused
+        );
+        let unknown = Reply::error("UNKNOWN outcome");
+        assert_eq!(
+            spread.gather(&command, vec![refused, unknown.clone()]),
+            unknown
         );
     }
 }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
+use super::scatter::error_of_parts;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
@@ -76,8 +77,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_all = self.is_all();
         ops.iter_mut().for_each(|op| op.continues = is_all);
         self.run_ops(ops, how, &mut replies).await;
-        let mut failed = replies.into_iter().flatten().filter(Reply::is_error);
-        failed.next().unwrap_or(Reply::OK)
+        let replies: Vec<Reply> = replies.into_iter().flatten().collect();
+        error_of_parts(command, &replies).unwrap_or(Reply::OK)
     }
 
     async fn count_keys(&self, ranges: &[RangeId], database: u8) -> Result<i64> {

@@ -21,6 +21,17 @@ fn too_few_replicas_refuse_a_write_before_it_is_logged() {
 }
 
 #[test]
+fn a_flush_that_some_ranges_reject_has_an_unknown_outcome() {
+    // With two replicas on three nodes, the dead node is missing from only some of a leader's ranges.
+    let mut cluster = Cluster::of(3, (2, 2, 1));
+    cluster.kill(2);
+    cluster.pass(3_000);
+    let reply = cluster.ask(0, "FLUSHALL");
+    let is_unknown = matches!(&reply, Reply::Error(text) if text.starts_with("UNKNOWN"));
+    assert!(is_unknown, "{reply:?}");
+}
+
+#[test]
 fn what_was_never_sent_to_a_dead_leader_goes_to_the_next() {
     let mut cluster = Cluster::of(3, BALANCED);
     assert_eq!(cluster.ask(0, "SET k 1"), Reply::OK);
