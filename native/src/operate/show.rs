@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::clocks;
 use super::id::digits_needed;
-use super::status::{Member, Moving, Status, Trouble};
+use super::status::{Member, Moving, Status, Triple, Trouble};
 use super::survey::Survey;
 use super::table::{Cell, Paint, Table, Tone, plain};
 use crate::server::human;

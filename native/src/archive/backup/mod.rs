@@ -149,7 +149,7 @@ impl<'a> Summary<'a> {
             ),
         ] {
             if part.ranges > 0 {
-                let ranges = count(part.ranges as u64, "range");
+                let ranges = count(part.ranges, "range");
                 text.push_str(&format!("{ranges} ({}) {how}.\n", human(part.bytes)));
             }
         }
