@@ -323,7 +323,7 @@ deny() {
 notices() {
   local wanted
   packaging/notices server >"$LOGS/notices-server.txt"
-  for wanted in '^tokio v' '^ring v' 'Copyright.*Lua.org' '^## preact'; do
+  for wanted in '^tokio v' '^ring v' 'Copyright.*Lua.org' 'Copyright.*Microsoft' '^## preact'; do
     grep -q "$wanted" "$LOGS/notices-server.txt" || { echo "the notices lack $wanted" && return 1; }
   done
   packaging/notices npm >"$LOGS/notices-npm.txt"

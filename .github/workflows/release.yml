@@ -65,7 +65,7 @@ jobs:
           shasum -a 256 "$NAME.tar.gz" > "$NAME.tar.gz.sha256"
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.target }}
+          name: program-${{ matrix.target }}
           path: trilith-*.tar.gz*
 
   publish:
@@ -77,7 +77,7 @@ jobs:
       - uses: actions/checkout@v5
       - uses: actions/download-artifact@v5
         with:
-          pattern: '*-*-*'
+          pattern: program-*
           merge-multiple: true
       - name: Point the Kubernetes manifest at the published image
         env:
@@ -89,7 +89,7 @@ jobs:
         run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes trilith-*.tar.gz* kubernetes.yaml
 
   image:
-    needs: names
+    needs: [names, programs]
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v5
@@ -111,7 +111,7 @@ jobs:
             ${{ needs.names.outputs.image }}:latest
 
   package:
-    needs: names
+    needs: [names, programs]
     runs-on: ubuntu-24.04
     permissions:
       contents: read
@@ -128,7 +128,8 @@ jobs:
         run: |
           # Provenance requires the manifest to name the repository that builds it.
           npm pkg set repository.type=git repository.directory=web repository.url="git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
-          npm ci && npm run build
+          npm ci
+          npm run build
           if [ -n "$NPM_TOKEN" ]; then
             registry=$(npm config get registry)
             npm config set "${registry#https:}:_authToken" "$NPM_TOKEN"

@@ -336,7 +336,7 @@ impl Clients {
     }
 }
 
-const NOT_HERE: Reply = Reply::error("TRYAGAIN no copy here is known to be up to date");
+const NOT_HERE: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
 
 /// Returns the node to which this one redirects the clients of a range, if any.
 fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {

@@ -166,7 +166,7 @@ pub struct RangesArgs {
     pub node: Option<String>,
 
     /// List only ranges that have no leader or an unavailable voter.
-    #[arg(long)]
+    #[arg(long = "unhealthy", alias = "troubled")]
     pub troubled: bool,
 
     /// Sort by request count, busiest first.
@@ -275,7 +275,7 @@ pub struct RateArgs {
     pub bytes_per_second: Option<u64>,
 
     /// Maximum number of ranges that each node moves concurrently.
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long = "concurrency", alias = "at-once", value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     pub at_once: Option<u16>,
 
     /// The node to ask.
@@ -417,6 +417,9 @@ mod tests {
         for words in [
             "set --w 3",
             "rate --at-once 2",
+            "rate --concurrency 2",
+            "ranges --troubled",
+            "ranges --unhealthy",
             "rate --bytes-per-second 32mb",
             "drain 4f --timeout 5",
         ] {

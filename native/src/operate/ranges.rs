@@ -201,8 +201,8 @@ impl Ranges {
                 "voters": range.voters(),
                 "learners": range.learners(),
                 "quorum": told.map(|told| told.quorum),
-                // Programs compare this value.
-                "trouble": range.leader().map_or(Some("no master".to_owned()), |_| range.trouble()),
+                // Programs compare this value, so it keeps its released wording.
+                "trouble": range.trouble().map(|text| text.replace("no leader", "no master").replace("available", "at hand")),
                 "copies": range.copies.iter().map(|(node, copy)| json!({
                     "node": node,
                     "role": copy.role,

@@ -52,7 +52,7 @@ pub enum Action {
     /// Load RDB or AOF files into a new data directory or a server.
     #[cfg(feature = "operate")]
     Import(crate::archive::ImportArgs),
-    /// Replicate a running Redis or Valkey server until cutover.
+    /// Replicate a running Redis or Valkey server, and take over.
     #[cfg(feature = "operate")]
     Follow(crate::follow::FollowArgs),
     /// Export a stopped node's data to files that Redis can load.

@@ -7,7 +7,7 @@ use clap_complete::Shell;
 
 use super::config::Cli;
 
-/// Width of a description in `serve --help`. clap indents it by 10, which makes 80 columns.
+/// Width of an option's description in `--help`. clap indents it by 10, which makes 80 columns.
 const HELP_WIDTH: usize = 70;
 
 const USAGE: &str = "trilith <COMMAND> [OPTIONS]
@@ -61,23 +61,38 @@ fn without_serve_options(command: Command) -> Command {
     command.mut_args(|arg| arg.hide(true))
 }
 
-/// Lays out `trilith --help` and `trilith serve --help`. Parsing is not affected.
+/// Lays out `--help` of the program and of all subcommands. Parsing is not affected.
 pub(super) fn with_compact_help(command: Command) -> Command {
     without_serve_options(command)
         .override_usage(USAGE)
         .after_help(AFTER_HELP)
         .mut_subcommand("serve", |serve| {
             serve
-                .next_line_help(true)
                 .after_help(AFTER_SERVE_HELP)
-                .mut_args(compact)
+                .mut_args(|arg| arg.hide_env(true))
         })
+        .mut_subcommands(compact_command)
 }
 
-/// Folds an option's values and default into its wrapped description. clap would spread them over several paragraphs.
+fn compact_command(command: Command) -> Command {
+    let is_leaf = !command.has_subcommands();
+    command
+        .next_line_help(is_leaf)
+        .mut_args(compact)
+        .mut_subcommands(compact_command)
+}
+
+/// Folds an option's variable, values and default into its wrapped description. clap would spread them over several
+/// paragraphs.
 fn compact(arg: Arg) -> Arg {
-    let mut text = description(&arg);
+    let mut text = match arg.get_long_help() {
+        Some(paragraphs) => paragraphs.to_string(),
+        None => description(&arg),
+    };
     text.extend(value_list(&arg).map(|values| format!(" One of: {values}.")));
+    if let Some(variable) = arg.get_env().filter(|_| !arg.is_hide_env_set()) {
+        text += &format!(" Also read from {}.", variable.display());
+    }
     let mut lines = wrap(&text, HELP_WIDTH);
     if let Some(default) = default_of(&arg) {
         let default = format!("[default: {default}]");
@@ -91,6 +106,7 @@ fn compact(arg: Arg) -> Arg {
     }
     lines.extend(value_lines(&arg, HELP_WIDTH));
     arg.help(lines.join("\n"))
+        .long_help(None)
         .hide_env(true)
         .hide_default_value(true)
         .hide_possible_values(true)
@@ -115,7 +131,7 @@ pub(super) fn default_of(arg: &Arg) -> Option<String> {
 pub(super) fn value_list(arg: &Arg) -> Option<String> {
     let values = arg.get_possible_values();
     let names: Vec<&str> = values.iter().map(|value| value.get_name()).collect();
-    let is_evident = names.is_empty() || names == ["yes", "no"];
+    let is_evident = matches!(names[..], [] | ["yes", "no"] | ["true", "false"]);
     (!is_evident && described_values(arg).is_empty()).then(|| names.join(", "))
 }
 
@@ -179,6 +195,17 @@ mod tests {
         let command = with_compact_help(Cli::command());
         let matches = command.try_get_matches_from(["trilith", "--port", "7000"]);
         assert_eq!(matches.unwrap().get_one::<u16>("port"), Some(&7000));
+    }
+
+    #[cfg(feature = "operate")]
+    #[test]
+    fn tools_wrap_their_help_and_keep_every_paragraph() {
+        let page = help(&["trilith", "cluster", "rate", "--help"]);
+        assert!(page.lines().all(|line| line.len() <= 80), "{page}");
+        for wanted in ["Nodes slow", "TRILITH_AT", "[default: 127.0.0.1:6379]"] {
+            assert!(page.contains(wanted), "{page}");
+        }
+        assert!(!page.contains("One of"), "{page}");
     }
 
     #[test]

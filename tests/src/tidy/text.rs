@@ -1,6 +1,6 @@
 //! Rules for every text file: length, names of machines and registries, whitespace.
 
-use crate::source::{self, SourceFile};
+use crate::source::SourceFile;
 
 use super::{Breach, hold, made_up};
 

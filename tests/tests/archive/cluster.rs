@@ -339,7 +339,11 @@ fn a_node_that_a_range_has_just_come_to_names_the_others_and_gives_what_it_has()
     let into = root.path().join("part");
     let mut arguments = vec!["restore", "--from", text(&one), "--into", text(&into)];
     let said = fails(&arguments);
-    for words in ["the AOF has a gap", "of a cluster of 2 nodes", "--partial"] {
+    for words in [
+        "the AOF has a gap",
+        "belongs to a cluster of 2 nodes",
+        "--partial",
+    ] {
         assert!(said.contains(words), "{said}");
     }
     assert!(!said.contains("--skip-unsupported"), "{said}");

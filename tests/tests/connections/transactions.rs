@@ -82,6 +82,26 @@ fn a_transaction_that_does_not_commit_has_no_effect() {
 }
 
 #[test]
+fn watch_sees_concurrent_writes_that_leave_the_key_as_it_was() {
+    let trial = Trial::new(&["--threads", "3"]);
+    say(&mut trial.connect(), "SET {k}count 0");
+    let increment = |mut client: Client| {
+        let mut commits = 0;
+        while commits < 100 {
+            let read = pipe(&mut client, &["WATCH k", "GET {k}count"], 2);
+            let set = format!("SET {{k}}count {}", read[1].parse::<u32>().unwrap() + 1);
+            commits += u32::from(exec(&mut client, &["SET k 1", "DEL k", &set]) != "(nil)");
+        }
+    };
+    std::thread::scope(|scope| {
+        for client in [(); 6].map(|()| trial.connect()) {
+            scope.spawn(move || increment(client));
+        }
+    });
+    assert_eq!(say(&mut trial.connect(), "GET {k}count"), "600");
+}
+
+#[test]
 fn commands_use_what_their_own_transaction_defines() {
     let trial = Trial::new(&[]);
     let mut client = trial.connect();

@@ -119,7 +119,8 @@ impl Report {
 
 /// Display names for kinds of skipped data. The keys appear in JSON reports and state files, so they cannot change.
 #[rustfmt::skip]
-const SKIPPED_NAMES: [(&str, &str); 7] = [
+const SKIPPED_NAMES: [(&str, &str); 8] = [
+    ("data of module", "data from module"),
     (super::survey::ELEMENT_DEADLINES, "TTLs on fields or members"),
     ("library of functions", "function library"),
     ("libraries of functions", "function libraries"),

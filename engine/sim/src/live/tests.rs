@@ -172,7 +172,7 @@ fn at_3_1_1_a_leader_that_is_cut_off_loses_what_it_acknowledged() {
     assert!(
         verdict.lost_writes[0]
             .text
-            .starts_with("SET user:001 lost, acknowledged by node")
+            .starts_with("SET user:001 lost was acknowledged by node")
     );
     assert_eq!(verdict.stale_reads[0].value, "first");
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
-use super::route::{CROSSSLOT, range_of_key};
+use super::route::{CROSSSLOT, has_watches, range_of, range_of_key};
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
@@ -75,6 +75,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if !self.is_all() || how.w > 1 || how.r > 1 {
                 return match command.unwrapped().1 {
                     Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
+                    // A node has joined meanwhile. The client retries, as after a change of leader.
+                    _ if has_watches(command) && range_of(command).is_ok() => Reply::NullArray,
                     _ => CROSSSLOT,
                 };
             }

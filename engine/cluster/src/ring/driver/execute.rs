@@ -57,7 +57,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return vec![has_stopped(&error); batch.len()];
         }
         let is_all = self.is_all();
-        let routes = batch.iter().map(|command| Route::of(command, is_all));
+        let routes = batch
+            .iter()
+            .map(|command| match is_all && how.w <= 1 && how.r <= 1 {
+                true => Route::on_only_member(command),
+                false => Route::of(command, is_all),
+            });
         let routes: Vec<Route> = routes.collect();
         let mut replies = Vec::with_capacity(batch.len());
         // A run of commands that can be submitted together finishes before the next one starts.

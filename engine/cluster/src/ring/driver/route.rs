@@ -56,11 +56,25 @@ impl Route {
         }
     }
 
+    /// The route on a node that is the whole cluster. A transaction with watches runs on an overlay there, after all
+    /// earlier entries of its ranges were applied, so that its observer has seen every write that precedes it.
+    #[inline]
+    pub(super) fn on_only_member(command: &Command) -> Self {
+        match Self::of(command, true) {
+            Self::Range(_) if has_watches(command) => Self::Atomic,
+            route => route,
+        }
+    }
+
     /// Whether consecutive commands with these two routes can be submitted together.
     pub(super) fn batches_with(self, next: Self) -> bool {
         let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter | Self::NoKey);
         (self == Self::Script && next == Self::Script) || (is_operation(self) && is_operation(next))
     }
+}
+
+pub(super) fn has_watches(command: &Command) -> bool {
+    matches!(command, Command::Exec(transaction) if !transaction.watched().is_empty())
 }
 
 #[inline]

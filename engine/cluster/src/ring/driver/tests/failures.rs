@@ -22,9 +22,9 @@ fn too_few_replicas_refuse_a_write_before_it_is_logged() {
 
 #[test]
 fn a_flush_that_some_ranges_reject_has_an_unknown_outcome() {
-    // With two replicas on three nodes, the dead node is missing from only some of a leader's ranges.
-    let mut cluster = Cluster::of(3, (2, 2, 1));
-    cluster.kill(2);
+    // Writes need all three replicas, and the dead node holds one of only some ranges.
+    let mut cluster = Cluster::of(4, (3, 3, 1));
+    cluster.kill(3);
     cluster.pass(3_000);
     let reply = cluster.ask(0, "FLUSHALL");
     let is_unknown = matches!(&reply, Reply::Error(text) if text.starts_with("UNKNOWN"));

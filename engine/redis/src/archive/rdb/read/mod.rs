@@ -15,7 +15,7 @@ use trilith_store::storage::{self, Object};
 use trilith_store::{Error, ErrorKind, Result};
 
 /// The operation that errors name.
-pub(super) const READING: &str = "reading an item";
+pub(super) const READING: &str = "reading an RDB entry";
 
 /// The most memory that is kept for the next string that has to be unpacked.
 const SCRATCH_BYTES: usize = 1 << 20;

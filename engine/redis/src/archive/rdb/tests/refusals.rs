@@ -99,7 +99,7 @@ fn an_error_names_the_object_and_where_the_item_began() {
     let error = refused(&file_of(9, b"\x00\x01k\x01v\x00\x01k\xc4"));
     assert_eq!(
         error.to_string(),
-        "reading an item: archive dump.rdb at offset 14: corrupt: unknown length encoding"
+        "reading an RDB entry: archive dump.rdb at offset 14: corrupt: unknown length encoding"
     );
 }
 
