@@ -66,6 +66,9 @@ pub struct CheckArchiveArgs {
     pub fix: bool,
 }
 
+/// The flags that name a target server instead of a directory.
+const SERVER: [&str; 3] = ["at", "host", "port"];
+
 const RESTORE_NOTES: &str = "\
     When several data directories are given, each range is restored from its most complete\n\
     archive. The target cluster can have any number of nodes.";
@@ -88,14 +91,23 @@ pub struct RestoreArgs {
     pub to: Option<u64>,
 
     /// Data directory to create. Start it with `trilith serve --data DIR`; other nodes can then join.
-    #[arg(long, value_name = "DIR", required_unless_present = "port", conflicts_with_all = ["host", "port"])]
+    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER, conflicts_with_all = SERVER)]
     pub into: Option<PathBuf>,
 
-    /// Host of any node in the target cluster, which must be empty.
-    #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
+    /// Address of any node in the target cluster, which must be empty (alternative to --into).
+    #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
+    pub at: Option<String>,
+
+    /// Host of that node (alternative to --at). Requires --port.
+    #[arg(
+        long,
+        value_name = "HOST",
+        default_value = "127.0.0.1",
+        requires = "port"
+    )]
     pub host: String,
 
-    /// Client port of any node in the target cluster (alternative to --into).
+    /// Client port of that node (alternative to --at).
     #[arg(long, value_name = "PORT")]
     pub port: Option<u16>,
 
@@ -163,15 +175,20 @@ pub struct ImportArgs {
     pub source: PathBuf,
 
     /// Data directory to create. Start it with `trilith serve --data DIR`.
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["at", "port"], conflicts_with_all = ["at", "host", "port"])]
+    #[arg(long, value_name = "DIR", required_unless_present_any = SERVER, conflicts_with_all = SERVER)]
     pub into: Option<PathBuf>,
 
     /// Address of the target server, or of any node in the target cluster.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
     pub at: Option<String>,
 
-    /// Host of the target server (alternative to --at).
-    #[arg(long, value_name = "HOST", default_value = "127.0.0.1")]
+    /// Host of the target server (alternative to --at). Requires --port.
+    #[arg(
+        long,
+        value_name = "HOST",
+        default_value = "127.0.0.1",
+        requires = "port"
+    )]
     pub host: String,
 
     /// Client port of the target server (alternative to --at).
@@ -227,6 +244,14 @@ impl BackupArgs {
     }
 }
 
+impl RestoreArgs {
+    /// The address of a node in the target cluster; unused with `--into`.
+    pub fn address(&self) -> String {
+        let by_port = || format!("{}:{}", self.host, self.port.unwrap_or(6379));
+        self.at.clone().unwrap_or_else(by_port)
+    }
+}
+
 impl ImportArgs {
     /// The address of the target server; unused with `--into`.
     pub fn address(&self) -> String {
@@ -247,6 +272,7 @@ mod tests {
         match cli.action {
             Some(Action::Backup(args)) => Ok(args.address()),
             Some(Action::Import(args)) => Ok(args.address()),
+            Some(Action::Restore(args)) => Ok(args.address()),
             other => Err(format!("{other:?}")),
         }
     }
@@ -262,8 +288,23 @@ mod tests {
                 "10.0.0.1:7001",
             ),
             ("import x.rdb --port 7001 --allow-flush", "127.0.0.1:7001"),
+            ("restore --from d --at 10.0.0.1:7001", "10.0.0.1:7001"),
+            ("restore --from d --host h --port 7001", "h:7001"),
         ] {
             assert_eq!(address(words).as_deref(), Ok(wanted), "{words}");
+        }
+    }
+
+    #[test]
+    fn a_host_without_a_port_asks_for_the_port() {
+        for command in ["restore --from d", "import x.rdb"] {
+            let error = address(&format!("{command} --host h")).unwrap_err();
+            let (missing, _usage) = error.split_once("Usage:").unwrap();
+            assert!(
+                missing.contains("--port") && !missing.contains("--into"),
+                "{error}"
+            );
+            assert!(address(&format!("{command} --into e")).is_ok());
         }
     }
 
@@ -285,6 +326,8 @@ mod tests {
     fn two_names_for_a_node_or_none_are_refused() {
         for words in [
             "backup --to d --at a:1 --port 2",
+            "restore --from d",
+            "restore --from d --at a:1 --into e",
             "import x.rdb",
             "import x.rdb --at a:1 --port 2",
             "import x.rdb --at a:1 --into d",

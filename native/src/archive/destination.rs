@@ -8,7 +8,7 @@ use trilith::restore::{Libraries, Sink};
 use super::live::Live;
 use super::node::{self, Draft, Node};
 use crate::last_map;
-use crate::operate::{Problem, in_words, put_out};
+use crate::operate::{Problem, advice, count, in_words, put_out};
 
 /// How it is said where something goes.
 pub struct Where {
@@ -116,8 +116,9 @@ impl Destination {
             0 => Ok(()),
             keys => Err(Problem::failed(
                 format!(
-                    "the cluster at {} is not empty ({keys} keys); nothing was restored",
-                    live.address()
+                    "the cluster at {} is not empty ({}); nothing was restored",
+                    live.address(),
+                    count(keys, "key")
                 ),
                 "restore into a new, empty cluster, or use trilith import to add to existing data",
             )),
@@ -187,6 +188,7 @@ impl Destination {
 fn unreached(address: &str, error: &std::io::Error) -> Problem {
     Problem::failed(
         format!("cannot reach the server at {address}: {}", in_words(error)),
-        "check that the server is running and that this is its client address",
+        advice(error)
+            .unwrap_or("check that the server is running and that this is its client address"),
     )
 }

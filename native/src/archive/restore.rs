@@ -29,7 +29,7 @@ pub fn restore(args: &RestoreArgs) -> Result<(), Problem> {
     };
     let to = Where {
         into: args.into.clone(),
-        address: format!("{}:{}", args.host, args.port.unwrap_or(6379)),
+        address: args.address(),
         memory: args.loading.memory,
     };
     let is_part = |directory: &Path| args.partial && Origin::of(directory).nodes() > 1;
@@ -201,6 +201,10 @@ pub fn failed(source: &Source, error: &Error) -> Problem {
         ErrorKind::Failed if error.to_string().contains("CROSSSLOT") => {
             "a cluster rejects commands with keys in different slots; convert this AOF to an RDB snapshot with \
              trilith import --into and trilith export, then import the snapshot"
+                .to_owned()
+        }
+        ErrorKind::Failed if error.detail().starts_with("UNKNOWN") => {
+            "the target may be out of disk space or have lost a node; check it with trilith cluster status"
                 .to_owned()
         }
         _ => "fix the cause and try again".to_owned(),

@@ -1,6 +1,10 @@
 //! The command line of `trilith follow`.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
+
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
 
 /// Replicate from a running Redis or Valkey server, and take over from it on request.
 #[derive(Clone, Debug, clap::Args)]
@@ -9,7 +13,7 @@ pub struct FollowArgs {
     ///
     /// Set its credentials in TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD. TLS requires TRILITH_SOURCE_TLS_CA,
     /// the path of a PEM file with the trusted CA certificates.
-    #[arg(value_name = "URL", value_parser = parse_source)]
+    #[arg(value_name = "URL", value_parser = SourceParser)]
     pub source: String,
 
     /// Address of the target server, or of any node in the target cluster.
@@ -50,6 +54,26 @@ pub struct FollowArgs {
     pub json: bool,
 }
 
+/// Unlike a plain function as a parser, it does not repeat the URL in its error: that may contain a password.
+#[derive(Clone)]
+struct SourceParser;
+
+impl TypedValueParser for SourceParser {
+    type Value = String;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        _: Option<&clap::Arg>,
+        url: &OsStr,
+    ) -> Result<String, clap::Error> {
+        parse_source(&url.to_string_lossy()).map_err(|why| {
+            let message = format!("invalid source URL: {why}");
+            command.clone().error(ErrorKind::ValueValidation, message)
+        })
+    }
+}
+
 /// The HOST:PORT of a URL.
 fn parse_source(url: &str) -> Result<String, &'static str> {
     let address = match url.split_once("://") {
@@ -81,6 +105,19 @@ fn parse_source(url: &str) -> Result<String, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_password_in_the_url_is_not_echoed() {
+        let command = clap::Command::new("follow");
+        let parsed = SourceParser.parse_ref(&command, None, OsStr::new("redis://:secret@old"));
+        let error = parsed.unwrap_err();
+        assert_eq!(error.exit_code(), 2);
+        let text = error.to_string();
+        assert!(
+            text.contains("TRILITH_SOURCE_PASSWORD") && !text.contains("secret"),
+            "{text}"
+        );
+    }
 
     #[test]
     fn a_source_is_a_host_and_a_port() {

@@ -16,6 +16,7 @@ use super::source::{Found, fields_of};
 use super::{Outcome, Run, Source, Trouble};
 use crate::archive::libraries;
 use crate::archive::live::Live;
+use crate::operate::count;
 
 /// Keys in one pipeline, for which the source's other clients wait.
 const KEYS_AT_ONCE: usize = 100;
@@ -121,8 +122,9 @@ impl<'a> Copier<'a> {
         }
         Err(Trouble::lasting(
             format!(
-                "a full copy is required, but the target {} is not empty ({keys} keys)",
-                self.run.args.at
+                "a full copy is required, but the target {} is not empty ({})",
+                self.run.args.at,
+                count(keys, "key")
             ),
             "use --allow-flush to delete the target's keys; nothing was changed",
         ))

@@ -128,7 +128,7 @@ fn run_sessions(run: &mut Run) -> Result<Summary, Problem> {
         // If this fails too, the output has said how to lift it, and the next session tries again.
         let _ = run.fence.lift();
         match trouble {
-            Trouble::Passing(what) if run.owns_target => {
+            Trouble::Passing(what) | Trouble::Advised(what, _) if run.owns_target => {
                 run.output
                     .note("interrupted", &format!("Interrupted: {what}. Retrying."));
                 sleep(RETRY_AFTER);

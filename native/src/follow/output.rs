@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use trilith::restore::describe_skipped;
 
 use super::FollowArgs;
-use crate::operate::Problem;
+use crate::operate::{Problem, count};
 
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 /// Takes a terminal's cursor to the line above, and empties that.
@@ -83,7 +83,7 @@ impl Output {
 
     /// The progress of a full copy.
     pub fn copying(&mut self, keys: u64, of_keys: u64) {
-        let text = format!("{keys} of about {} keys", of_keys.max(keys));
+        let text = format!("{keys} of about {}", count(of_keys.max(keys), "key"));
         self.progress(
             "copying",
             &text,
@@ -94,8 +94,11 @@ impl Output {
     /// How long a write of the source takes to get to the target.
     pub fn lag(&mut self, phase: &'static str, lag: Duration) {
         let (lag_ms, commands, copied) = (lag.as_millis() as u64, self.commands, self.copied);
-        let text =
-            format!("lag {lag_ms} ms; {commands} commands applied, {copied} keys copied with DUMP");
+        let text = format!(
+            "lag {lag_ms} ms; {} applied, {} copied with DUMP",
+            count(commands, "command"),
+            count(copied, "key")
+        );
         self.progress(
             phase,
             &text,

@@ -16,7 +16,8 @@ use crate::operate::{Link, Peer};
 /// A new connection to the source.
 pub fn connect(address: &str) -> Outcome<Connection> {
     let link = Link::connect_to(Peer::Source, address, CONNECT_LIMIT, ANSWER_LIMIT);
-    Ok(Connection::new(link.map_err(Trouble::of_source)?))
+    let link = link.map_err(|error| Trouble::source_unreached(address, &error))?;
+    Ok(Connection::new(link))
 }
 
 /// The strings in a list.

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::operate::{Problem, in_words};
+use crate::operate::{Problem, advice, in_words};
 
 pub type Outcome<T> = Result<T, Trouble>;
 
@@ -24,6 +24,8 @@ const SOURCE_REMEDY: &str = "check TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWO
 pub enum Trouble {
     /// New connections may get past it. What has happened, in a sentence.
     Passing(String),
+    /// The same, with advice for when it is not tried again.
+    Advised(String, &'static str),
     /// It ends the program.
     Lasting(Problem),
 }
@@ -35,19 +37,29 @@ impl Trouble {
 
     /// A connection to the source has failed.
     pub fn of_source(error: impl Into<io::Error>) -> Self {
-        let error = error.into();
+        Self::source_failed("cannot read from the source", &error.into())
+    }
+
+    /// No connection to the source could be made.
+    pub fn source_unreached(address: &str, error: &io::Error) -> Self {
+        Self::source_failed(&format!("cannot connect to the source at {address}"), error)
+    }
+
+    fn source_failed(what: &str, error: &io::Error) -> Self {
         match error.kind() {
             io::ErrorKind::PermissionDenied => Self::source_refuses(&error.to_string()),
-            _ => Self::Passing(format!("cannot read from the source: {}", in_words(&error))),
+            _ => Self::Passing(format!("{what}: {}", in_words(error))),
         }
     }
 
     /// The connection to the target has failed.
     pub fn of_target(error: impl Into<io::Error>) -> Self {
-        Self::Passing(format!(
-            "cannot reach the target (--at): {}",
-            in_words(&error.into())
-        ))
+        let error = error.into();
+        let what = format!("cannot reach the target (--at): {}", in_words(&error));
+        Self::Advised(
+            what,
+            advice(&error).unwrap_or("check that the target is running at that address"),
+        )
     }
 
     /// The source has answered with an error.
@@ -92,6 +104,7 @@ impl From<Trouble> for Problem {
                 what,
                 "check that the source and the target are running at these addresses",
             ),
+            Trouble::Advised(what, remedy) => Self::failed(what, remedy),
             Trouble::Lasting(problem) => problem,
         }
     }

@@ -88,3 +88,47 @@ pub fn in_words(error: &io::Error) -> String {
         _ => error.to_string(),
     }
 }
+
+/// What to do about an error of a connection to a node, if it points to a mistake in the address or the credentials.
+pub fn advice(error: &io::Error) -> Option<&'static str> {
+    let is_tls = error
+        .get_ref()
+        .is_some_and(|cause| cause.is::<rustls::Error>());
+    Some(match error.kind() {
+        _ if is_tls => {
+            "check that this port uses TLS, and check TRILITH_TLS_CA, TRILITH_TLS_CERT and TRILITH_TLS_KEY"
+        }
+        io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {
+            "set TRILITH_PASSWORD to the user's password and, for a user other than default, set TRILITH_USER"
+        }
+        io::ErrorKind::InvalidInput => "specify the address as HOST:PORT, such as 127.0.0.1:6379",
+        io::ErrorKind::InvalidData => {
+            "use the node's client port, not its HTTP port; if the client port requires TLS, set TRILITH_TLS_CA"
+        }
+        io::ErrorKind::UnexpectedEof
+        | io::ErrorKind::ConnectionReset
+        | io::ErrorKind::BrokenPipe => {
+            "check that the node is running and that this is its client port, not its cluster bus port; if the \
+             client port requires TLS, set TRILITH_TLS_CA"
+        }
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_fits_the_error() {
+        for (kind, part) in [
+            (io::ErrorKind::PermissionDenied, "TRILITH_PASSWORD"),
+            (io::ErrorKind::InvalidInput, "HOST:PORT"),
+            (io::ErrorKind::InvalidData, "HTTP port"),
+            (io::ErrorKind::UnexpectedEof, "cluster bus port"),
+        ] {
+            assert!(advice(&kind.into()).unwrap().contains(part), "{kind}");
+        }
+        assert_eq!(advice(&io::ErrorKind::ConnectionRefused.into()), None);
+    }
+}

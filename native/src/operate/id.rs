@@ -121,10 +121,16 @@ impl<'de> Deserialize<'de> for RangeName {
     }
 }
 
-/// The member that `word` means: its address, its id, or the beginning of its id if no other's begins so.
+/// The member that `word` means: its address, its id, or the beginning of its id, if that fits no other.
 pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> {
-    if let Some(member) = members.iter().find(|member| member.address == word) {
-        return Ok(member.id);
+    let there: Vec<&Member> = members
+        .iter()
+        .filter(|member| member.address == word)
+        .collect();
+    match there[..] {
+        [] => {}
+        [member] => return Ok(member.id),
+        _ => return Err(shared_address(word, &there)),
     }
     let list = format!("list the members: trilith cluster nodes --at {at}");
     let lower = word.to_ascii_lowercase();
@@ -157,6 +163,22 @@ pub fn resolve(word: &str, members: &[Member], at: &str) -> Result<Id, Problem> 
             ))
         }
     }
+}
+
+/// A node that replaces another may have its address, while both are members.
+fn shared_address(address: &str, members: &[&Member]) -> Problem {
+    let name = |member: &&Member| match member.silent {
+        true => format!("{} (unreachable)", member.id),
+        false => member.id.to_string(),
+    };
+    let names: Vec<String> = members.iter().map(name).collect();
+    Problem::usage(
+        format!(
+            "address {address} is ambiguous: it matches {} members",
+            names.len()
+        ),
+        format!("use one of their IDs: {}", names.join(", ")),
+    )
 }
 
 /// How many digits distinguish the members, and are enough to be recognised.
@@ -211,6 +233,19 @@ mod tests {
         assert!(resolved("").is_err());
         assert!(resolved("node-1").is_err());
         assert!(resolved("4f2a9c01d3e58b760").is_err());
+    }
+
+    #[test]
+    fn an_address_that_two_members_share_is_rejected() {
+        let mut members = members();
+        members[1].address = "10.0.0.1:6379".into();
+        members[1].silent = true;
+        let problem = resolve("10.0.0.1:6379", &members, "h:1").unwrap_err();
+        assert_eq!(problem.exit_code(), 2);
+        assert_eq!(
+            problem.failure.remedy,
+            "use one of their IDs: 4f2a9c01d3e58b76, 4f2b000000000001 (unreachable)"
+        );
     }
 
     #[test]

@@ -58,10 +58,12 @@ impl Peer {
         }
     }
 
+    /// An empty variable counts as unset.
     fn password(self) -> Option<String> {
         PASSWORD
             .iter()
-            .find_map(|name| self.variable(name)?.into_string().ok())
+            .filter_map(|name| self.variable(name)?.into_string().ok())
+            .find(|password| !password.is_empty())
     }
 
     fn user(self) -> Option<String> {

@@ -32,7 +32,7 @@ use std::time::Duration;
 
 pub(crate) use args::At;
 pub use args::ClusterArgs;
-pub(crate) use client::{Client, Patience, in_words};
+pub(crate) use client::{Client, Patience, advice, in_words};
 pub(crate) use link::{Link, Peer, password, user};
 pub use problem::Problem;
 pub(crate) use ranges::name_ranges;

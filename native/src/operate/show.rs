@@ -51,14 +51,17 @@ pub fn verdict(survey: &Survey) -> (String, Tone) {
     let (ranges, progress) = (survey.ranges(), survey.progress());
     let lost = survey.without_leader();
     let troubled = survey.troubled();
-    let but = match troubled {
+    let dead = survey.dead() as u64;
+    let clause = |members: u64, state: &str| match members {
         0 => String::new(),
-        1 => "; 1 member is rejecting writes".to_owned(),
-        _ => format!("; {troubled} members are rejecting writes"),
+        1 => format!("; 1 member is {state}"),
+        _ => format!("; {members} members are {state}"),
     };
+    let but = clause(dead, "unreachable") + &clause(troubled, "rejecting writes");
     if survey.is_settled() {
         let (state, tone) = match in_effect(&survey.status).n {
             1 => ("online, with no redundancy", Tone::Warn),
+            _ if dead > 0 => ("in place", Tone::Warn),
             _ => ("in place", Tone::Good),
         };
         let tone = if troubled > 0 { Tone::Bad } else { tone };
@@ -192,11 +195,7 @@ fn state(survey: &Survey, member: &Member) -> Cell {
 fn remarks(survey: &Survey) -> Vec<String> {
     let status = &survey.status;
     let digits = digits_needed(status.members.iter().map(|member| member.id));
-    let dead = status
-        .members
-        .iter()
-        .filter(|member| survey.is_dead(member));
-    let dead = dead.count();
+    let dead = survey.dead();
     // Where so many are away, nodes are more likely to be elsewhere than lost, and none could be removed.
     let is_cut_off = dead > 0 && 2 * dead >= status.members.len();
     let mut remarks = Vec::new();
@@ -413,7 +412,7 @@ mod tests {
         let text = status(&survey, Paint::OFF);
         assert!(
             text.contains(
-                "172 of 257 ranges are in place, 0 moving; 85 without a reachable leader\n"
+                "172 of 257 ranges are in place, 0 moving; 85 without a reachable leader; 1 member is unreachable\n"
             ),
             "{text}"
         );
@@ -432,6 +431,18 @@ mod tests {
         assert_eq!(json["members"][2]["answers"], false);
         assert_eq!(json["members"][2]["error"], "connection refused");
         assert_eq!(json["members"][0]["progress"]["mastered"], 87);
+    }
+
+    #[test]
+    fn the_headline_warns_of_a_dead_member_after_failover() {
+        let mut survey = testing::survey();
+        survey.status.members[2].silent = true;
+        survey.heard.insert(NODES[2], Err("timed out".into()));
+        let progress = &mut testing::told(&mut survey, 0).progress;
+        (progress.led, progress.in_place) = (172, 172);
+        let (text, tone) = verdict(&survey);
+        assert_eq!(text, "all 257 ranges are in place; 1 member is unreachable");
+        assert_eq!(tone, Tone::Warn);
     }
 
     #[test]

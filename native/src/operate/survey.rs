@@ -1,13 +1,13 @@
 //! Asking one node, and all of them.
 
 use std::collections::BTreeMap;
-use std::thread;
+use std::{io, thread};
 
 use serde::de::DeserializeOwned;
 use trilith::command::Reply;
 
 use super::args::At;
-use super::client::{Client, Patience, in_words};
+use super::client::{Client, Patience, advice, in_words};
 use super::clocks;
 use super::id::Id;
 use super::problem::Problem;
@@ -82,7 +82,7 @@ impl Cluster {
     /// Has the node at `address` do something.
     pub fn order(&self, address: &str, words: &[&str], doing: &str) -> Result<(), Problem> {
         let mut client = Client::connect(address, self.patience)
-            .map_err(|error| self.unanswered(address, &Why::Silent(in_words(&error))))?;
+            .map_err(|error| self.unanswered(address, &Why::Silent(error)))?;
         let unknown = |why: &str| {
             Problem::failed(
                 format!("the outcome of {doing} on {address} is unknown: {why}"),
@@ -142,9 +142,8 @@ impl Cluster {
     }
 
     fn answer(&self, address: &str, words: &[&str]) -> Result<String, Why> {
-        let silent = |error| Why::Silent(in_words(&error));
-        let mut client = Client::connect(address, self.patience).map_err(silent)?;
-        match client.ask(words).map_err(silent)? {
+        let mut client = Client::connect(address, self.patience).map_err(Why::Silent)?;
+        match client.ask(words).map_err(Why::Silent)? {
             Reply::Bulk(text) => Ok(String::from_utf8_lossy(&text).into_owned()),
             Reply::Simple(text) => Ok(text.to_string()),
             Reply::Error(text) => Err(Why::Refused(text.to_string())),
@@ -154,9 +153,11 @@ impl Cluster {
 
     fn unanswered(&self, address: &str, why: &Why) -> Problem {
         match why {
-            Why::Silent(why) => Problem::failed(
-                format!("cannot query the node at {address}: {why}"),
-                "check that the node is running, or choose another with --at HOST:PORT",
+            Why::Silent(error) => Problem::failed(
+                format!("cannot query the node at {address}: {}", in_words(error)),
+                advice(error).unwrap_or(
+                    "check that the node is running, or choose another with --at HOST:PORT",
+                ),
             ),
             Why::Refused(text) if text.starts_with("NO") => Problem::failed(
                 format!("the node at {address} denied access: {text}"),
@@ -190,14 +191,15 @@ const NO_META: &str = "the meta range had no master";
 
 /// Why a node has not answered what was asked.
 enum Why {
-    Silent(String),
+    Silent(io::Error),
     Refused(String),
 }
 
 impl Why {
     fn into_text(self) -> String {
         match self {
-            Self::Silent(text) | Self::Refused(text) => text,
+            Self::Silent(error) => in_words(&error),
+            Self::Refused(text) => text,
         }
     }
 }
@@ -307,6 +309,12 @@ impl Survey {
             !member.silent && self.heard.get(&member.id).is_some_and(Result::is_ok)
         };
         self.troubled() == 0 && self.is_settled() && self.status.members.iter().all(is_there)
+    }
+
+    /// How many members are [dead](Self::is_dead).
+    pub fn dead(&self) -> usize {
+        let members = self.status.members.iter();
+        members.filter(|member| self.is_dead(member)).count()
     }
 
     /// Whether a member neither answers nor is heard of.

@@ -3,6 +3,7 @@
 mod backup;
 mod cluster;
 mod commands;
+mod errors;
 mod export;
 mod files;
 mod from_redis;

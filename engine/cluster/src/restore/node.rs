@@ -10,6 +10,13 @@ impl<S: Storage, R: Runtime> Sink for Driver<S, R> {
         if let Some(error) = self.failure() {
             return Err(error);
         }
-        Ok(self.execute(batch, Consistency::default()).await)
+        let replies = self.execute(batch, Consistency::default()).await;
+        // A reply may only say that the outcome is unknown; the store knows why.
+        if replies.iter().any(Reply::is_error)
+            && let Some(cause) = self.trouble().or_else(|| self.failure())
+        {
+            return Err(cause);
+        }
+        Ok(replies)
     }
 }

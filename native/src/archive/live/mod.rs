@@ -77,6 +77,9 @@ impl Live {
             match self.ask(&[Command::DbSize.in_database(database)])?.pop() {
                 Some(Reply::Int(more)) => keys += more.try_into().unwrap_or(0),
                 Some(Reply::Error(_)) if database > 0 => break,
+                Some(Reply::Error(why)) if why.starts_with("NOAUTH") => {
+                    return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+                }
                 other => {
                     return Err(io::Error::other(format!(
                         "unexpected reply to DBSIZE: {other:?}"
