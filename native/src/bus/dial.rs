@@ -171,6 +171,10 @@ enum Ended {
 
 /// Connects once and sends until the connection is lost, or the peer is no longer needed.
 async fn attempt(shared: &Shared, peer: &Peer, address: &str) -> Result<Ended, Broken> {
+    // A node that replaces the peer at its address would only reach itself, and log that as a rejection.
+    if shared.own.address().as_deref() == Some(address) {
+        return Err(Broken::Lost(io::ErrorKind::AddrInUse.into()));
+    }
     let wanted = Wanted {
         node: Some(peer.node),
         introduction: false,

@@ -270,7 +270,7 @@ fn judge(own: &Hello, theirs: &Hello, wanted: Option<NodeId>) -> Result<(), Brok
     if let Some(wanted) = wanted
         && theirs.node != wanted
     {
-        let detail = format!("found {}, expected {wanted}", theirs.node);
+        let detail = format!("found {:016x}, expected {wanted:016x}", theirs.node);
         return Err(Broken::Refused(Refusal::Stranger, detail));
     }
     Ok(())

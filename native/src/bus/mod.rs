@@ -282,7 +282,7 @@ impl Bus {
 
     /// As [`meet`](Self::meet), and says whether the node belongs to a cluster.
     pub(crate) async fn look_at(&self, address: &str) -> Result<Found> {
-        bus_address(address)?;
+        let bus = bus_address(address)?;
         let shared = Arc::clone(&self.0.shared);
         let address = address.to_owned();
         // As a task, so that the caller needs no tokio.
@@ -290,11 +290,16 @@ impl Bus {
             let met = seek::introduce(&shared, &address).await;
             met.map_err(|broken| {
                 shared.refusals.note(&address, &broken);
-                let kind = match broken {
-                    Broken::Lost(_) => ErrorKind::Failed,
-                    Broken::Refused(..) | Broken::RefusedBy(_) => ErrorKind::Invalid,
+                let (kind, detail) = match broken {
+                    Broken::Lost(_) => (
+                        ErrorKind::Failed,
+                        format!("cannot reach {bus}, the cluster bus of {address}: {broken}"),
+                    ),
+                    Broken::Refused(..) | Broken::RefusedBy(_) => {
+                        (ErrorKind::Invalid, format!("{address}: {broken}"))
+                    }
                 };
-                Error::new(kind, "connecting to a node", format!("{address}: {broken}"))
+                Error::new(kind, "connecting to a node", detail)
             })
         });
         let ended = |_| {
@@ -445,6 +450,6 @@ fn of_bind(error: &io::Error, listen: SocketAddr) -> Failure {
             listen.port(),
             listen.ip()
         ),
-        "stop that program, or choose another client port with --port",
+        "stop that program, or choose another client port with --port, or another address with --bind",
     )
 }

@@ -179,18 +179,13 @@ fn mention(shared: &Shared, late: &[NodeId], contacts: &[String]) {
         .map(|peer| format!("{:016x} at {}", peer.node, peer.addresses().join(" or ")))
         .collect();
     let advice = match contacts {
-        [] => {
-            "if they are running at new addresses, restart them or this node with --join HOST:PORT of a running \
-             member"
-        }
-        _ => {
-            "if they are running at new addresses, no --join node knows them; add a member to --join that they can \
-             also reach"
-        }
+        [] => "restart them or this node with --join HOST:PORT of a running member",
+        _ => "add a member to --join that they can also reach",
     };
     tracing::warn!(
         nodes = late.join(", "),
-        "{} of {members} members are unreachable at their last known addresses; {advice}",
+        "{} of {members} members are unreachable at their last known addresses; they may be down or cut off; if they \
+         are running at new addresses, {advice}",
         late.len(),
     );
 }

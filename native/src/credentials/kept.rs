@@ -115,12 +115,7 @@ fn read(files: &[PathBuf]) -> Result<Vec<Content>, Failure> {
 impl Content {
     /// Reads a file.
     pub(crate) fn read(file: &Path) -> Result<Self, Failure> {
-        let bytes = std::fs::read(file).map_err(|error| {
-            Failure::new(
-                format!("cannot read {}: {error}", file.display()),
-                "check that the file exists and is readable by this user",
-            )
-        })?;
+        let bytes = std::fs::read(file).map_err(|error| Failure::of_read(&error, file))?;
         Ok(Self {
             file: file.to_owned(),
             bytes: Zeroizing::new(bytes),

@@ -47,7 +47,8 @@ impl Failure {
             io::ErrorKind::AddrInUse => Self::new(
                 format!("port {port} on {ip} is in use by another program"),
                 format!(
-                    "stop that program, or choose another port, such as {port_option} {}",
+                    "stop that program, or choose another port, such as {port_option} {}, or another address with \
+                     {address_option}",
                     port.wrapping_add(10)
                 ),
             ),
@@ -82,6 +83,16 @@ impl Failure {
             format!("cannot listen on the Unix socket \"{path}\": {error}"),
             remedy,
         )
+    }
+
+    /// Describes a failure to read `file`, by its absolute path.
+    pub(crate) fn of_read(error: &io::Error, file: &Path) -> Self {
+        let remedy = match sys::is_out_of_descriptors(error) {
+            true => RAISE_FILE_LIMIT,
+            false => "check that the file exists and is readable by this user",
+        };
+        let file = std::path::absolute(file).unwrap_or_else(|_| file.to_owned());
+        Self::new(format!("cannot read {}: {error}", file.display()), remedy)
     }
 
     /// Describes a failure to start the async runtime, which needs threads and a few file descriptors.
@@ -146,6 +157,15 @@ pub(super) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
     (text, advice)
 }
 
+/// A storage error, for a message that gives its own advice on a full disk. Which write found the disk full is of no
+/// use to the reader.
+pub(super) fn brief(error: &trilith::Error) -> String {
+    match error.kind() {
+        ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),
+        _ => error.to_string(),
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}\n{}", self.what, self.remedy)
@@ -170,8 +190,22 @@ mod tests {
         assert_eq!(
             of_bind(&io::ErrorKind::AddrInUse.into(), 6379).to_string(),
             "port 6379 on 127.0.0.1 is in use by another program\n\
-             stop that program, or choose another port, such as --port 6389"
+             stop that program, or choose another port, such as --port 6389, or another address with --bind"
         );
+    }
+
+    #[test]
+    fn an_unreadable_file_is_named_by_its_absolute_path() {
+        let failure = Failure::of_read(&io::ErrorKind::NotFound.into(), Path::new("secret"));
+        let file = std::env::current_dir().unwrap().join("secret");
+        assert!(failure.what.contains(file.to_str().unwrap()), "{failure}");
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn a_full_disk_is_described_without_the_error_chain_or_advice() {
+        let cause = io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error());
+        assert_eq!(brief(&storage_error("writing", &cause)), cause.to_string());
     }
 
     #[test]
@@ -194,6 +228,7 @@ mod tests {
                 of_bind(&cause, 6379),
                 Failure::of_socket(&cause, path),
                 Failure::of_runtime(&cause),
+                Failure::of_read(&cause, path),
                 Failure::of_open(&error, path),
                 Failure::of_close(&error),
             ] {

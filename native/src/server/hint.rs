@@ -1,6 +1,6 @@
 //! What a user may type to reach a node that has just started.
 
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 
 use super::config::Config;
 use super::tls::ClientCertificates;
@@ -16,12 +16,19 @@ pub struct Hint {
 impl Hint {
     /// Builds the commands for a local client of the node listening on `at`.
     pub fn new(config: &Config, at: SocketAddr) -> Self {
-        let port = at.port();
+        let mut target = format!("-p {}", at.port());
+        if at.ip() != Ipv4Addr::LOCALHOST {
+            target = format!("-h {} {target}", at.ip());
+        }
         let set = "set greeting hello";
-        let status = format!("trilith cluster status --at {at}");
+        let mut status = format!("trilith cluster status --at {at}");
+        if config.access.password().is_some() {
+            target += " --askpass";
+            status = format!("TRILITH_PASSWORD=... {status}");
+        }
         if config.tls.tls_port != Some(config.port) {
             return Self {
-                redis_cli: format!("redis-cli -p {port} {set}"),
+                redis_cli: format!("redis-cli {target} {set}"),
                 status,
             };
         }
@@ -34,7 +41,7 @@ impl Hint {
             _ => ("", ""),
         };
         Self {
-            redis_cli: format!("redis-cli --tls --cacert ca.crt{shown} -p {port} {set}"),
+            redis_cli: format!("redis-cli --tls --cacert ca.crt{shown} {target} {set}"),
             status: format!("TRILITH_TLS_CA=ca.crt{variables} {status}"),
         }
     }
@@ -64,6 +71,17 @@ mod tests {
             open.redis_cli,
             "redis-cli --tls --cacert ca.crt -p 6379 set greeting hello"
         );
+    }
+
+    #[test]
+    fn the_hint_names_the_host_and_asks_for_the_password() {
+        let at = SocketAddr::from(([127, 0, 0, 2], 6379));
+        let hint = Hint::new(&config(&["--requirepass", "pw"]), at);
+        assert_eq!(
+            hint.redis_cli,
+            "redis-cli -h 127.0.0.2 -p 6379 --askpass set greeting hello"
+        );
+        assert!(hint.status.starts_with("TRILITH_PASSWORD=... trilith"));
     }
 
     #[test]

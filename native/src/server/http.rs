@@ -18,10 +18,11 @@ use bytes::Bytes;
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::header::{ALLOW, CONTENT_TYPE, HeaderValue};
+use hyper::server::conn::http1::Builder;
 use hyper::service::service_fn;
 use hyper::{Method, Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use trilith_session::clients::Origin;
 
@@ -39,32 +40,61 @@ const CONNECTIONS_MAX: usize = 64;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Serves until the server stops.
-pub async fn serve(listener: TcpListener, member: Member, shared: Arc<Shared>) {
+pub async fn serve(listener: Arc<TcpListener>, member: Member, shared: Arc<Shared>) {
     let readiness = Arc::new(Readiness::new(&member));
     let catching_up = async {
         readiness.catch_up(&member).await;
         std::future::pending().await
     };
+    let accepting = accept(&listener, |stream, origin| {
+        let (member, shared) = (member.clone(), Arc::clone(&shared));
+        let readiness = Arc::clone(&readiness);
+        async move {
+            let service =
+                service_fn(|request| answer(request, &origin, &readiness, &member, &shared));
+            let connection = http1().serve_connection(TokioIo::new(stream), service);
+            connection.with_upgrades().await
+        }
+    });
+    let mut stopping = shared.stopping();
     tokio::select! {
         () = catching_up => {}
-        () = accept(listener, &readiness, &member, &shared) => {}
+        () = stopped(&mut stopping) => {}
+        never = accepting => match never {},
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    readiness: &Arc<Readiness>,
-    member: &Member,
-    shared: &Arc<Shared>,
-) {
+/// Answers probes while the node is being opened: `/healthz` with 200, and any other path with 503 and `state`.
+pub async fn serve_probes(listener: Arc<TcpListener>, state: &'static str) -> Infallible {
+    let service = service_fn(move |request: Request<Incoming>| async move {
+        Ok::<_, Infallible>(match request.uri().path() {
+            "/healthz" => text(StatusCode::OK, "ok\n"),
+            _ => text(StatusCode::SERVICE_UNAVAILABLE, format!("{state}\n")),
+        })
+    });
+    accept(&listener, move |stream, _| {
+        // A connection that stayed open would still get these answers when the node is ready.
+        (http1().keep_alive(false)).serve_connection(TokioIo::new(stream), service)
+    })
+    .await
+}
+
+fn http1() -> Builder {
+    let mut builder = Builder::new();
+    builder
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEAD_TIMEOUT);
+    builder
+}
+
+/// Accepts connections for ever, and runs `serve_one` for each in a task of its own.
+async fn accept<F>(listener: &TcpListener, serve_one: impl Fn(TcpStream, Origin) -> F) -> Infallible
+where
+    F: Future<Output = hyper::Result<()>> + Send + 'static,
+{
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
-    let mut stopping = shared.stopping();
     loop {
-        let accepted = tokio::select! {
-            () = stopped(&mut stopping) => return,
-            accepted = listener.accept() => accepted,
-        };
-        let Ok((stream, from)) = accepted else {
+        let Ok((stream, from)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
@@ -80,16 +110,8 @@ async fn accept(
         let Ok(place) = Arc::clone(&room).try_acquire_owned() else {
             continue;
         };
-        let (member, shared) = (member.clone(), Arc::clone(shared));
-        let readiness = Arc::clone(readiness);
+        let connection = serve_one(stream, origin);
         tokio::spawn(async move {
-            let service =
-                service_fn(|request| answer(request, &origin, &readiness, &member, &shared));
-            let connection = hyper::server::conn::http1::Builder::new()
-                .timer(TokioTimer::new())
-                .header_read_timeout(HEAD_TIMEOUT)
-                .serve_connection(TokioIo::new(stream), service)
-                .with_upgrades();
             if let Err(error) = connection.await {
                 tracing::debug!(%error, "HTTP connection failed");
             }

@@ -9,7 +9,7 @@ use trilith::ring::driver::Start;
 use super::archive::Switch;
 use super::failure::Failure;
 use super::membership::Membership;
-use crate::bus::{Bus, Found, PORT_OFFSET};
+use crate::bus::{Bus, Found, PORT_OFFSET, bus_address};
 
 /// How often, and how long after each other, a node that joins asks contacts that do not answer before it gives up.
 const ATTEMPTS: u32 = 20;
@@ -80,7 +80,7 @@ async fn ask(bus: &Bus, contacts: &[String]) -> Round {
 }
 
 fn mention(round: &Round, may_found: bool) {
-    let why = round.failures.iter().map(ToString::to_string);
+    let why = round.failures.iter().map(trilith::Error::detail);
     let why = why.collect::<Vec<_>>().join("; ");
     if may_found {
         tracing::info!(
@@ -89,8 +89,8 @@ fn mention(round: &Round, may_found: bool) {
         );
     } else if round.new > 0 {
         tracing::info!(
-            "waiting for a cluster: the --join nodes are also new; bootstrap it by starting one node without --join \
-             or with --founder yes"
+            "waiting for a cluster: the --join nodes are also new; a node with --founder yes bootstraps it once all of \
+             its --join nodes are running; if there is no such node, start one with that flag or without --join"
         );
     } else {
         tracing::info!(why, "waiting for a --join node to become reachable");
@@ -98,15 +98,36 @@ fn mention(round: &Round, may_found: bool) {
 }
 
 fn nobody(round: &Round, membership: &Membership) -> Failure {
-    let contacts = membership.contacts().join(", ");
-    let why = round.failures.first().map(ToString::to_string);
-    let why = why.unwrap_or_else(|| "--join lists only this node".to_owned());
-    Failure::new(
-        format!("cannot join the cluster: {why}"),
-        format!(
-            "check that {contacts} is the client address of a running node, that its cluster bus port (client port \
-             + {PORT_OFFSET}) is reachable, and that this node has the cluster's --secret-file and --bus-tls-* \
-             certificates"
+    let failure = round.failures.first();
+    let why = failure.map_or("--join lists only this node", trilith::Error::detail);
+    let contacts = membership.contacts();
+    let is_rejected = failure.is_some_and(|failure| failure.kind() == ErrorKind::Invalid)
+        && contacts.iter().all(|contact| bus_address(contact).is_ok());
+    let remedy = match is_rejected {
+        // A rejection carries its own advice.
+        true => "correct this, then start the node again".to_owned(),
+        false => format!(
+            "--join takes the host and client port of another running node, not its cluster bus port; check the \
+             address, and that the bus port (client port + {PORT_OFFSET}) is reachable"
         ),
-    )
+    };
+    Failure::new(format!("cannot join the cluster: {why}"), remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::server::tests::config;
+
+    #[test]
+    fn a_malformed_join_address_is_reported_without_the_error_chain() {
+        let round = Round {
+            failures: vec![bus_address("127.0.0.1").unwrap_err()],
+            ..Round::default()
+        };
+        let failure = nobody(&round, &config(&["--join", "127.0.0.1"]).membership);
+        let what = "cannot join the cluster: \"127.0.0.1\" is not HOST:PORT";
+        assert_eq!(failure.what, what);
+        assert!(failure.remedy.contains("client port"), "{failure}");
+    }
 }

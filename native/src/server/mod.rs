@@ -47,6 +47,7 @@ mod units;
 mod watch;
 
 use std::net::{self, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,7 +99,7 @@ pub struct Server {
     entrances: Vec<Entrance>,
     /// The port that goes with the clients', if that was for the system to choose.
     bus: Option<net::TcpListener>,
-    http: Option<TcpListener>,
+    http: Option<Arc<TcpListener>>,
     shared: Arc<Shared>,
     users: StartupUsers,
 }
@@ -113,7 +114,7 @@ impl Server {
             0 => None,
             port => {
                 let address = SocketAddr::new(config.http_bind, port);
-                Some(listen(address, "--http-port", "--http-bind").await?)
+                Some(listen(address, "--http-port", "--http-bind").await?.into())
             }
         };
         let port = listener
@@ -152,10 +153,12 @@ impl Server {
         self.shared.port
     }
 
-    /// Opens the node to serve. Its cluster bus port is derived from the client port.
+    /// Opens the node to serve. Its cluster bus port is derived from the client port. Meanwhile, `/healthz` returns
+    /// 200 and `/readyz` 503.
     ///
     /// # Errors
-    /// Fails as [`Member::open`] does, or if the ACL file is missing and nothing else protects the node.
+    /// Fails as [`Member::open`] does, if the data directory is a backup, or if the ACL file is missing and nothing
+    /// else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
         // Before the store opens its tables.
         let clients = self.shared.live.get(live::Setting::MaxClients);
@@ -164,7 +167,18 @@ impl Server {
         // A new node must fail before it founds or joins a cluster.
         let has_store = config.data.join("META").exists();
         self.users.check_missing_file(has_store)?;
+        if !has_store {
+            reject_backup(&config.data)?;
+        }
+        let is_joining = !has_store && !config.membership.contacts().is_empty();
+        let state = if is_joining { "joining" } else { "starting" };
+        // In a task of its own: a long replay or recovery on this one must not fail a liveness probe.
+        let mut probes = JoinSet::new();
+        if let Some(listener) = &self.http {
+            probes.spawn(http::serve_probes(Arc::clone(listener), state));
+        }
         let member = Member::open(config, self.port(), self.bus.take()).await?;
+        probes.shutdown().await;
         let has_users = (member.view().map.as_ref()).is_some_and(|map| !map.users.is_empty());
         if let Err(failure) = self.users.check_missing_file(has_users) {
             if let Err(error) = member.close().await {
@@ -238,6 +252,21 @@ impl Server {
             .await
             .map_err(|error| Failure::of_close(&error))
     }
+}
+
+/// Fails if `data` was written by `trilith backup`: a new, empty node there would pass for a restored one.
+fn reject_backup(data: &Path) -> Result<(), Failure> {
+    if !(data.join("manifest.json").is_file() && data.join("ranges").is_dir()) {
+        return Ok(());
+    }
+    let data = data.display();
+    Err(Failure::new(
+        format!("\"{data}\" is a backup, not a data directory"),
+        format!(
+            "restore it into a new directory with `trilith restore --from {data} --into DIR`, then start the node \
+             with --data DIR"
+        ),
+    ))
 }
 
 /// Takes the port for clients. One that the system chooses comes with the bus's, which has to be free as well.

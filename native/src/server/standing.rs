@@ -7,6 +7,7 @@ use trilith::ErrorKind;
 use trilith::archive::ArchiveStats;
 use trilith::ring::driver::View;
 
+use super::failure::brief;
 use super::shared::{Shared, stopped};
 use super::{Member, Stats};
 
@@ -24,7 +25,8 @@ pub fn of_archive(archive: &ArchiveStats) -> Option<String> {
     let trouble = archive.aof.trouble.as_ref();
     let trouble = trouble.filter(|error| error.kind() == ErrorKind::Full)?;
     Some(format!(
-        "disk full: free some space before writes are rejected ({trouble})"
+        "disk full: free some space before writes are rejected ({})",
+        brief(trouble)
     ))
 }
 

@@ -420,3 +420,16 @@ async fn client_caching_applies_to_the_next_command_even_if_that_reads_no_key() 
     assert_eq!(ask(&mut server.connect().await, "SET k v").await, Reply::OK);
     expect(client, ">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\nk\r\n").await;
 }
+
+#[tokio::test]
+async fn a_backup_is_rejected_as_a_data_directory() {
+    let backup = tempfile::tempdir().unwrap();
+    std::fs::write(backup.path().join("manifest.json"), "{}").unwrap();
+    std::fs::create_dir(backup.path().join("ranges")).unwrap();
+    let mut config = config(&[]);
+    config.data = backup.path().to_owned();
+    let mut server = Server::bind(config).await.unwrap();
+    let failure = server.open().await.err().unwrap();
+    assert!(failure.remedy.contains("restore --from"), "{failure}");
+    assert_eq!(std::fs::read_dir(backup.path()).unwrap().count(), 2);
+}

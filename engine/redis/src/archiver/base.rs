@@ -84,12 +84,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             }
         };
         let base_bytes = self.status.lock().base_bytes;
-        let needed = base_bytes.max(self.db.upgrade()?.stored_bytes());
-        if room >= needed + MIN_FREE_BYTES {
+        let needed = base_bytes.max(self.db.upgrade()?.stored_bytes()) + MIN_FREE_BYTES;
+        if room >= needed {
             return Ok(());
         }
         let detail = format!(
-            "not enough disk space: {room} bytes free, but the snapshot may need {needed} bytes plus a reserve"
+            "not enough disk space: {room} bytes free, but {needed} are needed for the snapshot and a reserve"
         );
         Err(Error::new(ErrorKind::Full, "writing a snapshot", detail))
     }

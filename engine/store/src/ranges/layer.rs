@@ -119,8 +119,14 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     ) -> Result<ReplayEnd> {
         let (mut table, settings) = (replay.entries.finish(committed)?, replay.settings);
         if replay.has_lost_power || settings.failed || !core.wal.cuts().is_empty() {
+            let cause = if settings.failed && !replay.has_lost_power {
+                "the WAL was not writable when the node stopped; acknowledged writes are intact unless the disk \
+                 failed to store data that it had accepted"
+            } else {
+                "the latest WAL entries may have been lost in a crash or power failure"
+            };
             tracing::warn!(
-                "WAL entries may have been lost; replicas do not count towards quorums until they catch up"
+                "{cause}; in a cluster, this node's replicas do not count towards quorums until they catch up"
             );
             table.mark_amnesiac();
         }

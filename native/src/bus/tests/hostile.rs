@@ -261,6 +261,16 @@ async fn a_node_does_not_connect_to_itself() {
 }
 
 #[tokio::test]
+async fn a_node_does_not_dial_the_member_whose_address_it_took_over() {
+    let node = TestNode::new(1, Some(secret()));
+    let address = node.address();
+    node.bus.learn(&map_of(&[(1, &address), (5, &address)]));
+    node.bus.send(packet_of(1, 5, 1));
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    assert_eq!(node.refused(Refusal::Itself), 0);
+}
+
+#[tokio::test]
 async fn another_node_than_the_one_that_was_looked_for_is_refused() {
     let (one, two) = (
         TestNode::new(1, Some(secret())),

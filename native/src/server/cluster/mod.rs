@@ -48,7 +48,7 @@ impl Trouble {
         Self {
             stopped,
             full: error.kind() == ErrorKind::Full,
-            what: error.to_string(),
+            what: super::failure::brief(error),
         }
     }
 }

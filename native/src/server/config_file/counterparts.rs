@@ -230,7 +230,7 @@ fn misspelt<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
 }
 
 /// Whether two words differ by one letter that is missing, wrong, too many, or has changed places with the next.
-fn is_slip(one: &[u8], other: &[u8]) -> bool {
+pub(super) fn is_slip(one: &[u8], other: &[u8]) -> bool {
     let same = one
         .iter()
         .zip(other)

@@ -220,12 +220,21 @@ pub(super) fn with_known_line_ends(text: &str) -> String {
         .collect()
 }
 
+/// The error for a name that is no setting, with the setting that is one typo away, if there is one.
+fn unknown(name: &str, args: &[Arg]) -> String {
+    let mut known = args.iter().filter_map(Arg::get_long);
+    match known.find(|known| counterparts::is_slip(name.as_bytes(), known.as_bytes())) {
+        Some(meant) => format!("unknown setting `{name}`; did you mean `{meant}`?"),
+        None => format!("unknown setting `{name}`"),
+    }
+}
+
 /// The option that an entry sets, and to what; none if it says that there is no value, as the page with all settings
 /// does.
 fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a str)>, String> {
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
-    let arg = arg.ok_or_else(|| format!("unknown setting `{name}`"))?;
+    let arg = arg.ok_or_else(|| unknown(name, args))?;
     // An empty password is checked like an empty flag: it is often a variable that was not set.
     if value.is_empty() && arg.get_default_values().is_empty() && name != "requirepass" {
         return Ok(None);
@@ -328,6 +337,7 @@ mod tests {
     fn what_is_wrong_is_named_with_its_file_and_line() {
         for (text, what) in [
             ("\nprot = 1", "settings, line 2: unknown setting `prot`"),
+            ("memroy = 1", "`memroy`; did you mean `memory`?"),
             ("config = \"x\"", ", line 1: unknown setting `config`"),
             ("port = [1]", ", line 1: `port` must be a string"),
             ("port = ", ", line 1: `port`: "),

@@ -8,8 +8,8 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::*;
-use crate::server::Config;
 use crate::server::tests::{Running, ask, config, send, start_with};
+use crate::server::{Config, Server};
 
 /// A server with an HTTP port, until the runtime ends.
 async fn start(options: &[&str]) -> (Running, u16) {
@@ -43,14 +43,41 @@ async fn the_pages_answer() {
         ("/resp", "426"),
         ("/../Cargo.toml", "404"),
     ] {
-        let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
-        let request =
-            format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
-        send(&mut stream, request.as_bytes()).await;
-        let mut page = String::new();
-        stream.read_to_string(&mut page).await.unwrap();
+        let page = get(port, path).await;
         assert!(page.contains(wanted), "{path}: {page}");
     }
+}
+
+async fn get(port: u16, path: &str) -> String {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await.unwrap();
+    let request =
+        format!("GET {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n\r\n");
+    send(&mut stream, request.as_bytes()).await;
+    let mut page = String::new();
+    stream.read_to_string(&mut page).await.unwrap();
+    page
+}
+
+#[tokio::test]
+async fn probes_are_answered_while_a_node_waits_to_join() {
+    // It holds its ports, but never opens its bus.
+    let silent = Server::bind(config(&[])).await.unwrap();
+    let contact = format!("127.0.0.1:{}", silent.port());
+    let data = tempfile::tempdir().unwrap();
+    let mut config = config(&["--join", &contact, "--founder", "yes"]);
+    config.data = data.path().join("data");
+    let mut server = Server::bind(config).await.unwrap();
+    let http = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let port = http.local_addr().unwrap().port();
+    server.http = Some(Arc::new(http));
+    let probes = async { (get(port, "/healthz").await, get(port, "/readyz").await) };
+    let (health, ready) = tokio::select! {
+        opened = server.open() => panic!("it did not wait: {:?}", opened.err()),
+        pages = tokio::time::timeout(Duration::from_secs(20), probes) => pages.unwrap(),
+    };
+    assert!(health.starts_with("HTTP/1.1 200"), "{health}");
+    assert!(ready.starts_with("HTTP/1.1 503"), "{ready}");
+    assert!(ready.ends_with("\r\n\r\njoining\n"), "{ready}");
 }
 
 /// As a browser connects for a page of `site`.

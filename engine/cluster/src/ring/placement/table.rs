@@ -106,7 +106,7 @@ impl Table {
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
                 let node = twice[0].0;
                 return Err(invalid(format!(
-                    "node {node} has two replicas of range {range}"
+                    "node {node:016x} has two replicas of range {range}"
                 )));
             }
         }
@@ -166,7 +166,7 @@ mod tests {
             (&[&[1][..], &[1, 2]], "range 1 has 2 replicas"),
             (
                 &[&[1, 2][..], &[3, 3]],
-                "node 3 has two replicas of range 1",
+                "node 0000000000000003 has two replicas of range 1",
             ),
         ] {
             let error = Table::try_from(rows(bad)).unwrap_err().to_string();
