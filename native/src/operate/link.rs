@@ -58,12 +58,12 @@ impl Peer {
         }
     }
 
-    /// An empty variable counts as unset.
+    /// An empty variable counts as unset, unless a user is named: one with `nopass` still needs AUTH.
     fn password(self) -> Option<String> {
         PASSWORD
             .iter()
             .filter_map(|name| self.variable(name)?.into_string().ok())
-            .find(|password| !password.is_empty())
+            .find(|password| !password.is_empty() || self.user().is_some())
     }
 
     fn user(self) -> Option<String> {

@@ -45,7 +45,7 @@ macro_rules! readme {
 
 readme!(ReleasedReadme, "../../fixtures/0.1.0/programs/readme.rs");
 // A test in tests/tests/docs keeps this file equal to the example in today's README.
-readme!(Readme, "../readme.rs");
+readme!(Readme, "../readme.txt");
 
 /// The examples of the embedding guide. Each is a whole program that works in a temporary directory.
 #[cfg(doctest)]

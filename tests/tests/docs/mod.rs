@@ -86,7 +86,7 @@ fn other_commands_of_the_first_pages_are_builds_that_a_step_runs() {
 
 #[test]
 fn the_rust_example_of_the_readme_is_the_one_that_is_compiled() {
-    let (readme, compiled) = (read("README.md"), read("tests/programs/readme.rs"));
+    let (readme, compiled) = (read("README.md"), read("tests/programs/readme.txt"));
     let shown = transcript::code_lines(&readme, "rust");
     let shown: Vec<&str> = shown.into_iter().map(|(_, _, line)| line).collect();
     assert_eq!(shown, compiled.lines().collect::<Vec<_>>());

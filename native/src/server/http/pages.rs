@@ -17,7 +17,7 @@ macro_rules! files {
 }
 
 const CONSOLE: &[File] = files! {
-    "index.html" "index.css" "console.js" "theme.js" "mark.svg" "uPlot.css" "uPlot.esm.js"
+    "index.html" "index.css" "console.js" "theme.js" "mark.svg" "uPlot.css" "uPlot.esm.js" "LICENSES.txt"
 };
 
 /// Everything comes from this node, and no other page may show it within itself.
@@ -60,6 +60,7 @@ fn kind_of(name: &str) -> &'static str {
         Some("js") => "text/javascript; charset=utf-8",
         Some("css") => "text/css; charset=utf-8",
         Some("svg") => "image/svg+xml",
+        Some("txt") => "text/plain; charset=utf-8",
         _ => "application/octet-stream",
     }
 }
