@@ -13,7 +13,7 @@ const BACKUP_NOTES: &str = "\
 
 /// Back up a running cluster to a directory of RDB files, one per range.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_long_help = BACKUP_NOTES)]
+#[command(after_help = BACKUP_NOTES)]
 pub struct BackupArgs {
     /// Address of any node in the cluster. Defaults to TRILITH_AT if set, otherwise 127.0.0.1:6379.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["host", "port"])]
@@ -75,7 +75,7 @@ const RESTORE_NOTES: &str = "\
 
 /// Restore a backup, or archives at a point in time, into a new data directory or an empty cluster.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_long_help = RESTORE_NOTES)]
+#[command(after_help = RESTORE_NOTES)]
 pub struct RestoreArgs {
     /// Data directory, backup, or directory with AOF files or an RDB snapshot to restore from.
     ///

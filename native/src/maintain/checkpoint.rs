@@ -14,7 +14,7 @@ const NOTES: &str = "\
 
 /// Copy the data directory of a stopped node, using hard links where possible.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_long_help = NOTES)]
+#[command(after_help = NOTES)]
 pub struct CheckpointArgs {
     /// Data directory of a stopped node.
     #[arg(

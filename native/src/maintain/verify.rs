@@ -12,7 +12,7 @@ const NOTES: &str = "\
 
 /// Verify all checksums and invariants in the data directory of a stopped node.
 #[derive(Clone, Debug, clap::Args)]
-#[command(after_long_help = NOTES)]
+#[command(after_help = NOTES)]
 pub struct VerifyArgs {
     /// Data directory of a stopped node.
     #[arg(

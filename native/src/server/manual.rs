@@ -105,11 +105,12 @@ fn compact(arg: Arg) -> Arg {
         }
     }
     lines.extend(value_lines(&arg, HELP_WIDTH));
+    let takes_value = arg.get_action().takes_values();
     arg.help(lines.join("\n"))
         .long_help(None)
         .hide_env(true)
-        .hide_default_value(true)
-        .hide_possible_values(true)
+        .hide_default_value(takes_value)
+        .hide_possible_values(takes_value)
 }
 
 /// An option's help text, with the final full stop that clap removes.
@@ -216,6 +217,11 @@ mod tests {
         }
         assert!(page.contains("[default: 6379]"), "{page}");
         assert!(page.lines().all(|line| line.len() <= 80), "{page}");
+    }
+
+    #[test]
+    fn the_layout_is_valid_for_every_subcommand() {
+        with_compact_help(Cli::command()).debug_assert();
     }
 
     /// The help states this rule once instead of naming each variable.
