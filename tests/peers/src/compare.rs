@@ -81,7 +81,7 @@ pub fn run(args: &CompareArgs) -> Result<(), String> {
 }
 
 /// Removes what was made here and nothing else.
-pub fn remove(directory: &std::path::Path, engines: &[Engine]) {
+fn remove(directory: &std::path::Path, engines: &[Engine]) {
     for engine in engines {
         let _ = std::fs::remove_dir_all(directory.join(engine.to_string()));
     }

@@ -5,12 +5,9 @@ mod child;
 mod compare;
 mod engines;
 mod fjall_target;
-mod hot;
-mod random_load;
 mod redb_target;
 mod rocksdb;
 mod rocksdb_ffi;
-mod stalls;
 
 use std::process::ExitCode;
 
@@ -26,11 +23,7 @@ struct Arguments {
 #[derive(Subcommand)]
 enum What {
     Compare(compare::CompareArgs),
-    Hot(hot::HotArgs),
-    Stalls(stalls::StallsArgs),
-    #[command(name = "randomload")]
-    RandomLoad(random_load::RandomLoadArgs),
-    /// What the others start for each engine.
+    /// The child process that `compare` starts for each engine.
     #[command(hide = true)]
     Engine,
 }
@@ -38,9 +31,6 @@ enum What {
 fn main() -> ExitCode {
     let result = match Arguments::parse().what {
         What::Compare(args) => compare::run(&args),
-        What::Hot(args) => hot::run(&args),
-        What::Stalls(args) => stalls::run(&args),
-        What::RandomLoad(args) => random_load::run(&args),
         What::Engine => child::serve(),
     };
     match result {

@@ -70,6 +70,10 @@ pub fn median_and_worst(figures: &[f64]) -> (f64, f64) {
     (at(last / 2).midpoint(at(figures.len() / 2)), at(last))
 }
 
+pub fn median(values: impl Iterator<Item = f64>) -> f64 {
+    median_and_worst(&values.collect::<Vec<_>>()).0
+}
+
 /// Milliseconds, as precise as they are worth reading.
 pub fn milliseconds(ms: f64) -> String {
     match ms {

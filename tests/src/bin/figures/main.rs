@@ -1,23 +1,21 @@
-//! Measures servers and clusters, as real processes on this machine's loopback: `figures --help`.
+//! Benchmarks servers and clusters, as real processes on this machine's loopback: `figures --help`. It needs Linux.
 //!
-//! The server is the binary in `TRILITH_BIN`, else the one that cargo builds. Stores lie in the system's directory
-//! for temporary files (`TMPDIR`), which should be on a real disk.
+//! Set `TRILITH_BIN` to the server binary. Data is kept in the directory for temporary files (`TMPDIR`), which should
+//! be on a real disk.
 
-mod archive;
-mod benchmark;
 mod failover;
 mod figures;
 mod growth;
+mod load;
 mod options;
-mod peers;
 mod progress;
 mod quorum;
-mod redis;
+mod restart;
 mod router;
-mod server;
 mod servers;
 mod survey;
 mod table;
+mod workloads;
 
 use std::io;
 use std::process::ExitCode;
@@ -26,11 +24,11 @@ use clap::{Parser, Subcommand};
 
 use figures::Outcome;
 
-/// Measures servers and clusters, real processes on loopback
+/// Benchmark the server binary in TRILITH_BIN, with real processes on loopback
 #[derive(Parser)]
 #[command(name = "figures")]
 struct Arguments {
-    /// Answer in JSON: one object
+    /// Print the results as one JSON object
     #[arg(long, global = true)]
     json: bool,
 
@@ -40,20 +38,16 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum What {
-    /// How long writes stop when a node is killed, or stopped
-    Failover(failover::Options),
-    /// What joining and draining nodes moves, and what clients notice of it
-    Growth(growth::Options),
-    /// What each choice of N, W and R costs one client
+    /// Throughput, p99 and processor time of application workloads, compared with other servers
+    Workloads(workloads::Options),
+    /// Time to the first reply after kill -9, compared with other servers
+    Restart(restart::Options),
+    /// Write latency of one client for each choice of N, W and R
     Quorum(quorum::Options),
-    /// What append-only files and snapshots cost, and how fast they are read, beside Redis
-    Archive(archive::Options),
-    /// One node beside Redis, Valkey and Kvrocks: strings and collections, as tables in Markdown
-    Peers(peers::Options),
-    /// Trilith and Redis under redis-benchmark, and with replicated writes
-    Redis(redis::Options),
-    /// One node beside one redis-server: speed, processor time, memory, and the aims
-    Server(server::Options),
+    /// Write unavailability when a node is killed or stopped
+    Failover(failover::Options),
+    /// Data moved and client latency while nodes join and leave
+    Growth(growth::Options),
 }
 
 fn main() -> ExitCode {
@@ -75,12 +69,10 @@ fn main() -> ExitCode {
 
 fn run(what: &What) -> io::Result<Outcome> {
     match what {
+        What::Workloads(options) => workloads::run(options),
+        What::Restart(options) => restart::run(options),
+        What::Quorum(options) => quorum::run(options),
         What::Failover(options) => failover::run(options),
         What::Growth(options) => growth::run(options),
-        What::Quorum(options) => quorum::run(options),
-        What::Archive(options) => archive::run(options),
-        What::Peers(options) => peers::run(options),
-        What::Redis(options) => redis::run(options),
-        What::Server(options) => server::run(options),
     }
 }

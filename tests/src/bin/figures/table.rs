@@ -1,4 +1,4 @@
-//! Tables in plain text: the first column to the left, figures to the right.
+//! Tables, in Markdown or in aligned plain text.
 
 /// A table of these columns.
 pub struct Table {
@@ -15,6 +15,18 @@ impl Table {
         self.rows.push(cells);
     }
 
+    pub fn markdown(&self) -> String {
+        let mut text = String::new();
+        for (index, row) in self.rows.iter().enumerate() {
+            text += &format!("| {} |\n", row.join(" | "));
+            if index == 0 {
+                text += &format!("{}|\n", "|---".repeat(row.len()));
+            }
+        }
+        text
+    }
+
+    /// The first column is aligned to the left, and the others to the right.
     pub fn text(&self) -> String {
         let columns = self.rows.iter().map(Vec::len).max().unwrap_or(0);
         let width = |column: usize| {

@@ -1,0 +1,109 @@
+//! Counts RESP2 replies as their bytes arrive, without building them.
+//!
+//! An error or a nil must never count as work done, not even inside an array: both are cheaper than a real reply.
+
+use std::io;
+
+/// The replies that one connection is waiting for.
+#[derive(Default)]
+pub struct Replies {
+    /// Replies and array elements whose first line has not arrived.
+    missing: u64,
+    /// The rest of the current bulk string, with its line end.
+    skip_bytes: usize,
+    /// The start of a line that the last read split.
+    partial: Vec<u8>,
+}
+
+impl Replies {
+    pub fn add_expected(&mut self, replies: u64) {
+        self.missing += replies;
+    }
+
+    pub fn is_complete(&self) -> bool {
+        self.missing == 0 && self.skip_bytes == 0
+    }
+
+    /// Consumes the next bytes of the connection.
+    pub fn feed(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+        loop {
+            let skipped = self.skip_bytes.min(bytes.len());
+            self.skip_bytes -= skipped;
+            bytes = &bytes[skipped..];
+            let Some(end) = bytes.iter().position(|&byte| byte == b'\n') else {
+                self.partial.extend_from_slice(bytes);
+                return Ok(());
+            };
+            let (line, rest) = bytes.split_at(end + 1);
+            if self.partial.is_empty() {
+                self.count(line)?;
+            } else {
+                let mut whole = std::mem::take(&mut self.partial);
+                whole.extend_from_slice(line);
+                self.count(&whole)?;
+            }
+            bytes = rest;
+        }
+    }
+
+    fn count(&mut self, line: &[u8]) -> io::Result<()> {
+        let unexpected = || {
+            let text = String::from_utf8_lossy(line.trim_ascii_end());
+            io::Error::other(format!("unexpected reply {text:?}"))
+        };
+        self.missing = self.missing.checked_sub(1).ok_or_else(unexpected)?;
+        match line {
+            [b'+' | b':', ..] => {}
+            [b'$', digits @ .., b'\r', b'\n'] => {
+                self.skip_bytes = length(digits).ok_or_else(unexpected)? as usize + 2;
+            }
+            [b'*', digits @ .., b'\r', b'\n'] => {
+                self.missing += u64::from(length(digits).ok_or_else(unexpected)?);
+            }
+            _ => return Err(unexpected()),
+        }
+        Ok(())
+    }
+}
+
+/// `None` for the -1 of a nil.
+fn length(digits: &[u8]) -> Option<u32> {
+    digits.iter().try_fold(0_u32, |length, &digit| {
+        let digit = char::from(digit).to_digit(10)?;
+        length.checked_mul(10)?.checked_add(digit)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replies_are_complete_at_their_last_byte_however_they_are_split() {
+        let bytes = b"+OK\r\n*3\r\n:-1\r\n*0\r\n$0\r\n\r\n$11\r\n-not\r\n$1\r\nx\r\n";
+        for size in 1..=bytes.len() {
+            let mut replies = Replies::default();
+            replies.add_expected(3);
+            for chunk in bytes.chunks(size) {
+                assert!(!replies.is_complete());
+                replies.feed(chunk).unwrap();
+            }
+            assert!(replies.is_complete());
+        }
+    }
+
+    #[test]
+    fn errors_nils_and_surplus_replies_are_rejected() {
+        for text in [
+            "-ERR no\r\n",
+            "*2\r\n:1\r\n-ERR no\r\n",
+            "$-1\r\n",
+            "*-1\r\n",
+            "+OK\r\n+OK\r\n",
+        ] {
+            let mut replies = Replies::default();
+            replies.add_expected(1);
+            assert!(replies.feed(text.as_bytes()).is_err(), "{text:?}");
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! The time from starting a server after `kill -9` to its first reply with data.
+//!
+//! A server is never restarted twice: its first recovery may flush or rewrite its log, which would shorten the second.
+
+use std::io;
+use std::time::Duration;
+
+use clap::value_parser;
+use serde_json::json;
+
+use crate::figures::{Outcome, median, milliseconds, thousands};
+use crate::load::catalog::{LEADERBOARD, SET_PIPELINED, Workload};
+use crate::load::{Load, MAX_ITEMS};
+use crate::progress::Progress;
+use crate::servers::{Comparison, Process, Program, Selection, Setup, await_idle, turn_order};
+use crate::table::Table;
+
+/// Restarts of one node, and of other servers.
+#[derive(clap::Args)]
+pub struct Options {
+    /// String keys, and members of the leaderboard
+    #[arg(long, default_value_t = 300_000, value_parser = value_parser!(u64).range(1..=MAX_ITEMS))]
+    keys: u64,
+
+    /// Restarts of each server with string keys
+    #[arg(long, default_value_t = 3)]
+    rounds: u16,
+
+    /// Duration of the leaderboard workload before the kill
+    #[arg(long, default_value_t = 60)]
+    seconds: u64,
+
+    /// Restarts of each server after the leaderboard workload
+    #[arg(long, default_value_t = 1)]
+    leaderboard_rounds: u16,
+
+    #[command(flatten)]
+    selection: Selection,
+}
+
+/// One row of the table.
+struct Case {
+    name: String,
+    workload: &'static Workload,
+    /// How long the workload runs, right up to the kill. Without it, the server is killed when it is filled and idle.
+    load_time: Option<Duration>,
+    /// Reads the first item of the workload.
+    probe: &'static [&'static str],
+    rounds: u16,
+}
+
+fn cases(options: &Options) -> Vec<Case> {
+    let keys = thousands(options.keys as f64);
+    let strings = Case {
+        name: format!("{keys} string keys"),
+        workload: &SET_PIPELINED,
+        load_time: None,
+        probe: &["GET", "key:000000000"],
+        rounds: options.rounds,
+    };
+    let leaderboard = Case {
+        name: format!("{} s of ZADD on {keys} members", options.seconds),
+        workload: &LEADERBOARD,
+        load_time: Some(Duration::from_secs(options.seconds)),
+        probe: &["ZSCORE", "board", "player:000000000"],
+        rounds: options.leaderboard_rounds,
+    };
+    let cases = [strings, leaderboard].into_iter();
+    cases.filter(|case| case.rounds > 0).collect()
+}
+
+pub fn run(options: &Options) -> io::Result<Outcome> {
+    let setup = Setup {
+        appendfsync: options.selection.appendfsync,
+        memory_mib: None,
+        is_replicated: false,
+    };
+    let programs = options.selection.find_programs(setup)?;
+    let servers: Vec<&str> = programs.iter().map(|program| &program.name[..]).collect();
+    let comparison = &Comparison::all(&programs)[0];
+    let cases = cases(options);
+    let rounds: usize = cases.iter().map(|case| usize::from(case.rounds)).sum();
+    let progress = Progress::new(rounds * programs.len());
+    let mut table = Table::new(&[&["Before the kill", "Rounds", "Ratio"], &servers[..]].concat());
+    let mut rows = Vec::new();
+    for case in cases {
+        let mut times_ms = vec![Vec::new(); programs.len()];
+        for round in 0..case.rounds {
+            for index in turn_order(programs.len(), round) {
+                let program = &programs[index];
+                progress.say(format!("{}: {}", case.name, program.name));
+                let time = measure(&case, program, setup, options.keys);
+                let time = time.map_err(|error| program.blame(&error))?;
+                times_ms[index].push(time.as_secs_f64() * 1e3);
+                progress.step();
+            }
+        }
+        let ratio = ratio_to_fastest(&times_ms, comparison);
+        let mut cells = vec![
+            case.name.clone(),
+            case.rounds.to_string(),
+            format!("{ratio:.2}x"),
+        ];
+        let medians = times_ms.iter().map(|times| median(times.iter().copied()));
+        cells.extend(medians.map(milliseconds));
+        table.row(cells);
+        rows.push(json!({"name": case.name, "ratio": ratio, "times_ms": times_ms}));
+    }
+    Ok(Outcome {
+        text: format!(
+            "Time from the start after `kill -9` to the first reply; `appendfsync {}`.\n\n{}\n\
+             The ratio is Trilith's time as a multiple of {}.\n",
+            setup.appendfsync.name(),
+            table.markdown(),
+            comparison.name,
+        ),
+        json: json!({"servers": servers, "restart": rows}),
+    })
+}
+
+fn measure(case: &Case, program: &Program, setup: Setup, keys: u64) -> io::Result<Duration> {
+    let mut process = Process::start(program, setup, None)?;
+    let mut load = Load::prepare(&[process.address], case.workload, keys)?;
+    await_idle(&[process.pid()])?;
+    if let Some(duration) = case.load_time {
+        load.run(duration)?;
+    }
+    drop(load);
+    process.restart(case.probe)
+}
+
+/// The highest median of per-round ratios. `times_ms` is by server and round, with Trilith first.
+fn ratio_to_fastest(times_ms: &[Vec<f64>], comparison: &Comparison) -> f64 {
+    let ratio = |&other: &usize| {
+        let rounds = times_ms[0].iter().zip(&times_ms[other]);
+        median(rounds.map(|(ours, theirs)| ours / theirs))
+    };
+    comparison.others.iter().map(ratio).fold(f64::NAN, f64::max)
+}

@@ -1,0 +1,215 @@
+//! Throughput, p99 and processor time of application workloads, on Trilith and on other servers.
+//!
+//! Each workload gets new servers. They take turns within a round, so that a slow minute of the machine affects all of
+//! them. A turn ends only when its server is idle: background work counts as its processor time, and never delays the
+//! next server.
+
+mod chart;
+mod report;
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::value_parser;
+use trilith_tests::process::processor_time;
+
+use crate::figures::{Outcome, thousands};
+use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
+use crate::load::{CONNECTIONS, Load, MAX_ITEMS};
+use crate::progress::Progress;
+use crate::servers::{
+    Comparison, Program, Selection, Server, Setup, await_idle, total_processor_time, turn_order,
+};
+use report::{Report, Row, Turn};
+
+const DEFAULT_KEYS: u64 = 300_000;
+
+/// With `--memory-mib`, the strings are this many times the budget.
+const DATA_PER_MEMORY: u64 = 10;
+
+/// Application workloads on Trilith and on other servers.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Workloads to run [default: all]
+    #[arg(long, value_delimiter = ',', value_name = "LIST", value_parser = workload_names())]
+    only: Vec<String>,
+
+    /// Turns of each server per workload
+    #[arg(long, default_value_t = 3, value_parser = value_parser!(u16).range(1..))]
+    rounds: u16,
+
+    /// Length of a turn, in milliseconds
+    #[arg(long, default_value_t = 1_500, value_parser = value_parser!(u64).range(1..))]
+    turn_ms: u64,
+
+    /// Keys, or elements of all collections together [default: 300000, or ten times what fits in --memory-mib]
+    #[arg(long, value_parser = value_parser!(u64).range(1..=MAX_ITEMS))]
+    keys: Option<u64>,
+
+    /// Memory budget in MiB, to measure with more data than memory; compares with Kvrocks only
+    #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(8..=8_192))]
+    memory_mib: Option<u64>,
+
+    /// Compare three nodes (N W R 3 2 2) with Redis and two asynchronous replicas; skips multi-slot workloads
+    #[arg(long, conflicts_with = "memory_mib")]
+    cluster: bool,
+
+    /// Write a chart of the throughput ratios to this SVG file
+    #[arg(long, value_name = "FILE")]
+    chart: Option<PathBuf>,
+
+    #[command(flatten)]
+    selection: Selection,
+}
+
+fn workload_names() -> PossibleValuesParser {
+    PossibleValuesParser::new(WORKLOADS.iter().map(|workload| {
+        let help = format!("{}; pipeline {}", workload.description, workload.pipeline());
+        PossibleValue::new(workload.name).help(help)
+    }))
+}
+
+impl Options {
+    fn setup(&self) -> Setup {
+        Setup {
+            appendfsync: self.selection.appendfsync,
+            memory_mib: self.memory_mib,
+            is_replicated: self.cluster,
+        }
+    }
+
+    fn keys(&self) -> u64 {
+        let exceeding = |mib: u64| DATA_PER_MEMORY * (mib << 20) / STRING_BYTES;
+        let keys = self.keys.or(self.memory_mib.map(exceeding));
+        keys.unwrap_or(DEFAULT_KEYS)
+    }
+
+    fn workloads(&self) -> io::Result<Vec<&'static Workload>> {
+        let mut chosen = Vec::new();
+        for workload in WORKLOADS {
+            let is_named = self.only.iter().any(|name| name == workload.name);
+            let is_possible = workload.is_single_slot || !self.cluster;
+            if is_named && !is_possible {
+                return Err(io::Error::other(format!(
+                    "cannot run {} with --cluster: its keys are in several slots",
+                    workload.name
+                )));
+            }
+            if is_named || (self.only.is_empty() && is_possible) {
+                chosen.push(workload);
+            }
+        }
+        Ok(chosen)
+    }
+
+    fn describe(&self) -> String {
+        let nodes = match (self.cluster, self.memory_mib) {
+            (true, _) => {
+                "Three nodes (N W R 3 2 2), or a primary with two asynchronous replicas".into()
+            }
+            (false, Some(mib)) => format!("One node with a memory budget of {mib} MiB"),
+            (false, None) => "One node".into(),
+        };
+        format!(
+            "{nodes}; {} keys or elements, {CONNECTIONS} connections, `appendfsync {}`; {} rounds of {} ms.",
+            thousands(self.keys() as f64),
+            self.selection.appendfsync.name(),
+            self.rounds,
+            self.turn_ms,
+        )
+    }
+}
+
+pub fn run(options: &Options) -> io::Result<Outcome> {
+    let workloads = options.workloads()?;
+    let programs = options.selection.find_programs(options.setup())?;
+    let mut report = Report {
+        title: options.describe(),
+        servers: programs
+            .iter()
+            .map(|program| program.name.clone())
+            .collect(),
+        comparisons: Comparison::all(&programs),
+        rows: Vec::new(),
+    };
+    let progress = Progress::new(workloads.len());
+    let mut failures = Vec::new();
+    for workload in workloads {
+        progress.say(workload.name);
+        match measure(workload, &programs, options) {
+            Ok(turns) => report.rows.push(Row { workload, turns }),
+            Err(error) => {
+                progress.say(format!("{} failed", workload.name));
+                failures.push(format!("workload {} failed on {error}", workload.name));
+            }
+        }
+        progress.step();
+    }
+    if let Some(path) = &options.chart
+        && failures.is_empty()
+        && let Err(error) = std::fs::write(path, report.chart())
+    {
+        failures.push(format!("cannot write {path:?}: {error}"));
+    }
+    if failures.is_empty() {
+        return Ok(Outcome {
+            text: report.markdown(),
+            json: report.json(),
+        });
+    }
+    if !report.rows.is_empty() {
+        failures.push(format!("\ncompleted workloads:\n\n{}", report.markdown()));
+    }
+    Err(io::Error::other(failures.join("\n")))
+}
+
+/// The turns of one workload, by server and round. An error starts with the server's name.
+fn measure(
+    workload: &Workload,
+    programs: &[Program],
+    options: &Options,
+) -> io::Result<Vec<Vec<Turn>>> {
+    let mut servers = Vec::new();
+    for program in programs {
+        servers.push(prepare(workload, program, options).map_err(|error| program.blame(&error))?);
+    }
+    let duration = Duration::from_millis(options.turn_ms);
+    let mut turns = vec![Vec::new(); servers.len()];
+    for round in 0..options.rounds {
+        for index in turn_order(servers.len(), round) {
+            let (load, server) = &mut servers[index];
+            let turn = run_turn(load, server, duration);
+            turns[index].push(turn.map_err(|error| programs[index].blame(&error))?);
+        }
+    }
+    Ok(turns)
+}
+
+fn prepare(
+    workload: &Workload,
+    program: &Program,
+    options: &Options,
+) -> io::Result<(Load, Server)> {
+    let server = Server::start(program, options.setup())?;
+    let load = Load::prepare(&server.addresses(), workload, options.keys())?;
+    await_idle(&server.pids())?;
+    Ok((load, server))
+}
+
+fn run_turn(load: &mut Load, server: &Server, duration: Duration) -> io::Result<Turn> {
+    let (pids, own_pid) = (server.pids(), std::process::id());
+    let (server_before, own_before) = (total_processor_time(&pids)?, processor_time(own_pid)?);
+    let measured = load.run(duration)?;
+    let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
+    await_idle(&pids)?;
+    let server_time = total_processor_time(&pids)?.saturating_sub(server_before);
+    Ok(Turn {
+        commands: measured.commands,
+        seconds: measured.elapsed.as_secs_f64(),
+        p99_ms: measured.latencies.quantile(0.99),
+        server_seconds: server_time.as_secs_f64(),
+        generator_seconds: generator_time.as_secs_f64(),
+    })
+}

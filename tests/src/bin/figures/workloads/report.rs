@@ -1,0 +1,229 @@
+//! The results of the workloads, as a Markdown table, as JSON and as a chart.
+//!
+//! Throughput is never compared across rounds, because the machine's speed changes between them.
+
+use serde_json::{Value, json};
+
+use super::chart;
+use crate::figures::{median, thousands};
+use crate::load::catalog::Workload;
+use crate::servers::Comparison;
+use crate::table::Table;
+
+const MEAN: &str = "geometric mean";
+
+/// One turn of one server.
+#[derive(Clone)]
+pub struct Turn {
+    pub commands: u64,
+    pub seconds: f64,
+    /// Of a batch's round trip.
+    pub p99_ms: f64,
+    /// The server's processor time, until it was idle again.
+    pub server_seconds: f64,
+    /// The load generator's processor time.
+    pub generator_seconds: f64,
+}
+
+impl Turn {
+    fn per_second(&self) -> f64 {
+        self.commands as f64 / self.seconds
+    }
+
+    fn json(&self) -> Value {
+        json!({
+            "commands": self.commands,
+            "per_second": self.per_second(),
+            "p99_ms": self.p99_ms,
+            "processor_seconds": self.server_seconds,
+            "generator_processor_seconds": self.generator_seconds,
+        })
+    }
+}
+
+pub struct Row {
+    pub workload: &'static Workload,
+    /// By server and round. The first server is Trilith.
+    pub turns: Vec<Vec<Turn>>,
+}
+
+impl Row {
+    /// Trilith's throughput as a multiple of the fastest other server's: the lowest median of per-round ratios.
+    fn throughput_ratio(&self, comparison: &Comparison) -> f64 {
+        let ratio = |&other: &usize| {
+            let rounds = self.turns[0].iter().zip(&self.turns[other]);
+            median(rounds.map(|(ours, theirs)| ours.per_second() / theirs.per_second()))
+        };
+        comparison.others.iter().map(ratio).fold(f64::NAN, f64::min)
+    }
+
+    /// Trilith's processor time per command as a multiple of the lowest of the other servers.
+    fn processor_ratio(&self, comparison: &Comparison) -> f64 {
+        let others = comparison.others.iter();
+        let others = others.map(|&other| processor_us(&self.turns[other]));
+        processor_us(&self.turns[0]) / others.fold(f64::NAN, f64::min)
+    }
+}
+
+/// Per command, over all rounds: a median would omit background work that only some turns trigger.
+fn processor_us(turns: &[Turn]) -> f64 {
+    let seconds: f64 = turns.iter().map(|turn| turn.server_seconds).sum();
+    let commands: u64 = turns.iter().map(|turn| turn.commands).sum();
+    seconds * 1e6 / commands as f64
+}
+
+fn server_cell(turns: &[Turn]) -> String {
+    format!(
+        "{}k; {:.1} ms; {:.1} µs",
+        thousands(median(turns.iter().map(Turn::per_second)) / 1e3),
+        median(turns.iter().map(|turn| turn.p99_ms)),
+        processor_us(turns),
+    )
+}
+
+pub struct Report {
+    pub title: String,
+    pub servers: Vec<String>,
+    /// At least one.
+    pub comparisons: Vec<Comparison>,
+    pub rows: Vec<Row>,
+}
+
+impl Report {
+    fn geometric_mean(&self, ratio: impl Fn(&Row) -> f64) -> f64 {
+        let logarithms: f64 = self.rows.iter().map(|row| ratio(row).ln()).sum();
+        (logarithms / self.rows.len() as f64).exp()
+    }
+
+    /// The throughput and the processor time of each comparison.
+    fn ratios(&self, row: &Row) -> Vec<f64> {
+        let both = |comparison| {
+            [
+                row.throughput_ratio(comparison),
+                row.processor_ratio(comparison),
+            ]
+        };
+        self.comparisons.iter().flat_map(both).collect()
+    }
+
+    fn mean_ratios(&self) -> Vec<f64> {
+        let columns = 0..2 * self.comparisons.len();
+        let mean = |column: usize| self.geometric_mean(|row| self.ratios(row)[column]);
+        columns.map(mean).collect()
+    }
+
+    pub fn markdown(&self) -> String {
+        let mut columns = vec!["Workload", "Commands", "Pipeline"];
+        columns.extend(["Throughput", "Processor time"]);
+        if self.comparisons.len() > 1 {
+            columns.extend(["Throughput to baseline", "Processor time to baseline"]);
+        }
+        columns.extend(self.servers.iter().map(String::as_str));
+        let mut table = Table::new(&columns);
+        for row in &self.rows {
+            let mut cells = vec![
+                row.workload.name.into(),
+                row.workload.description.into(),
+                row.workload.pipeline().to_string(),
+            ];
+            cells.extend(self.ratios(row).iter().map(|ratio| format!("{ratio:.2}x")));
+            cells.extend(row.turns.iter().map(|turns| server_cell(turns)));
+            table.row(cells);
+        }
+        let mut cells = vec![format!("**{MEAN}**"), String::new(), String::new()];
+        cells.extend(
+            self.mean_ratios()
+                .iter()
+                .map(|ratio| format!("**{ratio:.2}x**")),
+        );
+        cells.resize(columns.len(), String::new());
+        table.row(cells);
+
+        let turns = self.rows.iter().flat_map(|row| row.turns.iter().flatten());
+        let generator_shares = turns.map(|turn| turn.generator_seconds / turn.seconds);
+        format!(
+            "{}\n\n{}\n\
+             Throughput and processor time are Trilith's, as multiples of {}.\n\
+             A server's column has its commands per second, the p99 of a round trip, and its processor time per command.\n\
+             The load generator used at most {:.0}% of one core.\n",
+            self.title,
+            table.markdown(),
+            self.comparisons[0].name,
+            100.0 * generator_shares.fold(0.0, f64::max),
+        )
+    }
+
+    pub fn json(&self) -> Value {
+        let ratios = |ratios: Vec<f64>| -> Value {
+            let pairs = self.comparisons.iter().zip(ratios.chunks_exact(2));
+            let object = |(comparison, pair): (&Comparison, &[f64])| json!({"to": comparison.name, "throughput": pair[0], "processor_time": pair[1]});
+            pairs.map(object).collect()
+        };
+        let workloads = self.rows.iter().map(|row| {
+            let rounds = |turns: &Vec<Turn>| turns.iter().map(Turn::json).collect::<Value>();
+            json!({
+                "name": row.workload.name,
+                "ratios": ratios(self.ratios(row)),
+                "turns": row.turns.iter().map(rounds).collect::<Value>(),
+            })
+        });
+        json!({
+            "title": self.title,
+            "servers": self.servers,
+            "workloads": workloads.collect::<Value>(),
+            "geometric_means": ratios(self.mean_ratios()),
+        })
+    }
+
+    /// The throughput ratios of the first comparison, as SVG.
+    pub fn chart(&self) -> String {
+        let comparison = &self.comparisons[0];
+        let ratio = |row: &Row| row.throughput_ratio(comparison);
+        let rows = self.rows.iter();
+        let mut bars: Vec<_> = rows.map(|row| (row.workload.name, ratio(row))).collect();
+        bars.push((MEAN, self.geometric_mean(ratio)));
+        let title = format!("Trilith's throughput vs. {}", comparison.name);
+        chart::svg(&title, &bars)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::load::catalog::LEADERBOARD;
+
+    /// From the commands and the processor time in ms of turns that take a second.
+    fn row(servers: [[(u64, u32); 3]; 3]) -> Row {
+        let turn = |(commands, processor_ms): (u64, u32)| Turn {
+            commands,
+            seconds: 1.0,
+            p99_ms: 1.0,
+            server_seconds: f64::from(processor_ms) / 1e3,
+            generator_seconds: 0.5,
+        };
+        Row {
+            workload: &LEADERBOARD,
+            turns: servers.map(|turns| turns.map(turn).to_vec()).to_vec(),
+        }
+    }
+
+    #[test]
+    fn ratios_are_to_the_best_other_server_and_within_rounds() {
+        let ours = [(20_000, 0), (2_000, 0), (9_000, 93)];
+        let fast = [(10_000, 40), (1_000, 4), (9_000, 36)];
+        let frugal = [(1_000, 1), (1_000, 1), (1_000, 1)];
+        let report = Report {
+            title: String::new(),
+            servers: ["Trilith", "fast", "frugal"].map(String::from).to_vec(),
+            comparisons: vec![Comparison {
+                name: "both".into(),
+                others: vec![1, 2],
+            }],
+            rows: vec![row([ours, fast, frugal]), row([ours; 3])],
+        };
+        let text = report.markdown();
+        let row = "| 2.00x | 3.00x | 9k; 1.0 ms; 3.0 µs | 9k; 1.0 ms; 4.0 µs |";
+        assert!(text.contains(row), "{text}");
+        assert!(text.contains("| **1.41x** | **1.73x** |"), "{text}");
+    }
+}
