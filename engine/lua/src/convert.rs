@@ -95,7 +95,9 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
             "set",
             &mut items.iter().map(|item| (item, &Reply::Bool(true))),
         )?,
-        (Reply::Long(_), _) => return Err("internal error: unexpected paged reply".into()),
+        (Reply::Long(_) | Reply::Encoded(..), _) => {
+            return Err("internal error: unexpected paged reply".into());
+        }
     }
     Ok(())
 }

@@ -8,6 +8,10 @@ pub(crate) fn header(out: &mut Vec<u8>, mark: u8, len: usize) {
     match len {
         0..10 => out.extend_from_slice(&[mark, digit(len), b'\r', b'\n']),
         10..100 => out.extend_from_slice(&[mark, digit(len / 10), digit(len), b'\r', b'\n']),
+        100..1000 => {
+            let [a, b, c] = [len / 100, len / 10, len].map(digit);
+            out.extend_from_slice(&[mark, a, b, c, b'\r', b'\n']);
+        }
         _ => {
             out.push(mark);
             out.extend_from_slice(itoa::Buffer::new().format(len).as_bytes());
@@ -17,6 +21,7 @@ pub(crate) fn header(out: &mut Vec<u8>, mark: u8, len: usize) {
 }
 
 /// Appends a bulk string.
+#[inline]
 pub(crate) fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
     // So that the line end does not double the buffer of a large value.
     out.reserve(bytes.len() + 16);

@@ -222,9 +222,14 @@ impl Clients {
         let words = [cluster.now_us, number as u64, request.id, index as u64];
         cluster.digest.add_all(words);
         let ask = operation.intent.ask.clone();
+        let rides = !operation.intent.is_write && request.id.is_multiple_of(4);
         self.requests.send(cluster, request, |node| async move {
             let reply = match ask {
-                Ask::Command(command) => node.execute(vec![command], how).await.pop(),
+                Ask::Command(command) => {
+                    let carrier = rides.then(|| carrier_of(&command)).flatten();
+                    let batch = carrier.into_iter().chain([command]).collect();
+                    node.execute(batch, how).await.pop()
+                }
                 Ask::Scan => Some(scan(&node, range).await.unwrap_or(NOT_HERE)),
             };
             reply.unwrap_or(Reply::Null)
@@ -337,6 +342,12 @@ impl Clients {
 }
 
 const NOT_HERE: Reply = Reply::error("TRYAGAIN this node has no up-to-date replica");
+
+/// A write without an effect in the slot of a read. Sent before the read, it makes that a rider.
+fn carrier_of(read: &Command) -> Option<Command> {
+    let absent = [&read.keys().next()?[..], b":absent"].concat();
+    Some(Command::Del(vec![absent.into()]))
+}
 
 /// Returns the node to which this one redirects the clients of a range, if any.
 fn redirect(node: &Node, range: RangeId) -> Option<NodeId> {

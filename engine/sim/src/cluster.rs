@@ -186,6 +186,9 @@ impl<C: Controller> Cluster<C> {
         machine.is_starting = false;
         if let Ok(node) = result {
             self.outputs.set_up(node.id(), true);
+            // Replicas that group entries differently must end with the same bytes, which scrubs check.
+            let entries = [1, 2, 5, 256][(index + machine.life as usize) % 4];
+            node.store().ranges().set_max_step_entries(entries);
             (machine.id, machine.node) = (Some(node.id()), Some(node.clone()));
         }
     }

@@ -13,6 +13,18 @@ pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
     out.push(value as u8);
 }
 
+/// Writes `value` as a varint at the start of `out`, which has room for it. Returns its length.
+#[inline]
+pub(crate) fn write_varint(out: &mut [u8], mut value: u64) -> usize {
+    let mut len = 0;
+    while value >= 0x80 {
+        out[len] = value as u8 | 0x80;
+        (value, len) = (value >> 7, len + 1);
+    }
+    out[len] = value as u8;
+    len + 1
+}
+
 /// Appends a signed number as a zigzag varint.
 pub fn put_signed(out: &mut Vec<u8>, number: i64) {
     put_varint(out, (number << 1 ^ number >> 63) as u64);
@@ -23,6 +35,22 @@ pub fn put_signed(out: &mut Vec<u8>, number: i64) {
 pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     put_varint(out, bytes.len() as u64);
     out.extend_from_slice(bytes);
+}
+
+/// The varint at the start of `bytes`, and the bytes after it.
+fn long_varint(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let mut value = 0u64;
+    for (i, &byte) in bytes.iter().enumerate().take(10) {
+        // The tenth byte may hold only the one bit that is left.
+        if i == 9 && byte > 1 {
+            return None;
+        }
+        value |= u64::from(byte & 0x7f) << (7 * i);
+        if byte < 0x80 {
+            return Some((value, bytes.get(i + 1..)?));
+        }
+    }
+    None
 }
 
 /// Reads forward through a slice. Every method takes what it returns off the front.
@@ -49,35 +77,22 @@ impl<'a> Decoder<'a> {
 
     #[inline]
     pub fn varint(&mut self) -> Option<u64> {
-        // Most are one byte long.
-        let (&first, rest) = self.rest.split_first()?;
-        if first < 0x80 {
-            self.rest = rest;
-            return Some(u64::from(first));
-        }
-        self.long_varint()
+        // Most are one byte long, and few longer than three.
+        let low = |byte: u8| u64::from(byte & 0x7f);
+        let (value, rest) = match *self.rest {
+            [a @ ..0x80, ref rest @ ..] => (low(a), rest),
+            [a, b @ ..0x80, ref rest @ ..] => (low(a) | low(b) << 7, rest),
+            [a, b, c @ ..0x80, ref rest @ ..] => (low(a) | low(b) << 7 | low(c) << 14, rest),
+            _ => long_varint(self.rest)?,
+        };
+        self.rest = rest;
+        Some(value)
     }
 
     /// A zigzag varint.
     pub fn signed(&mut self) -> Option<i64> {
         let number = self.varint()?;
         Some((number >> 1) as i64 ^ -((number & 1) as i64))
-    }
-
-    fn long_varint(&mut self) -> Option<u64> {
-        let mut value = 0u64;
-        for (i, &byte) in self.rest.iter().enumerate().take(10) {
-            // The tenth byte may hold only the one bit that is left.
-            if i == 9 && byte > 1 {
-                return None;
-            }
-            value |= u64::from(byte & 0x7f) << (7 * i);
-            if byte < 0x80 {
-                self.rest = self.rest.get(i + 1..)?;
-                return Some(value);
-            }
-        }
-        None
     }
 
     #[inline]

@@ -174,3 +174,40 @@ fn deadlines_of_keys_that_lost_them_in_the_log_go_when_they_are_due() {
     assert_eq!(runtime.block_on(noted_deadlines(&store)), 0);
     runtime.block_on(store.close()).unwrap();
 }
+
+#[test]
+fn an_extended_deadline_stays_in_the_index_until_the_sweep_moves_it() {
+    let runtime = TestRuntime::new(1);
+    let opened = Node::open(FaultyStorage::new(), runtime.clone(), options());
+    let store = runtime.block_on(opened).unwrap();
+    let run =
+        |lines: &[&str]| runtime.block_on(store.run(lines.iter().map(|text| line(text)).collect()));
+    // The number of keys, and of entries in the index.
+    let after = |seconds| {
+        runtime.advance(Duration::from_secs(seconds));
+        (
+            store.stats().store.keys,
+            runtime.block_on(noted_deadlines(&store)),
+        )
+    };
+    for key in ["longer", "barely", "deleted", "persisted", "shorter"] {
+        run(&[
+            &format!("SET {key} v EX 10"),
+            &format!("PEXPIRE {key} 10001"),
+        ]);
+    }
+    run(&[
+        "SET longer w EX 30",
+        "DEL deleted",
+        "PERSIST persisted",
+        "EXPIRE shorter 5",
+    ]);
+    assert_eq!(after(1), (4, 6));
+    assert_eq!(after(6), (3, 5));
+    assert_eq!(after(6), (2, 1));
+    assert_eq!(run(&["EXISTS longer persisted"]), [Reply::Int(2)]);
+    assert_eq!(after(20), (1, 0));
+    // An entry that is days away is moved at once, or a delete would leave it for as long.
+    run(&["SET far v EX 200000", "EXPIRE far 300000", "DEL far"]);
+    assert_eq!(after(1), (1, 0));
+}

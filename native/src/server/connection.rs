@@ -16,9 +16,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::watch;
+use trilith::Runtime as _;
 use trilith::command::table::find;
 use trilith::command::{Command, Parsed, Reply, parse, restored_key};
-use trilith::ring::driver::View;
+use trilith::ring::driver::{Batch, View};
 use trilith_session::clients::{Entry, Origin, REST_AFTER_S};
 use trilith_session::{Cause, Client, CommandId, Replies, pubsub};
 
@@ -52,7 +53,7 @@ pub struct Connection {
     wire: Wire,
     reader: RequestReader,
     /// Commands that wait to be run.
-    batch: Vec<Command>,
+    batch: Batch,
     /// Where their replies go, and the replies of others among them.
     slots: Vec<Slot>,
     /// The cluster as it was when the first command of the batch was looked at.
@@ -113,7 +114,7 @@ impl Connection {
             cluster_session: ClusterSession::new(reached),
             wire: Wire::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),
-            batch: Vec::new(),
+            batch: Batch::default(),
             slots: Vec::new(),
             view: None,
             request: 0,
@@ -179,6 +180,11 @@ impl Connection {
                 return Ok(());
             }
             self.client.deliver(&mut self.wire.out);
+            if commands > 1 {
+                // Other connections prepare their replies first, so that all are sent in a burst. A client that gets
+                // them one by one sleeps in between, and waking it costs more than a small pipeline.
+                self.member.store().db().runtime().let_others_go().await;
+            }
             self.wire.send().await?;
             self.count(commands);
             if self.client.entry.outbox.is_cut() || has_stopped(&stopping) {

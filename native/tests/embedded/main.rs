@@ -3,6 +3,7 @@
 
 mod files;
 mod fixtures;
+mod in_place;
 mod model;
 mod soak;
 mod warm_restart;

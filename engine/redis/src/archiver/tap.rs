@@ -6,9 +6,8 @@ use super::clear::Clear;
 use super::task::WRITE_BYTES;
 use super::{Archiver, is_archived};
 use crate::archive::Fsync;
-use crate::command::split_key;
 use trilith_store::db::{Content, Entry};
-use trilith_store::ranges::{Applicable, ApplyHook, Changes};
+use trilith_store::ranges::{ApplyHook, Changes, Journaled};
 use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
@@ -56,25 +55,18 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         }
     }
 
-    fn applied(&self, applied: Applicable<'_>, changes: &Changes) {
-        let keys = changes
-            .writes()
-            .filter_map(|(key, _)| split_key(key))
-            .count() as u64;
-        if !applied.is_archived {
-            return self.feed.note_changes(keys);
+    fn applied(&self, entries: &[Journaled], journal: &[u8]) {
+        if entries.is_empty() {
+            return;
         }
-        let Entry { index, time_ms, .. } = *applied.entry;
-        self.wake_writer_for(
-            self.feed
-                .add(applied.range, index, time_ms, &changes.journal, keys),
-        );
+        self.wake_writer_for(self.feed.add(entries, journal));
+        let clears = |last: &Journaled| last.clears && last.commands.is_some();
         let is_empty = || {
             self.db
                 .upgrade()
                 .is_ok_and(|db| db.total_counts().keys == 0)
         };
-        if changes.clears() && is_empty() && self.feed.any_held() {
+        if entries.last().is_some_and(clears) && is_empty() && self.feed.any_held() {
             self.feed.clear();
             self.clears.lock().clear();
         }

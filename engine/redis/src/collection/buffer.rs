@@ -6,10 +6,9 @@
 //!
 //! `changes` grows with every save, so that WATCH sees a change of any node in the key's record.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
+use super::changed::ChangedNodes;
 use super::journal::Journal;
 use super::run::Run;
 use super::{Context, Damaged, Limits, NodeKey, Nodes, Saved, Stored};
@@ -36,7 +35,7 @@ pub(super) struct Buffer {
     first_new_node: u64,
     node_bytes: u64,
     header_bytes: usize,
-    changed: BTreeMap<u64, Option<Bytes>>,
+    changed: ChangedNodes,
     is_changed: bool,
     journal: Journal,
     /// About the length of the journal, whether or not it is kept.
@@ -58,7 +57,7 @@ impl Buffer {
             first_new_node: 1,
             node_bytes: 0,
             header_bytes: 0,
-            changed: BTreeMap::new(),
+            changed: ChangedNodes::default(),
             is_changed: false,
             journal: Journal::default(),
             journal_bytes: 0,
@@ -68,7 +67,8 @@ impl Buffer {
     }
 
     /// The buffer of a large collection, and the type's own part of the header.
-    pub(super) fn open(context: Context, header: &Bytes) -> Result<(Self, Bytes), Halt> {
+    #[inline]
+    pub(super) fn open(context: Context, header: &[u8]) -> Result<(Self, Decoder<'_>), Halt> {
         let mut decoder = Decoder::new(header);
         let mut buffer = Self::new(context);
         buffer.id = Some(decoder.u64().ok_or(Damaged)?);
@@ -77,7 +77,7 @@ impl Buffer {
         buffer.first_new_node = buffer.next_node;
         buffer.node_bytes = read_count(&mut decoder)?;
         buffer.header_bytes = header.len();
-        Ok((buffer, header.slice_ref(decoder.rest())))
+        Ok((buffer, decoder))
     }
 
     pub(super) fn key(&self) -> &Bytes {
@@ -86,6 +86,10 @@ impl Buffer {
 
     pub(super) fn limits(&self) -> Limits {
         self.context.limits
+    }
+
+    pub(super) fn has_short_ends(&self) -> bool {
+        self.context.has_short_ends
     }
 
     pub(super) fn seed(&self) -> u64 {
@@ -118,11 +122,10 @@ impl Buffer {
         nodes.charge(growth)
     }
 
-    /// Marks the collection as changed by a command with these words.
-    fn note_change(&mut self, nodes: &dyn Nodes, words: &[impl AsRef<[u8]>]) -> Result<(), Halt> {
+    /// Marks the collection as changed by a command that takes so many bytes in the journal.
+    fn note_change(&mut self, nodes: &dyn Nodes, bytes: usize) -> Result<(), Halt> {
         self.mark_changed();
-        let lengths = words.iter().map(|word| word.as_ref().len() + WORD_BYTES);
-        self.journal_bytes += lengths.sum::<usize>();
+        self.journal_bytes += bytes;
         self.charge(nodes)
     }
 
@@ -133,11 +136,14 @@ impl Buffer {
         name: &str,
         arguments: &[&[u8]],
     ) -> Result<(), Halt> {
-        let key = self.key().clone();
-        let mut words = [name.as_bytes(), &key, &[], &[], &[]];
+        let mut words = [name.as_bytes(), &self.context.key, &[], &[], &[]];
         let words = &mut words[..2 + arguments.len()];
         words[2..].copy_from_slice(arguments);
-        self.journal_words(nodes, words)
+        if self.context.journals {
+            self.journal.push(words);
+        }
+        let bytes = journal_bytes(words);
+        self.note_change(nodes, bytes)
     }
 
     /// Records a change as the command of these words.
@@ -146,9 +152,9 @@ impl Buffer {
         nodes: &dyn Nodes,
         words: &[impl AsRef<[u8]>],
     ) -> Result<(), Halt> {
-        self.note_change(nodes, words)?;
+        self.note_change(nodes, journal_bytes(words))?;
         if self.context.journals {
-            self.journal.push(&self.context.key, words);
+            self.journal.push(words);
         }
         Ok(())
     }
@@ -165,7 +171,7 @@ impl Buffer {
             true => self.key().len() / 512,
             false => self.key().len(),
         };
-        self.note_change(nodes, arguments)?;
+        self.note_change(nodes, journal_bytes(arguments))?;
         if self.context.journals {
             self.journal.extend(name, &self.context.key, arguments);
         }
@@ -181,7 +187,7 @@ impl Buffer {
     }
 
     pub(super) fn read(&self, nodes: &dyn Nodes, number: u64) -> Result<Bytes, Halt> {
-        match self.changed.get(&number) {
+        match self.changed.get(number) {
             Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
             None => nodes.node(self.node_key(number).ok_or(Damaged)?),
         }
@@ -201,7 +207,7 @@ impl Buffer {
         if at_most_one(&numbers) {
             return Ok(());
         }
-        let stored = numbers.filter(|number| !self.changed.contains_key(number));
+        let stored = numbers.filter(|&number| self.changed.get(number).is_none());
         let mut keys: Vec<_> = stored.filter_map(|number| self.node_key(number)).collect();
         keys.sort_unstable_by_key(|key| key.node);
         keys.dedup();
@@ -227,7 +233,7 @@ impl Buffer {
         self.node_bytes = self.node_bytes.saturating_sub(old_len as u64);
         // A node that was never stored needs no tombstone.
         let old = if self.id.is_none() || (self.first_new_node..FIRST_BUCKET).contains(&number) {
-            self.changed.remove(&number)
+            self.changed.remove(number)
         } else {
             self.changed.insert(number, None)
         };
@@ -243,7 +249,7 @@ impl Buffer {
     pub(super) fn abandon_nodes(&mut self) {
         self.id = None;
         self.node_bytes = 0;
-        self.changed.clear();
+        self.changed = ChangedNodes::default();
         self.changed_bytes = 0;
     }
 
@@ -255,7 +261,7 @@ impl Buffer {
                 is_large: false,
             }),
             nodes: Vec::new(),
-            journal: self.journal.finish(&self.context.key),
+            journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         }
     }
@@ -278,11 +284,16 @@ impl Buffer {
                 bytes: header.into(),
                 is_large: true,
             }),
-            nodes: self.changed.into_iter().collect(),
-            journal: self.journal.finish(&self.context.key),
+            nodes: self.changed.into_sorted(),
+            journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })
     }
+}
+
+fn journal_bytes(words: &[impl AsRef<[u8]>]) -> usize {
+    let lengths = words.iter().map(|word| word.as_ref().len() + WORD_BYTES);
+    lengths.sum()
 }
 
 /// Reads a varint that is small enough for sums of a few not to overflow.

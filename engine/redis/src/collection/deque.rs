@@ -23,8 +23,10 @@ use trilith_store::halt::Halt;
 /// An end has at most this many entries: a pop at the back walks all of them.
 const END_LEN_MAX: usize = 48;
 
+/// With both ends full, the header is still too short for the store to separate it from its key.
 fn end_bytes_max(buffer: &Buffer) -> usize {
-    buffer.limits().node_bytes / 8 * 3
+    let eighths = if buffer.has_short_ends() { 3 } else { 12 };
+    buffer.limits().node_bytes / 8 * eighths
 }
 
 /// Values overflow early: an inline one is rewritten with every change while it is in an end.
@@ -162,6 +164,30 @@ impl Deque {
         Ok(())
     }
 
+    /// Removes the entry at one end and returns its value, as [`Self::remove_range`] would, with one search for it.
+    pub(super) fn pop(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        end: End,
+    ) -> Result<Bytes, Halt> {
+        self.refill(nodes, buffer, end)?;
+        let run = match (end, self.head.is_empty(), self.tail.is_empty()) {
+            (End::Front, false, _) | (End::Back, _, true) => &mut self.head,
+            _ => &mut self.tail,
+        };
+        pop(nodes, buffer, run, end)
+    }
+
+    /// Takes a leaf back from the tree if an end is empty.
+    #[inline]
+    fn refill(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer, end: End) -> Result<(), Halt> {
+        if self.end(end).is_empty() && !self.middle.is_empty() {
+            *self.end(end) = self.middle.pop_leaf(nodes, buffer, end)?;
+        }
+        Ok(())
+    }
+
     /// Moves an end into the tree unless it has room for `bytes` more.
     fn make_room(
         &mut self,
@@ -220,8 +246,8 @@ impl Deque {
             (End::Front, ranks.start == 0),
             (End::Back, ranks.end >= self.len()),
         ] {
-            if is_reached && self.end(end).is_empty() && !self.middle.is_empty() {
-                *self.end(end) = self.middle.pop_leaf(nodes, buffer, end)?;
+            if is_reached {
+                self.refill(nodes, buffer, end)?;
             }
         }
         let [head, middle, tail] = self.shares(&ranks);
@@ -229,6 +255,24 @@ impl Deque {
         splice(buffer, &mut self.tail, tail, &[])?;
         self.middle.remove_range(nodes, buffer, middle)
     }
+}
+
+/// Removes the entry at one end of a run that lies in the key's record, and returns its value.
+pub(super) fn pop(
+    nodes: &dyn Nodes,
+    buffer: &mut Buffer,
+    run: &mut Run,
+    end: End,
+) -> Result<Bytes, Halt> {
+    let entry = run.entry(match end {
+        End::Front => 0,
+        End::Back => run.len().wrapping_sub(1),
+    })?;
+    let value = buffer.content(nodes, run, entry.value)?;
+    buffer.free(entry.key)?;
+    buffer.free(entry.value)?;
+    *run = run.splice(entry.span, &[]);
+    Ok(value)
 }
 
 /// Replaces the entries at `indexes` of a run that lies in the key's record.

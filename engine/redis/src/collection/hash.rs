@@ -99,6 +99,11 @@ impl Hash {
         self.0.page(nodes, pager)
     }
 
+    /// Visits the fields and values if the hash is packed. Returns whether it is.
+    pub fn visit_packed(&self, visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Halt> {
+        self.0.visit_packed(visit)
+    }
+
     /// All fields and values.
     pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Halt> {
         self.0.all(nodes)

@@ -5,12 +5,11 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::buffer::Buffer;
-use super::deque::{Deque, splice};
+use super::deque::{Deque, pop, splice};
 use super::overflow::{Contents, ELEMENT_BYTES};
 use super::paging::{split_off, within};
 use super::run::{Part, Run, Visitor, same};
 use super::{Collection, Context, End, NoNodes, Nodes, Saved, Stored, Type, page_len, take_page};
-use trilith_store::codec::Decoder;
 use trilith_store::halt::Halt;
 
 /// A search reads this many elements first and twice as many each time after, so that it halts O(log n) times.
@@ -52,8 +51,8 @@ impl Collection for List {
                 layout,
             });
         }
-        let (buffer, body) = Buffer::open(context, &stored.bytes)?;
-        let layout = Layout::Large(Deque::decode(&body, &mut Decoder::new(&body))?);
+        let (buffer, mut body) = Buffer::open(context, &stored.bytes)?;
+        let layout = Layout::Large(Deque::decode(&stored.bytes, &mut body)?);
         Ok(Self { buffer, layout })
     }
 
@@ -98,6 +97,24 @@ impl List {
         self.visit(nodes, indexes, &mut |run, entry| contents.push(run, entry))?;
         let pairs = contents.finish(nodes, &self.buffer)?;
         Ok(pairs.into_iter().map(|(_, element)| element).collect())
+    }
+
+    /// Visits those elements at `indexes` that have no node of their own. Returns whether that are all.
+    pub fn visit_inline(
+        &self,
+        nodes: &dyn Nodes,
+        indexes: Range<u64>,
+        mut visit: impl FnMut(&[u8]),
+    ) -> Result<bool, Halt> {
+        let mut are_all = true;
+        self.visit(nodes, indexes, &mut |_, entry| {
+            are_all &= !entry.value.overflows;
+            if are_all {
+                visit(entry.value.bytes);
+            }
+            Ok(())
+        })?;
+        Ok(are_all)
     }
 
     /// Takes a page off one end of the indexes `left`, in order from that end. It is empty once they are used up.
@@ -147,22 +164,29 @@ impl List {
 
     /// Removes up to `count` elements at one end, and returns them in order from that end.
     pub fn pop(&mut self, nodes: &dyn Nodes, end: End, count: u64) -> Result<Vec<Bytes>, Halt> {
+        if count.min(self.len()) == 1 {
+            return Ok(Vec::from_iter(self.pop_one(nodes, end)?));
+        }
         let mut kept = 0..self.len();
         let popped = take_page(&mut kept, end, count, |indexes| self.range(nodes, indexes))?;
-        let name = match end {
-            End::Front => "LPOP",
-            End::Back => "RPOP",
-        };
-        match popped.len() {
-            0 => return Ok(popped),
-            1 => self.buffer.journal(nodes, name, &[])?,
-            count => {
-                self.buffer
-                    .journal(nodes, name, &[itoa::Buffer::new().format(count).as_bytes()])?
-            }
+        if !popped.is_empty() {
+            let mut digits = itoa::Buffer::new();
+            let count = digits.format(popped.len()).as_bytes();
+            self.buffer.journal(nodes, pop_name(end), &[count])?;
+            self.retain(nodes, kept)?;
         }
-        self.retain(nodes, kept)?;
         Ok(popped)
+    }
+
+    /// Removes the element at one end, if there is one.
+    pub fn pop_one(&mut self, nodes: &dyn Nodes, end: End) -> Result<Option<Bytes>, Halt> {
+        let element = match &mut self.layout {
+            Layout::Packed(run) if !run.is_empty() => pop(nodes, &mut self.buffer, run, end)?,
+            Layout::Large(deque) if deque.len() > 0 => deque.pop(nodes, &mut self.buffer, end)?,
+            _ => return Ok(None),
+        };
+        self.buffer.journal(nodes, pop_name(end), &[])?;
+        Ok(Some(element))
     }
 
     /// Replaces the element at `index`. Returns whether there is one.
@@ -366,5 +390,12 @@ impl List {
             self.layout = Layout::Large(deque);
         }
         Ok(())
+    }
+}
+
+fn pop_name(end: End) -> &'static str {
+    match end {
+        End::Front => "LPOP",
+        End::Back => "RPOP",
     }
 }

@@ -27,7 +27,8 @@ pub(super) struct Map {
 
 /// The entry of `key` in a packed map.
 pub(super) fn find<'a>(run: &'a Run, key: &[u8]) -> Result<Option<Entry<'a>>, Damaged> {
-    run.find(|entry| same(entry.key.bytes, key))
+    let (_, position) = run.skip_while(|_, stored| !same(stored.bytes, key))?;
+    run.entry_after(position)
 }
 
 impl Map {
@@ -52,8 +53,7 @@ impl Map {
                 layout,
             });
         }
-        let (buffer, body) = Buffer::open(context, &stored.bytes)?;
-        let mut decoder = Decoder::new(&body);
+        let (buffer, mut decoder) = Buffer::open(context, &stored.bytes)?;
         let layout = Layout::Large(Table::decode(&mut decoder)?);
         rest(&mut decoder)?;
         Ok(Self { buffer, layout })
@@ -174,6 +174,18 @@ impl Map {
                 table.page(nodes, &self.buffer, &mut Pager::default(), u64::MAX)
             }
         }
+    }
+
+    /// Visits the keys and values of a packed map. False if it is large.
+    pub(super) fn visit_packed(&self, mut visit: impl FnMut(&[u8], &[u8])) -> Result<bool, Halt> {
+        let Layout::Packed(run) = &self.layout else {
+            return Ok(false);
+        };
+        for entry in run.entries() {
+            let entry = entry?;
+            visit(entry.key.bytes, entry.value.bytes);
+        }
+        Ok(true)
     }
 
     pub(super) fn page(

@@ -11,13 +11,14 @@
 //! | file | holds |
 //! |---|---|
 //! | `run` | entries one after another: the content of every packed record and node |
-//! | `buffer`, `journal` | a handle's changed nodes, and its changes as commands for the AOF |
+//! | `buffer`, `changed`, `journal` | a handle's changed nodes, and its changes as commands for the AOF |
 //! | `overflow` | long keys and values, in nodes of their own |
 //! | `table` | linear hashing: large hashes and sets, and a sorted set's index by member |
 //! | `tree` | a B+ tree with a count per child |
 //! | `deque` | a tree whose ends lie in the header: large lists, and a stream's entries |
 
 mod buffer;
+mod changed;
 mod copy;
 mod deque;
 mod dump;
@@ -229,6 +230,8 @@ pub struct Context {
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
+    /// Whether lists and streams keep as little in their headers as they did before semantics 4.
+    pub has_short_ends: bool,
 }
 
 /// The record of a collection's key.

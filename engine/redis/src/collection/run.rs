@@ -83,6 +83,16 @@ impl Span {
             ..self
         }
     }
+
+    /// The position after its last entry.
+    pub(super) fn after(self) -> Self {
+        Self {
+            index: self.index + self.len,
+            len: 0,
+            start: self.end,
+            end: self.end,
+        }
+    }
 }
 
 /// An entry, and where it lies.
@@ -131,18 +141,22 @@ impl Run {
     }
 
     pub(super) fn of(pairs: &[Pair<'_>]) -> Self {
-        Self::assemble(pairs.len(), &[], pairs, &[])
+        Self::assemble(pairs.len(), [], pairs, [])
     }
 
     /// The run of `len` entries: the encoded ones `before`, then `pairs`, then the encoded ones `after`.
-    fn assemble(len: usize, before: &[&[u8]], pairs: &[Pair<'_>], after: &[&[u8]]) -> Self {
+    #[inline]
+    fn assemble<const B: usize, const A: usize>(
+        len: usize,
+        before: [&[u8]; B],
+        pairs: &[Pair<'_>],
+        after: [&[u8]; A],
+    ) -> Self {
         let start = varint_size(len as u64);
-        let kept: usize = before.iter().chain(after).map(|bytes| bytes.len()).sum();
-        let added: usize = pairs
-            .iter()
-            .map(|(key, value)| key.size() + value.size())
-            .sum();
-        let mut out = Vec::with_capacity(start + kept + added);
+        let len_of = |kept: &[&[u8]]| kept.iter().map(|bytes| bytes.len()).sum::<usize>();
+        let added = pairs.iter().map(|(key, value)| key.size() + value.size());
+        let size = start + len_of(&before) + added.sum::<usize>() + len_of(&after);
+        let mut out = Vec::with_capacity(size);
         put_varint(&mut out, len as u64);
         before.iter().for_each(|bytes| out.extend_from_slice(bytes));
         for (key, value) in pairs {
@@ -202,7 +216,46 @@ impl Run {
     }
 
     pub(super) fn entry(&self, index: usize) -> Result<Entry<'_>, Damaged> {
-        self.find(|entry| entry.span.index == index)?.ok_or(Damaged)
+        let (_, before) = self.skip_while(|at, _| at < index)?;
+        self.entry_after(before)?.ok_or(Damaged)
+    }
+
+    /// The entry at a position, unless that is the end.
+    #[inline]
+    pub(super) fn entry_after(&self, position: Span) -> Result<Option<Entry<'_>>, Damaged> {
+        let rest = Span {
+            len: self.len - position.index,
+            end: self.size(),
+            ..position
+        };
+        self.entries_in(rest).next().transpose()
+    }
+
+    /// Skips the entries for whose index and key `passes` is true. Returns the positions before and after the last of
+    /// them. Most of a search is spent here, so this decodes no more than it has to.
+    #[inline(always)]
+    pub(super) fn skip_while(
+        &self,
+        mut passes: impl FnMut(usize, Part<'_>) -> bool,
+    ) -> Result<(Span, Span), Damaged> {
+        let (mut rest, mut index) = (Decoder::new(&self.bytes[self.start..]), 0);
+        let mut last_len = rest.rest().len();
+        while index < self.len {
+            let mut next = rest;
+            if !passes(index, Part::decode(&mut next).ok_or(Damaged)?) {
+                break;
+            }
+            Part::decode(&mut next).ok_or(Damaged)?;
+            (last_len, rest, index) = (rest.rest().len(), next, index + 1);
+        }
+        let position = |index, left| Span {
+            index,
+            len: 0,
+            start: self.size() - left,
+            end: self.size() - left,
+        };
+        let before = position(index.saturating_sub(1), last_len);
+        Ok((before, position(index, rest.rest().len())))
     }
 
     #[inline]
@@ -274,12 +327,7 @@ impl Run {
     #[must_use]
     pub(super) fn splice(&self, span: Span, pairs: &[Pair<'_>]) -> Self {
         let (before, after) = (&self.bytes[self.start..span.start], &self.bytes[span.end..]);
-        Self::assemble(
-            self.len - span.len + pairs.len(),
-            &[before],
-            pairs,
-            &[after],
-        )
+        Self::assemble(self.len - span.len + pairs.len(), [before], pairs, [after])
     }
 
     /// A copy without the entry `old`, and with `pair` at the position `to`.
@@ -288,25 +336,25 @@ impl Run {
         let bytes = &self.bytes[..];
         if to.start <= old.start {
             let after = [&bytes[to.start..old.start], &bytes[old.end..]];
-            Self::assemble(self.len, &[&bytes[self.start..to.start]], &[pair], &after)
+            Self::assemble(self.len, [&bytes[self.start..to.start]], &[pair], after)
         } else {
             let before = [&bytes[self.start..old.start], &bytes[old.end..to.start]];
-            Self::assemble(self.len, &before, &[pair], &[&bytes[to.start..]])
+            Self::assemble(self.len, before, &[pair], [&bytes[to.start..]])
         }
     }
 
     /// The entries before `at`, and the others.
     pub(super) fn split(&self, at: Span) -> (Self, Self) {
         (
-            Self::assemble(at.index, &[&self.bytes[self.start..at.start]], &[], &[]),
-            Self::assemble(self.len - at.index, &[&self.bytes[at.start..]], &[], &[]),
+            Self::assemble(at.index, [&self.bytes[self.start..at.start]], &[], []),
+            Self::assemble(self.len - at.index, [&self.bytes[at.start..]], &[], []),
         )
     }
 
     #[must_use]
     pub(super) fn concat(&self, other: &Self) -> Self {
         let both = [&self.bytes[self.start..], &other.bytes[other.start..]];
-        Self::assemble(self.len + other.len, &both, &[], &[])
+        Self::assemble(self.len + other.len, both, &[], [])
     }
 }
 
@@ -349,14 +397,42 @@ pub(super) fn same(one: &[u8], other: &[u8]) -> bool {
 }
 
 /// The order of two keys. Those of a tree mostly differ in their first eight bytes: a score, or a time.
-#[inline]
+#[inline(always)]
 pub(super) fn order(one: &[u8], other: &[u8]) -> std::cmp::Ordering {
-    match (one.first_chunk::<8>(), other.first_chunk::<8>()) {
-        (Some(one), Some(other)) if one != other => {
-            u64::from_be_bytes(*one).cmp(&u64::from_be_bytes(*other))
+    (prefix(one).cmp(&prefix(other))).then_with(|| one.cmp(other))
+}
+
+/// The first eight bytes as a big-endian number, padded with zeroes. Separators are shorter, and of varying length,
+/// which a loop would mispredict.
+#[inline(always)]
+pub(super) fn prefix(key: &[u8]) -> u64 {
+    if let Some(first) = key.first_chunk() {
+        return u64::from_be_bytes(*first);
+    }
+    if let (Some(first), Some(last)) = (key.first_chunk(), key.last_chunk()) {
+        let word = |bytes: &[u8; 4]| u64::from(u32::from_be_bytes(*bytes));
+        return word(first) << 32 | word(last) << (64 - 8 * key.len());
+    }
+    let byte = |at: usize| {
+        key.get(at)
+            .map_or(0, |&byte| u64::from(byte) << (56 - 8 * at))
+    };
+    byte(0) | byte(1) | byte(2)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn keys_are_in_the_order_of_their_bytes(
+            one in prop::collection::vec(0_u8..2, 0..11),
+            other in prop::collection::vec(0_u8..2, 0..11),
+        ) {
+            prop_assert_eq!(order(&one, &other), one.cmp(&other));
         }
-        (Some(_), Some(_)) => one[8..].cmp(&other[8..]),
-        // Separators are short: a loop is faster than a call.
-        _ => one.iter().cmp(other),
     }
 }

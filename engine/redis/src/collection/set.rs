@@ -97,6 +97,11 @@ impl Set {
         Ok((cursor, members(pairs)))
     }
 
+    /// Visits the members if the set is packed. Returns whether it is.
+    pub fn visit_packed(&self, mut visit: impl FnMut(&[u8])) -> Result<bool, Halt> {
+        self.0.visit_packed(|member, _| visit(member))
+    }
+
     /// The next page of members, which is empty at the end. `pager` advances only on success.
     pub fn page(&self, nodes: &dyn Nodes, pager: &mut Pager) -> Result<Vec<Bytes>, Halt> {
         Ok(self.ordered_if_few(members(self.0.page(nodes, pager)?)))

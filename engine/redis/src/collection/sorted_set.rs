@@ -311,12 +311,10 @@ impl SortedSet {
                 return Ok(old);
             }
         };
-        let old = table
-            .get(nodes, buffer, member)?
-            .map(|bytes| Score::decode(&bytes))
-            .transpose()?;
+        let old = table.replace(nodes, buffer, member, score.short(), |buffer, run, old| {
+            Ok(Score::decode(&buffer.content(nodes, run, old)?)?)
+        })?;
         if old != Some(score) {
-            table.insert(nodes, buffer, member, score.short())?;
             self.tree.insert(nodes, buffer, &score.key(member), &[])?;
             if let Some(old) = old {
                 self.tree.remove(nodes, buffer, &old.key(member))?;

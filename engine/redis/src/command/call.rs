@@ -24,6 +24,7 @@ pub struct Call {
     arguments: Vec<Bytes>,
     /// All its keys if some are movable, as those need not be adjacent.
     gathered_keys: Box<[Bytes]>,
+    is_write: bool,
 }
 
 /// The functions that read and run a row's command. `call!` makes it.
@@ -71,11 +72,15 @@ impl Call {
             .into(),
             None => Box::default(),
         };
-        Self {
+        let mut call = Self {
             spec,
             arguments,
             gathered_keys,
-        }
+            is_write: false,
+        };
+        let may_store = matches!(spec.movable, Some(Movable::Sort | Movable::GeoStore(_)));
+        call.is_write = call.is(Flag::Write) && (!may_store || call.gathered_keys.len() > 1);
+        call
     }
 
     /// A command from a log: wrong arguments are found when it is run. `None` if their number is wrong.
@@ -117,12 +122,9 @@ impl Call {
     }
 
     /// Whether it may change anything. SORT and GEORADIUS only do with a destination.
+    #[inline]
     pub fn is_write(&self) -> bool {
-        let may_store = matches!(
-            self.spec.movable,
-            Some(Movable::Sort | Movable::GeoStore(_))
-        );
-        self.is(Flag::Write) && (!may_store || self.gathered_keys.len() > 1)
+        self.is_write
     }
 
     /// Whether it reads keys that it does not name, which may be in any slot: SORT with a pattern.

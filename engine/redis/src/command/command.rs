@@ -329,18 +329,35 @@ impl Command {
     }
 
     /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
-    /// database, or can take more memory than its arguments and one value.
+    /// database, can take more memory than its arguments and one value, or may move a deadline.
     #[inline]
     pub fn needs_bounds(&self, quota: Quota) -> bool {
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
             Self::Call(_) if matches!(quota, Quota::Memory(_)) => true,
+            _ if self.sets_deadline() && matches!(quota, Quota::Memory(_)) => true,
             _ => self.semantics() > 2,
         }
     }
 
+    #[inline]
+    fn sets_deadline(&self) -> bool {
+        match self {
+            Self::Set(Set { expiry, .. }) | Self::GetEx { expiry, .. } => {
+                matches!(expiry, Expiry::Set(_))
+            }
+            _ => matches!(self, Self::Expire(_)),
+        }
+    }
+
+    /// Whether it is a transaction that watches keys.
+    #[inline]
+    pub fn has_watches(&self) -> bool {
+        matches!(self, Self::Exec(transaction) if !transaction.watched().is_empty())
+    }
+
     /// The length of the keys and values that the client has sent for it.
-    pub(super) fn argument_bytes(&self) -> usize {
+    pub fn argument_bytes(&self) -> usize {
         let sum = |words: &[Bytes]| words.iter().map(Bytes::len).sum();
         let values = match self {
             Self::In { command, .. } => return command.argument_bytes(),
@@ -350,7 +367,7 @@ impl Command {
             }
             Self::Call(call) => return sum(call.arguments()),
             Self::MSet(pairs) => return sum(pairs),
-            Self::Script(script) => return sum(&script.0.words()),
+            Self::Script(script) => return script.0.argument_bytes(),
             Self::Set(set) => set.value.len(),
             Self::Restore(restore) => restore.value.len(),
             _ => 0,

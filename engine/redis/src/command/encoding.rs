@@ -21,6 +21,10 @@ use trilith_store::{Error, ErrorKind, Result};
 /// a cluster knows the new one.
 pub const SEMANTICS: u8 = 4;
 
+/// The semantics from which entries have a memory quota, lists have long ends, and a later deadline leaves the index of
+/// deadlines as it is.
+pub const METERED_SINCE: u8 = 4;
+
 /// Operations from here on came with semantics 2. The others are written as 1, for programs that know no more.
 const SINCE_2: u8 = operation::WORDS;
 
@@ -201,6 +205,27 @@ impl Command {
             _ => Err(Error::corrupt(DOING, "malformed payload")),
         }
     }
+}
+
+/// The database and, for most commands, the first key of an encoded command. A cheap guess, for a prefetch.
+#[inline]
+pub(super) fn likely_key(encoded: &[u8]) -> Option<(u8, &[u8])> {
+    let (database, operation, fields) = match *encoded {
+        [_, operation::IN, database, operation, ref fields @ ..] => (database, operation, fields),
+        [_, operation, ref fields @ ..] => (0, operation, fields),
+        _ => return None,
+    };
+    let mut fields = Decoder::new(fields);
+    if matches!(
+        operation,
+        operation::WORDS | operation::DEL | operation::M_SET
+    ) {
+        fields.varint()?;
+    }
+    if operation == operation::WORDS {
+        fields.bytes()?;
+    }
+    Some((database, fields.bytes()?))
 }
 
 fn put_words(out: &mut Vec<u8>, operation: u8, words: &[&Bytes]) {

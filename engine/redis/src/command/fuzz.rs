@@ -32,7 +32,7 @@ pub fn apply_entry(keyspace: &Volatile, range: u16, payload: Bytes, time_ms: u64
         is_archived: true,
     };
     let mut changes = Changes::default();
-    let applied = Commands::default().apply(next, keyspace, &mut changes);
+    let applied = Commands::default().apply(next, None, keyspace, &mut changes);
     events::decode(&changes.events).for_each(drop);
     for (key, action) in changes.writes() {
         split_deadline(key);

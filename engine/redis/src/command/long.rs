@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::{Encoder, Reply, State, Stop};
 use crate::collection::Nodes;
+use crate::frame;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync, Result};
 
@@ -69,6 +70,27 @@ pub(super) fn reply(
     });
     state.long = Some(Box::new(Paged { shape, len, pager }));
     Ok(Reply::Null)
+}
+
+/// The reply with `len` elements or pairs of bulks, encoded without an allocation or a reference count for each. `visit`
+/// passes the bulks on, and returns whether it has them all at hand. `None` if not, or if the caller needs elements.
+pub(super) fn encoded(
+    state: &State<'_>,
+    shape: Shape,
+    len: u64,
+    visit: impl FnOnce(&mut dyn FnMut(&[u8])) -> Result<bool, Halt>,
+) -> Result<Option<Reply>, Halt> {
+    debug_assert_ne!(
+        shape,
+        Shape::Pairs,
+        "their encoding depends on the protocol"
+    );
+    if !state.scope.streams || len > WHOLE_MAX {
+        return Ok(None);
+    }
+    let mut bulks = Vec::with_capacity(64 * len as usize);
+    let is_whole = visit(&mut |bytes| frame::bulk(&mut bulks, bytes))?;
+    Ok(is_whole.then_some(Reply::Encoded(shape, len as u32, bulks)))
 }
 
 impl Shape {

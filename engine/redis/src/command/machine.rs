@@ -6,14 +6,23 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::encoding::likely_key;
 use super::events::{self, Watcher};
-use super::keyspace::census_key;
-use super::payload::{Bounds, Payload, malformed};
-use super::{Census, Reply, Scope, State, apply, effects, read_set};
+use super::keyspace::{DATABASES, census_key, internal_key, split_key};
+use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
+use super::{
+    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, apply, effects, read_set,
+};
+use crate::collection::Home;
 use crate::slot::RANGE_COUNT;
+use trilith_store::db::Entry;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Applicable, Changes, Counts, Machine, Records};
+use trilith_store::record::hash_key;
 use trilith_store::sorted::SortedSet;
+
+/// Hashing a longer key once more takes more time than its prefetch saves.
+const MAX_PREFETCHED_KEY_BYTES: usize = 256;
 
 /// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
 #[derive(Debug, Default)]
@@ -130,28 +139,38 @@ impl Commands {
 
 impl Machine for Commands {
     type Reply = Reply;
+    type Requests = Pipeline;
     type Summary = Tally;
 
     fn apply(
         &self,
         next: Applicable<'_>,
+        pipeline: Option<&Pipeline>,
         below: &impl Records,
         changes: &mut Changes,
     ) -> Result<(Reply, Tally), Halt> {
         let entry = next.entry;
         let range = u16::try_from(next.range).map_err(|_| malformed())?;
-        let payload = Payload::decode(entry.payload())?;
+        let parsed = pipeline.and_then(|pipeline| pipeline.parsed(entry.payload().len()));
+        let payload = Payload::decode_known(entry.payload(), parsed)?;
         let mut scope = Scope {
             ranges: range..range + 1,
             journals: next.is_archived,
             bounds: Bounds::default(),
+            semantics: METERED_SINCE - 1,
             ..Scope::at(entry.time_ms, entry.seed)
         };
-        match payload {
-            Payload::Command(_, None) => {
-                scope.writes_blindly = below.allows_blind_writes() && self.is_plain(range, below)?
+        match &payload {
+            Payload::Command(command, bounds) => {
+                // Others may be refused for their memory, which must not depend on what they know of the old value.
+                scope.writes_blindly = (bounds.is_none() || matches!(**command, Command::Set(_)))
+                    && below.allows_blind_writes()
+                    && self.is_plain(range, below)?;
+                scope.bounds = bounds.unwrap_or_default();
+                if let Quota::Memory(_) = scope.bounds.quota {
+                    scope.semantics = METERED_SINCE;
+                }
             }
-            Payload::Command(_, Some(bounds)) => scope.bounds = bounds,
             Payload::Expire(..) | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
                 if !read_set::holds(read_set, below, entry.time_ms)? {
@@ -168,6 +187,21 @@ impl Machine for Commands {
             self.plain.lock().remove(&range);
         }
         Ok((reply, state.tally))
+    }
+
+    #[inline]
+    fn likely_hash(range: u32, entry: &Entry) -> Option<u64> {
+        let (database, key) = likely_key(encoded_command(entry.payload())?)?;
+        let home = Home {
+            range: u16::try_from(range).ok()?,
+            database: database % DATABASES,
+        };
+        (key.len() <= MAX_PREFETCHED_KEY_BYTES).then(|| hash_key(&internal_key(home, key)))
+    }
+
+    #[inline]
+    fn answer(pipeline: &mut Pipeline, reply: Option<Reply>, state: Option<&impl Records>) -> bool {
+        pipeline.answer(reply, state.map(|state| state as &dyn Records))
     }
 
     #[inline]
@@ -219,6 +253,11 @@ impl Machine for Commands {
     fn range_of(place: &[u8]) -> u32 {
         let range = place.first_chunk::<2>();
         range.map_or(u32::MAX, |range| u16::from_be_bytes(*range).into())
+    }
+
+    #[inline]
+    fn is_key(place: &[u8]) -> bool {
+        split_key(place).is_some()
     }
 
     fn recount(&self, change: Counts) {

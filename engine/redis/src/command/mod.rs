@@ -43,6 +43,7 @@ mod object;
 mod ordered;
 pub mod pattern;
 mod payload;
+mod pipeline;
 mod positions;
 mod read_set;
 mod reply;
@@ -78,7 +79,7 @@ pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry,
 pub use cursors::{Cursors, Position, SCAN_HASHES, scan_hash};
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::effect_payloads;
-pub use encoding::SEMANTICS;
+pub use encoding::{METERED_SINCE, SEMANTICS};
 pub use events::{Event, EventKind, Watcher};
 pub use introspect::{answer_command, markdown};
 pub use keys::explained;
@@ -96,8 +97,9 @@ pub use object::memory_usage;
 pub use ordered::{KeyRange, key_of_rank, keys_in_order};
 pub use payload::{
     Bounds, Quota, Sweep, bounded_payload, command_in, command_payload, conditional_payload,
-    expire_payload, sweep_payload,
+    expire_payload, put_payload, sweep_payload,
 };
+pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
 pub use read_set::ReadSet;
 pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;

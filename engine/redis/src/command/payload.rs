@@ -16,6 +16,8 @@
 //! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
 //! ```
 
+use std::borrow::Cow;
+
 use bytes::Bytes;
 
 use super::keyspace::DATABASES;
@@ -100,7 +102,7 @@ pub struct Sweep {
 /// See the module.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Payload<'a> {
-    Command(Command, Option<Bounds>),
+    Command(Cow<'a, Command>, Option<Bounds>),
     /// A database, and deadlines with their keys.
     Expire(u8, Vec<(u64, &'a [u8])>),
     Sweep(Vec<Sweep>),
@@ -110,8 +112,13 @@ pub(super) enum Payload<'a> {
 
 impl<'a> Payload<'a> {
     /// Words share the memory of `payload`.
-    #[inline]
     pub(super) fn decode(payload: &'a Bytes) -> Result<Self> {
+        Self::decode_known(payload, None)
+    }
+
+    /// The same for a payload whose command may be known.
+    #[inline]
+    pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
         let mut from = Decoder::new(payload);
         let bounds = match from.u8() {
             Some(COMMAND) => None,
@@ -124,10 +131,13 @@ impl<'a> Payload<'a> {
                     .ok_or_else(malformed);
             }
         };
-        Ok(Self::Command(
-            Command::decode_shared(payload, from.rest())?,
-            bounds,
-        ))
+        let decode = || Command::decode_shared(payload, from.rest());
+        debug_assert!(parsed.is_none_or(|parsed| decode().is_ok_and(|logged| logged == *parsed)));
+        let command = match parsed {
+            Some(parsed) => Cow::Borrowed(parsed),
+            None => Cow::Owned(decode()?),
+        };
+        Ok(Self::Command(command, bounds))
     }
 
     fn read_other(kind: u8, mut from: Decoder<'a>) -> Option<Self> {
@@ -160,6 +170,7 @@ pub(super) fn read_database(from: &mut Decoder<'_>) -> Option<u8> {
     from.u8().filter(|&database| database < DATABASES)
 }
 
+#[inline]
 fn read_bounds(kind: u8, from: &mut Decoder<'_>) -> Option<Bounds> {
     let bytes = from.varint()?.checked_mul(1 << 10)?;
     let quota = match kind {
@@ -187,10 +198,22 @@ fn read_sweep(from: &mut Decoder<'_>) -> Option<Sweep> {
     })
 }
 
+/// The command in a payload as it is encoded, if it has one.
+#[inline]
+pub(super) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
+    let mut from = Decoder::new(payload);
+    match from.u8()? {
+        COMMAND => {}
+        kind @ (BOUNDED_COMMAND | METERED_COMMAND) => _ = read_bounds(kind, &mut from)?,
+        _ => return None,
+    }
+    Some(from.rest())
+}
+
 /// The command in a payload, if it has one.
 pub fn command_in(payload: &Bytes) -> Option<Command> {
     match Payload::decode(payload) {
-        Ok(Payload::Command(command, _)) => Some(command),
+        Ok(Payload::Command(command, _)) => Some(command.into_owned()),
         _ => None,
     }
 }
@@ -205,6 +228,13 @@ pub fn command_payload(command: &Command) -> Bytes {
 #[inline]
 pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
     let mut payload = Vec::with_capacity(192);
+    put_payload(&mut payload, command, bounds);
+    payload.into()
+}
+
+/// Appends such a payload to a buffer.
+#[inline]
+pub fn put_payload(payload: &mut Vec<u8>, command: &Command, bounds: Option<Bounds>) {
     match bounds.filter(|bounds| command.needs_bounds(bounds.quota)) {
         None => payload.push(COMMAND),
         Some(Bounds { quota, limits }) => {
@@ -213,13 +243,12 @@ pub fn bounded_payload(command: &Command, bounds: Option<Bounds>) -> Bytes {
                 Quota::Saved(bytes) => (BOUNDED_COMMAND, bytes as u64),
             };
             payload.push(kind);
-            put_varint(&mut payload, bytes >> 10);
-            put_varint(&mut payload, limits.packed_bytes as u64);
-            put_varint(&mut payload, limits.node_bytes as u64);
+            put_varint(payload, bytes >> 10);
+            put_varint(payload, limits.packed_bytes as u64);
+            put_varint(payload, limits.node_bytes as u64);
         }
     }
-    command.encode(&mut payload);
-    payload.into()
+    command.encode(payload);
 }
 
 /// Makes a payload of effects depend on a read set.

@@ -48,6 +48,9 @@ pub enum Reply {
     /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
     #[serde(skip)]
     Long(Long),
+    /// So many elements or pairs, which are bulks and encoded already. Only for the same callers.
+    #[serde(skip)]
+    Encoded(Shape, u32, Vec<u8>),
 }
 
 impl Reply {
@@ -112,6 +115,7 @@ impl Reply {
             | Self::BigNumber(bytes)
             | Self::Formatted(bytes) => bytes.len() as u64,
             Self::Verbatim(text) => text.len() as u64,
+            Self::Encoded(_, _, bulks) => bulks.len() as u64,
             Self::Array(items) | Self::Set(items) => items.iter().map(Self::logical_bytes).sum(),
             Self::Map(pairs) | Self::Pairs(pairs) | Self::Keyed(pairs) => {
                 pairs.iter().map(pair).sum()
@@ -258,6 +262,10 @@ impl<'a> Encoder<'a> {
                     self.reply(key);
                     self.reply(value);
                 }
+            }
+            Reply::Encoded(shape, len, bulks) => {
+                self.begin(*shape, *len as usize);
+                self.out.extend_from_slice(bulks);
             }
             Reply::Long(_) => self.line(b'-', "ERR internal error: unexpected paged reply"),
         }

@@ -37,6 +37,11 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
     /// The words that the client has sent.
     fn words(&self) -> Vec<Bytes>;
 
+    /// Their length.
+    fn argument_bytes(&self) -> usize {
+        self.words().iter().map(Bytes::len).sum()
+    }
+
     /// Runs it from the start. That may happen several times, and the last run counts. A reply that is an error keeps
     /// the writes before it.
     ///

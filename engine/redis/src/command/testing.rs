@@ -202,7 +202,11 @@ pub fn show(reply: &Reply) -> String {
         Reply::Array(items) | Reply::Set(items) => {
             format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
         }
-        Reply::Long(_) | Reply::Bool(_) | Reply::BigNumber(_) | Reply::Formatted(_) => {
+        Reply::Long(_)
+        | Reply::Encoded(..)
+        | Reply::Bool(_)
+        | Reply::BigNumber(_)
+        | Reply::Formatted(_) => {
             format!("{reply:?}")
         }
         Reply::Pairs(pairs) => show(&Reply::Array(

@@ -4,9 +4,10 @@
 //! the way leaves its entry in the queue for the next. No task waits for memory while it holds the right to apply, as
 //! that lasts as long as a full disk keeps the flush failing.
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::applier::Applier;
+use super::applier::{Applier, Idle};
 use super::context::{APPLY, Counters};
 use super::core::Core;
 use super::layer::Layer;
@@ -21,26 +22,26 @@ pub struct Applying<'a, S: Storage, R: Runtime, L: Layer<S, R>> {
     core: &'a Core<S, R, L>,
     /// `None` only while this is dropped.
     applier: Option<Applier<L::Scratch>>,
-    /// The entry that is being applied. It returns to the queue if that is interrupted.
-    pending: Option<Pending<L::Reply>>,
+    /// Durable entries that are being applied. They return to the queue if that is interrupted.
+    taken: VecDeque<Pending<L::Waiter>>,
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Drop for Applying<'_, S, R, L> {
     fn drop(&mut self) {
-        if let Some(pending) = self.pending.take() {
-            self.core.wal.push_back_unapplied(pending);
-        }
-        self.core.applier.put_back(self.applier.take());
+        self.core.wal.return_unapplied(&mut self.taken);
+        let queue = std::mem::take(&mut self.taken);
+        let idle = self.applier.take().map(|applier| (applier, queue));
+        self.core.applier.put_back(idle);
         self.core.context.notify();
     }
 }
 
 impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
-    fn new(core: &'a Core<S, R, L>, applier: Applier<L::Scratch>) -> Self {
+    fn new(core: &'a Core<S, R, L>, (applier, taken): Idle<L::Scratch, L::Waiter>) -> Self {
         Self {
             core,
             applier: Some(applier),
-            pending: None,
+            taken,
         }
     }
 
@@ -55,8 +56,11 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
 
     /// Hands the memtable to the flush, even if it is empty: the manifest then records how far the log is applied.
     pub(crate) fn freeze(&mut self) {
+        // The log is kept from the first entry in its queue on.
+        self.core.wal.return_unapplied(&mut self.taken);
         let (core, applier) = (self.core, self.applier());
         debug_assert!(!applier.is_in_batch, "a batch is flushed as a whole");
+        applier.reset_replay_cost();
         let position = L::freeze(core, applier.writer.active().id, applier.position);
         applier
             .writer
@@ -72,7 +76,9 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
     /// Returns whether the memtable was full.
     #[inline]
     pub(crate) fn freeze_if_full(&mut self) -> bool {
-        let is_full = self.core.tree.is_full(self.applier().writer.active());
+        let (core, applier) = (self.core, self.applier());
+        let is_full = core.tree.is_full(applier.writer.active())
+            || applier.is_replay_long(core.context.budget.memtable_bytes());
         if is_full {
             self.freeze_unless_empty();
         }
@@ -85,10 +91,12 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
         let mut may_lack_memory = true;
         loop {
             core.context.health.check_alive()?;
-            let Some((pending, next_position)) = core.wal.pop_durable() else {
+            if self.taken.is_empty() {
+                core.wal.take_durable(&mut self.taken);
+            }
+            if self.taken.is_empty() {
                 return Ok(());
-            };
-            let pending = &*self.pending.insert(pending);
+            }
             let applier = self.applier.as_mut().expect("it is taken only on drop");
             if may_lack_memory
                 && !applier.is_in_batch
@@ -96,38 +104,33 @@ impl<'a, S: Storage, R: Runtime, L: Layer<S, R>> Applying<'a, S, R, L> {
             {
                 return L::before_stall(core).await;
             }
-            applier.is_in_batch |= pending.continues;
-            let reply = L::apply(core, applier, pending).await.map_err(|error| {
+            let applied = L::apply(core, applier, self.taken.make_contiguous()).await;
+            let count = applied.map_err(|error| {
                 core.context.health.fail(error.clone());
                 error.into_kind(ErrorKind::Unknown)
             })?;
-            if self.end_entry(reply, next_position) {
+            if self.end_step(count) {
                 may_lack_memory = self.freeze_if_full();
             }
         }
     }
 
-    /// Records that the pending entry is applied. False if its batch continues.
+    /// Records that the first `count` taken entries are applied. False if they end within an atomic batch.
     #[inline]
-    fn end_entry(&mut self, reply: Option<L::Reply>, next_position: Option<u64>) -> bool {
-        let pending = self.pending.take().expect("an entry is being applied");
+    fn end_step(&mut self, count: usize) -> bool {
+        let last = &self.taken[count - 1];
+        let (index, time_ms, position) = (last.entry.index, last.entry.time_ms, last.position);
+        // Applying can pause between entries that a repair has logged again, and those share a position.
+        let is_shared = (self.taken.get(count)).is_some_and(|next| next.position == position);
+        let bytes = self.taken.drain(..count).map(|done| done.payload_len());
+        self.core.wal.release(bytes.sum());
         let (core, applier) = (self.core, self.applier());
-        if let (Some(slot), Some(reply)) = (&pending.reply, reply) {
-            slot.put(reply);
-        }
-        core.wal.release(&pending);
-        if pending.continues {
+        if applier.is_in_batch {
             return false;
         }
-        if std::mem::take(&mut applier.is_in_batch) {
-            applier.writer.publish(&core.tree);
-            core.layer.batch_applied(&mut applier.scratch);
-        }
-        (applier.index, applier.time_ms) = (pending.entry.index, pending.entry.time_ms);
-        applier.position = pending.position;
-        // Applying can pause between entries that a repair has logged again, and those share a position.
-        if next_position != Some(pending.position) {
-            core.wal.set_applied(pending.position);
+        (applier.index, applier.time_ms, applier.position) = (index, time_ms, position);
+        if !is_shared {
+            core.wal.set_applied(position);
         }
         true
     }
@@ -163,8 +166,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Returns once everything up to a durable position is applied, by this task or by others.
     pub(super) async fn apply_upto(&self, position: u64) -> Result<()> {
         loop {
-            if let Some(applier) = self.applier.try_take() {
-                let applied = Applying::new(self, applier).apply_durable().await;
+            if let Some(idle) = self.applier.try_take() {
+                let applied = Applying::new(self, idle).apply_durable().await;
                 if self.wal.applied() < position {
                     applied?;
                 }

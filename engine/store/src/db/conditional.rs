@@ -10,9 +10,8 @@
 use bytes::Bytes;
 
 use super::context::Effect;
+use super::embedded::Outcome;
 use super::tree::Needs;
-use super::wal::Replies;
-use super::writes::reply_in;
 use super::{Db, batch};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::{Result, Runtime, Storage};
@@ -117,9 +116,9 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         needs.add(key.len() + inline.map_or(0, <[u8]>::len));
         self.core().tree.check_size(payload.len(), &needs)?;
         let effect = value.map_or(Effect::Frees, |_| Effect::Grows);
-        let replies = Replies::default();
-        self.write_entry(payload, effect, Some(&replies)).await?;
-        reply_in(&replies)
+        let outcome = Outcome::default();
+        self.write_entry(payload, effect, Some(&outcome)).await?;
+        outcome.get()
     }
 }
 

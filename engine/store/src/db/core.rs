@@ -18,10 +18,10 @@ use crate::{ErrorKind, MaybeSend, Result, Runtime, Storage, Work};
 pub struct Core<S: Storage, R: Runtime, L: Layer<S, R>> {
     pub(super) myself: Weak<Self>,
     pub(crate) context: Arc<Context<S, R>>,
-    pub(crate) wal: Wal<S, R, L::Reply>,
+    pub(crate) wal: Wal<S, R, L::Waiter>,
     pub(crate) tree: Arc<Tree<S, R>>,
     pub(crate) layer: L,
-    pub(super) applier: ApplyLock<L::Scratch>,
+    pub(super) applier: ApplyLock<L::Scratch, L::Waiter>,
     pub(super) reserve: Reserve,
     pub(super) warm: Arc<Warm>,
     /// Whether the memory budget was ever changed.

@@ -1,6 +1,7 @@
 //! The layer of an embedded store: one sequence of batches and conditional writes, each committed once it is durable.
 
 use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
@@ -22,9 +23,20 @@ use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Embedded;
 
+/// Whether the condition of a conditional write held, once the write is applied.
+#[derive(Clone, Default)]
+pub struct Outcome(Arc<OnceLock<bool>>);
+
+impl Outcome {
+    pub(super) fn get(&self) -> Result<bool> {
+        let detail = "the write was applied during a WAL repair";
+        let unknown = || Error::new(ErrorKind::Unknown, "waiting for a reply", detail);
+        self.0.get().copied().ok_or_else(unknown)
+    }
+}
+
 impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
-    /// Whether the condition of a conditional write held.
-    type Reply = bool;
+    type Waiter = Outcome;
     type Scratch = ();
     /// The index and the time of the last entry.
     type Replay = (u64, u64);
@@ -55,7 +67,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         last: &mut (u64, u64),
         record: Replayed,
         start: u64,
-        committed: &mut VecDeque<Pending<bool>>,
+        committed: &mut VecDeque<Pending<Outcome>>,
     ) -> Result<()> {
         let fail = |kind, detail: String| Err(Error::new(kind, "replaying the WAL", detail));
         let Replayed {
@@ -89,7 +101,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         _: &Core<S, R, Self>,
         (index, time_ms): (u64, u64),
         _: &mut Manifest,
-        _: &mut VecDeque<Pending<bool>>,
+        _: &mut VecDeque<Pending<Outcome>>,
     ) -> Result<ReplayEnd> {
         Ok(ReplayEnd {
             next_index: index + 1,
@@ -122,23 +134,24 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
     async fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<()>,
-        pending: &Pending<bool>,
-    ) -> Result<Option<bool>> {
-        let (entry, writer) = (&pending.entry, &mut applier.writer);
-        let mut reply = None;
+        entries: &[Pending<Outcome>],
+    ) -> Result<usize> {
+        let (Pending { entry, waiter, .. }, writer) = (&entries[0], &mut applier.writer);
         if let Some(ops) = Ops::new(entry.payload()) {
             for op in ops {
                 write(&core.tree, writer, entry.payload(), op?);
             }
         } else if let Content::Command(payload) = &entry.content {
             let op = check_condition(core, entry, writer.seq()).await?;
-            reply = Some(op.is_some());
+            if let Some(outcome) = waiter {
+                outcome.0.get_or_init(|| op.is_some());
+            }
             if let Some(op) = op {
                 write(&core.tree, writer, payload, op);
             }
         }
         writer.publish(&core.tree);
-        Ok(reply)
+        Ok(1)
     }
 
     async fn prepare_flush(core: &Core<S, R, Self>, frozen: &Frozen) -> Result<()> {

@@ -30,8 +30,8 @@ pub struct ReplayEnd {
 
 /// See the module. It cannot be implemented outside of this crate.
 pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static {
-    /// What applying an entry replies.
-    type Reply: MaybeSend + 'static;
+    /// Where the reply to a pending entry goes.
+    type Waiter: MaybeSend + MaybeSync + 'static;
     /// Buffers for the task that applies.
     type Scratch: Default + MaybeSend;
     /// What is known while the log is read.
@@ -51,7 +51,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         replay: &mut Self::Replay,
         record: Replayed,
         start: u64,
-        committed: &mut VecDeque<Pending<Self::Reply>>,
+        committed: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<()>;
 
     /// Adds the other committed entries once the log is read, and updates the manifest that is committed next.
@@ -59,7 +59,7 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         core: &Core<S, R, Self>,
         replay: Self::Replay,
         manifest: &mut Manifest,
-        committed: &mut VecDeque<Pending<Self::Reply>>,
+        committed: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<ReplayEnd>;
 
     /// Called after each append.
@@ -73,15 +73,13 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
         async { Ok(()) }
     }
 
-    /// Applies the next entry of the queue. An error stops the store.
+    /// Applies some of the next entries of the queue, and returns how many: at least one. An error stops the store.
+    /// Nothing has been applied if the future is dropped.
     fn apply(
         core: &Core<S, R, Self>,
         applier: &mut Applier<Self::Scratch>,
-        pending: &Pending<Self::Reply>,
-    ) -> impl Future<Output = Result<Option<Self::Reply>>> + MaybeSend;
-
-    /// Called when an atomic batch of entries has become visible.
-    fn batch_applied(&self, _scratch: &mut Self::Scratch) {}
+        entries: &[Pending<Self::Waiter>],
+    ) -> impl Future<Output = Result<usize>> + MaybeSend;
 
     /// Called before a memtable is frozen. Returns the log position that its flush makes unnecessary, given that of
     /// the last entry applied from the queue.

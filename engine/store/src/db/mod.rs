@@ -42,7 +42,7 @@ pub use tree::{
     Snapshot, Step,
 };
 pub use verify::Verified;
-pub use wal::{Content, Entry, Replies, Ticket};
+pub use wal::{Content, Entry, Ticket};
 pub use warm::WarmStats;
 
 pub(crate) use self::applier::Applier;

@@ -190,10 +190,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// Hands every record to the layer. Returns the committed entries that are not applied yet.
     async fn read_log(
         &self,
-        reader: &mut WalReader<'_, S, R, L::Reply>,
+        reader: &mut WalReader<'_, S, R, L::Waiter>,
         replay: &mut L::Replay,
         orphans: &mut Vec<Object>,
-    ) -> Result<VecDeque<Pending<L::Reply>>> {
+    ) -> Result<VecDeque<Pending<L::Waiter>>> {
         let (mut committed, mut position) = (VecDeque::new(), 0);
         while let Some((segment, record)) = reader.next().await? {
             let start = std::mem::replace(&mut position, record.position);

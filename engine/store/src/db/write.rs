@@ -83,7 +83,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             match last {
                 // The outcome is reported to the entry's writer.
                 Some(ticket) => drop(self.finish(ticket).await),
-                None => self.context.wait_until(|| is_done().then_some(())).await,
+                // The applier has taken them, and returns those that it cannot apply.
+                None => {
+                    let has_changed = || is_done() || !self.wal.lock().pending().is_empty();
+                    (self.context.wait_until(|| has_changed().then_some(()))).await;
+                }
             }
         }
     }
@@ -129,10 +133,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     ///
     /// # Errors
     /// `Full`, `ReadOnly` and `Closed`: nothing was written.
-    pub(crate) fn append<E: Iterator<Item = Pending<L::Reply>>>(
+    pub(crate) fn append<E: Iterator<Item = Pending<L::Waiter>>>(
         &self,
         effect: Effect,
-        make: impl FnOnce(&mut WalGuard<'_, S, R, L::Reply>) -> E,
+        make: impl FnOnce(&mut WalGuard<'_, S, R, L::Waiter>) -> E,
     ) -> Result<Ticket> {
         let mut wal = self.wal.lock();
         self.context.health.check_takes(effect)?;
@@ -142,7 +146,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Releases the log, and starts the background work that the append has made due.
-    pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Reply>) -> Result<Ticket> {
+    pub(crate) fn end_append(&self, wal: WalGuard<'_, S, R, L::Waiter>) -> Result<Ticket> {
         let mut appended = wal.finish();
         if let Some(error) = appended.repair.take() {
             self.spawn_repair(error);

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use super::batch::{self, Batch, Op, Ops};
 use super::context::Effect;
 use super::core::Core;
+use super::embedded::Outcome;
 use super::tree::{NEEDS_NO_LOOK_BYTES, Needs};
-use super::wal::{Pending, Replies, Ticket};
+use super::wal::{Pending, Ticket};
 use super::{Db, Embedded};
-use crate::{Error, ErrorKind, Result, Runtime, Storage};
+use crate::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Db<S, R> {
     /// Sets `key` to `value`, replacing any previous value and TTL.
@@ -119,14 +120,14 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         &self,
         mut payload: Bytes,
         effect: Effect,
-        replies: Option<&Replies<bool>>,
+        outcome: Option<&Outcome>,
     ) -> Result<()> {
         let (core, mut deadline) = (self.core(), None);
         loop {
             let retry = (effect == Effect::Frees).then(|| payload.clone());
             let written = async move {
                 core.admit(payload.len(), effect).await?;
-                core.finish(self.append(payload, 0, effect, replies)?).await
+                core.finish(self.append(payload, 0, effect, outcome)?).await
             };
             match (written.await, retry) {
                 (Err(error), Some(again))
@@ -144,13 +145,12 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         payload: Bytes,
         seed: u64,
         effect: Effect,
-        replies: Option<&Replies<bool>>,
+        outcome: Option<&Outcome>,
     ) -> Result<Ticket> {
         let now_ms = self.runtime().wall_ms();
-        let reply = replies.map(|replies| replies.slot(0));
         self.core().append(effect, |wal| {
             let entry = wal.next_entry(now_ms, seed, payload);
-            std::iter::once(Pending::new(0, entry, reply))
+            std::iter::once(Pending::new(0, entry, outcome.cloned()))
         })
     }
 
@@ -167,11 +167,11 @@ impl<S: Storage, R: Runtime> Db<S, R> {
         self.core()
             .tree
             .check_size(payload.len(), &Needs::default())?;
-        let replies = Replies::default();
+        let outcome = Outcome::default();
         Ok(Submitted {
-            ticket: self.append(payload, seed, Effect::Grows, Some(&replies))?,
+            ticket: self.append(payload, seed, Effect::Grows, Some(&outcome))?,
             core: Arc::clone(self.core()),
-            replies,
+            outcome,
         })
     }
 }
@@ -180,7 +180,7 @@ impl<S: Storage, R: Runtime> Db<S, R> {
 pub struct Submitted<S: Storage, R: Runtime> {
     core: Arc<Core<S, R, Embedded>>,
     ticket: Ticket,
-    replies: Replies<bool>,
+    outcome: Outcome,
 }
 
 impl<S: Storage, R: Runtime> Submitted<S, R> {
@@ -191,12 +191,6 @@ impl<S: Storage, R: Runtime> Submitted<S, R> {
     /// for a batch, which has no reply.
     pub async fn reply(self) -> Result<bool> {
         self.core.finish(self.ticket).await?;
-        reply_in(&self.replies)
+        self.outcome.get()
     }
-}
-
-pub(super) fn reply_in(replies: &Replies<bool>) -> Result<bool> {
-    let detail = "the write was applied during a WAL repair";
-    let unknown = || Error::new(ErrorKind::Unknown, "waiting for a reply", detail);
-    replies.take().pop().flatten().ok_or_else(unknown)
 }

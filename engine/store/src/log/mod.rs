@@ -121,10 +121,6 @@ impl<W: Writer> Log<W> {
 
     /// Hands the records that were held back to the writer.
     pub(crate) fn release(&mut self) -> Result<()> {
-        if !self.held {
-            // The buffer then has the last record, which the writer has already.
-            return Ok(());
-        }
         self.held = false;
         let held = std::mem::take(&mut self.buffer);
         if !held.is_empty() {
@@ -169,31 +165,43 @@ impl<W: Writer> Log<W> {
         self.told_upto = 0;
     }
 
-    /// Appends a record and returns the position behind it. Never waits.
+    /// Appends a record and returns the position after it. Never waits.
     pub(crate) fn append(&mut self, record: &LogRecord<'_>) -> Result<u64> {
+        self.stage(record);
+        self.write_staged()
+    }
+
+    /// Encodes a record and returns the position after it. [`Self::write_staged`] has to follow before any other call.
+    #[inline]
+    pub(crate) fn stage(&mut self, record: &LogRecord<'_>) -> u64 {
         let frame = record::Frame {
             position: self.end(),
             base_time_ms: self.base_time_ms,
         };
-        if !self.held {
-            self.buffer.clear();
-        }
         let before = self.buffer.len();
         let news = (self.synced_upto > self.told_upto).then_some(self.synced_upto);
         self.told_upto = self.synced_upto;
         record::encode(record, frame, news, &mut self.buffer);
-        if self.held {
-            self.bytes += (self.buffer.len() - before) as u64;
+        self.bytes += (self.buffer.len() - before) as u64;
+        self.end()
+    }
+
+    /// Hands the staged records to the writer, all of them or none, and returns the position after them.
+    pub(crate) fn write_staged(&mut self) -> Result<u64> {
+        if self.held || self.buffer.is_empty() {
             return Ok(self.end());
         }
-        let writer = self.writer.as_mut().ok_or_else(|| unopened(self.segment))?;
-        self.bytes = writer
-            .append(&self.buffer)
-            .map_err(|error| error.on(Object::Segment(self.segment)))?;
+        self.bytes -= self.buffer.len() as u64;
+        let appended = match &mut self.writer {
+            Some(writer) => writer.append(&self.buffer),
+            None => Err(unopened(self.segment)),
+        };
+        self.buffer.clear();
         // A rare huge record must not pin its memory.
         if self.buffer.capacity() > 1 << 20 {
             self.buffer = Vec::new();
         }
+        self.bytes = appended.map_err(|error| error.on(Object::Segment(self.segment)))?;
         Ok(self.end())
     }
 

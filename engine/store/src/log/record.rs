@@ -10,10 +10,13 @@
 //! watermark is 0, or 1 + position - synced_upto: how far the log was known to be synced when this was written, given
 //! once after each sync. The fields are the ring's: an embedded store writes range 0, term 1.
 
-use crate::codec::{Decoder, put_varint};
+use crate::codec::{Decoder, write_varint};
 
 /// Bytes of `crc32` and `len`.
 pub(crate) const PREFIX_BYTES: usize = 8;
+
+/// The most bytes before the payload: the kind, and six varints.
+const MAX_HEAD_BYTES: usize = PREFIX_BYTES + 1 + 6 * 10;
 
 /// The longest body: what a length field may claim before it is called damage.
 pub(crate) const BODY_BYTES_MAX: usize = 1 << 30;
@@ -99,15 +102,23 @@ pub(crate) fn encode(
     out: &mut Vec<u8>,
 ) {
     let start = out.len();
-    out.extend_from_slice(&[0; PREFIX_BYTES]);
-    out.push(record.kind as u8);
-    put_varint(out, u64::from(record.range));
-    put_varint(out, record.term);
-    put_varint(out, record.index);
-    put_varint(out, record.time_ms.wrapping_sub(frame.base_time_ms));
-    put_varint(out, record.seed);
     let watermark = synced_upto.map_or(0, |upto| 1 + frame.position.saturating_sub(upto));
-    put_varint(out, watermark);
+    let fields = [
+        u64::from(record.range),
+        record.term,
+        record.index,
+        record.time_ms.wrapping_sub(frame.base_time_ms),
+        record.seed,
+        watermark,
+    ];
+    // A copy of a fixed size is cheaper than growing the buffer for each byte.
+    let (mut head, mut len) = ([0; MAX_HEAD_BYTES], PREFIX_BYTES + 1);
+    head[PREFIX_BYTES] = record.kind as u8;
+    for field in fields {
+        len += write_varint(&mut head[len..], field);
+    }
+    out.extend_from_slice(&head);
+    out.truncate(start + len);
     out.extend_from_slice(record.payload);
     let len = (out.len() - start - PREFIX_BYTES) as u32;
     out[start + 4..start + 8].copy_from_slice(&len.to_le_bytes());

@@ -3,7 +3,9 @@
 //! Records lie in the arena, where the hash table finds them by key: a write adds no other index. They are sorted only
 //! when a reader needs them in order. The addresses of new records collect in a tail; a scan sorts the tail into a run
 //! and merges runs of like size, so that a store which is scanned while it is written pays a few comparisons a write.
-//! The flush sorts a run of its own, without the versions that were overwritten.
+//! The flush sorts a run of its own, without the versions that were superseded.
+//!
+//! A record that is overwritten in place keeps its key and stays the key's newest version, so runs stay sorted.
 
 mod sort;
 #[cfg(test)]
@@ -20,7 +22,7 @@ use super::cursor::{Cursor, Direction, Position};
 use super::range_deletes::RangeDeletes;
 use crate::Result;
 use crate::memory::{Addr, Chunks};
-use crate::record::{RangeDelete, Record};
+use crate::record::{RangeDelete, Record, SEQ_MAX};
 use sort::{AHEAD, Entry, digit_of, sort};
 
 /// A run is merged into its elder when the elder is not this many times larger.
@@ -120,27 +122,30 @@ impl Memtable {
         self.entries.load(Relaxed)
     }
 
-    /// The newest version of `key` that a reader at `seq_max` sees, ignoring range deletes.
+    /// The newest version of `key` that a reader at `seq_max` sees, ignoring range deletes. The reader has pinned
+    /// `seq_max`, or is the writer.
     pub(crate) fn get(&self, key: &[u8], seq_max: u64) -> Option<Record<'_>> {
         let sought = (digit_of(key), key, Reverse(seq_max));
         self.sorted()
             .iter()
             .filter_map(|run| {
                 let at = run.partition_point(|entry| self.compare(entry, sought) == Ordering::Less);
-                let record = self.chunks.record(run.get(at)?.addr);
+                let record = self.chunks.record(run.get(at)?.addr, seq_max);
                 (record.key == key).then_some(record)
             })
             .max_by_key(|record| record.seq)
     }
 
-    /// Cursors over everything written before the call; merged, they give the memtable in order.
-    pub(crate) fn cursors(self: &Arc<Self>, direction: Direction) -> Vec<RunCursor> {
+    /// Cursors over everything written before the call; merged, they give the memtable in order. Records newer than
+    /// `seq_max`, which is 0 or pinned, have no values.
+    pub(crate) fn cursors(self: &Arc<Self>, direction: Direction, seq_max: u64) -> Vec<RunCursor> {
         self.sorted()
             .into_iter()
             .map(|run| RunCursor {
                 memtable: Arc::clone(self),
                 run,
                 direction,
+                seq_max,
                 at: 0,
             })
             .collect()
@@ -161,11 +166,12 @@ impl Memtable {
             memtable: Arc::clone(self),
             run: run.into(),
             direction: Direction::Forward,
+            seq_max: SEQ_MAX,
             at: 0,
         }
     }
 
-    /// Visits every record whose value is separated, in no particular order.
+    /// Visits every record whose value is separated, without that value and in no particular order.
     pub(crate) fn for_each_large(&self, mut visit: impl FnMut(Addr, Record<'_>)) {
         for (addr, record) in self.records(&self.addresses()) {
             if record.kind.is_separated() {
@@ -184,13 +190,13 @@ impl Memtable {
         all
     }
 
-    /// The records at these addresses, their keys prefetched.
+    /// The records at these addresses without their values, their keys prefetched.
     fn records(&self, addresses: &[Addr]) -> impl Iterator<Item = (Addr, Record<'_>)> {
         addresses.iter().enumerate().map(|(at, &addr)| {
             if let Some(&ahead) = addresses.get(at + AHEAD) {
                 self.chunks.prefetch_key(ahead);
             }
-            (addr, self.chunks.record(addr))
+            (addr, self.chunks.record(addr, 0))
         })
     }
 
@@ -260,14 +266,14 @@ impl Memtable {
 
     fn compare_entries(&self, a: &Entry, b: &Entry) -> Ordering {
         a.digit.cmp(&b.digit).then_with(|| {
-            let (a, b) = (self.chunks.record(a.addr), self.chunks.record(b.addr));
+            let (a, b) = (self.chunks.record(a.addr, 0), self.chunks.record(b.addr, 0));
             a.position().cmp(&b.position())
         })
     }
 
     fn compare(&self, entry: &Entry, (digit, key, seq): (u64, &[u8], Reverse<u64>)) -> Ordering {
         entry.digit.cmp(&digit).then_with(|| {
-            let record = self.chunks.record(entry.addr);
+            let record = self.chunks.record(entry.addr, 0);
             record.position().cmp(&(key, seq))
         })
     }
@@ -278,6 +284,7 @@ pub(crate) struct RunCursor {
     memtable: Arc<Memtable>,
     run: Arc<[Entry]>,
     direction: Direction,
+    seq_max: u64,
     /// Index of the current entry; past the last one is the end, whatever the direction.
     at: usize,
 }
@@ -324,6 +331,6 @@ impl Cursor for RunCursor {
     }
 
     fn record(&self) -> Record<'_> {
-        self.memtable.chunks.record(self.run[self.at].addr)
+        (self.memtable.chunks).record(self.run[self.at].addr, self.seq_max)
     }
 }

@@ -40,7 +40,7 @@ impl Arena {
     pub(super) fn new(arena_bytes: usize, chunk_bytes: usize) -> Result<Self> {
         let chunk_words = chunk_bytes / 8;
         let count = arena_bytes / chunk_bytes;
-        if u32::try_from(count).is_err() {
+        if u32::try_from(count).is_err() || (arena_bytes / 8) as u64 >> Addr::INDEX_BITS != 0 {
             let detail = format!("{arena_bytes} bytes is too large; lower the memory budget");
             return Err(Error::new(ErrorKind::Invalid, "allocating memory", detail));
         }
@@ -63,7 +63,7 @@ impl Arena {
 
     /// Where a chunk lies.
     pub(super) fn start_of(&self, chunk: u32) -> *const u8 {
-        self.pointer(Addr::new((chunk as usize) << self.chunk_shift))
+        self.pointer(Addr::new((chunk as usize) << self.chunk_shift, 0))
     }
 
     pub(super) fn chunk_count(&self) -> u32 {
@@ -131,20 +131,28 @@ impl Arena {
         self.chunks[chunk as usize].used.load(Ordering::Acquire)
     }
 
-    /// Writes a record behind the chunk's last and counts the slot that will point at it. Only the
-    /// one writer of the chunk calls this, and only if `words` (the record's) are left.
+    /// Writes a record after the chunk's last and counts the slot that will point at it. Only the one writer of the
+    /// chunk calls this, and only if `words` are left: those of the record, and any slack.
     pub(super) fn append(&self, chunk: u32, record: &Record<'_>, words: usize) -> Addr {
         let (addr, slots) = self.begin(chunk, words);
-        let header = Header::of(record);
-        slots[0].store(header.seq_and_kind, Ordering::Relaxed);
-        slots[1].store(header.lengths, Ordering::Relaxed);
-        if header.has_deadline() {
-            slots[2].store(record.deadline_ms, Ordering::Relaxed);
-        }
+        let header = Header::of(record).padded_to(words);
+        let header = header.expect("the record fits, and its slack is limited");
         store_bytes(&slots[header.key_at()..], record.key);
-        store_bytes(&slots[header.value_at()..], record.value);
+        store_all_but_key(slots, header, record);
         self.finish(chunk, words);
         addr
+    }
+
+    /// Replaces the record at `addr` by one of the same key. The caller holds the lock of the key's home bucket.
+    #[inline]
+    pub(super) fn overwrite(&self, addr: Addr, header: Header, record: &Record<'_>) {
+        store_all_but_key(&self.words[addr.index()..], header, record);
+    }
+
+    /// Whether the record lies in a chunk of this owner.
+    #[inline]
+    pub(super) fn is_owned_by(&self, addr: Addr, owner: u64) -> bool {
+        self.chunk_of(addr).owner.load(Ordering::Relaxed) == owner
     }
 
     /// Copies a record that stays in place meanwhile, as [`Self::append`] would write it.
@@ -162,13 +170,14 @@ impl Arena {
         let used = self.chunks[chunk as usize].used.load(Ordering::Relaxed);
         let index = ((chunk as usize) << self.chunk_shift) + used;
         // The next locked instruction waits for the stores into the record, so their lines must be cached by then.
-        let ahead = self.pointer(Addr::new(index)).wrapping_add(AHEAD_BYTES);
+        let addr = Addr::new(index, words);
+        let ahead = self.pointer(addr).wrapping_add(AHEAD_BYTES);
         for offset in (0..AHEAD_BYTES.min(words * 8)).step_by(64) {
             prefetch(ahead.wrapping_add(offset));
         }
         // A reader of the record that lay here before, if it sees a new word, sees the new versions too.
         fence(Ordering::Release);
-        (Addr::new(index), &self.words[index..index + words])
+        (addr, &self.words[index..index + words])
     }
 
     #[inline]
@@ -213,8 +222,8 @@ impl Arena {
         let end = start + self.used(chunk);
         let mut at = start;
         std::iter::from_fn(move || {
-            let addr = Addr::new(at);
-            let header = (at < end).then(|| self.header(addr))?;
+            let header = (at < end).then(|| self.header(Addr::new(at, 0)))?;
+            let addr = Addr::new(at, header.words());
             at += header.words();
             Some((addr, header))
         })
@@ -314,13 +323,14 @@ impl Arena {
         }
     }
 
-    /// The record at `addr`, in place. Panics unless `owner`, which is not 0, owns the chunk and the
-    /// record was written.
+    /// The record at `addr`, in place. Its value is left out if it is newer than `seq_max`, as it may be overwritten.
+    /// Panics unless `owner`, which is not 0, owns the chunk and the record was written.
     ///
     /// # Safety
-    /// The owner must keep the chunk for as long as the record is borrowed.
+    /// The owner must keep the chunk for as long as the record is borrowed, and no record up to `seq_max` may be
+    /// overwritten meanwhile.
     #[inline]
-    pub(super) unsafe fn record(&self, addr: Addr, owner: u64) -> Record<'_> {
+    pub(super) unsafe fn record(&self, addr: Addr, owner: u64, seq_max: u64) -> Record<'_> {
         let chunk = self.chunk_of(addr);
         let used = chunk.used.load(Ordering::Acquire);
         let header = self.header(addr);
@@ -330,16 +340,31 @@ impl Arena {
             "a record is asked of a set that does not own it"
         );
         let start = self.pointer(addr);
-        // SAFETY: the words up to `used` of an owned chunk were written before `used` was stored and
-        // do not change while it is owned, which the caller sees to; atomic words are plain bytes.
+        // SAFETY: the words up to `used` of an owned chunk were written before `used` was stored. A key never changes
+        // while its chunk is owned, nor does a value up to `seq_max`, which the caller sees to. Atomic words are plain
+        // bytes.
         let bytes =
             |at: usize, len: usize| unsafe { std::slice::from_raw_parts(start.add(at * 8), len) };
+        let is_stable = header.seq() <= seq_max;
         Record {
             key: bytes(header.key_at(), header.key_len()),
             seq: header.seq(),
             kind: header.kind().unwrap_or(Kind::Delete),
             deadline_ms: self.deadline_ms(addr, header),
-            value: bytes(header.value_at(), header.value_len()),
+            value: bytes(
+                header.value_at(),
+                usize::from(is_stable) * header.value_len(),
+            ),
         }
     }
+}
+
+#[inline]
+fn store_all_but_key(words: &[AtomicU64], header: Header, record: &Record<'_>) {
+    words[0].store(header.seq_and_kind, Ordering::Relaxed);
+    words[1].store(header.lengths, Ordering::Relaxed);
+    if header.has_deadline() {
+        words[2].store(record.deadline_ms, Ordering::Relaxed);
+    }
+    store_bytes(&words[header.value_at()..], record.value);
 }

@@ -13,6 +13,8 @@ use super::probe::prefetch;
 use super::spill::Spill;
 use super::{Addr, Memory};
 use crate::record::Record;
+#[cfg(test)]
+use crate::record::SEQ_MAX;
 
 /// Chunks that no memtable and no filler holds.
 pub(super) struct Lists {
@@ -72,6 +74,17 @@ impl Memory {
     }
 }
 
+/// The outcome of [`ChunkSet::overwrite`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Overwrite {
+    /// The record was written.
+    Done,
+    /// It was not.
+    Declined,
+    /// It was not, and the value's length has changed, so it is likely to change again.
+    Resized,
+}
+
 /// Writes records for one memtable.
 pub struct ChunkSet {
     chunks: Arc<Chunks>,
@@ -84,8 +97,15 @@ impl ChunkSet {
     /// Writes a record, without yet pointing the table at it. `None` if no chunk can be had, not even by eviction, or
     /// the table has no slot to spare: flush something first. (Or if the record [can never fit](Memory::fits).)
     pub fn write(&mut self, record: &Record<'_>) -> Option<Addr> {
+        self.write_with_slack(record, 0)
+    }
+
+    /// As [`Self::write`], with room for a value that is about `slack_bytes` longer.
+    #[inline]
+    pub fn write_with_slack(&mut self, record: &Record<'_>, slack_bytes: u16) -> Option<Addr> {
         let memory = &*self.chunks.memory;
-        let words = memory.arena.words_of(record)?;
+        let words = memory.arena.words_of(record)? + usize::from(slack_bytes / 8);
+        let words = words.min(memory.arena.chunk_words());
         if memory.arena.dirty() >= memory.slots_limit {
             return None;
         }
@@ -100,6 +120,36 @@ impl ChunkSet {
             }
         };
         Some(memory.arena.append(chunk, record, words))
+    }
+
+    /// Writes a record in the place of its key's newest version, if that is in this set, is newer than `floor`, and
+    /// has room for it. Readers that must not see the record yet find [`Probe::Newer`](super::Probe::Newer), and no
+    /// older version in this set.
+    ///
+    /// # Safety
+    /// No value newer than `floor` may be borrowed from [`Chunks::record`] at present, and every later borrower must
+    /// have synchronised with this write.
+    #[inline]
+    pub unsafe fn overwrite(&mut self, hash: u64, record: &Record<'_>, floor: u64) -> Overwrite {
+        let (table, arena) = (&self.chunks.memory.table, &self.chunks.memory.arena);
+        let home = table.lock(hash);
+        let found = home.find(|addr| arena.has_key(addr, arena.header(addr), record.key));
+        let Some(addr) = found.and_then(|found| found.held.addr()) else {
+            return Overwrite::Declined;
+        };
+        let old = arena.header(addr);
+        // The flush finds separated values by their records.
+        let is_mutable = arena.is_owned_by(addr, self.chunks.owner)
+            && old.seq() > floor
+            && old.kind().is_some_and(|kind| !kind.is_separated());
+        match old.overwritten_by(record).filter(|_| is_mutable) {
+            Some(header) => {
+                arena.overwrite(addr, header, record);
+                Overwrite::Done
+            }
+            None if old.value_len() != record.value.len() => Overwrite::Resized,
+            None => Overwrite::Declined,
+        }
     }
 
     /// Keeps a record that [`Self::write`] had no room for on the heap, beyond the budget. It is not to be published:
@@ -135,13 +185,17 @@ pub struct Chunks {
 
 impl Chunks {
     /// The record at `addr`, which a write into this set returned. Panics if it was another set's.
+    ///
+    /// A record newer than `seq_max` may come without its value. While records of this set can be
+    /// [overwritten](ChunkSet::overwrite), `seq_max` has to be 0 or pinned.
     #[inline]
-    pub fn record(&self, addr: Addr) -> Record<'_> {
+    pub fn record(&self, addr: Addr, seq_max: u64) -> Record<'_> {
         if let Some(index) = addr.spilled() {
             return self.spill.get(index);
         }
-        // SAFETY: this set keeps its chunks until it is dropped, and the record borrows it.
-        unsafe { self.memory.arena.record(addr, self.owner) }
+        // SAFETY: this set keeps its chunks until it is dropped, and the record borrows it. Callers of `overwrite`
+        // guarantee that they leave borrowed values alone.
+        unsafe { self.memory.arena.record(addr, self.owner, seq_max) }
     }
 
     /// Whether a newer version of the key at `addr` was written into this set, and published.
@@ -158,22 +212,22 @@ impl Chunks {
         prefetch(first.wrapping_add(40));
     }
 
-    /// Prefetches the record at `addr`, with a value of common length.
+    /// Prefetches the record at `addr`.
     #[inline]
     pub fn prefetch_record(&self, addr: Addr) {
         if addr.spilled().is_none() {
-            prefetch(self.memory.arena.pointer(addr));
             self.memory.prefetch_record(addr);
         }
     }
 
     /// Every record written to the arena so far, in the order of writing.
-    pub fn records(&self) -> impl Iterator<Item = (Addr, Record<'_>)> {
+    #[cfg(test)]
+    pub(super) fn records(&self) -> impl Iterator<Item = (Addr, Record<'_>)> {
         let taken = self.taken.lock().clone();
         taken
             .into_iter()
             .flat_map(|chunk| self.memory.arena.walk(chunk))
-            .map(|(addr, _)| (addr, self.record(addr)))
+            .map(|(addr, _)| (addr, self.record(addr, SEQ_MAX)))
     }
 
     /// The arena's bytes held, whole chunks.

@@ -1,19 +1,22 @@
 //! The layout of a record in words of eight bytes: `seq << 8 | kind`; lengths and flags; the deadline if there is one;
-//! the key, padded with zeroes; the value, padded. Bytes keep their order in memory, so a record that does not change
-//! any more can be borrowed as a slice.
+//! the key, padded with zeroes; the value, padded; slack, for a longer value to be written in place. Bytes keep their
+//! order in memory, so a record that does not change any more can be borrowed as a slice.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use super::probe::prefetch;
 use crate::record::{Kind, Record};
 
-/// Where a record lies: counted in words from the arena's start. Below 2^46, unless the record has spilled.
+/// Where a record lies, counted in words from the arena's start, and how many cache lines it has, so that they can be
+/// prefetched together. Below 2^48 - 1, unless the record has spilled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Addr(u64);
 
 impl Addr {
     /// Marks the index of a spilled record.
     const SPILLED: u64 = 1 << 63;
+    /// Enough for 128 TiB.
+    pub(super) const INDEX_BITS: u32 = 44;
 
     pub(super) fn of_spilled(index: usize) -> Self {
         Self(Self::SPILLED | index as u64)
@@ -25,8 +28,17 @@ impl Addr {
         (self.0 & Self::SPILLED != 0).then_some((self.0 & !Self::SPILLED) as usize)
     }
 
-    pub(super) fn new(index: usize) -> Self {
-        Self(index as u64)
+    /// The address of a record of so many words.
+    #[inline]
+    pub(super) fn new(index: usize, words: usize) -> Self {
+        let lines = (index % LINE_WORDS + words).div_ceil(LINE_WORDS);
+        Self(index as u64 | (lines.min(MAX_PREFETCHED_LINES) as u64) << Self::INDEX_BITS)
+    }
+
+    /// The number of the record's cache lines, up to [`MAX_PREFETCHED_LINES`].
+    #[inline]
+    pub(super) fn lines(self) -> usize {
+        (self.0 >> Self::INDEX_BITS) as usize & MAX_PREFETCHED_LINES
     }
 
     pub(super) fn from_raw(raw: u64) -> Self {
@@ -41,16 +53,21 @@ impl Addr {
     #[inline]
     pub(super) fn index(self) -> usize {
         // Made from an index, so it fits one.
-        self.0 as usize
+        (self.0 & ((1 << Self::INDEX_BITS) - 1)) as usize
     }
 }
 
 /// Words in a cache line.
 const LINE_WORDS: usize = 8;
+/// What four bits of an address can count.
+const MAX_PREFETCHED_LINES: usize = 15;
 
 const HAS_DEADLINE: u64 = 1 << 48;
-/// A newer version of the key lies in the same memtable. The only bit that changes after a record is written.
+/// A newer version of the key lies in the same memtable.
 pub(super) const SUPERSEDED: u64 = 1 << 49;
+/// The remaining bits count the unused words after the value.
+const SLACK_SHIFT: u32 = 50;
+const MAX_SLACK_WORDS: usize = (1 << (64 - SLACK_SHIFT)) - 1;
 
 /// The first two words of a record, which say how long it is.
 #[derive(Clone, Copy, Debug)]
@@ -70,6 +87,27 @@ impl Header {
             seq_and_kind: record.seq << 8 | u64::from(record.kind.to_u8()),
             lengths: record.value.len() as u64 | (record.key.len() as u64) << 32 | flags,
         }
+    }
+
+    /// The same header for a record of `words` words. `None` if it needs more, or would leave too many unused.
+    #[inline]
+    pub(super) fn padded_to(self, words: usize) -> Option<Self> {
+        let slack = words.checked_sub(self.words())?;
+        (slack <= MAX_SLACK_WORDS).then_some(Self {
+            lengths: self.lengths | (slack as u64) << SLACK_SHIFT,
+            ..self
+        })
+    }
+
+    /// The header of `record` in the place of this record, if it fits. The key and the record's end do not move.
+    #[inline]
+    pub(super) fn overwritten_by(self, record: &Record<'_>) -> Option<Self> {
+        let mut new = Self::of(record);
+        if new.has_deadline() && !self.has_deadline() {
+            return None;
+        }
+        new.lengths |= self.lengths & HAS_DEADLINE;
+        new.padded_to(self.words())
     }
 
     #[inline]
@@ -113,10 +151,10 @@ impl Header {
         self.key_at() + self.key_len().div_ceil(8)
     }
 
-    /// The whole record's length in words.
+    /// The whole record's length in words, with its slack.
     #[inline]
     pub(super) fn words(self) -> usize {
-        self.value_at() + self.value_len().div_ceil(8)
+        self.value_at() + self.value_len().div_ceil(8) + (self.lengths >> SLACK_SHIFT) as usize
     }
 }
 
@@ -148,7 +186,7 @@ pub(super) fn store_bytes(words: &[AtomicU64], bytes: &[u8]) {
 pub(super) fn load_bytes(words: &[AtomicU64], len: usize, out: &mut Vec<u8>) {
     let words = &words[..len.div_ceil(8)];
     // A probe has prefetched the first lines. The others of a long value miss the cache together, not in turn.
-    let mut ahead = 2 * LINE_WORDS;
+    let mut ahead = (MAX_PREFETCHED_LINES - 1) * LINE_WORDS;
     while let Some(word) = words.get(ahead) {
         prefetch(word.as_ptr().cast_const().cast());
         ahead += LINE_WORDS;

@@ -20,6 +20,8 @@
 //! - *A slot change is noticed.* A writer takes the lock, passes a release fence, changes slots, and
 //!   unlocks by a release store. A probe that read a changed slot passes its acquire fence before the
 //!   second look at the version: the fences synchronise, so that look sees the lock or a later version.
+//! - *An overwrite is noticed.* A record is [overwritten](ChunkSet::overwrite) under the same lock. Its key and its
+//!   total length stay as they are, so a probe for another key reads nothing that changes.
 //! - *The reuse of a chunk is noticed.* Before a chunk is written anew, eviction has locked, for each record in it, the
 //!   record's home bucket, and removed or redirected the slot. That happens before the chunk passes (by mutex) to its
 //!   next writer, which passes a release fence before each store into it. A probe that read one new word therefore
@@ -60,7 +62,7 @@ use crate::record::{Kind, Record};
 use crate::{Error, ErrorKind, Result};
 
 pub use budget::Budget;
-pub use chunk_set::{ChunkSet, Chunks};
+pub use chunk_set::{ChunkSet, Chunks, Overwrite};
 pub use hot::Hot;
 pub use layout::Addr;
 pub use probe::{Probe, ValueOut};

@@ -240,30 +240,29 @@ impl Memory {
 
     /// Prefetches the home bucket of a key.
     #[inline]
-    pub(super) fn prefetch_bucket(&self, hash: u64) {
+    pub(crate) fn prefetch_bucket(&self, hash: u64) {
         prefetch(std::ptr::from_ref(self.table.bucket(self.table.home(hash))).cast());
     }
 
     /// Prefetches the record that the key's home bucket seems to point at.
     #[inline]
-    fn prefetch_match(&self, hash: u64) {
+    pub(crate) fn prefetch_match(&self, hash: u64) {
         let bucket = self.table.bucket(self.table.home(hash));
         let bits = bucket.matches(tag(hash));
         if bits != 0
             && let Some(addr) = bucket.slot(bits.trailing_zeros() as usize).addr()
         {
-            prefetch(self.arena.pointer(addr));
             self.prefetch_record(addr);
         }
     }
 
-    /// Prefetches the lines after a record's first, where a common value lies: their addresses would otherwise wait for
-    /// its length.
+    /// Prefetches a record, so that its later lines need not wait for its length.
     #[inline]
     pub(super) fn prefetch_record(&self, addr: Addr) {
         let first = self.arena.pointer(addr);
-        prefetch(first.wrapping_add(64));
-        prefetch(first.wrapping_add(128));
+        for line in 0..addr.lines() {
+            prefetch(first.wrapping_add(64 * line));
+        }
     }
 }
 

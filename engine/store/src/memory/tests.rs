@@ -7,6 +7,7 @@ use super::*;
 use crate::record::{SEQ_MAX, hash_key};
 
 mod hot;
+mod overwrite;
 #[cfg(not(target_family = "wasm"))]
 mod threads;
 
@@ -30,7 +31,7 @@ fn put<'a>(key: &'a [u8], seq: u64, value: &'a [u8]) -> Record<'a> {
 /// Writes and publishes, as a memtable does.
 fn apply(memory: &Memory, set: &mut ChunkSet, record: &Record<'_>) -> Before {
     let addr = set.write(record).unwrap();
-    assert_eq!(set.chunks().record(addr), *record);
+    assert_eq!(set.chunks().record(addr, SEQ_MAX), *record);
     memory.publish(hash_key(record.key), addr).unwrap()
 }
 
@@ -85,7 +86,7 @@ fn what_is_published_is_found_at_every_length() {
             };
             assert_eq!((seq, deadline_ms), (record.seq, record.deadline_ms));
             assert_eq!(&value[6..], record.value);
-            assert_eq!(set.chunks().record(addr), record);
+            assert_eq!(set.chunks().record(addr, SEQ_MAX), record);
         }
     }
 }

@@ -1,235 +1,266 @@
-//! Applies the entries of ranges: from the log's queue where no other node votes, otherwise when the ring says so.
+//! Applies the entries of ranges, in [steps](super::step): from the log's queue where no other node votes, otherwise
+//! when the ring says so.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use bytes::Bytes;
-
-use super::changes::{Action, Changes};
-use super::{Applicable, ApplyHook, Lookups, Machine, RangeCore, Ranges, blind};
+use super::prefetch::Prefetcher;
+use super::step::{Step, Stepping};
+use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Submission, blind};
 use crate::db::wal::Pending;
-use crate::db::{Applier, Applying, Content, Entry, Layer, Meta};
+use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
 use crate::halt::Halt;
-use crate::{MaybeSync, Result, Runtime, Storage};
+use crate::{MaybeSend, Result, Runtime, Storage};
 
-/// The buffers of the task that applies.
-#[derive(Default)]
-pub struct Scratch {
-    /// Those of the entry before, to be used again.
-    changes: Option<Box<Changes>>,
-    /// The events of an atomic batch that is applied in part.
-    deferred_events: Vec<u8>,
+/// The most entries in a step, unless they are atomic. Their records should stay in the processor's cache.
+pub(super) const MAX_STEP_ENTRIES: usize = 256;
+
+/// An entry to be applied.
+struct Next<'a, S: Storage, R: Runtime, M: Machine> {
+    range: u32,
+    entry: &'a Entry,
+    /// Whether it takes effect atomically with the one after it.
+    continues: bool,
+    submission: Option<&'a Submission<S, R, M>>,
 }
 
-/// Applies an entry from the log's queue.
+/// Why an entry cannot run now.
+enum Blocked {
+    /// The hook is not ready for it.
+    Hook,
+    Halt(Halt),
+}
+
+impl<E: Into<Halt>> From<E> for Blocked {
+    fn from(halt: E) -> Self {
+        Self::Halt(halt.into())
+    }
+}
+
+/// Applies some entries from the log's queue, and returns how many.
 pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Scratch>,
-    pending: &Pending<M::Reply>,
-) -> Result<Option<M::Reply>> {
-    let (hook, continues) = (core.layer.hook.get(), pending.continues);
-    if let Some(hook) = hook.filter(|_| continues) {
-        let begin = || hook.try_begin_batch(pending.entry.time_ms);
-        if !begin() {
-            await_hook(core, &**hook, begin).await?;
-        }
+    applier: &mut Applier<Box<Step<M>>>,
+    entries: &[Pending<Submission<S, R, M>>],
+) -> Result<usize> {
+    if core.wal.is_replaying() {
+        return Box::pin(apply_replayed(core, applier, entries)).await;
     }
-    let reply = match core.wal.is_replaying() {
-        true => Box::pin(apply_replayed(core, applier, pending)).await?,
-        false => apply_entry(core, applier, pending.range, &pending.entry).await?,
-    };
-    if let Some(hook) = hook.filter(|_| !continues) {
-        hook.end_batch();
-    }
-    Ok(reply)
+    apply_some(core, applier, |at| queued(entries, at), |_, _| ()).await
+}
+
+#[inline]
+fn queued<S: Storage, R: Runtime, M: Machine>(
+    entries: &[Pending<Submission<S, R, M>>],
+    at: usize,
+) -> Option<Next<'_, S, R, M>> {
+    entries.get(at).map(|pending| Next {
+        range: pending.range,
+        entry: &pending.entry,
+        continues: pending.continues,
+        submission: pending.waiter.as_ref(),
+    })
 }
 
 /// An entry that cannot be applied must not keep the store from being opened: from there on its range is left to the
 /// ring, which stops it.
 async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Scratch>,
-    pending: &Pending<M::Reply>,
-) -> Result<Option<M::Reply>> {
+    applier: &mut Applier<Box<Step<M>>>,
+    entries: &[Pending<Submission<S, R, M>>],
+) -> Result<usize> {
     // Records that were flushed meanwhile may be evicted, but are in the tables.
     core.layer.blind_writes.allow_after(applier.writer.seq());
-    let range = pending.range;
-    if !core.layer.table.lock().holds_entries(range)? {
-        match apply_entry(core, applier, range, &pending.entry).await {
+    let first = &entries[0];
+    if !core.layer.table.lock().holds_entries(first.range)? {
+        match apply_some(core, applier, |at| queued(entries, at), |_, _| ()).await {
             Err(error) if core.context.health.check_alive().is_ok() => {
-                tracing::error!(range, %error, "cannot apply a log entry");
+                tracing::error!(range = first.range, %error, "cannot apply a log entry");
             }
             applied => return applied,
         }
     }
-    let entry = Arc::new(pending.entry.clone());
-    core.layer
-        .table
-        .lock()
-        .hold(range, entry, pending.position)?;
-    Ok(None)
+    let entry = Arc::new(first.entry.clone());
+    (core.layer.table.lock()).hold(first.range, entry, first.position)?;
+    applier.is_in_batch = first.continues;
+    end_step(core, Stepping::begin(core, applier));
+    Ok(1)
 }
 
-/// Applies a range's next entry. Returns the machine's reply, if the entry was the machine's.
-async fn apply_entry<S: Storage, R: Runtime, M: Machine>(
+/// Applies one step of the entries that `entry` returns by their number, and returns how many that were: at least one.
+/// It waits only for the first. `reply` gets the machine's replies to those that have no submission.
+async fn apply_some<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Scratch>,
-    range: u32,
-    entry: &Entry,
-) -> Result<Option<M::Reply>> {
-    let (machine, hook) = (&core.layer.machine, core.layer.hook.get());
-    if let Some(hook) = hook.filter(|hook| !hook.is_ready_for(range, entry)) {
-        await_hook(core, &**hook, || hook.is_ready_for(range, entry)).await?;
+    applier: &mut Applier<Box<Step<M>>>,
+    entry: impl Fn(usize) -> Option<Next<'a, S, R, M>> + MaybeSend,
+    mut reply: impl FnMut(&Entry, M::Reply) + MaybeSend,
+) -> Result<usize> {
+    let mut below = Lookups::new(core, applier.writer.seq());
+    loop {
+        match run_step(core, applier, &entry, &mut reply, &below) {
+            Ok(count) => return Ok(count),
+            Err(Blocked::Hook) => {
+                let first = entry(0).expect("an entry was blocked");
+                Box::pin(await_hook(core, first)).await?;
+            }
+            Err(Blocked::Halt(halt)) => Box::pin(resolve(core, &mut below, halt)).await?,
+        }
     }
-    let is_held = core.layer.table.lock().check_next(range, entry.index)?;
-    let next = Applicable {
+}
+
+/// Runs entries until the step is full or one is blocked, and ends the step. Fails if the first one is blocked; any
+/// other is the first of the next step.
+fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
+    core: &RangeCore<S, R, M>,
+    applier: &mut Applier<Box<Step<M>>>,
+    entry: &impl Fn(usize) -> Option<Next<'a, S, R, M>>,
+    reply: &mut impl FnMut(&Entry, M::Reply),
+    below: &Lookups<'_, S, R, M>,
+) -> Result<usize, Blocked> {
+    let max_entries = core.layer.max_step_entries.load(Relaxed);
+    let mut stepping = Stepping::begin(core, applier);
+    let (mut count, mut wants_pin) = (0, None);
+    let hash_of = |at| entry(at).and_then(|next| M::likely_hash(next.range, next.entry));
+    let mut prefetcher = Prefetcher::new(core.tree.memory(), hash_of);
+    while let Some(next) = entry(count) {
+        prefetcher.advance(count);
+        let was_in_batch = stepping.applier.is_in_batch;
+        // An atomic batch shares no step with other entries, as the hook has to know where it begins and ends.
+        if count > 0 && !was_in_batch && (next.continues || count >= max_entries) {
+            break;
+        }
+        stepping.applier.is_in_batch |= next.continues;
+        let ran = match run_entry(core, &mut stepping, &next, reply, below) {
+            Ok(ran) => ran,
+            Err(blocked) if count == 0 => return Err(blocked),
+            Err(_) => break,
+        };
+        count += 1;
+        stepping.applier.is_in_batch = next.continues;
+        wants_pin = next.submission.filter(|_| ran.wants_pin);
+        if !ran.has_room || ran.wants_pin || (was_in_batch && !next.continues) {
+            break;
+        }
+    }
+    end_step(core, stepping);
+    if let Some(submission) = wants_pin {
+        let pin = Pin::unexpired(&core.tree);
+        submission.lock().pins.push(pin);
+    }
+    Ok(count)
+}
+
+fn end_step<S: Storage, R: Runtime, M: Machine>(
+    core: &RangeCore<S, R, M>,
+    mut stepping: Stepping<'_, S, R, M>,
+) {
+    stepping.end();
+    if let Some(hook) = core.layer.hook.get()
+        && !stepping.applier.is_in_batch
+    {
+        hook.end_batch();
+    }
+}
+
+/// What follows from an entry for its step.
+struct Ran {
+    has_room: bool,
+    wants_pin: bool,
+}
+
+#[inline]
+fn run_entry<S: Storage, R: Runtime, M: Machine>(
+    core: &RangeCore<S, R, M>,
+    stepping: &mut Stepping<'_, S, R, M>,
+    next: &Next<'_, S, R, M>,
+    reply: &mut impl FnMut(&Entry, M::Reply),
+    below: &Lookups<'_, S, R, M>,
+) -> Result<Ran, Blocked> {
+    if !is_hook_ready(core, next) {
+        return Err(Blocked::Hook);
+    }
+    let (machine, range, entry) = (&core.layer.machine, next.range, next.entry);
+    let is_held = stepping.check_next(range, entry)?;
+    if is_held && core.wal.is_replaying() {
+        // `apply_replayed` holds this entry too.
+        return Err(super::out_of_order(range).into());
+    }
+    let applicable = Applicable {
         entry,
         range,
-        is_archived: hook.is_some_and(|hook| hook.wants_journal(range)),
+        is_archived: (core.layer.hook.get()).is_some_and(|hook| hook.wants_journal(range)),
     };
-    let (mut reply, mut changes) = (None, applier.scratch.changes.take().unwrap_or_default());
-    if let Content::Command(_) = entry.content {
-        let seq = applier.writer.seq();
-        let ran = machine.apply(next, &Lookups::new(core, seq), &mut changes);
-        let (answer, summary) = match ran {
-            Ok(done) => done,
-            Err(halt) => run_halted(core, next, seq, halt, &mut changes).await?,
-        };
-        if let Some(hook) = hook.filter(|_| next.is_archived && changes.clears()) {
-            hook.before_clear(range, entry, &changes);
+    let mut submitted = next.submission.map(Submission::lock);
+    let requests = submitted.as_mut().map(|submitted| &mut submitted.requests);
+    let (answer, summary) = match entry.content {
+        Content::Command(_) => {
+            let step = &mut stepping.applier.scratch;
+            Some(step.run(machine, applicable, requests.as_deref(), below)?).unzip()
         }
-        write(core, applier, &changes);
-        // Last, so that a task which this wakes finds the entry's writes in the store.
-        machine.applied(summary, changes.counts(range));
-        reply = Some(answer);
+        Content::Empty | Content::Configuration(_) => (None, None),
+    };
+    let added = stepping.add(applicable, is_held, summary);
+    let mut wants_pin = false;
+    if let Some(requests) = requests {
+        let state = stepping.applier.scratch.state(below);
+        wants_pin = M::answer(requests, answer, added.is_buffered.then_some(&state));
+    } else if let Some(answer) = answer {
+        reply(entry, answer);
     }
-    record_applied(core, range, entry, is_held, &changes)?;
-    match applier.is_in_batch {
-        // A watcher may read at once, and must not find the state before the change.
-        true => applier
-            .scratch
-            .deferred_events
-            .extend_from_slice(&changes.events),
-        false => report(machine, &changes.events),
-    }
-    if let Some(hook) = hook {
-        hook.applied(next, &changes);
-    }
-    changes.clear();
-    applier.scratch.changes = Some(changes);
-    Ok(reply)
+    Ok(Ran {
+        has_room: added.has_room,
+        wants_pin,
+    })
 }
 
-/// Writes what an entry does, and makes it visible unless its batch continues.
-fn write<S: Storage, R: Runtime, M: Machine>(
+#[inline]
+fn is_hook_ready<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    applier: &mut Applier<Scratch>,
-    changes: &Changes,
-) {
-    if changes.is_empty() {
-        return;
-    }
-    let (tree, writer) = (&*core.tree, &mut applier.writer);
-    // Writes get their sequence numbers in order.
-    for &number in changes.blind() {
-        core.layer
-            .blind_writes
-            .mark(writer.seq() + 1 + number as u64);
-    }
-    for (key, action) in changes.writes() {
-        match action {
-            Action::Put(value, meta) => writer.put(tree, key, value, *meta, || value.clone()),
-            Action::Delete => writer.delete(tree, key),
-            Action::DeleteUpto(end) => writer.delete_range(tree, key, Some(end)),
-        }
-    }
-    if !applier.is_in_batch {
-        writer.publish(tree);
-    }
-}
-
-fn record_applied<S: Storage, R: Runtime, M: Machine>(
-    core: &RangeCore<S, R, M>,
-    range: u32,
-    entry: &Entry,
-    is_held: bool,
-    changes: &Changes,
-) -> Result<()> {
-    // A memtable that is yet to be flushed may have been frozen since the entry was logged.
-    let frozen_upto = is_held.then(|| core.tree.frozen_position());
-    let change = (!changes.is_empty()).then(|| changes.counts(range));
-    core.layer
-        .table
-        .lock()
-        .record_applied(range, entry, frozen_upto, change)
-}
-
-fn report(machine: &impl Machine, events: &[u8]) {
-    if !events.is_empty() && machine.is_watched() {
-        machine.watched(events);
-    }
-}
-
-/// Reports the events of a batch that has become visible.
-pub(super) fn report_deferred(machine: &impl Machine, scratch: &mut Scratch) {
-    report(machine, &std::mem::take(&mut scratch.deferred_events));
+    next: &Next<'_, S, R, M>,
+) -> bool {
+    core.layer.hook.get().is_none_or(|hook| {
+        (!next.continues || hook.try_begin_batch(next.entry.time_ms))
+            && hook.is_ready_for(next.range, next.entry)
+    })
 }
 
 #[cold]
 async fn await_hook<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    hook: &dyn ApplyHook,
-    is_ready: impl Fn() -> bool + MaybeSync,
+    next: Next<'_, S, R, M>,
 ) -> Result<()> {
-    hook.hurry();
+    if let Some(hook) = core.layer.hook.get() {
+        hook.hurry();
+    }
     let check = || match core.context.health.check_alive() {
-        Ok(()) => is_ready().then_some(Ok(())),
+        Ok(()) => is_hook_ready(core, &next).then_some(Ok(())),
         failed => Some(failed),
     };
     core.context.wait_until(check).await
 }
 
-/// Runs an entry that was halted until it ends.
-async fn run_halted<S: Storage, R: Runtime, M: Machine>(
+/// Removes the reason of a halt.
+async fn resolve<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
-    next: Applicable<'_>,
-    seq: u64,
-    mut halt: Halt,
-    changes: &mut Changes,
-) -> Result<(M::Reply, M::Summary)> {
-    let mut below = Lookups::new(core, seq);
-    loop {
-        let resolved = match halt {
-            Halt::Cold(cold) => {
-                core.context.counters.apply_reads.fetch_add(1, Relaxed);
-                below.load(cold).await
-            }
-            Halt::Uncounted => blind::count_while_applying(core).await,
-            halt @ (Halt::OverQuota | Halt::Failed(_)) => Err(halt.into_error()),
-        };
-        if let Err(error) = resolved {
-            core.await_descriptor(error).await?;
+    below: &mut Lookups<'_, S, R, M>,
+    halt: Halt,
+) -> Result<()> {
+    let resolved = match halt {
+        Halt::Cold(cold) => {
+            core.context.counters.apply_reads.fetch_add(1, Relaxed);
+            below.load(cold).await
         }
-        changes.clear();
-        match core.layer.machine.apply(next, &below, changes) {
-            Ok(done) => return Ok(done),
-            Err(again) => halt = again,
-        }
+        Halt::Uncounted => blind::count_while_applying(core).await,
+        halt @ (Halt::OverQuota | Halt::Failed(_)) => Err(halt.into_error()),
+    };
+    match resolved {
+        Ok(()) => Ok(()),
+        Err(error) => core.await_descriptor(error).await,
     }
 }
 
-/// The changes that set one key, outside of any machine.
-fn plain_put(key: &[u8], value: &[u8]) -> Changes {
-    let mut changes = Changes::default();
-    changes.push(
-        key,
-        Action::Put(Bytes::copy_from_slice(value), Meta::default()),
-    );
-    changes
-}
-
 impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
-    /// Waits until there is memory for the next entry. Other tasks may take the right to apply meanwhile.
+    /// Waits until there is memory for the next step. Other tasks may take the right to apply meanwhile.
     pub async fn with_memory(mut self) -> Result<Self> {
         let core = self.core();
         while core.tree.lacks_memory() {
@@ -243,29 +274,52 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
         Ok(self)
     }
 
-    /// Applies a range's next entry, which the ring reports committed. Returns the machine's reply, if the entry was
-    /// the machine's. Call [`Self::with_memory`] first.
+    /// Applies some of a range's next entries, which the ring reports committed, and returns how many: at least one.
+    /// Adds the machine's replies to `replies`, each with its index. Call [`Self::with_memory`] first.
     ///
     /// # Errors
     /// The range must stop.
-    pub async fn apply(&mut self, range: u32, entry: &Entry) -> Result<Option<M::Reply>> {
-        let reply = apply_entry(self.core(), self.applier(), range, entry).await?;
+    pub async fn apply(
+        &mut self,
+        range: u32,
+        entries: &[Arc<Entry>],
+        replies: &mut Vec<(u64, M::Reply)>,
+    ) -> Result<usize> {
+        let committed = |at: usize| {
+            entries.get(at).map(|entry| Next {
+                range,
+                entry,
+                continues: false,
+                submission: None,
+            })
+        };
+        let reply = |entry: &Entry, reply| replies.push((entry.index, reply));
+        let count = apply_some(self.core(), self.applier(), committed, reply).await?;
         self.freeze_if_full();
-        Ok(reply)
+        Ok(count)
     }
 
     /// Applies a range's next entry as one write, whose value was computed before.
     pub fn apply_put(&mut self, range: u32, entry: &Entry, key: &[u8], value: &[u8]) -> Result<()> {
-        let (core, changes) = (self.core(), plain_put(key, value));
-        let is_held = core.layer.table.lock().check_next(range, entry.index)?;
-        write(core, self.applier(), &changes);
-        record_applied(core, range, entry, is_held, &changes)?;
+        let mut stepping = Stepping::begin(self.core(), self.applier());
+        let is_held = stepping.check_next(range, entry)?;
+        stepping.applier.scratch.put(key, value);
+        let applicable = Applicable {
+            entry,
+            range,
+            is_archived: false,
+        };
+        stepping.add(applicable, is_held, None);
+        stepping.end();
         self.freeze_if_full();
         Ok(())
     }
 
     /// Changes the state without a log entry, as failing memory or a failing disk might. For the simulator.
     pub fn tamper(&mut self, key: &[u8], value: &[u8]) {
-        write(self.core(), self.applier(), &plain_put(key, value));
+        let (tree, writer) = (&self.core().tree, &mut self.applier().writer);
+        let shared = || bytes::Bytes::copy_from_slice(value);
+        writer.put(tree, key, value, crate::db::Meta::default(), shared);
+        writer.publish(tree);
     }
 }

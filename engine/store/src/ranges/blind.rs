@@ -10,8 +10,8 @@
 //! not depend on a mark. A deadline that such a key had stays in the order of deadlines until it is due.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
-use std::sync::atomic::Ordering::{AcqRel, Acquire, Release};
+use std::sync::atomic::Ordering::{AcqRel, Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +38,8 @@ pub(super) struct BlindWrites {
     /// Whether there may be marks whose keys have not been counted.
     open: AtomicBool,
     marks: Mutex<Arc<Marks>>,
+    /// The newest mark.
+    last: AtomicU64,
 }
 
 #[derive(Clone, Default)]
@@ -98,6 +100,16 @@ impl BlindWrites {
     /// Marks a record that was written without a look-up.
     pub(super) fn mark(&self, seq: u64) {
         Arc::make_mut(&mut *self.marks.lock()).add(seq);
+        self.last.store(seq, Relaxed);
+    }
+
+    /// Records up to this one must not be overwritten in place, which would take their marks away. For the holder of
+    /// the right to apply.
+    pub(super) fn floor(&self) -> u64 {
+        match self.are_open() {
+            true => self.last.load(Relaxed),
+            false => 0,
+        }
     }
 }
 
@@ -170,7 +182,7 @@ async fn look_up_in<S: Storage, R: Runtime, M: Machine>(
     marks: &Marks,
     wrong: &mut Corrections,
 ) -> Result<()> {
-    let cursors = memtable.cursors(Direction::Forward);
+    let cursors = memtable.cursors(Direction::Forward, 0);
     let mut records = MergeCursor::new(cursors, Direction::Forward);
     let mut position = records.seek(None)?;
     let mut looked_up = 0_usize;

@@ -80,8 +80,8 @@ pub struct Changes {
     saved: usize,
     /// The writes from before that savepoint that were replaced since, with their numbers.
     replaced: Vec<(usize, Action)>,
-    /// The number of the last write to each key, once the writes are many.
-    index: HashTable<usize>,
+    /// The hash of each key and the number of the last write to it, once the writes are many.
+    index: HashTable<(u64, usize)>,
     /// The numbers of the writes that delete ranges of keys.
     range_deletes: Vec<usize>,
     /// The numbers of the writes that did not look up what they replace.
@@ -118,7 +118,16 @@ impl Changes {
         writes.map(|write| (&self.keys[write.key.clone()], &write.action))
     }
 
-    /// The same without those that a later one has replaced.
+    /// Takes the writes out, in order, each with whether it is blind. [`Self::clear`] has to follow.
+    #[inline]
+    pub(super) fn drain(&mut self, mut take: impl FnMut(&[u8], Action, bool)) {
+        for (number, write) in self.writes.drain(..).enumerate() {
+            let is_blind = self.blind.binary_search(&number).is_ok();
+            take(&self.keys[write.key], write.action, is_blind);
+        }
+    }
+
+    /// The writes without those that a later one has replaced.
     pub fn last_writes(&self) -> impl Iterator<Item = (&[u8], &Action)> {
         let counts = |(number, (key, action)): &(usize, (&[u8], &Action))| {
             matches!(action, Action::DeleteUpto(_)) || self.last_write(key) == Some(*number)
@@ -179,7 +188,9 @@ impl Changes {
         if self.index.is_empty() {
             (0..self.writes.len()).rfind(concerns)
         } else {
-            let named = self.index.find(hash_key(key), concerns).copied();
+            let hash = hash_key(key);
+            let is_it = |(other, number): &(u64, usize)| *other == hash && concerns(number);
+            let named = self.index.find(hash, is_it).map(|&(_, number)| number);
             named.max(self.range_deletes.iter().copied().rfind(concerns))
         }
     }
@@ -236,18 +247,17 @@ impl Changes {
     /// Indexes the last write, and the others if they are not indexed yet.
     fn index_last(&mut self) {
         let (keys, writes) = (&self.keys, &self.writes);
-        let key = |&number: &usize| &keys[writes[number].key.clone()];
-        let hash = |number: &usize| hash_key(key(number));
+        let key = |number: usize| &keys[writes[number].key.clone()];
         let first = match self.index.is_empty() {
             true => 0,
             false => writes.len() - 1,
         };
         for (number, write) in (first..).zip(&writes[first..]) {
             if !matches!(write.action, Action::DeleteUpto(_)) {
-                let is_same = |other: &usize| key(other) == key(&number);
-                self.index
-                    .entry(hash(&number), is_same, hash)
-                    .insert(number);
+                let hash = hash_key(key(number));
+                let is_same = |&(_, other): &(u64, usize)| key(other) == key(number);
+                let entry = self.index.entry(hash, is_same, |&(hash, _)| hash);
+                entry.insert((hash, number));
             }
         }
     }

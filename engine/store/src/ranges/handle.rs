@@ -9,12 +9,12 @@ use parking_lot::Mutex;
 use super::layer::update_settings;
 use super::{
     Applied, ApplyHook, Counts, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
-    RangeStatus, Ranges, StoredRange, blind,
+    RangeStatus, Ranges, StoredRange, Submission, blind,
 };
 use crate::db::context::{APPLY, Effect};
 use crate::db::wal::Pending;
 use crate::db::{
-    Applying, Context, Meta, Needs, Opening, Pin, Replies, ScopedPin, Sync, Ticket, as_rejection,
+    Applying, Context, Meta, Needs, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
 };
 use crate::sorted::SortedMap;
 use crate::{
@@ -120,15 +120,15 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Logs entries that are applied as soon as they are durable.
     ///
     /// # Errors
-    /// `Full` or `ReadOnly` during a repair; any other error is final. `entries` is not read in either case.
+    /// `Full` or `ReadOnly` during a repair; final if the store [has stopped](Self::has_stopped). `entries` is not read.
     pub fn append_local(
         &self,
         entries: impl Iterator<Item = LocalEntry>,
-        replies: &Replies<M::Reply>,
+        submission: &Submission<S, R, M>,
     ) -> Result<Ticket> {
-        let entries = entries.enumerate().map(|(index, local)| Pending {
+        let entries = entries.map(|local| Pending {
             continues: local.continues,
-            ..Pending::new(local.range, local.entry, Some(replies.slot(index)))
+            ..Pending::new(local.range, local.entry, Some(submission.clone()))
         });
         let appended = self.core.append(Effect::Grows, |_| entries);
         appended.map_err(|error| {
@@ -220,6 +220,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         WeakRangeDb(Arc::downgrade(&self.core))
     }
 
+    /// Limits the number of entries in a step. It has no effect on what entries do, which tests check by varying it.
+    pub fn set_max_step_entries(&self, entries: usize) {
+        self.core.layer.max_step_entries.store(entries, Relaxed);
+    }
+
     /// Waits for the right to apply.
     pub async fn begin_apply(&self) -> Result<Applying<'_, S, R, Ranges<M>>> {
         self.core.begin_apply().await
@@ -266,6 +271,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// The same for the time of a call.
     pub fn scoped_pin(&self) -> ScopedPin<'_, S, R> {
         ScopedPin::hold(&self.core.tree)
+    }
+
+    /// Pins the state of one of this store's pins for the time of a call.
+    pub fn share_pin(&self, pin: &Pin<S, R>) -> ScopedPin<'_, S, R> {
+        ScopedPin::share(&self.core.tree, pin)
     }
 
     /// Pins the same state for longer.

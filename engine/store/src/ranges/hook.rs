@@ -1,8 +1,23 @@
 //! The apply hook, through which an archive follows the store.
 
-use super::{Applicable, Changes};
+use std::ops::Range;
+
+use super::Changes;
 use crate::db::Entry;
 use crate::{MaybeSend, MaybeSync};
+
+/// An entry that has taken effect.
+pub struct Journaled {
+    pub range: u32,
+    pub index: u64,
+    pub time_ms: u64,
+    /// Where its commands lie in the journal of its step, if that was wanted.
+    pub commands: Option<Range<usize>>,
+    /// The number of keys that it has set or removed.
+    pub keys: u64,
+    /// Whether it deletes ranges of keys. Then it is the last of its step.
+    pub clears: bool,
+}
 
 /// Receives what entries do, in the order in which they are applied.
 ///
@@ -24,10 +39,10 @@ pub trait ApplyHook: MaybeSend + MaybeSync {
     /// Called before an entry takes effect that deletes ranges of keys, if its journal is wanted.
     fn before_clear(&self, range: u32, entry: &Entry, changes: &Changes);
 
-    /// Called after an entry has taken effect.
-    fn applied(&self, applied: Applicable<'_>, changes: &Changes);
+    /// Called after the entries of a step have taken effect.
+    fn applied(&self, entries: &[Journaled], journal: &[u8]);
 
-    /// Called after each entry from the queue that the next one is not atomic with.
+    /// Called after each step that does not end within an atomic batch.
     fn end_batch(&self);
 
     /// Called before ranges are replaced, each with whether that adds or removes keys. Returns a position that has to

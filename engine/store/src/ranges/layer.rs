@@ -1,17 +1,18 @@
 //! Ranges as a [`Layer`] of the store: what they add to opening, flushing and repairing.
 
 use std::collections::VecDeque;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
-use super::apply::{self, Scratch};
+use super::apply::{self, MAX_STEP_ENTRIES};
 use super::blind::{self, BlindWrites};
 use super::gather::PendingRequests;
+use super::step::Step;
 use super::table::{Forwarded, RangeTable, Replay, Settings};
-use super::{ApplyHook, Machine, RangeCore};
+use super::{ApplyHook, Machine, RangeCore, Submission};
 use crate::db::context::{OnFull, Policy};
 use crate::db::tree::Frozen;
 use crate::db::wal::{Appended, Pending};
@@ -33,6 +34,7 @@ pub struct Ranges<M> {
     pub(super) hook: OnceLock<Arc<dyn ApplyHook>>,
     pub(super) blind_writes: BlindWrites,
     pub(super) requests: PendingRequests,
+    pub(super) max_step_entries: AtomicUsize,
     /// The segment at whose beginning the log was last trimmed.
     trimmed_at: AtomicU64,
 }
@@ -45,6 +47,7 @@ impl<M> Ranges<M> {
             hook: OnceLock::new(),
             blind_writes: BlindWrites::default(),
             requests: PendingRequests::default(),
+            max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
             trimmed_at: AtomicU64::new(0),
         }
     }
@@ -59,8 +62,8 @@ pub struct RangesReplay {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
-    type Reply = M::Reply;
-    type Scratch = Scratch;
+    type Waiter = Submission<S, R, M>;
+    type Scratch = Box<Step<M>>;
     type Replay = RangesReplay;
     type Prepared = Forwarded;
 
@@ -106,7 +109,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         replay: &mut RangesReplay,
         record: Replayed,
         start: u64,
-        _: &mut VecDeque<Pending<M::Reply>>,
+        _: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<()> {
         replay.entries.add(&self.machine, record, start)
     }
@@ -115,7 +118,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         core: &RangeCore<S, R, M>,
         replay: RangesReplay,
         manifest: &mut Manifest,
-        committed: &mut VecDeque<Pending<M::Reply>>,
+        committed: &mut VecDeque<Pending<Self::Waiter>>,
     ) -> Result<ReplayEnd> {
         let (mut table, settings) = (replay.entries.finish(committed)?, replay.settings);
         if replay.has_lost_power || settings.failed || !core.wal.cuts().is_empty() {
@@ -203,14 +206,10 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
 
     fn apply(
         core: &RangeCore<S, R, M>,
-        applier: &mut Applier<Scratch>,
-        pending: &Pending<M::Reply>,
-    ) -> impl Future<Output = Result<Option<M::Reply>>> + crate::MaybeSend {
-        apply::apply_queued(core, applier, pending)
-    }
-
-    fn batch_applied(&self, scratch: &mut Scratch) {
-        apply::report_deferred(&self.machine, scratch);
+        applier: &mut Applier<Self::Scratch>,
+        entries: &[Pending<Self::Waiter>],
+    ) -> impl Future<Output = Result<usize>> + crate::MaybeSend {
+        apply::apply_queued(core, applier, entries)
     }
 
     /// Entries in the queue are found in the log again. Other entries that are not applied are held, and logged again.

@@ -75,12 +75,33 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
 
     /// The version of `key`. If it has to be loaded, `with_value` says whether a separated value is loaded too.
     #[inline]
-    fn find(&self, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
+    fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),
-            None => self.core.tree.find_now(hash_key(key), key, self.seq)?,
+            None => self.core.tree.find_now(hash, key, self.seq)?,
         };
         found.ok_or_else(|| cold(key, with_value))
+    }
+
+    /// [`Records::get`] for a key with this hash.
+    #[inline]
+    pub(super) fn get_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
+        let Some(found) = self.find(hash, key, true)? else {
+            return Ok(None);
+        };
+        let meta = found.meta();
+        let value = self.core.tree.value_now(found);
+        Ok(Some((value.ok_or_else(|| cold(key, true))?, meta)))
+    }
+
+    /// [`Records::meta`] for a key with this hash.
+    #[inline]
+    pub(super) fn meta_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<Meta>, Halt> {
+        if let Some(loaded) = self.loaded.get(key) {
+            return Ok(loaded.as_ref().map(Found::meta));
+        }
+        let found = self.core.tree.meta_now(hash, key, self.seq)?;
+        found.ok_or_else(|| cold(key, false))
     }
 
     /// Removes the reason of a halt, so that what was halted can run again. Not for the holder of the right to apply,
@@ -138,24 +159,15 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
 
 impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
-        let Some(found) = self.find(key, true)? else {
-            return Ok(None);
-        };
-        let meta = found.meta();
-        let value = self.core.tree.value_now(found);
-        Ok(Some((value.ok_or_else(|| cold(key, true))?, meta)))
+        self.get_hashed(hash_key(key), key)
     }
 
     fn meta(&self, key: &[u8]) -> Result<Option<Meta>, Halt> {
-        if let Some(loaded) = self.loaded.get(key) {
-            return Ok(loaded.as_ref().map(Found::meta));
-        }
-        let found = self.core.tree.meta_now(hash_key(key), key, self.seq)?;
-        found.ok_or_else(|| cold(key, false))
+        self.meta_hashed(hash_key(key), key)
     }
 
     fn value_len(&self, key: &[u8]) -> Result<Option<(u64, Meta)>, Halt> {
-        let found = self.find(key, false)?;
+        let found = self.find(hash_key(key), key, false)?;
         Ok(found.map(|found| (found.value_len(), found.meta())))
     }
 

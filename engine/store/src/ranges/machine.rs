@@ -54,25 +54,42 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
     /// What the submitter gets.
     type Reply: MaybeSend + 'static;
 
+    /// What the entries of a [`Submission`](super::Submission) were made from, with room for the replies.
+    type Requests: Default + MaybeSend + 'static;
+
     /// What an entry changes in the machine itself.
     type Summary: Clone + Default + MaybeSend + MaybeSync;
 
     /// Carries an entry out: reads the state `below`, and writes into `changes`. Called again from the start if it is
-    /// halted, so it must have no other effect.
+    /// halted, so it must have no other effect. `requests` may save it decoding the entry, and must not change the result.
     ///
     /// # Errors
     /// Those that `below` gives, and `Failed` for an entry that makes no sense: that stops the store.
     fn apply(
         &self,
         next: Applicable<'_>,
+        requests: Option<&Self::Requests>,
         below: &impl Records,
         changes: &mut Changes,
     ) -> Result<(Self::Reply, Self::Summary), Halt>;
 
-    /// Called once the changes of an entry have taken effect, before anything else is applied.
+    /// The [hash](crate::record::hash_key) of a record that an entry is likely to read, which is then prefetched.
+    fn likely_hash(_range: u32, _entry: &Entry) -> Option<u64> {
+        None
+    }
+
+    /// Takes the reply to the next entry of a submission, and runs the reads that follow it on `state`, if that is
+    /// given. Returns whether the state has to be pinned for reads that are left.
+    fn answer(
+        requests: &mut Self::Requests,
+        reply: Option<Self::Reply>,
+        state: Option<&impl Records>,
+    ) -> bool;
+
+    /// Called once the changes of an entry have taken effect.
     fn applied(&self, summary: Self::Summary, change: Counts);
 
-    /// Whether [`Machine::watched`] is to be called. Checked for each entry.
+    /// Whether [`Machine::watched`] is to be called. Checked for each step.
     fn is_watched(&self) -> bool;
 
     /// Hands back the events of entries that have become visible. Called only while the machine is watched.
@@ -88,6 +105,9 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
 
     /// The range whose key lies at `key`.
     fn range_of(key: &[u8]) -> u32;
+
+    /// Whether a record is that of a user's key.
+    fn is_key(key: &[u8]) -> bool;
 
     /// Reports keys that came or went with a whole range, by no entry.
     fn recount(&self, change: Counts);

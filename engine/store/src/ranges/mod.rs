@@ -13,6 +13,7 @@
 
 mod apply;
 mod blind;
+mod buffer;
 mod changes;
 mod forget;
 mod gather;
@@ -21,7 +22,10 @@ mod hook;
 mod layer;
 mod lookups;
 mod machine;
+mod prefetch;
 mod replace;
+mod step;
+mod submission;
 mod table;
 
 use std::sync::Arc;
@@ -34,11 +38,12 @@ use crate::{Error, ErrorKind, Result};
 
 pub use changes::{Action, Changes, Savepoint};
 pub use handle::{OpeningRanges, RangeDb, WeakRangeDb};
-pub use hook::ApplyHook;
+pub use hook::{ApplyHook, Journaled};
 pub use layer::Ranges;
 pub use lookups::{Lookups, Records};
 pub use machine::{Applicable, Counts, Machine};
 pub use replace::{AsyncRecords, Ingested, Replacement};
+pub use submission::{Submission, Submitted};
 
 type RangeCore<S, R, M> = Core<S, R, Ranges<M>>;
 
@@ -160,6 +165,10 @@ pub fn read_manifest(meta: &[u8]) -> Result<(u128, Vec<StoredRange>)> {
     let manifest = Manifest::decode(meta)?;
     let table = table::RangeTable::load(&manifest.ranges)?;
     Ok((manifest.store_id, table.stored()))
+}
+
+fn out_of_order(range: u32) -> Error {
+    no_such_range(range, "its entries are applied in order")
 }
 
 fn no_such_range(range: u32, detail: &'static str) -> Error {

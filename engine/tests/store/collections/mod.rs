@@ -92,7 +92,14 @@ async fn compare(node: &Node, model: &Model) -> Result<(), String> {
 /// Runs random commands, and returns the model as it was before the last, which may be under way still.
 async fn work(node: &Node, runtime: &TestRuntime, model: &mut Model, random: &mut Random) -> Model {
     for _ in 0..random.below(200) {
-        let steps: Vec<_> = (0..=random.below(5)).map(|_| model.step(random)).collect();
+        let mut steps = Vec::new();
+        let longest = if random.below(16) == 0 { 40 } else { 5 };
+        for _ in 0..=random.below(longest) {
+            let step = model.step(random);
+            let read = (random.below(8) == 0).then(|| model.read(step.key));
+            steps.extend([step].into_iter().chain(read));
+        }
+        (node.store().ranges()).set_max_step_entries(1 + random.index(16));
         run(node, &steps).await.unwrap();
         match random.below(100) {
             0 => node.store().db().flush().await.unwrap(),

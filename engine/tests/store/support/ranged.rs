@@ -8,11 +8,11 @@ use std::rc::Rc;
 
 use bytes::{Buf, BufMut, Bytes};
 use futures_lite::future;
-use trilith::db::{Content, Entry, Meta, Replies};
+use trilith::db::{Content, Entry, Meta};
 use trilith::halt::Halt;
 use trilith::ranges::{
     Action, Applicable, Changes, Counts, LocalEntry, Machine, OpeningRanges, RangeDb, Ranges,
-    Records, Replacement,
+    Records, Replacement, Submission,
 };
 use trilith::sim::TestRuntime;
 use trilith::{Db, Error, ErrorKind, FaultyStorage, Options, Result, Runtime};
@@ -25,11 +25,13 @@ pub struct Plain;
 
 impl Machine for Plain {
     type Reply = ();
+    type Requests = ();
     type Summary = ();
 
     fn apply(
         &self,
         next: Applicable<'_>,
+        _: Option<&()>,
         _: &impl Records,
         changes: &mut Changes,
     ) -> Result<((), ()), Halt> {
@@ -47,6 +49,14 @@ impl Machine for Plain {
         };
         changes.push(&key, action);
         Ok(((), ()))
+    }
+
+    fn answer((): &mut (), _: Option<()>, _: Option<&impl Records>) -> bool {
+        false
+    }
+
+    fn is_key(_: &[u8]) -> bool {
+        true
     }
 
     fn applied(&self, (): (), _: Counts) {}
@@ -167,7 +177,7 @@ impl RangedStore {
                     continues: number < last_part,
                 }
             });
-        let ticket = self.ranges.append_local(entries, &Replies::default())?;
+        let ticket = self.ranges.append_local(entries, &Submission::default())?;
         // As in a node, the writer is told that the outcome is unknown, and a task goes on waiting.
         let interrupted = async {
             self.ranges.await_interruption(ticket).await;

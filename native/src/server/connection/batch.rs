@@ -2,8 +2,8 @@
 
 use std::io;
 
-use trilith::command::{Command, KEY_EXISTS, Long, Protocol, Reply};
-use trilith::ring::driver::Consistency;
+use trilith::command::{KEY_EXISTS, Long, Protocol, Reply};
+use trilith::ring::driver::{Batch, Consistency};
 use trilith_session::transaction::NO_REPLY;
 
 use super::wire::{SEND_BYTES, Wire};
@@ -12,6 +12,9 @@ use crate::server::watch::Stopwatch;
 
 /// A value from this size on is sent from where it lies instead of being copied among the replies.
 const COPY_BYTES_MAX: usize = 64 * 1024;
+
+/// A connection keeps the memory for a batch of this many commands.
+const KEPT_COMMANDS: usize = 32;
 
 impl Connection {
     /// Runs the batch and writes all replies that waited for it.
@@ -27,11 +30,13 @@ impl Connection {
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
             self.write_replies(replies, answered).await?;
         }
+        batch.shrink_to(KEPT_COMMANDS);
+        self.batch = batch;
         Ok(())
     }
 
     /// Runs commands from the front of a batch, until their replies take much memory.
-    async fn run_some(&mut self, batch: &mut Vec<Command>) -> Vec<Reply> {
+    async fn run_some(&mut self, batch: &mut Batch) -> Vec<Reply> {
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start(limit);
         let how = Consistency {

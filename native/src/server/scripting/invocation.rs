@@ -267,6 +267,10 @@ impl Script for Invocation {
         self.words.clone()
     }
 
+    fn argument_bytes(&self) -> usize {
+        self.words.iter().map(Bytes::len).sum()
+    }
+
     fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
         let shared = &self.caller.shared;
         let memory_bytes = shared.live.size(Setting::ScriptMemoryLimit);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
-use super::route::{CROSSSLOT, has_watches, range_of, range_of_key};
+use super::route::{CROSSSLOT, range_of, range_of_key};
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
@@ -76,7 +76,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 return match command.unwrapped().1 {
                     Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
                     // A node has joined meanwhile. The client retries, as after a change of leader.
-                    _ if has_watches(command) && range_of(command).is_ok() => Reply::NullArray,
+                    _ if command.has_watches() && range_of(command).is_ok() => Reply::NullArray,
                     _ => CROSSSLOT,
                 };
             }
@@ -178,6 +178,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
         Scope {
             bounds: self.overlay_bounds(),
+            semantics: self.semantics(),
             // The AOF may be on where and when the effects are applied.
             journals: true,
             logs_effects: true,

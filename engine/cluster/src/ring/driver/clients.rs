@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::inner::Inner;
 use super::requests::{Round, Waiter};
+use super::riders::Riders;
 use super::shard::Shard;
 use super::view::Consistency;
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
@@ -49,6 +50,8 @@ pub(super) struct Op<'a> {
     pub(super) short_since_ms: Option<u64>,
     /// Whether it takes effect atomically with the next one, where both ranges are under exclusive ownership.
     pub(super) continues: bool,
+    /// Whether it is a read that [rides](super::riders) with the write before it in this round.
+    pub(super) rides: bool,
 }
 
 impl Op<'_> {
@@ -65,6 +68,7 @@ impl Op<'_> {
             hint: None,
             short_since_ms: None,
             continues: false,
+            rides: false,
         }
     }
 
@@ -93,7 +97,7 @@ impl Consistency {
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
     /// Submits a command. False if another node has to read it.
-    fn submit(
+    pub(super) fn submit(
         &mut self,
         now: Now,
         op: &Op<'_>,
@@ -159,20 +163,24 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         } else {
             None
         };
-        // The local path stores one replica, which is too few if more are asked for.
-        let appended = (how.w <= 1)
+        let mut riders = ops.iter().any(|op| op.rides).then(Riders::new);
+        // The local path stores one replica, which is too few if more are asked for. Its writes would overtake riders.
+        let appended = (how.w <= 1 && riders.is_none())
             .then(|| self.append_local(ops, &mut outcomes))
             .flatten();
         let is_appended = |&place: &usize| appended.as_ref().is_some_and(|all| all.has(place));
         let rest: Vec<usize> = (0..ops.len())
             .filter(|place| !is_appended(place) && outcomes[*place].is_none())
             .collect();
-        let round = self.hand_in(ops, &rest, how).await;
+        let round = self.hand_in(ops, &rest, how, riders.as_mut()).await;
         if let Some(appended) = appended {
-            self.finish_appended(ops, appended, &mut outcomes).await;
+            self.finish_appended(appended, &mut outcomes).await;
         }
         for (place, outcome) in rest.into_iter().zip(round.all().await) {
             outcomes[place] = Some(outcome);
+        }
+        if let Some(riders) = riders {
+            Box::pin(self.finish_riders(riders, ops, &mut outcomes)).await;
         }
         let outcomes = outcomes.into_iter();
         outcomes
@@ -186,6 +194,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         ops: &[Op<'_>],
         places: &[usize],
         how: Consistency,
+        mut riders: Option<&mut Riders<S, R>>,
     ) -> Arc<Round> {
         let round = Round::new(places.len());
         if places.is_empty() {
@@ -201,8 +210,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 continue;
             }
             self.gather(shard, |shard, now| {
-                elsewhere
-                    .extend(its.filter(|(place, op)| !shard.submit(now, op, how, *place, &round)));
+                elsewhere.extend(its.filter(|&(place, op)| match &mut riders {
+                    Some(riders) => {
+                        !riders.submit(shard, now, (places[place], op), how, (place, &round))
+                    }
+                    None => !shard.submit(now, op, how, place, &round),
+                }));
             });
         }
         for (place, op) in elsewhere {

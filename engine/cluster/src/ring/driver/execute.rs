@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::atomic::{TOO_LARGE, is_too_large};
 use super::backlog::Backlog;
+use super::batch::{Batch, Executed};
 use super::clients::{Kind, Op};
 use super::inner::Inner;
 use super::route::{Route, range_of_key};
@@ -43,55 +44,90 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         batch: Vec<Command>,
         how: Consistency,
     ) -> Vec<Reply> {
-        self.execute_within(&batch, how, Backlog::new(false)).await
+        let mut batch = batch.into_iter().collect();
+        self.execute_within(&mut batch, how, Backlog::new(false))
+            .await
     }
 
     /// Answers the commands of a batch, or as many of them as `backlog` allows.
     pub(super) async fn execute_within(
         self: &Arc<Self>,
-        batch: &[Command],
+        batch: &mut Batch,
         how: Consistency,
         mut backlog: Backlog,
     ) -> Vec<Reply> {
-        if let Some(error) = self.trouble() {
-            return vec![has_stopped(&error); batch.len()];
-        }
         let is_all = self.is_all();
-        let routes = batch
-            .iter()
-            .map(|command| match is_all && how.w <= 1 && how.r <= 1 {
-                true => Route::on_only_member(command),
-                false => Route::of(command, is_all),
-            });
-        let routes: Vec<Route> = routes.collect();
-        let mut replies = Vec::with_capacity(batch.len());
+        let route = |command| match is_all && how.w <= 1 && how.r <= 1 {
+            true => Route::on_only_member(command),
+            false => Route::of(command, is_all),
+        };
+        let routes: Vec<Route> = batch.commands.iter().map(route).collect();
+        let mut replies = Vec::with_capacity(routes.len());
         // A run of commands that can be submitted together finishes before the next one starts.
-        while let [route, others @ ..] = &routes[replies.len()..]
+        while let left @ [route, others @ ..] = &routes[replies.len()..]
             && !backlog.is_full()
         {
+            let alike = || others.iter().take_while(|next| route.batches_with(**next));
             let done = replies.len();
-            let alike = others.iter().take_while(|next| route.batches_with(**next));
-            let run = &batch[done..=done + alike.count()];
-            let reply = match route {
-                Route::Range(_) | Route::Scatter | Route::NoKey => {
-                    let run =
-                        backlog.window(run, |command| self.has_unknown_reply(command, is_all));
-                    let routes = &routes[done..];
-                    self.execute_by_range(run, routes, how, is_all, &mut backlog, &mut replies)
+            let reply = match (batch.executed.pop_front(), self.trouble(), route) {
+                (Some(Executed::Reply(reply)), ..) => reply,
+                (Some(Executed::Read(read)), ..) => read.await,
+                (None, Some(error), _) => has_stopped(&error),
+                (None, None, Route::Range(_) | Route::Scatter | Route::NoKey) => {
+                    let routes = &left[..=alike().count()];
+                    self.execute_run(batch, routes, how, is_all, &mut backlog, &mut replies)
                         .await;
                     continue;
                 }
-                Route::Script => {
+                (None, None, Route::Overlay) => {
+                    let run = &batch.commands[done..=done + alike().count()];
                     replies.extend(Box::pin(self.execute_scripts(run, how, &mut backlog)).await);
                     continue;
                 }
-                Route::Whole => Box::pin(self.execute_whole(&run[0], how)).await,
-                Route::Atomic => Box::pin(self.execute_atomic(&run[0], how)).await,
+                (None, None, Route::Whole) => {
+                    Box::pin(self.execute_whole(&batch.commands[done], how)).await
+                }
+                (None, None, Route::Atomic) => {
+                    Box::pin(self.execute_atomic(&batch.commands[done], how)).await
+                }
             };
             backlog.add(&reply);
             replies.push(reply);
         }
         replies
+    }
+
+    /// Runs some of the next commands of a batch, which have these routes to ranges.
+    async fn execute_run(
+        self: &Arc<Self>,
+        batch: &mut Batch,
+        routes: &[Route],
+        how: Consistency,
+        is_all: bool,
+        backlog: &mut Backlog,
+        out: &mut Vec<Reply>,
+    ) {
+        let (first, mut len) = (out.len(), routes.len());
+        let is_local = self.is_local(routes, how);
+        // Reads before the first write need not wait for the log.
+        let is_write = batch.commands[first].is_write();
+        if is_local && !is_write {
+            let commands = batch.commands[first..][..len].iter();
+            len = commands.take_while(|command| !command.is_write()).count();
+        }
+        let is_unknown = |command: &Command| self.has_unknown_reply(command, is_all);
+        len = (backlog.window(&batch.commands[first..][..len], is_unknown)).len();
+        let routes = &routes[..len];
+        if is_local
+            && is_write
+            && self
+                .execute_pipeline(batch, routes, how, backlog, out)
+                .await
+        {
+            return;
+        }
+        let commands = &batch.commands[first..][..len];
+        Box::pin(self.execute_by_range(commands, routes, how, is_all, backlog, out)).await;
     }
 
     /// Whether a command may have a long reply that this node cannot hold back once the command was submitted.
@@ -204,6 +240,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             hint: None,
             short_since_ms: None,
             continues: false,
+            rides: false,
         })
     }
 }

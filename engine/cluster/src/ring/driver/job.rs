@@ -7,7 +7,7 @@ use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::{Map, apply_entry, decode_map};
-use crate::ring::store::{RangeSnapshot, RangeStore, Ticket};
+use crate::ring::store::{RangeSnapshot, RangeStore, Rider, Ticket};
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Durability;
@@ -45,7 +45,7 @@ pub(super) struct Part {
 pub(super) enum Job<S: Storage, R: Runtime> {
     Settle(Batch),
     Begin(RangeId, Member, Configuration),
-    Apply(RangeId, LogId, Vec<Arc<Entry>>),
+    Apply(RangeId, LogId, Vec<Arc<Entry>>, Vec<Arc<Rider<S, R>>>),
     /// Pin the applied state.
     Pin(RangeId, LogId, Pinned),
     SnapshotRead(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Part),
@@ -101,11 +101,11 @@ pub(super) async fn perform<S: Storage, R: Runtime>(
             let begun = Box::pin(store.found(range, me, &configuration)).await;
             Done::Effect(range, me.incarnation, begun.map(|()| None))
         }
-        Job::Apply(range, incarnation, entries) => {
+        Job::Apply(range, incarnation, entries, riders) => {
             let upto = entries.last().map_or(LogId::default(), |entry| entry.id());
             let replies = match range {
                 META => Box::pin(store.apply_meta(&entries, apply_entry)).await,
-                _ => store.apply(range, &entries).await,
+                _ => store.apply_with_riders(range, &entries, &riders).await,
             };
             Done::Applied(range, incarnation, upto, replies)
         }

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use crate::ring::effect::Effect;
-use crate::ring::ids::LogId;
+use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::store::RangeSnapshot;
+use crate::ring::store::{RangeSnapshot, Rider};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
@@ -50,6 +50,8 @@ pub(super) struct Lane<S: Storage, R: Runtime> {
     /// Barriers in the queue and in progress.
     barriers: usize,
     pub(super) snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
+    /// Reads whose entries are yet to be applied.
+    pub(super) riders: Vec<Arc<Rider<S, R>>>,
     /// Clients' writes that were taken here.
     pub(super) writes: u64,
     /// Clients' reads that were taken here.
@@ -65,6 +67,7 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
             is_barred: false,
             barriers: 0,
             snapshots: SortedMap::new(),
+            riders: Vec::new(),
             writes: 0,
             reads: 0,
         }
@@ -102,6 +105,15 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
         self.is_busy = true;
         self.is_barred = order.is_barrier();
         Some(order)
+    }
+
+    /// Takes the riders of the entries up to an index, in the order of these.
+    pub(super) fn take_riders(&mut self, upto: Index) -> Vec<Arc<Rider<S, R>>> {
+        let is_due = |rider: &mut Arc<Rider<S, R>>| rider.after.index <= upto;
+        let mut due: Vec<_> = self.riders.extract_if(.., is_due).collect();
+        // Those of entries that were replaced may be among them.
+        due.sort_by_key(|rider| rider.after.index);
+        due
     }
 
     /// Whether nothing is in progress or queued.

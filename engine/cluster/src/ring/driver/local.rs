@@ -6,6 +6,7 @@
 //! ownership, and it is reclaimed when a replica has input to process.
 
 mod clock;
+mod pipeline;
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -28,9 +29,9 @@ use crate::ring::effect::{Now, Outcome, Refusal};
 use crate::ring::entry::{Content, EntryExt as _};
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::replica::Ownership;
-use crate::ring::store::{LocalEntry, LocalReplies, Ticket};
+use crate::ring::store::{LocalEntry, Submission, Ticket};
 use trilith_redis::collection::Home;
-use trilith_redis::command::{Command, Encoder};
+use trilith_redis::command::{Answer, Command, Encoder};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
@@ -62,9 +63,9 @@ struct Slot {
 }
 
 /// Logged entries, and the indexes of the operations that wait for them.
-pub(super) struct Appended {
+pub(super) struct Appended<S: Storage, R: Runtime> {
     ticket: Ticket,
-    replies: LocalReplies,
+    submission: Submission<S, R>,
     places: Vec<(usize, LogId)>,
 }
 
@@ -84,7 +85,7 @@ enum Finished {
     Interrupted,
 }
 
-impl Appended {
+impl<S: Storage, R: Runtime> Appended<S, R> {
     /// Whether the operation at `place` was appended.
     pub(super) fn has(&self, place: usize) -> bool {
         let places = &self.places;
@@ -97,8 +98,9 @@ impl Appended {
 impl Slot {
     fn note_entry(&self, kind: Kind, time_ms: u64) {
         self.time_ms.store(time_ms, Relaxed);
-        self.writes
-            .fetch_add(u64::from(kind == Kind::Write), Relaxed);
+        // It only changes under the lock of the table.
+        let writes = self.writes.load(Relaxed) + u64::from(kind == Kind::Write);
+        self.writes.store(writes, Relaxed);
     }
 }
 
@@ -250,7 +252,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self: &Arc<Self>,
         ops: &mut [Op<'_>],
         outcomes: &mut [Option<Outcome>],
-    ) -> Option<Appended> {
+    ) -> Option<Appended<S, R>> {
         let is_read_only = self.is_read_only() && self.store.trouble().is_some();
         let mut table = self.local.table.lock();
         let mut has_entries = false;
@@ -288,8 +290,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 continues: op.continues,
             })
         });
-        let replies = LocalReplies::default();
-        let appended = (!is_read_only).then(|| self.store.ranges().append_local(entries, &replies));
+        let submission = Submission::default();
+        let appended =
+            (!is_read_only).then(|| self.store.ranges().append_local(entries, &submission));
         let Some(Ok(ticket)) = appended else {
             drop(table);
             self.refuse_local(ops, outcomes);
@@ -303,7 +306,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.counters.appends.add(1);
         Some(Appended {
             ticket,
-            replies,
+            submission,
             places,
         })
     }
@@ -354,7 +357,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let ticket = match self
             .store
             .ranges()
-            .append_local(entries, &LocalReplies::default())
+            .append_local(entries, &Submission::default())
         {
             Ok(ticket) => ticket,
             Err(error) => {
@@ -372,7 +375,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(Some(ticket))
     }
 
-    /// Waits until an atomic batch is applied. False if its outcome is not known: it may still take effect.
+    /// Waits until entries are applied. False if their outcome is not known: they may still take effect.
     pub(super) async fn is_finished(self: &Arc<Self>, ticket: Ticket) -> bool {
         match self.finish_or_give_up(ticket).await {
             Ok(Finished::Applied) => return true,
@@ -385,29 +388,20 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Waits until appended operations are applied, and stores their outcomes.
     pub(super) async fn finish_appended(
         self: &Arc<Self>,
-        ops: &[Op<'_>],
-        appended: Appended,
+        appended: Appended<S, R>,
         outcomes: &mut [Option<Outcome>],
     ) {
-        let finished = self.finish_or_give_up(appended.ticket).await;
-        let is_applied = matches!(finished, Ok(Finished::Applied));
-        let replies = appended.replies.take().into_iter();
-        // The last command may be followed by entries that are not commands.
-        let replies = replies.chain(std::iter::repeat_with(|| None));
-        for ((place, at), reply) in appended.places.into_iter().zip(replies) {
-            let done = match ops[place].kind {
-                Kind::Write => reply.map(|reply| Outcome::Done { reply, at }),
-                _ => Some(Outcome::Read {
+        let is_applied = self.is_finished(appended.ticket).await;
+        let mut answers = appended.submission.take().requests.answers.into_iter();
+        for (place, at) in appended.places {
+            outcomes[place] = Some(match answers.next().filter(|_| is_applied) {
+                Some(Answer::Reply(reply)) => Outcome::Done { reply, at },
+                Some(Answer::Empty) => Outcome::Read {
                     index: at.index,
                     behind_ms: None,
-                }),
-            };
-            outcomes[place] = done.filter(|_| is_applied).or(Some(Outcome::Unknown));
-        }
-        match finished {
-            Ok(Finished::Applied) => {}
-            Ok(Finished::Interrupted) => self.finish_later(appended.ticket),
-            Err(error) => self.fail(error),
+                },
+                Some(Answer::Pinned(_)) | None => Outcome::Unknown,
+            });
         }
     }
 

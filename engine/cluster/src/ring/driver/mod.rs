@@ -11,6 +11,7 @@ mod admin;
 mod atomic;
 mod backlog;
 mod backup;
+mod batch;
 mod blocking;
 mod clients;
 mod clock;
@@ -33,6 +34,7 @@ mod read;
 mod readiness;
 mod recreate;
 mod requests;
+mod riders;
 mod rounds;
 mod route;
 mod scan;
@@ -60,6 +62,7 @@ use trilith_store::{Error, Result, Runtime, Storage};
 
 use inner::Inner;
 
+pub use batch::Batch;
 pub use blocking::Permit;
 pub use counters::{DriverStats, StoreStats};
 pub use open::Opened;
@@ -185,11 +188,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     }
 
     /// As [`execute`](Self::execute), but may end early once the replies take much memory. At least the first command
-    /// is answered. Those that were not have had no effect, and stay in `batch`.
-    pub async fn execute_some(&self, batch: &mut Vec<Command>, how: Consistency) -> Vec<Reply> {
+    /// is answered. The others stay in `batch`, to be passed again before any other command of the client.
+    pub async fn execute_some(&self, batch: &mut Batch, how: Consistency) -> Vec<Reply> {
         let backlog = backlog::Backlog::new(true);
         let replies = self.inner.execute_within(batch, how, backlog).await;
-        batch.drain(..replies.len());
+        batch.commands.drain(..replies.len());
         replies
     }
 

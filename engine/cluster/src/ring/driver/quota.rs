@@ -8,11 +8,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use super::inner::Inner;
 use crate::ring::ids::NodeId;
 use crate::ring::node::Said;
-use trilith_redis::command::{Bounds, Quota};
+use trilith_redis::command::{Bounds, METERED_SINCE, Quota};
 use trilith_store::{Runtime, Storage};
-
-/// The semantics from which entries have a memory quota.
-pub(super) const METERED_SINCE: u8 = 4;
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     fn cluster_quota(&self) -> Quota {

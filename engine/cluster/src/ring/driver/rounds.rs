@@ -25,7 +25,7 @@ const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
 const OPEN_SHARE: usize = 4;
 /// About how much memory a command takes besides its payload.
-const COMMAND_BYTES: usize = 512;
+pub(super) const COMMAND_BYTES: usize = 512;
 
 const NOREPLICAS: Reply = Reply::error("NOREPLICAS not enough replicas to write");
 const READ_ONLY: Reply = Reply::error(
@@ -45,7 +45,7 @@ enum Verdict<'a> {
 }
 
 /// Bytes that a batch takes of the memory for commands, until it is dropped.
-struct Held<'a>(&'a AtomicUsize, usize);
+pub(super) struct Held<'a>(&'a AtomicUsize, usize);
 
 impl Drop for Held<'_> {
     fn drop(&mut self) {
@@ -89,7 +89,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.prepare(&mut ops, replies).await;
         let mut backoff_ms = 2;
         while !ops.is_empty() {
-            let mut round = self.next_round(&mut ops);
+            let mut round = self.next_round(&mut ops, how);
             let writes = round.iter().filter(|op| op.kind == Kind::Write);
             writes.for_each(|op| backlog.note_write(op.place));
             let outcomes = self.ask(&mut round, how).await;
@@ -129,10 +129,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Takes the operations that can run now: the first ones of each range that are of one kind. Where all ranges are
+    /// Takes the operations that can run now: the first ones of each range that are of one kind, and reads that can ride. Where all ranges are
     /// under exclusive ownership, operations run in their overall order, as in a store without a cluster: a crash
     /// leaves a prefix of them.
-    fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>) -> Vec<Op<'a>> {
+    fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, how: Consistency) -> Vec<Op<'a>> {
+        ops.iter_mut().for_each(|op| op.rides = false);
         let is_write = |op: &Op<'_>| op.kind == Kind::Write;
         let first = ops.first().map(is_write);
         let Some(others) = ops.iter().position(|op| Some(is_write(op)) != first) else {
@@ -145,7 +146,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
         let goes_now = |op: &mut Op<'_>| {
             let (first, is_over) = seen.entry(op.range).or_insert((is_write(op), false));
-            *is_over |= is_write(op) != *first;
+            let takes_riders = || {
+                self.shards[self.shard_of(op.range)]
+                    .lock()
+                    .takes_riders(op.range, how)
+            };
+            op.rides = *first && !*is_over && op.kind == Kind::Read && takes_riders();
+            *is_over |= is_write(op) != *first && !op.rides;
             !*is_over
         };
         // A batch cannot end before a write that was submitted, so the replies of the reads before it are all held.
@@ -158,17 +165,21 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         ops.extract_if(..end, goes_now).collect()
     }
 
+    /// Takes memory for a batch, if there is enough.
+    pub(super) fn try_hold(&self, bytes: usize) -> Option<Held<'_>> {
+        let before = self.open_bytes.fetch_add(bytes, SeqCst);
+        let held = Held(&self.open_bytes, bytes);
+        // A batch that is too large by itself runs alone.
+        let fits = before == 0 || before + bytes <= self.options.store.memory_bytes / OPEN_SHARE;
+        fits.then_some(held)
+    }
+
     /// Waits until there is memory for a batch; `None` if there is not in time.
     async fn hold(&self, bytes: usize, began_ms: u64) -> Option<Held<'_>> {
-        let most = self.options.store.memory_bytes / OPEN_SHARE;
         loop {
-            let before = self.open_bytes.fetch_add(bytes, SeqCst);
-            let held = Held(&self.open_bytes, bytes);
-            // A batch that is too large by itself runs alone.
-            if before == 0 || before + bytes <= most {
+            if let Some(held) = self.try_hold(bytes) {
                 return Some(held);
             }
-            drop(held);
             if self.now_ms() >= began_ms + PATIENCE_MS {
                 return None;
             }
@@ -179,10 +190,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Waits until the store admits writes, and loads what they will read into memory.
     async fn prepare(&self, ops: &mut Vec<Op<'_>>, replies: &mut [Option<Reply>]) {
         if ops.len() > 1 {
-            self.store.prefetch(ops.iter().filter_map(|op| {
-                let (database, command) = op.command?.unwrapped();
-                Some((database, &command.keys().next()?[..]))
-            }));
+            // The applier prefetches for entries.
+            let reads = ops.iter().filter(|op| op.kind == Kind::Read);
+            self.store
+                .prefetch_first_keys(reads.filter_map(|op| op.command));
         }
         let is_write = |op: &&Op<'_>| op.kind == Kind::Write;
         let bytes: usize = ops.iter().filter(is_write).map(|op| op.payload.len()).sum();
@@ -193,10 +204,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if ready.is_ok() && self.store.should_read_ahead(ops.len()) {
             // Entries of other ranges are read ahead by each of their replicas.
             let is_local = |op: &&Op<'_>| is_write(op) && self.local.has(op.range);
-            for command in ops.iter().filter(is_local).filter_map(|op| op.command) {
-                ready = ready
-                    .and(Box::pin(self.store.read_ahead(command, self.runtime.wall_ms(), 0)).await);
-            }
+            let (commands, now_ms) = (ops.iter().filter(is_local), self.runtime.wall_ms());
+            let commands = commands.filter_map(|op| Some((op.command?, now_ms, 0)));
+            ready = Box::pin(self.store.read_ahead(&commands.collect::<Vec<_>>())).await;
         }
         if let Err(error) = ready {
             ops.retain(|op| {

@@ -19,8 +19,8 @@ pub(super) enum Route {
     Scatter,
     /// On an overlay over several ranges: see [`atomic`](super::atomic).
     Atomic,
-    /// Through the queue of [`scripts`](super::scripts).
-    Script,
+    /// On an overlay that it shares with others, through the queue of [`scripts`](super::scripts).
+    Overlay,
     /// On every range that is led here: see [`whole`](super::whole).
     Whole,
     /// Not at all: it needs a key, and names none.
@@ -35,7 +35,7 @@ impl Route {
         match command {
             Command::Get(key) => return Self::Range(range_of_key(key)),
             Command::Set(set) => return Self::Range(range_of_key(&set.key)),
-            _ if command.first_script().is_some() => return Self::Script,
+            _ if command.first_script().is_some() => return Self::Overlay,
             _ if command.is_about_all() => return Self::Whole,
             _ if command.touches_any_range() => return Self::Atomic,
             _ => {}
@@ -61,7 +61,13 @@ impl Route {
     #[inline]
     pub(super) fn on_only_member(command: &Command) -> Self {
         match Self::of(command, true) {
-            Self::Range(_) if has_watches(command) => Self::Atomic,
+            Self::Range(_) if command.has_watches() => Self::Atomic,
+            // Alone, each would wait for the one before it, or be overtaken.
+            Self::Atomic
+                if command.is_write() && !command.has_watches() && !command.touches_any_range() =>
+            {
+                Self::Overlay
+            }
             route => route,
         }
     }
@@ -69,12 +75,9 @@ impl Route {
     /// Whether consecutive commands with these two routes can be submitted together.
     pub(super) fn batches_with(self, next: Self) -> bool {
         let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter | Self::NoKey);
-        (self == Self::Script && next == Self::Script) || (is_operation(self) && is_operation(next))
+        (self == Self::Overlay && next == Self::Overlay)
+            || (is_operation(self) && is_operation(next))
     }
-}
-
-pub(super) fn has_watches(command: &Command) -> bool {
-    matches!(command, Command::Exec(transaction) if !transaction.watched().is_empty())
 }
 
 #[inline]

@@ -267,7 +267,10 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     self.append(range, append, &records, synced, out);
                     continue;
                 }
-                Order::Effect(Effect::Apply(entries)) => Job::Apply(range, incarnation, entries),
+                Order::Effect(Effect::Apply(entries)) => {
+                    let riders = lane.take_riders(entries.last().map_or(0, |last| last.index));
+                    Job::Apply(range, incarnation, entries, riders)
+                }
                 Order::Effect(Effect::SnapshotOpen { id }) => {
                     self.counters.snapshots.add(1);
                     Job::Pin(range, incarnation, Pinned::Snapshot(id))

@@ -68,6 +68,6 @@ pub struct Consistency {
     pub r: u8,
     /// Reads are answered at once, however old the state is.
     pub weak: bool,
-    /// The caller takes a [`Reply::Long`](trilith_redis::command::Reply::Long).
+    /// The caller takes a [`Reply::Long`](trilith_redis::command::Reply::Long), and a `Reply::Encoded`.
     pub streams: bool,
 }

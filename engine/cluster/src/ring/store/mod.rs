@@ -21,6 +21,7 @@ mod overlay;
 mod prepare;
 mod read;
 mod recreate;
+mod riders;
 mod room;
 mod snapshot;
 #[cfg(test)]
@@ -39,7 +40,7 @@ use super::membership::{Configuration, Member};
 use super::replica::Recovered;
 use trilith_redis::archiver::Archiver;
 use trilith_redis::collection::Limits;
-use trilith_redis::command::{Commands, Reply, command_in, is_step_back};
+use trilith_redis::command::{Commands, Reply, is_step_back};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Db, Options};
 use trilith_store::ranges::{
@@ -57,12 +58,13 @@ pub use members::Named;
 use overlay::Overlay;
 pub use read::Seen;
 pub(super) use recreate::anew_at;
+pub use riders::Rider;
 pub use snapshot::RangeSnapshot;
 pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
 
-/// The replies to [`LocalEntry`]s. They are complete once their append is [finished](RangeDb::finish).
-pub type LocalReplies = trilith_store::db::Replies<Reply>;
+/// The commands of [`LocalEntry`]s and their answers, which are complete once the append is [finished](RangeDb::finish).
+pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, Commands>;
 
 /// A store of ranges. See the [module](self). Clones share it; its background work ends when the last one is dropped.
 pub struct RangeStore<S: Storage, R: Runtime> {
@@ -208,30 +210,46 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         range: RangeId,
         entries: &[Arc<Entry>],
     ) -> Result<Vec<(Index, Reply)>> {
+        self.apply_with_riders(range, entries, &[]).await
+    }
+
+    /// The same, and starts each rider after its entry. They are in the order of their entries' indexes.
+    pub(crate) async fn apply_with_riders(
+        &self,
+        range: RangeId,
+        entries: &[Arc<Entry>],
+        mut riders: &[Arc<Rider<S, R>>],
+    ) -> Result<Vec<(Index, Reply)>> {
         let ranges = self.ranges();
-        let mut replies = Vec::new();
+        let mut replies = Vec::with_capacity(entries.len());
+        let steps_back = |entry: &Arc<Entry>| is_step_back(entry.payload());
         for (slice, entries) in entries.chunks(APPLIED_AT_ONCE).enumerate() {
             if slice > 0 {
                 ranges.yield_apply().await;
             }
             if self.should_read_ahead(entries.len()) {
-                for entry in entries {
-                    if let Some(command) = command_in(entry.payload()) {
-                        // An error shows again when the entry is applied, after those before it.
-                        let _read =
-                            Box::pin(self.read_ahead(&command, entry.time_ms, entry.seed)).await;
-                    }
-                }
+                Box::pin(self.read_ahead_of_entries(entries)).await;
             }
-            let mut applying = ranges.begin_apply().await?;
-            for entry in entries {
+            let (mut applying, mut left) = (ranges.begin_apply().await?, entries);
+            while let [first, others @ ..] = left {
                 applying = applying.with_memory().await?;
-                if is_step_back(entry.payload()) {
+                if steps_back(first) {
                     self.inner.steps_back.fetch_add(1, SeqCst);
                 }
-                if let Some(reply) = applying.apply(range, entry).await? {
-                    replies.push((entry.index, reply));
+                // A step back is counted, and a rider starts, when everything before it is visible.
+                let upto = riders.first().map_or(Index::MAX, |rider| rider.after.index);
+                let joins = |next: &&Arc<Entry>| next.index <= upto && !steps_back(next);
+                let step = &left[..=others.iter().take_while(joins).count()];
+                let count = applying.apply(range, step, &mut replies).await?;
+                let last = &left[count - 1];
+                let due = riders.partition_point(|rider| rider.after.index <= last.index);
+                for rider in riders[..due]
+                    .iter()
+                    .filter(|rider| rider.after == last.id())
+                {
+                    self.start_rider(rider, last.time_ms);
                 }
+                (left, riders) = (&left[count..], &riders[due..]);
             }
         }
         Ok(replies)
@@ -252,7 +270,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         for entry in entries {
             if !entry.is_command() {
                 let mut applying = ranges.begin_apply().await?.with_memory().await?;
-                applying.apply(META, entry).await?;
+                (applying.apply(META, std::slice::from_ref(entry), &mut replies)).await?;
                 continue;
             }
             // This may take long, so it runs before the right to apply is taken, which all ranges need.

@@ -22,11 +22,14 @@ pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// An overlay over the state as it is now.
     pub(crate) fn overlay(&self) -> Overlay<'_, S, R> {
-        let ranges = self.ranges();
-        let held = ranges.scoped_pin();
+        self.overlay_on(self.ranges().scoped_pin())
+    }
+
+    /// An overlay over a pinned state.
+    pub(super) fn overlay_on<'a>(&'a self, held: ScopedPin<'a, S, R>) -> Overlay<'a, S, R> {
         Overlay {
             store: self,
-            below: ranges.lookups(held.seq()),
+            below: self.ranges().lookups(held.seq()),
             held,
         }
     }
@@ -66,13 +69,9 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         }
     }
 
-    /// Runs `work` once.
-    pub(crate) fn run_now<T>(&self, scope: &Scope, work: impl FnOnce(&mut State<'_>) -> T) -> T {
-        work(&mut State::new(
-            &self.below,
-            &mut Changes::default(),
-            scope.clone(),
-        ))
+    /// The pinned state, as far as it is in memory.
+    pub(super) fn records(&self) -> &dyn Records {
+        &self.below
     }
 
     /// A reply that reads its pages from this state, and pins it until it is dropped.

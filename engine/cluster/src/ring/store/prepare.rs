@@ -1,11 +1,15 @@
 //! Prepares for a command before it is logged: checks that its writes fit in memory, and loads what it will read.
 
+use std::future::poll_fn;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::task::Poll;
 
 use super::RangeStore;
+use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, home_of, internal_key,
+    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, home_of, internal_key,
 };
 use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
 use trilith_store::record::hash_key;
@@ -13,6 +17,9 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// How many commands are read ahead after one has needed the disk.
 const READ_AHEAD_COMMANDS: usize = 1_000;
+
+/// How many commands of a batch wait for the disk at a time.
+const MAX_CONCURRENT_LOADS: usize = 8;
 
 /// Reading ahead runs a command twice, so it is only done while commands need the disk.
 #[derive(Default)]
@@ -101,6 +108,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.ranges().prefetch(&hashes[..len]);
     }
 
+    /// The same for the first key of each command.
+    pub(crate) fn prefetch_first_keys<'a>(&self, commands: impl Iterator<Item = &'a Command>) {
+        self.prefetch(commands.filter_map(|command| {
+            let (database, command) = command.unwrapped();
+            Some((database, &command.keys().next()?[..]))
+        }));
+    }
+
     /// Whether the next so many commands are to be [read ahead](Self::read_ahead).
     pub(crate) fn should_read_ahead(&self, commands: usize) -> bool {
         // These are hints: updates that get lost between threads do no harm.
@@ -117,14 +132,51 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         before > 0
     }
 
-    /// Loads into memory what a command will read when it is applied, by a dry run: entries are applied one after the
-    /// other, and a read from the disk would hold up those behind it.
-    pub(crate) async fn read_ahead(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
+    /// Loads into memory what commands will read when they are applied, each with its time and seed: entries are applied
+    /// one after the other, and a read from the disk would hold up those after it. Returns the first error.
+    pub(crate) async fn read_ahead(&self, commands: &[(&Command, u64, u64)]) -> Result<()> {
+        let mut outcome = Ok(());
+        for commands in commands.chunks(MAX_CONCURRENT_LOADS) {
+            let begin = |&(command, now_ms, seed)| Box::pin(self.dry_run(command, now_ms, seed));
+            let mut runs: Vec<_> = commands.iter().map(begin).collect();
+            poll_fn(|context| {
+                runs.retain_mut(|run| match run.as_mut().poll(context) {
+                    Poll::Ready(Err(error)) if outcome.is_ok() => {
+                        outcome = Err(error);
+                        false
+                    }
+                    polled => polled.is_pending(),
+                });
+                match runs.is_empty() {
+                    true => Poll::Ready(()),
+                    false => Poll::Pending,
+                }
+            })
+            .await;
+        }
+        outcome
+    }
+
+    /// The same for committed entries. An error shows again when its entry is applied, after those before it.
+    pub(super) async fn read_ahead_of_entries(&self, entries: &[Arc<Entry>]) {
+        let decode =
+            |entry: &Arc<Entry>| Some((command_in(entry.payload())?, entry.time_ms, entry.seed));
+        let decoded: Vec<_> = entries.iter().filter_map(decode).collect();
+        let commands = decoded
+            .iter()
+            .map(|(command, time_ms, seed)| (command, *time_ms, *seed));
+        let _read = self.read_ahead(&commands.collect::<Vec<_>>()).await;
+    }
+
+    async fn dry_run(&self, command: &Command, now_ms: u64, seed: u64) -> Result<()> {
         if command.is_about_all() {
             return Ok(());
         }
         let scope = Scope {
-            bounds: self.bounds(Quota::Memory(self.command_bytes())),
+            // Together they take no more memory than one command may.
+            bounds: self.bounds(Quota::Memory(
+                self.command_bytes() / MAX_CONCURRENT_LOADS as u64,
+            )),
             ..Scope::at(now_ms, seed)
         };
         let (mut overlay, mut runs) = (self.overlay(), 0);

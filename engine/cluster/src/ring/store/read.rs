@@ -6,9 +6,9 @@ use super::{Overlay, RangeStore, invalid};
 use crate::ring::ids::{Index, RangeId};
 use trilith_redis::collection::{Home, Type};
 use trilith_redis::command::{
-    Bounds, Command, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
+    Bounds, Command, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive, read_now,
 };
-use trilith_store::db::Meta;
+use trilith_store::db::{Meta, Pin};
 use trilith_store::{Result, Runtime, Storage};
 
 /// The result of a read.
@@ -105,13 +105,24 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// The same for any read whose reply is short and no error.
     pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, Reads)> {
-        self.overlay()
-            .run_now(&self.scope_of_read(command, now_ms, true), |state| {
-                let reply = apply(command, state).ok()?;
-                let is_decided =
-                    !state.reads.has_expired && state.long.is_none() && !reply.is_error();
-                is_decided.then_some((reply, state.reads))
-            })
+        let scope = self.scope_of_read(command, now_ms, true);
+        read_now(command, self.overlay().records(), scope)
+    }
+
+    /// Runs a read on a pinned state. With `streams` the reply may be a [`Reply::Long`].
+    ///
+    /// # Errors
+    /// As [`RangeStore::read`].
+    pub(crate) async fn read_at(
+        &self,
+        pin: &Pin<S, R>,
+        command: &Command,
+        now_ms: u64,
+        streams: bool,
+    ) -> Result<(Reply, Reads)> {
+        let scope = self.scope_of_read(command, now_ms, streams);
+        let mut overlay = self.overlay_on(self.ranges().share_pin(pin));
+        overlay.read(command, &scope).await
     }
 
     fn scope_of_read(&self, command: &Command, now_ms: u64, streams: bool) -> Scope {

@@ -1,6 +1,6 @@
 //! The feed: effects that have been applied and are yet to be written to the AOF.
 //!
-//! The task that applies adds the effects of each entry here, one entry at a time and in the order of apply; another
+//! The task that applies adds the effects of each entry here, one step at a time and in the order of apply; another
 //! task takes what has gathered and writes it. Adding is a copy under a lock that is never held for longer than it
 //! takes to swap two buffers, and allocates nothing once the buffers have grown.
 //!
@@ -21,6 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use parking_lot::Mutex;
 
 use super::aof::{Missing, encode};
+use trilith_store::ranges::Journaled;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 pub(crate) use batch::Batch;
@@ -160,15 +161,19 @@ impl Feed {
         self.state.lock().time_ms
     }
 
-    /// Adds the commands of an entry, which has changed so many keys. Returns how many bytes wait.
-    #[inline]
-    pub fn add(&self, range: u32, index: u64, time_ms: u64, journal: &[u8], changes: u64) -> usize {
-        let mut state = self.state.lock();
-        if !self.is_on() || !state.enter(range, index, time_ms) {
-            return 0;
+    /// Adds the commands of entries, which lie in `journal`, and counts their changes. Returns how many bytes wait.
+    pub fn add(&self, entries: &[Journaled], journal: &[u8]) -> usize {
+        let (mut state, mut changes) = (self.state.lock(), 0);
+        for entry in entries {
+            if let Some(commands) = entry.commands.clone() {
+                if !self.is_on() || !state.enter(entry.range, entry.index, entry.time_ms) {
+                    continue;
+                }
+                state.push(&journal[commands]);
+                state.reach(entry.range, entry.index);
+            }
+            changes += entry.keys;
         }
-        state.push(journal);
-        state.reach(range, index);
         self.changes.fetch_add(changes, Relaxed);
         self.note(&state)
     }

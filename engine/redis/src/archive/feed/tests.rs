@@ -26,7 +26,7 @@ fn taken(feed: &Feed) -> (String, Vec<(u32, u64)>, u64) {
 fn what_a_file_has_is_not_added_again() {
     let feed = begun();
     for (index, key) in [(4, "a"), (5, "b"), (6, "c"), (6, "d")] {
-        feed.add(1, index, 1_500, &set(key), 1);
+        feed.add_one(1, index, 1_500, &set(key), 1);
     }
     let (text, at, entries) = taken(&feed);
     assert_eq!(text, "*3 $3 SET $1 c $1 v ");
@@ -38,7 +38,7 @@ fn what_a_file_has_is_not_added_again() {
 fn a_time_is_told_once_and_never_goes_back() {
     let feed = begun();
     for (index, time_ms) in [(1, 1_999), (2, 2_000), (3, 1_000), (4, 2_999), (5, 4_000)] {
-        feed.add(2, index, time_ms, &set("k"), 1);
+        feed.add_one(2, index, time_ms, &set("k"), 1);
     }
     let (text, ..) = taken(&feed);
     let times: Vec<&str> = text
@@ -52,7 +52,7 @@ fn a_time_is_told_once_and_never_goes_back() {
 fn a_second_ends_with_how_far_each_range_has_come() {
     let feed = begun();
     for (range, index, time_ms) in [(2, 1, 1_500), (1, 6, 1_999), (1, 7, 2_000), (2, 2, 2_001)] {
-        feed.add(range, index, time_ms, &set("k"), 1);
+        feed.add_one(range, index, time_ms, &set("k"), 1);
     }
     feed.gap(3_000, Some([2].into()));
     let (text, ..) = taken(&feed);
@@ -68,7 +68,7 @@ fn a_second_ends_with_how_far_each_range_has_come() {
 #[test]
 fn an_entry_without_effects_moves_the_position_and_nothing_else() {
     let feed = begun();
-    assert_eq!(feed.add(2, 1, 9_000, &[], 0), 0);
+    assert_eq!(feed.add_one(2, 1, 9_000, &[], 0), 0);
     assert_eq!(taken(&feed), (String::new(), vec![(2, 1)], 1));
 }
 
@@ -76,10 +76,10 @@ fn an_entry_without_effects_moves_the_position_and_nothing_else() {
 fn what_is_held_counts_as_added_only_when_it_is_told() {
     let feed = begun();
     assert!(!feed.hold(1, 5, 1_000, &[]), "the files have it");
-    feed.add(2, 1, 1_000, &set("before"), 1);
+    feed.add_one(2, 1, 1_000, &set("before"), 1);
     assert!(feed.hold(1, 6, 1_000, &set("k")));
-    feed.add(2, 2, 1_000, &set("after"), 1);
-    feed.add(1, 7, 1_000, &[], 0);
+    feed.add_one(2, 2, 1_000, &set("after"), 1);
+    feed.add_one(1, 7, 1_000, &[], 0);
     let (_, at, entries) = taken(&feed);
     assert_eq!((at, entries), (vec![(2, 2)], 1));
     assert!(!feed.delete(1, 5, b"of an earlier clear", 1));
@@ -107,9 +107,9 @@ fn a_store_without_keys_releases_all_by_one_command() {
 #[test]
 fn what_comes_behind_a_cut_is_another_batch() {
     let feed = begun();
-    feed.add(1, 6, 1_000, &set("before"), 1);
+    feed.add_one(1, 6, 1_000, &set("before"), 1);
     feed.cut();
-    feed.add(1, 7, 1_000, &set("behind"), 1);
+    feed.add_one(1, 7, 1_000, &set("behind"), 1);
     let mut batch = Batch::default();
     assert!(feed.take(&mut batch) && batch.ends_file);
     assert_eq!(batch.at, [(1, 6)]);
@@ -124,11 +124,11 @@ fn what_comes_behind_a_cut_is_another_batch() {
 #[test]
 fn nothing_is_taken_while_it_is_off() {
     let feed = Feed::default();
-    assert_eq!(feed.add(1, 1, 1_000, &set("k"), 1), 0);
+    assert_eq!(feed.add_one(1, 1, 1_000, &set("k"), 1), 0);
     let feed = begun();
-    feed.add(1, 6, 1_000, &set("k"), 1);
+    feed.add_one(1, 6, 1_000, &set("k"), 1);
     feed.stop();
-    feed.add(1, 7, 1_000, &set("k"), 1);
+    feed.add_one(1, 7, 1_000, &set("k"), 1);
     assert_eq!(taken(&feed).0, "");
     assert_eq!((feed.entries(), feed.waiting()), (1, 0));
 }
@@ -136,16 +136,16 @@ fn nothing_is_taken_while_it_is_off() {
 #[test]
 fn an_atomic_batch_is_taken_only_when_it_is_complete() {
     let feed = begun();
-    feed.add(1, 6, 1_000, &set("before"), 1);
+    feed.add_one(1, 6, 1_000, &set("before"), 1);
     feed.begin_batch(1_999);
-    feed.add(1, 7, 1_999, &set("a"), 1);
+    feed.add_one(1, 7, 1_999, &set("a"), 1);
     let before = ("*3 $3 SET $6 before $1 v ".to_owned(), vec![(1, 6)], 1);
     assert_eq!(taken(&feed), before);
     // Neither a new second, nor a snapshot's mark, a gap or other commands come between its entries.
     feed.mark();
     feed.gap(2_000, None);
     feed.add_absolute(2_000, set("absolute"));
-    feed.add(2, 1, 2_000, &set("b"), 1);
+    feed.add_one(2, 1, 2_000, &set("b"), 1);
     assert_eq!(taken(&feed), (String::new(), vec![], 1));
     assert_eq!((feed.entries(), feed.waiting()), (1, 0));
     feed.end_batch();
@@ -160,11 +160,11 @@ fn an_atomic_batch_is_taken_only_when_it_is_complete() {
 fn a_large_unit_is_taken_in_parts_without_positions() {
     let feed = begun();
     feed.begin_batch(1_000);
-    assert!(feed.add(1, 6, 1_000, &set(&"k".repeat(1 << 20)), 1) > 1 << 20);
+    assert!(feed.add_one(1, 6, 1_000, &set(&"k".repeat(1 << 20)), 1) > 1 << 20);
     let mut batch = Batch::default();
     assert!(feed.take(&mut batch) && batch.is_partial && batch.at.is_empty());
     assert_eq!((batch.entries, feed.waiting()), (0, 0));
-    feed.add(2, 1, 1_000, &set("k"), 1);
+    feed.add_one(2, 1, 1_000, &set("k"), 1);
     feed.end_batch();
     assert!(feed.take(&mut batch) && !batch.is_partial);
     assert_eq!((batch.bytes, batch.at), (set("k"), vec![(1, 6), (2, 1)]));
@@ -180,4 +180,18 @@ fn the_deletes_of_a_cleared_range_are_taken_with_the_rest_of_its_entry() {
     assert_eq!(taken(&feed), (String::new(), vec![], 0));
     feed.release(1, 6);
     assert_eq!(taken(&feed).0, "*2 $3 DEL $1 k *3 $3 SET $1 k $1 v ");
+}
+
+impl Feed {
+    fn add_one(&self, range: u32, index: u64, time_ms: u64, journal: &[u8], keys: u64) -> usize {
+        let entry = Journaled {
+            range,
+            index,
+            time_ms,
+            commands: Some(0..journal.len()),
+            keys,
+            clears: false,
+        };
+        self.add(&[entry], journal)
+    }
 }

@@ -17,6 +17,11 @@ pub(crate) mod value_type {
 
 /// Shorter strings are not compressed.
 const COMPRESSED_MIN: usize = 21;
+/// Trying to compress tokens, images or compressed values takes most of the time of a snapshot. After this many
+/// failures in a row only a sample of the strings is tried, until one succeeds.
+const MAX_FAILURES: usize = 64;
+/// A prime, so that the sample does not keep to the keys or to the values.
+const SAMPLE_EVERY: usize = 17;
 /// The longest number of 32 bits, with its sign.
 const NUMBER_BYTES_MAX: usize = 11;
 
@@ -136,6 +141,8 @@ pub(crate) struct Strings {
     compressor: Option<Compressor>,
     /// A buffer for the compressed string.
     compressed: Vec<u8>,
+    /// How many strings in a row were not compressed, although they were long enough.
+    failures: usize,
 }
 
 impl Strings {
@@ -144,6 +151,7 @@ impl Strings {
             compress,
             compressor: None,
             compressed: Vec::new(),
+            failures: 0,
         }
     }
 
@@ -173,11 +181,16 @@ impl Strings {
         if !self.compress || bytes.len() < COMPRESSED_MIN {
             return false;
         }
+        self.failures += 1;
+        if self.failures > MAX_FAILURES && !self.failures.is_multiple_of(SAMPLE_EVERY) {
+            return false;
+        }
         let compressor = self.compressor.get_or_insert_default();
         self.compressed.clear();
         if !compressor.compress(bytes, &mut self.compressed) {
             return false;
         }
+        self.failures = 0;
         out.push(length::LZF);
         put_length(out, self.compressed.len() as u64);
         put_length(out, bytes.len() as u64);

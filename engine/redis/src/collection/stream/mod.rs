@@ -33,7 +33,6 @@ use super::deque::Deque;
 use super::tree::Tree;
 use super::{Collection, Context, End, Nodes, Saved, Stored, Type, page_len, take_page};
 use crate::archive::rdb::stream::commands::{self, Words};
-use trilith_store::codec::Decoder;
 use trilith_store::halt::Halt;
 
 /// A handle of a stream.
@@ -60,14 +59,13 @@ impl Collection for Stream {
     }
 
     fn open(context: Context, stored: Stored) -> Result<Self, Halt> {
-        let (buffer, body) = Buffer::open(context, &stored.bytes)?;
-        let mut decoder = Decoder::new(&body);
+        let (buffer, mut decoder) = Buffer::open(context, &stored.bytes)?;
         Ok(Self {
             buffer,
             counters: records::take_counters(&mut decoder)?,
             first_id: records::take_id(&mut decoder)?,
             groups: Tree::decode(&mut decoder)?,
-            entries: Deque::decode(&body, &mut decoder)?,
+            entries: Deque::decode(&stored.bytes, &mut decoder)?,
         })
     }
 
@@ -167,8 +165,10 @@ impl Stream {
             .push(nodes, &mut self.buffer, End::Back, &id.to_bytes(), &value)?;
         self.counters.last_id = id;
         self.counters.entries_added = self.counters.entries_added.saturating_add(1);
-        self.journal(nodes, |key| [commands::add(key, id, fields)])?;
-        Ok(())
+        let (key, id) = (self.buffer.key().clone(), id.text());
+        let words = [&b"XADD"[..], &key, &id].into_iter();
+        let words: Vec<&[u8]> = words.chain(fields.iter().map(|field| &field[..])).collect();
+        self.buffer.journal_words(nodes, &words)
     }
 
     /// Removes an entry, and returns whether it was there. It stays pending in the groups that have it.

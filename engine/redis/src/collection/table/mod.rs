@@ -177,8 +177,23 @@ impl Table {
         key: &[u8],
         value: &[u8],
     ) -> Result<bool, Halt> {
+        Ok(self
+            .replace(nodes, buffer, key, value, |_, _, _| Ok(()))?
+            .is_none())
+    }
+
+    /// Sets the value of `key`. Returns what `read` makes of the old value's part, if the key was there.
+    pub(super) fn replace<T>(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        key: &[u8],
+        value: &[u8],
+        read: impl FnOnce(&Buffer, &Run, Part<'_>) -> Result<T, Halt>,
+    ) -> Result<Option<T>, Halt> {
         let (hash, run) = self.look_up(nodes, buffer, key)?;
         let old = find(nodes, buffer, &run, key, hash)?;
+        let before = old.map(|old| read(buffer, &run, old.value)).transpose()?;
         let inline_max = buffer.limits().node_bytes / 4;
         let new_value = buffer.new_part(value, inline_max, &[]);
         let changed = match old {
@@ -187,7 +202,7 @@ impl Table {
                     && old.value.bytes == value
                     && value.len() <= inline_max =>
             {
-                return Ok(false);
+                return Ok(before);
             }
             Some(old) => {
                 buffer.free(old.value)?;
@@ -202,7 +217,7 @@ impl Table {
         self.overflows |= key.len().max(value.len()) > inline_max;
         self.write(buffer, self.bucket(hash), run.size(), changed);
         self.resize(nodes, buffer)?;
-        Ok(old.is_none())
+        Ok(before)
     }
 
     /// Returns whether `key` was there.
@@ -248,8 +263,10 @@ fn find<'a>(
     key: &[u8],
     hash: u64,
 ) -> Result<Option<Entry<'a>>, Halt> {
-    for entry in bucket.entries() {
-        let entry = entry?;
+    let (_, mut position) =
+        bucket.skip_while(|_, part| !part.overflows && !same(part.bytes, key))?;
+    while let Some(entry) = bucket.entry_after(position)? {
+        position = entry.span.after();
         let is_it = match entry.key.overflow()? {
             None => same(entry.key.bytes, key),
             Some(overflow) => {

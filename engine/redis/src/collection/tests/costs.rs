@@ -49,15 +49,20 @@ fn a_write_changes_few_bytes() {
 
 #[test]
 fn a_queue_stays_cheap_however_long_it_is_used() {
-    for (len, job_bytes, most) in [
-        (40, 100, (750, 2.0)),
-        (3000, 20, (500, 1.3)),
-        (3000, 1000, (950, 2.2)),
+    for (has_short_ends, len, job_bytes, most) in [
+        (true, 40, 100, (750, 2.0)),
+        (true, 3000, 20, (500, 1.3)),
+        (true, 3000, 1000, (950, 2.2)),
+        // Longer ends are overwritten in place, so records cost more than bytes.
+        (false, 40, 100, (1600, 1.2)),
+        (false, 3000, 20, (1800, 1.1)),
+        (false, 3000, 1000, (2600, 1.6)),
     ] {
         let job = vec![b'j'; job_bytes];
         let mut key = filled(Limits::default(), len, |list: &mut List, n, _| {
             list.push(n, End::Front, &job)
         });
+        key.context.has_short_ends = has_short_ends;
         let nodes = key.disk.nodes.len();
         for _ in 0..8 {
             assert_writes(

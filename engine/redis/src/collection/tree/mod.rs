@@ -20,7 +20,7 @@ use bytes::Bytes;
 use super::buffer::{Buffer, read_count};
 use super::overflow::Contents;
 use super::paging::within;
-use super::run::{Entry, Part, Run, Span, Visitor, order};
+use super::run::{Entry, Part, Run, Span, Visitor, order, prefix};
 use super::{Damaged, End, Nodes};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
@@ -74,6 +74,8 @@ impl Child {
 #[derive(Clone, Copy)]
 enum Target<'a> {
     Key(&'a [u8]),
+    /// A key and its rank, for which the counts of all earlier children have to be added up.
+    RankedKey(&'a [u8]),
     Rank(u64),
 }
 
@@ -88,8 +90,20 @@ struct Path {
     /// The inner nodes, each with the entry that was followed.
     inner: Vec<(Node, Span)>,
     leaf: Node,
-    /// The number of entries in the leaves before this one.
+    /// The number of entries in the leaves before this one; 0 for [`Target::Key`].
     before: u64,
+}
+
+impl Path {
+    /// The end of the tree at which a position in the leaf lies, if it does.
+    fn end_at(&self, position: Span) -> Option<End> {
+        let mut inner = self.inner.iter();
+        if position.index == 0 {
+            return inner.all(|(_, span)| span.index == 0).then_some(End::Front);
+        }
+        let is_last = |(node, span): &(Node, Span)| span.index + 1 == node.run.len();
+        (position.index == self.leaf.run.len() && inner.all(is_last)).then_some(End::Back)
+    }
 }
 
 impl Tree {
@@ -181,10 +195,12 @@ impl Tree {
         buffer: &Buffer,
         key: &[u8],
     ) -> Result<(u64, bool), Halt> {
-        let found = self.seek(nodes, buffer, key)?;
-        Ok(found.map_or((0, false), |(path, span)| {
-            (path.before + span.index as u64, span.len == 1)
-        }))
+        if self.is_empty() {
+            return Ok((0, false));
+        }
+        let path = self.descend(nodes, buffer, Target::RankedKey(key))?;
+        let span = search(nodes, buffer, &path.leaf.run, key)?;
+        Ok((path.before + span.index as u64, span.len == 1))
     }
 
     /// Loads the paths to these keys, with one halt a level.
@@ -276,7 +292,8 @@ impl Tree {
     }
 }
 
-/// The entry of an inner node that leads to `target`. Adds the counts of the entries before it to `before`.
+/// The entry of an inner node that leads to `target`. Adds the counts of the entries before it to `before`, unless the
+/// target has no use for them.
 fn choose<'a>(
     nodes: &dyn Nodes,
     buffer: &Buffer,
@@ -284,13 +301,22 @@ fn choose<'a>(
     target: Target<'_>,
     before: &mut u64,
 ) -> Result<Entry<'a>, Halt> {
-    let mut entries = run.entries();
-    let mut chosen = entries.next().ok_or(Damaged)??;
-    for next in entries {
-        let next = next?;
-        let next_rank = before.saturating_add(Child::len_of(&chosen)?);
+    let first = match target {
+        // Every child before the last separator that is certainly lower can be passed unseen.
+        Target::Key(key) => last_below(run, key)?,
+        Target::RankedKey(_) | Target::Rank(_) => run.end(End::Front),
+    };
+    let mut chosen = run.entry_after(first)?.ok_or(Damaged)?;
+    while let Some(next) = run.entry_after(chosen.span.after())? {
+        let passed = match target {
+            Target::Key(_) => 0,
+            Target::RankedKey(_) | Target::Rank(_) => Child::len_of(&chosen)?,
+        };
+        let next_rank = before.saturating_add(passed);
         let is_beyond = match target {
-            Target::Key(key) => compare(nodes, buffer, next.key, key)?.is_gt(),
+            Target::Key(key) | Target::RankedKey(key) => {
+                compare(nodes, buffer, next.key, key)?.is_gt()
+            }
             Target::Rank(rank) => next_rank > rank,
         };
         if is_beyond {
@@ -301,6 +327,20 @@ fn choose<'a>(
     Ok(chosen)
 }
 
+/// Whether the first bytes of a stored key show that it is below one with this [`prefix`].
+#[inline(always)]
+fn is_below(stored: Part<'_>, key_prefix: u64) -> bool {
+    !stored.overflows && prefix(stored.bytes) < key_prefix
+}
+
+/// The position of the last entry of an inner node that [is below](is_below) `key`, or else of the first.
+#[inline]
+fn last_below(run: &Run, key: &[u8]) -> Result<Span, Damaged> {
+    let key_prefix = prefix(key);
+    let (last, _) = run.skip_while(|index, stored| index == 0 || is_below(stored, key_prefix))?;
+    Ok(last)
+}
+
 /// The entry of `key` in a leaf, or the position for one.
 pub(super) fn search(
     nodes: &dyn Nodes,
@@ -308,15 +348,16 @@ pub(super) fn search(
     leaf: &Run,
     key: &[u8],
 ) -> Result<Span, Halt> {
-    for entry in leaf.entries() {
-        let entry = entry?;
+    let key_prefix = prefix(key);
+    let (_, mut position) = leaf.skip_while(|_, stored| is_below(stored, key_prefix))?;
+    while let Some(entry) = leaf.entry_after(position)? {
         match compare(nodes, buffer, entry.key, key)? {
-            Ordering::Less => {}
+            Ordering::Less => position = entry.span.after(),
             Ordering::Equal => return Ok(entry.span),
-            Ordering::Greater => return Ok(entry.span.before()),
+            Ordering::Greater => break,
         }
     }
-    Ok(leaf.end(End::Back))
+    Ok(position)
 }
 
 #[inline(always)]

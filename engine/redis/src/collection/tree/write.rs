@@ -173,16 +173,8 @@ impl Tree {
         span: Span,
         pairs: &[Pair<'_>],
     ) -> Result<(), Halt> {
-        let Path {
-            inner,
-            leaf,
-            before,
-        } = path;
-        let grows_at = match before + span.index as u64 {
-            _ if span.len > 0 => None,
-            0 => Some(End::Front),
-            rank => (rank == self.len()).then_some(End::Back),
-        };
+        let grows_at = path.end_at(span).filter(|_| span.len == 0);
+        let Path { inner, leaf, .. } = path;
         buffer.free_entries(&leaf.run, span)?;
         let run = leaf.run.splice(span, pairs);
         let len = run.len() as u64;
@@ -213,7 +205,7 @@ impl Tree {
         growth: i64,
         grows_at: Option<End>,
     ) -> Result<(), Halt> {
-        let mut scratch = Vec::new();
+        let mut scratch = Vec::with_capacity(32);
         let mut has_one_child = false;
         for (node, span) in inner.into_iter().rev() {
             let key = node.run.entry_at(span)?.key;

@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::args::Args;
@@ -151,29 +153,45 @@ pub(super) fn hlen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
 }
 
 pub(super) fn hgetall(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Map, |(field, value)| [field, value], state)
+    whole(key, Shape::Map, 0..2, state)
 }
 
 pub(super) fn hkeys(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Array, |(field, _)| [field], state)
+    whole(key, Shape::Array, 0..1, state)
 }
 
 pub(super) fn hvals(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    whole(key, Shape::Array, |(_, value)| [value], state)
+    whole(key, Shape::Array, 1..2, state)
 }
 
-/// The reply with the chosen parts of every field and its value.
-fn whole<const N: usize>(
+/// The reply with the chosen parts of every pair: 0 is the field, and 1 its value.
+fn whole(
     key: &Bytes,
     shape: Shape,
-    parts: fn((Bytes, Bytes)) -> [Bytes; N],
+    parts: Range<usize>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let hash = state.open::<Hash>(key)?.into_inner();
+    let encoded = long::encoded(state, shape, hash.len(), |put| {
+        hash.visit_packed(|field, value| {
+            [field, value][parts.clone()]
+                .iter()
+                .for_each(|part| put(part))
+        })
+    });
+    if let Some(reply) = encoded? {
+        return Ok(reply);
+    }
     let mut pager = Pager::default();
     long::reply(state, shape, hash.len(), move |nodes: &dyn Nodes| {
+        let chosen = |pair| {
+            <[Bytes; 2]>::from(pair)
+                .into_iter()
+                .take(parts.end)
+                .skip(parts.start)
+        };
         let page = hash.page(nodes, &mut pager)?;
-        Ok(page.into_iter().flat_map(parts).map(Reply::Bulk).collect())
+        Ok(page.into_iter().flat_map(chosen).map(Reply::Bulk).collect())
     })
 }
 

@@ -108,11 +108,13 @@ pub(in crate::command) fn rpop(
 }
 
 fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let elements = take(key, end, count.unwrap_or(1), state)?;
-    Ok(match count {
-        Some(_) => elements.map_or(Reply::NullArray, Reply::Array),
-        None => elements.unwrap_or_default().pop().unwrap_or(Reply::Null),
-    })
+    if let Some(count) = count {
+        return Ok(take(key, end, count, state)?.map_or(Reply::NullArray, Reply::Array));
+    }
+    let mut list = state.open::<List>(key)?;
+    let element = list.pop_one(state, end)?;
+    state.save_as(list, &[pop_event(end)])?;
+    Ok(element.map_or(Reply::Null, Reply::Bulk))
 }
 
 /// Reads the keys of BLPOP or BRPOP.

@@ -58,6 +58,10 @@ pub(super) fn lrange(
     let list = state.open::<List>(key)?.into_inner();
     let mut left = index_range(start, stop, list.len());
     let len = left.end - left.start;
+    let visit = |put: &mut dyn FnMut(&[u8])| list.visit_inline(state, left.clone(), put);
+    if let Some(reply) = long::encoded(state, Shape::Array, len, visit)? {
+        return Ok(reply);
+    }
     long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| {
         list.page(nodes, &mut left, End::Front).map(bulks)
     })

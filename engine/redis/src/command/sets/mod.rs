@@ -108,6 +108,9 @@ pub(super) fn smismember(
 
 pub(super) fn smembers(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let set = state.open::<Set>(key)?.into_inner();
+    if let Some(reply) = long::encoded(state, Shape::Set, set.len(), |put| set.visit_packed(put))? {
+        return Ok(reply);
+    }
     let mut pager = Pager::default();
     long::reply(state, Shape::Set, set.len(), move |nodes: &dyn Nodes| {
         set.page(nodes, &mut pager).map(bulks)

@@ -4,12 +4,12 @@ use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 
-use super::write::journal_deadline;
+use super::write::{Replaced, journal_deadline};
 use super::{State, Stop, Value};
 use crate::archive::aof::encode;
 use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Stored, Type};
 use crate::command::events::{DELETED, EventKind, UNNAMED};
-use crate::command::{Quota, Reply};
+use crate::command::{METERED_SINCE, Quota, Reply};
 use crate::slot::slot_of;
 use trilith_store::ranges::Action;
 
@@ -25,6 +25,8 @@ struct Target {
     home: Home,
     origin: Origin,
     deadline_ms: u64,
+    /// The record that the collection was opened from.
+    read: Option<Replaced>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,7 +83,12 @@ impl State<'_> {
             Some(value) if value.of != C::TYPE => return Err(Reply::WRONG_TYPE.into()),
             Some(value) => {
                 (target.origin, target.deadline_ms) = (Origin::Found, value.deadline_ms);
-                C::open(context, value.into_collection())?
+                let stored = value.into_collection();
+                target.read = Some(Replaced {
+                    deadline_ms: target.deadline_ms,
+                    collection: stored.id(),
+                });
+                C::open(context, stored)?
             }
         };
         Ok(Open { collection, target })
@@ -126,6 +133,7 @@ impl State<'_> {
             home: self.home(key),
             origin,
             deadline_ms: 0,
+            read: None,
         }
     }
 
@@ -136,6 +144,7 @@ impl State<'_> {
             limits: self.scope.bounds.limits,
             seed: self.random.next(),
             journals: self.scope.journals,
+            has_short_ends: self.scope.semantics < METERED_SINCE,
         }
     }
 
@@ -159,16 +168,13 @@ impl State<'_> {
         let id = record.id();
         self.write_nodes(home, &record, saved.nodes)?;
         let Stored { bytes, is_large } = record;
-        let replaced = self.replace(
-            home,
-            key,
-            Some(Value {
-                bytes,
-                of,
-                is_large,
-                deadline_ms,
-            }),
-        )?;
+        let value = Value {
+            bytes,
+            of,
+            is_large,
+            deadline_ms,
+        };
+        let replaced = self.replace_known(home, key, Some(value), target.read)?;
         self.discard(home, replaced.filter(|replaced| replaced.collection != id))?;
         self.journal(home, saved.journal_bytes, |out| {
             if is_new && replaced.is_some() {

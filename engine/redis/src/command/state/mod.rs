@@ -28,7 +28,7 @@ use super::events::{self, EventKind};
 use super::keyspace::{home_of, internal_key};
 use super::long::Paged;
 use super::payload::{Bounds, Quota};
-use super::{Reply, Spec, Tally};
+use super::{Reply, SEMANTICS, Spec, Tally};
 use crate::collection::node_of;
 use crate::collection::{Home, NodeKey, Nodes, Type};
 use crate::slot::RANGE_COUNT;
@@ -44,9 +44,11 @@ pub struct Scope {
     pub now_ms: u64,
     /// The only source of randomness.
     pub seed: u64,
-    /// The ranges that commands about all keys mean.
+    /// The ranges that keys may be in, and that commands about all keys mean.
     pub ranges: Range<u16>,
     pub bounds: Bounds,
+    /// The version of the commands' effects that every replica knows.
+    pub semantics: u8,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
     /// Whether the changes are logged as effects, which copies them several times more than applying them does.
@@ -65,6 +67,7 @@ impl Scope {
             seed,
             ranges: 0..RANGE_COUNT,
             bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
+            semantics: SEMANTICS,
             journals: false,
             logs_effects: false,
             writes_blindly: false,
@@ -219,7 +222,16 @@ impl<'a> State<'a> {
 
     #[inline]
     pub(super) fn home(&self, key: &[u8]) -> Home {
-        home_of(self.database, key)
+        let (database, ranges) = (self.database, &self.scope.ranges);
+        if ranges.len() > 1 {
+            return home_of(database, key);
+        }
+        // An entry names keys of its own range only.
+        debug_assert_eq!(home_of(database, key).range, ranges.start);
+        Home {
+            range: ranges.start,
+            database,
+        }
     }
 
     fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {

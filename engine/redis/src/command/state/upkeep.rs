@@ -11,25 +11,29 @@ use trilith_store::halt::Halt;
 use trilith_store::ranges::Action;
 
 impl State<'_> {
-    /// Removes a key if it still has this deadline, and that has passed. Returns whether it did.
-    pub(in crate::command) fn expire(
-        &mut self,
-        key: &[u8],
-        deadline_ms: u64,
-    ) -> Result<bool, Halt> {
+    /// Handles the entry at `listed_ms` in the index of deadlines: removes the key if it has expired, and lists it again
+    /// if its deadline was extended. Returns whether it was removed.
+    pub(in crate::command) fn expire(&mut self, key: &[u8], listed_ms: u64) -> Result<bool, Halt> {
         let home = self.home(key);
         let present = self.record_meta(&internal_key(home, key))?;
-        if present.map(|meta| meta.deadline_ms) != Some(deadline_ms) {
-            // A blind write has left it there.
-            self.changes
-                .write(&deadline_key(home, key, deadline_ms), Action::Delete);
-            return Ok(false);
+        let deadline_ms = present.map_or(0, |meta| meta.deadline_ms);
+        let is_expired = !is_alive(deadline_ms, self.scope.now_ms);
+        if deadline_ms != listed_ms {
+            // Otherwise a blind write or a delete has left the entry, and the key has another one if it needs one.
+            let is_early = deadline_ms > listed_ms
+                && (self.record_meta(&deadline_key(home, key, deadline_ms))?).is_none();
+            self.move_deadline(home, key, listed_ms, 0);
+            if !is_early {
+                return Ok(false);
+            }
+            if !is_expired {
+                self.move_deadline(home, key, 0, deadline_ms);
+            }
         }
-        if is_alive(deadline_ms, self.scope.now_ms) {
-            return Ok(false);
+        if is_expired {
+            self.remove(home, key)?;
         }
-        self.remove(home, key)?;
-        Ok(true)
+        Ok(is_expired)
     }
 
     /// Notes that the nodes of a record that was replaced are garbage, if it had any.

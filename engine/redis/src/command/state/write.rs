@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::{SHORT_STRING_BYTES, State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Stored, Type};
+use crate::command::METERED_SINCE;
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
 use crate::command::keyspace::{deadline_key, internal_key};
 use trilith_store::db;
@@ -13,6 +14,10 @@ use trilith_store::ranges::{Action, Counts};
 
 /// What a command for the AOF takes in memory besides its arguments.
 const COMMAND_BYTES: u64 = 64;
+
+/// An early entry in the index of deadlines is not found when its key is deleted, and stays until it is due. So one is
+/// only left if that takes less than this.
+const MAX_EARLY_ENTRY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The record that a write has replaced. It may have expired.
 #[derive(Clone, Copy)]
@@ -114,15 +119,28 @@ impl State<'_> {
         key: &[u8],
         new: Option<Value>,
     ) -> Result<Option<Replaced>, Halt> {
+        self.replace_known(home, key, new, None)
+    }
+
+    /// The same for a key whose record may have been `read` by this command, which saves looking it up again.
+    #[inline]
+    pub(super) fn replace_known(
+        &mut self,
+        home: Home,
+        key: &[u8],
+        new: Option<Value>,
+        read: Option<Replaced>,
+    ) -> Result<Option<Replaced>, Halt> {
         let place = internal_key(home, key);
         let is_blind = self.scope.writes_blindly
             && new.is_some()
+            && read.is_none()
             && self.changes.written(&place).is_none()
             && self.below.is_unseen(&place);
-        let old = if is_blind {
-            None
-        } else {
-            self.replaced(&place)?
+        let old = match read {
+            Some(read) if self.changes.written(&place).is_none() => Some(read),
+            _ if is_blind => None,
+            _ => self.replaced(&place)?,
         };
         let old_ms = old.map(|old| old.deadline_ms);
         if old_ms.is_some_and(|old_ms| !is_alive(old_ms, self.scope.now_ms)) {
@@ -164,8 +182,13 @@ impl State<'_> {
         }))
     }
 
-    /// Moves a key in the index of deadlines; 0 is not in it.
-    fn move_deadline(&mut self, home: Home, key: &[u8], old_ms: u64, new_ms: u64) {
+    /// Moves a key in the index of deadlines; 0 is not in it. The index lists each key at its deadline or earlier, so a
+    /// deadline that is only extended is left to the [sweep](State::expire).
+    pub(super) fn move_deadline(&mut self, home: Home, key: &[u8], old_ms: u64, new_ms: u64) {
+        let is_near = (1..self.scope.now_ms.saturating_add(MAX_EARLY_ENTRY_MS)).contains(&old_ms);
+        if is_near && new_ms > old_ms && self.scope.semantics >= METERED_SINCE {
+            return;
+        }
         if old_ms != 0 {
             self.changes
                 .write(&deadline_key(home, key, old_ms), Action::Delete);

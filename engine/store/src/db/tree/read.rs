@@ -302,8 +302,8 @@ fn large_in_memtable<S: Storage>(view: &View<S>, reference: &ValueRef) -> Option
     holder.large(place)
 }
 
-/// How often a reader checks again a key of an entry that is just being applied before it falls back to the version
-/// before. Most entries take less time than one check.
+/// How often a reader checks again a key of an entry that is just being applied before it takes a pin. Most
+/// entries take less time than one check.
 const LOOKS_AT_UNFINISHED_ENTRY: usize = 100;
 
 impl<S: Storage, R: Runtime> Tree<S, R> {

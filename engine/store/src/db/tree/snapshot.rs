@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Acquire};
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::Tree;
 use super::scan::{Range, Scan};
@@ -16,7 +16,22 @@ use crate::{Result, Runtime, Storage};
 #[derive(Default)]
 pub(super) struct Snapshots(Mutex<SortedMap<u64, (usize, u64)>>);
 
+/// Keeps readers from pinning a state while it exists.
+pub(super) struct PinsPaused<'a>(MutexGuard<'a, SortedMap<u64, (usize, u64)>>);
+
+impl PinsPaused<'_> {
+    /// The newest sequence number that is pinned; 0 for none.
+    pub(super) fn newest(&self) -> u64 {
+        self.0.keys().next_back().copied().unwrap_or(0)
+    }
+}
+
 impl Snapshots {
+    /// Makes new pins wait. For a few hundred writes to memory at most.
+    pub(super) fn pause(&self) -> PinsPaused<'_> {
+        PinsPaused(self.0.lock())
+    }
+
     /// Holds what is visible now.
     fn hold(&self, visible: &AtomicU64, now_ms: u64) -> u64 {
         let mut held = self.0.lock();
@@ -73,6 +88,12 @@ impl<'a, S: Storage, R: Runtime> ScopedPin<'a, S, R> {
         };
         let seq = tree.snapshots.hold(&tree.visible, now_ms);
         Self { tree, seq }
+    }
+
+    /// Holds what a pin of the same tree holds.
+    pub(crate) fn share(tree: &'a Tree<S, R>, pin: &Pin<S, R>) -> Self {
+        tree.snapshots.hold_again(pin.seq, pin.now_ms);
+        Self { tree, seq: pin.seq }
     }
 
     /// The sequence number.

@@ -70,7 +70,12 @@ impl<S: Storage> View<S> {
         let deletes = self.range_deletes(start, end, seq);
         let mut sources = Vec::new();
         for memtable in self.memtables() {
-            sources.extend(memtable.cursors(direction).into_iter().map(Source::Run));
+            sources.extend(
+                memtable
+                    .cursors(direction, seq)
+                    .into_iter()
+                    .map(Source::Run),
+            );
         }
         let span = crate::lsm::levels::Span::between(start, end);
         let options = CursorOptions::default();

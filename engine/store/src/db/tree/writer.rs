@@ -5,11 +5,12 @@ use std::sync::atomic::Ordering::{Relaxed, Release};
 
 use bytes::Bytes;
 
+use super::snapshot::PinsPaused;
 use super::{Frozen, Meta, Tree};
 use crate::db::context::Policy;
 use crate::lsm::memtable::Memtable;
 use crate::lsm::values::ValueRef;
-use crate::memory::{ChunkSet, Memory};
+use crate::memory::{ChunkSet, Memory, Overwrite};
 use crate::record::{Kind, RangeDelete, Record, hash_key};
 use crate::{Runtime, Storage};
 
@@ -158,16 +159,36 @@ impl MemtableWriter {
             deadline_ms,
             value,
         };
-        let hash = hash_key(key);
-        let addr = match self.chunks.write(&record) {
+        self.append(memory, hash_key(key), &record, 0);
+    }
+
+    #[inline]
+    fn append(&mut self, memory: &Memory, hash: u64, record: &Record<'_>, slack_bytes: u16) {
+        let addr = match self.chunks.write_with_slack(record, slack_bytes) {
             Some(addr) => {
                 memory.publish(hash, addr);
                 addr
             }
             // The entry is committed, so it cannot be rejected any more.
-            None => self.chunks.spill(hash, &record),
+            None => self.chunks.spill(hash, record),
         };
-        self.active.push(addr, key.len() + value.len() + 32);
+        let bytes = record.key.len() + record.value.len() + usize::from(slack_bytes);
+        self.active.push(addr, bytes + 32);
+    }
+
+    /// Begins a group of writes that overwrite records in place where they can. Records up to `floor` are kept.
+    pub(crate) fn in_place<'a, S: Storage, R>(
+        &'a mut self,
+        tree: &'a Tree<S, R>,
+        floor: u64,
+    ) -> InPlace<'a, S, R> {
+        let pins = tree.snapshots.pause();
+        InPlace {
+            writer: self,
+            tree,
+            floor: floor.max(pins.newest()),
+            _pins: pins,
+        }
     }
 
     /// Hands the active memtable to the flush and starts another. It holds the entries up to `index`, whose time is
@@ -202,4 +223,59 @@ impl MemtableWriter {
         tree.update_pressure();
         tree.flush_wanted.notify();
     }
+}
+
+/// A group of writes that becomes visible when it is dropped.
+///
+/// The state before the group is lost as soon as a record is overwritten. So no pin is granted until the group is
+/// visible, and records that an existing pin sees are kept. A reader without a pin that meets a record of the group
+/// takes one, and thereby waits.
+pub(crate) struct InPlace<'a, S: Storage, R> {
+    writer: &'a mut MemtableWriter,
+    tree: &'a Tree<S, R>,
+    floor: u64,
+    _pins: PinsPaused<'a>,
+}
+
+impl<S: Storage, R> InPlace<'_, S, R> {
+    /// Sets a key with this hash, or deletes it. Returns the sequence number of the write.
+    #[inline]
+    pub(crate) fn write(&mut self, hash: u64, key: &[u8], new: Option<(&Bytes, Meta)>) -> u64 {
+        let (writer, memory) = (&mut *self.writer, &*self.tree.memory);
+        let (kind, deadline_ms, value) = match new {
+            Some((value, meta)) if value.len() >= self.tree.context.options.large_value_bytes => {
+                writer.put_large(memory, key, value.clone(), meta);
+                return writer.seq;
+            }
+            Some((value, meta)) => (Kind::Put(meta.of), meta.deadline_ms, &value[..]),
+            None => (Kind::Delete, 0, &[][..]),
+        };
+        writer.seq += 1;
+        let record = Record {
+            key,
+            seq: writer.seq,
+            kind,
+            deadline_ms,
+            value,
+        };
+        // SAFETY: values are only borrowed up to a pinned sequence number, and by this writer for a copy. No pin is
+        // newer than the floor, and the next one is granted under the lock that is held here.
+        match unsafe { writer.chunks.overwrite(hash, &record, self.floor) } {
+            Overwrite::Done => {}
+            Overwrite::Declined => writer.append(memory, hash, &record, 0),
+            Overwrite::Resized => writer.append(memory, hash, &record, slack_for(value)),
+        }
+        writer.seq
+    }
+}
+
+impl<S: Storage, R> Drop for InPlace<'_, S, R> {
+    fn drop(&mut self) {
+        self.writer.publish(self.tree);
+    }
+}
+
+/// Room to grow, in bytes. In proportion to the value, so that a growing one is moved a logarithmic number of times.
+fn slack_for(value: &[u8]) -> u16 {
+    u16::try_from(value.len() / 4 + 16).unwrap_or(u16::MAX) * u16::from(!value.is_empty())
 }

@@ -1,10 +1,8 @@
 //! Appends records, and queues the entries that are committed as soon as they are durable.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
-use parking_lot::Mutex;
 
 use super::{Content, Entry, Ticket, WalGuard, atomic};
 use crate::db::context::OnFull;
@@ -14,50 +12,15 @@ use crate::{Error, ErrorKind, Result, Runtime, Storage};
 /// The position of a record that the log lacks because it has failed.
 pub(crate) const NOT_LOGGED: u64 = u64::MAX;
 
-/// The replies to entries that were appended together, as far as those are applied.
-pub struct Replies<T>(Arc<Mutex<Vec<Option<T>>>>);
-
-impl<T> Default for Replies<T> {
-    fn default() -> Self {
-        Self(Arc::default())
-    }
-}
-
-impl<T> Replies<T> {
-    /// The replies so far, in the order of their entries; `None` for entries without one.
-    pub fn take(&self) -> Vec<Option<T>> {
-        std::mem::take(&mut self.0.lock())
-    }
-
-    pub(crate) fn slot(&self, index: usize) -> ReplySlot<T> {
-        ReplySlot {
-            replies: Self(Arc::clone(&self.0)),
-            index,
-        }
-    }
-}
-
-/// Where the reply to one entry goes.
-pub(crate) struct ReplySlot<T> {
-    replies: Replies<T>,
-    index: usize,
-}
-
-impl<T> ReplySlot<T> {
-    pub(crate) fn put(&self, reply: T) {
-        let mut replies = self.replies.0.lock();
-        if replies.len() <= self.index {
-            replies.resize_with(self.index + 1, || None);
-        }
-        replies[self.index] = Some(reply);
-    }
-}
+/// Records are handed to the writer in groups of about this many bytes of payload.
+const MAX_STAGED_BYTES: usize = 256 << 10;
 
 /// An entry that is logged and not yet applied. No other node votes on it, so it is committed once it is durable.
 pub struct Pending<T> {
     pub(crate) range: u32,
     pub(crate) entry: Entry,
-    pub(crate) reply: Option<ReplySlot<T>>,
+    /// Where its reply goes.
+    pub(crate) waiter: Option<T>,
     /// Whether it takes effect atomically with the next one.
     pub(crate) continues: bool,
     /// The positions before and after its record.
@@ -67,18 +30,18 @@ pub struct Pending<T> {
 
 impl<T> Pending<T> {
     /// An entry that is yet to be appended.
-    pub(crate) fn new(range: u32, entry: Entry, reply: Option<ReplySlot<T>>) -> Self {
+    pub(crate) fn new(range: u32, entry: Entry, waiter: Option<T>) -> Self {
         Self {
             range,
             entry,
-            reply,
+            waiter,
             continues: false,
             start: 0,
             position: 0,
         }
     }
 
-    pub(super) fn payload_len(&self) -> usize {
+    pub(crate) fn payload_len(&self) -> usize {
         self.entry.payload().len()
     }
 }
@@ -116,37 +79,61 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// Logs entries and queues them. Entries that are atomic share one record.
     pub(crate) fn append(&mut self, entries: impl Iterator<Item = Pending<T>>) {
         let mut entries = entries.peekable();
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        // The first entry in the queue that is not staged, and the first that is not with the writer.
+        let mut unstaged = self.tail.pending.len();
+        let (mut unwritten, mut bytes) = (unstaged, 0);
         while let Some(mut pending) = entries.next() {
+            let is_last = entries.peek().is_none();
             bytes += pending.payload_len();
-            pending.continues &= entries.peek().is_some();
-            if !pending.continues && batch.is_empty() {
-                pending.start = self.tail.log.end();
-                pending.position = self.log_entry(pending.range, &pending.entry);
-                self.tail.pending.push_back(pending);
+            pending.continues &= !is_last;
+            let continues = pending.continues;
+            self.tail.last_time_ms = pending.entry.time_ms;
+            self.tail.pending.push_back(pending);
+            if continues {
                 continue;
             }
-            let is_last = !pending.continues;
-            self.tail.last_time_ms = pending.entry.time_ms;
-            batch.push(pending);
-            if is_last {
-                self.append_atomic(&mut batch);
+            self.stage(unstaged);
+            unstaged = self.tail.pending.len();
+            if is_last || bytes >= MAX_STAGED_BYTES {
+                self.write_staged(unwritten);
+                self.wal.pending_bytes.fetch_add(bytes, Relaxed);
+                (unwritten, bytes) = (unstaged, 0);
             }
         }
-        self.wal.pending_bytes.fetch_add(bytes, Relaxed);
     }
 
-    fn append_atomic(&mut self, batch: &mut Vec<Pending<T>>) {
-        let payload = atomic::payload_of(batch);
-        let start = self.tail.log.end();
-        let position = self.log_record(&atomic::record_of(&batch[0], &payload));
-        self.tail
-            .pending
-            .extend(batch.drain(..).map(|pending| Pending {
-                start,
-                position,
-                ..pending
-            }));
+    /// Encodes the queue's entries from `first` on as one record, unless the log has failed.
+    #[inline]
+    fn stage(&mut self, first: usize) {
+        let tail = &mut *self.tail;
+        let start = tail.log.end();
+        let head = &tail.pending[first];
+        let position = if !tail.takes_records() {
+            NOT_LOGGED
+        } else if head.continues {
+            let payload = atomic::payload_of(tail.pending.range(first..));
+            tail.log.stage(&atomic::record_of(head, &payload))
+        } else {
+            tail.log.stage(&head.entry.record(head.range))
+        };
+        for pending in tail.pending.range_mut(first..) {
+            (pending.start, pending.position) = (start, position);
+        }
+    }
+
+    /// Hands the records of the queue's entries from `first` on to the writer. [`Self::finish`] handles a failure.
+    #[inline]
+    fn write_staged(&mut self, first: usize) {
+        let tail = &mut *self.tail;
+        if tail.takes_records() {
+            tail.append_error = tail.log.write_staged().err();
+        }
+        if !tail.takes_records() {
+            for pending in tail.pending.range_mut(first..) {
+                (pending.start, pending.position) = (tail.log.end(), NOT_LOGGED);
+                tail.unlogged_ranges.insert(pending.range);
+            }
+        }
     }
 
     /// Logs an entry without queueing it. See [`Self::log_record`].
@@ -159,7 +146,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     /// Logs a record and returns the position after it, or [`NOT_LOGGED`]. [`Self::finish`] handles the failure.
     pub(crate) fn log_record(&mut self, record: &LogRecord<'_>) -> u64 {
         let tail = &mut *self.tail;
-        if !tail.is_repairing && tail.append_error.is_none() {
+        if tail.takes_records() {
             match tail.log.append(record) {
                 Ok(position) => return position,
                 Err(error) => tail.append_error = Some(error),
@@ -209,7 +196,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
             && let Some(last) = self.tail.pending.pop_back()
         {
             // Nothing of it has reached the storage.
-            self.wal.release(&last);
+            self.wal.release(last.payload_len());
             self.tail.next_index -= 1;
             rejection = Some(match error.kind() {
                 ErrorKind::Full => error.clone(),

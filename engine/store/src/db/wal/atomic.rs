@@ -51,9 +51,11 @@ pub(crate) fn entries_of(record: &Replayed) -> Result<Vec<Replayed>> {
     Ok(entries)
 }
 
-pub(super) fn payload_of<T>(entries: &[Pending<T>]) -> Vec<u8> {
+pub(super) fn payload_of<'a, T: 'a>(
+    entries: impl Iterator<Item = &'a Pending<T>> + Clone,
+) -> Vec<u8> {
     // Growing the buffer would leave copies of a large batch with the allocator.
-    let lengths = entries.iter().map(|pending| pending.payload_len() + 64);
+    let lengths = entries.clone().map(|pending| pending.payload_len() + 64);
     let mut payload = Vec::with_capacity(lengths.sum());
     for pending in entries {
         put(&mut payload, pending.range, &pending.entry);

@@ -24,11 +24,14 @@ use crate::sorted::SortedSet;
 use crate::{Error, Runtime, Storage};
 
 pub(crate) use append::NOT_LOGGED;
-pub use append::{Appended, Pending, Replies};
+pub use append::{Appended, Pending};
 pub(crate) use atomic::entries_of;
 pub(crate) use durable::Reached;
 pub use entry::{Content, Entry};
 pub(crate) use reader::WalReader;
+
+/// The queue keeps the memory for this many entries.
+const KEPT_QUEUE_LEN: usize = 16 << 10;
 
 /// Where an append has ended. Everything before it is durable when it is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,7 +49,7 @@ pub(crate) struct Segment {
     pub start: u64,
 }
 
-/// See the module. `T` is what applying an entry replies.
+/// See the module. `T` is where the reply to an entry goes.
 pub(crate) struct Wal<S: Storage, R, T> {
     context: Arc<Context<S, R>>,
     tail: Mutex<Tail<S, T>>,
@@ -100,6 +103,12 @@ impl<S: Storage, T> Tail<S, T> {
             epoch: self.epoch,
             position: self.log.end(),
         }
+    }
+
+    /// False once the log has failed, until it is repaired.
+    #[inline]
+    fn takes_records(&self) -> bool {
+        !self.is_repairing && self.append_error.is_none()
     }
 
     /// Takes constant time, so that it can follow every append.
@@ -222,31 +231,40 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.pending_bytes.load(Relaxed) < self.context.budget.pending_bytes()
     }
 
-    /// Takes the oldest entry off the queue if it is durable, and returns it with the position of the next one. The
-    /// caller holds the right to apply.
+    /// Moves the durable entries from the queue to `taken`, which is empty. The caller holds the right to apply.
     #[inline]
-    pub(crate) fn pop_durable(&self) -> Option<(Pending<T>, Option<u64>)> {
+    pub(crate) fn take_durable(&self, taken: &mut VecDeque<Pending<T>>) {
+        // Replay and bursts leave a long queue's memory behind.
+        taken.shrink_to(KEPT_QUEUE_LEN);
         let mut tail = self.tail.lock();
         let durable_upto = tail.durable_upto;
-        let Some(first) = (tail.pending).pop_front_if(|first| first.position <= durable_upto)
-        else {
+        let is_durable = |pending: &Pending<T>| pending.position <= durable_upto;
+        if tail.pending.back().is_some_and(is_durable) {
+            std::mem::swap(&mut tail.pending, taken);
+        }
+        taken.extend(std::iter::from_fn(|| {
+            tail.pending.pop_front_if(|first| is_durable(first))
+        }));
+        if taken.is_empty() {
             // A segment's header may follow the last entry, and a task may be waiting for the position after it.
             self.applied.fetch_max(durable_upto, Release);
-            return None;
-        };
-        Some((first, tail.pending.front().map(|next| next.position)))
+        }
     }
 
-    /// Returns an entry to the front of the queue, as applying it was interrupted.
-    pub(crate) fn push_back_unapplied(&self, pending: Pending<T>) {
-        self.tail.lock().pending.push_front(pending);
+    /// Returns entries that were taken and not applied to the front of the queue.
+    pub(crate) fn return_unapplied(&self, taken: &mut VecDeque<Pending<T>>) {
+        if !taken.is_empty() {
+            let mut tail = self.tail.lock();
+            taken.append(&mut tail.pending);
+            std::mem::swap(&mut tail.pending, taken);
+        }
     }
 
-    /// Releases the memory that an applied entry was charged.
+    /// Releases the memory that entries with so many bytes of payload were charged.
     #[inline]
-    pub(crate) fn release(&self, applied: &Pending<T>) {
-        let before = self.pending_bytes.fetch_sub(applied.payload_len(), Relaxed);
-        debug_assert!(before >= applied.payload_len());
+    pub(crate) fn release(&self, bytes: usize) {
+        let before = self.pending_bytes.fetch_sub(bytes, Relaxed);
+        debug_assert!(before >= bytes);
     }
 
     /// Records that all entries up to a position are applied.
@@ -262,7 +280,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.end()
     }
 
-    /// The entries that are yet to be applied, oldest first.
+    /// The entries that are yet to be applied, oldest first, without those that the applier has taken.
     pub(crate) fn pending(&self) -> &VecDeque<Pending<T>> {
         &self.tail.pending
     }

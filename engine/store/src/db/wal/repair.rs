@@ -60,7 +60,7 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         let tail = &mut *self.tail;
         let kept_upto = tail.durable_upto;
         while let Some(last) = tail.pending.pop_back_if(|last| last.position > kept_upto) {
-            self.wal.release(&last);
+            self.wal.release(last.payload_len());
             tail.next_index -= 1;
         }
         tail.rolled_back = Some(RolledBack {

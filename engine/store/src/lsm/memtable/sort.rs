@@ -64,7 +64,7 @@ fn break_tie(
     let entries = &mut entries[tie];
     let differ_at = first_difference(chunks, entries, equal_bytes);
     for entry in entries.iter_mut() {
-        let record = chunks.record(entry.addr);
+        let record = chunks.record(entry.addr, 0);
         entry.digit = differ_at.map_or(!record.seq, |at| digit_of(&record.key[at..]));
     }
     sort_by_digit(entries);
@@ -80,13 +80,13 @@ fn break_tie(
 
 /// The length of the prefix that all keys share, which is at least `from`; `None` if they are all one key.
 fn first_difference(chunks: &Chunks, entries: &[Entry], from: usize) -> Option<usize> {
-    let mut shared = &chunks.record(entries.first()?.addr).key[from..];
+    let mut shared = &chunks.record(entries.first()?.addr, 0).key[from..];
     let mut longest = 0;
     for (at, entry) in entries.iter().enumerate() {
         if let Some(ahead) = entries.get(at + AHEAD) {
             chunks.prefetch_key(ahead.addr);
         }
-        let key = &chunks.record(entry.addr).key[from..];
+        let key = &chunks.record(entry.addr, 0).key[from..];
         shared = &shared[..common_prefix(shared, key)];
         longest = longest.max(key.len());
     }

@@ -12,12 +12,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::step::RangeProgress;
 use super::{
     AMNESIAC, Applied, Counts, LogOperation, Progress, RangeStatus, StoredHardState, StoredRange,
-    no_such_range,
+    no_such_range, out_of_order,
 };
+use crate::db::Entry;
 use crate::db::wal::WalGuard;
-use crate::db::{Content, Entry};
 use crate::lsm::manifest::RangeRecord;
 use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
@@ -196,34 +197,36 @@ impl RangeTable {
     pub(super) fn check_next(&self, range: u32, index: u64) -> Result<bool> {
         let state = self.live(range)?;
         if index != state.applied.index + 1 {
-            return Err(no_such_range(range, "its entries are applied in order"));
+            return Err(out_of_order(range));
         }
         Ok(!state.held.is_empty())
     }
 
-    /// Records an entry that has taken effect, and its `change` of the counts if it has written anything. If the range
-    /// holds entries, `frozen_upto` is the log position of the newest frozen memtable.
+    /// Records the entries of a step that has taken effect. If the range holds entries, `frozen_upto` is the log
+    /// position of the newest frozen memtable.
     #[inline]
     pub(super) fn record_applied(
         &mut self,
         range: u32,
-        entry: &Entry,
+        progress: RangeProgress,
         frozen_upto: Option<u64>,
-        change: Option<Counts>,
-    ) -> Result<()> {
-        let state = self.live_mut(range)?;
+    ) {
+        // The step has found it, and ranges are only removed between steps.
+        let Some(state) = self.ranges.get_dense_mut(range) else {
+            return;
+        };
         if let Some(frozen_upto) = frozen_upto {
-            state.release(entry.index, frozen_upto);
+            for index in progress.first_index..=progress.last.index {
+                state.release(index, frozen_upto);
+            }
         }
-        state.applied = Applied::of(entry);
-        if let Some(change) = change {
-            (state.changed, state.counts) = (state.applied, state.counts.plus(change));
-        }
-        if let Content::Configuration(encoded) = &entry.content {
-            state.configured = (entry.index, encoded.clone());
+        state.applied = progress.last;
+        state.changed = progress.changed.unwrap_or(state.changed);
+        state.counts = state.counts.plus(progress.counts);
+        if let Some(configured) = progress.configured {
+            state.configured = configured;
         }
         state.debug_check();
-        Ok(())
     }
 
     #[inline]

@@ -14,15 +14,14 @@ use super::super::atomic::{Logged, REST_MS, TOO_LARGE, is_too_large};
 use super::super::clients::Op;
 use super::super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::super::inner::Inner;
-use super::super::quota::METERED_SINCE;
 use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use trilith_redis::command::{
-    Calls, Command, Interrupt, ReadSet, Reply, Scanner, Scope, State, conditional_payload,
-    effect_payloads,
+    Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
+    conditional_payload, effect_payloads,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::halt::Halt;
@@ -266,7 +265,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             for command in &job.commands {
                 // Each job gets at least one script further, unless the entry is full.
                 let is_late = || !progress.replies.is_empty() && self.runtime.monotonic() >= until;
-                if progress.is_slow || calls.is_full() || is_late() {
+                // The observer of its watches has not seen the writes on this overlay.
+                let must_wait = any_ended && command.has_watches();
+                if progress.is_slow || calls.is_full() || must_wait || is_late() {
                     break;
                 }
                 let ran = calls.run(command);

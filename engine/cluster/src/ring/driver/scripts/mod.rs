@@ -1,4 +1,5 @@
-//! Runs scripts. All that wait run one after the other on one overlay, and are logged together.
+//! Runs scripts, and a single node's writes to several slots. All that wait run one after the other on one overlay, and
+//! are logged together.
 //!
 //! A script that turns out to be slow runs again by itself, on a thread of the host's, and holds nothing up meanwhile.
 //! Only if it has ended, and other writes have made its result void, does it run once more while those are held.
@@ -131,6 +132,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
         backlog: &mut Backlog,
     ) -> Vec<Reply> {
+        // Most scripts run in database 0, and use the keys that they declare.
+        let keys = commands.iter().flat_map(Command::keys);
+        self.store.prefetch(keys.map(|key| (0, &key[..])));
         let mut replies = Vec::with_capacity(commands.len());
         while let [first, others @ ..] = &commands[replies.len()..]
             && !backlog.is_full()
@@ -160,7 +164,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     fn reach_of(&self, command: &Command, is_all: bool) -> Result<Reach, Reply> {
-        if self.semantics() < 3 {
+        if command.first_script().is_some() && self.semantics() < 3 {
             return Err(NOT_UPGRADED);
         }
         match is_all {
@@ -194,11 +198,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &Command,
         how: Consistency,
     ) -> Reply {
+        let Some(script) = command.first_script() else {
+            return Box::pin(self.execute_atomic(command, how)).await;
+        };
         let (job, end) = (Job::new(vec![command.clone()], how), Arc::default());
         let (this, jobs, ends) = (Arc::clone(self), [Arc::clone(&job)], Ends(Arc::clone(&end)));
-        let Some(script) = command.first_script() else {
-            return UNKNOWN;
-        };
         script.spawn(Box::pin(async move {
             this.run_jobs(reach, &jobs, true).await;
             drop(ends);

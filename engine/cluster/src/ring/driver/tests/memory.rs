@@ -1,5 +1,6 @@
 //! Entries that are larger than a node's memory budget, and the quota that keeps them rare.
 
+use super::super::Batch;
 use super::map::boot_again;
 use super::*;
 use trilith_redis::command::Transaction;
@@ -71,6 +72,7 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
         let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
         batch.insert(20, command("INCR n"));
         batch.push(command("SET last 1"));
+        let mut batch = Batch::from_iter(batch);
         let mut parts = Vec::new();
         while !batch.is_empty() {
             let running = cluster
@@ -88,7 +90,7 @@ fn a_batch_of_large_reads_ends_early_and_never_before_a_write_that_has_run() {
 
 /// The numbers of replies in the parts that node 0 answers a batch in.
 fn parts_of(cluster: &Cluster, lines: impl Iterator<Item = String>) -> Vec<usize> {
-    let mut batch: Vec<_> = lines.map(|line| command(&line)).collect();
+    let mut batch: Batch = lines.map(|line| command(&line)).collect();
     let mut parts = Vec::new();
     while !batch.is_empty() {
         let running = cluster

@@ -11,6 +11,7 @@ mod failures;
 mod full_disk;
 mod map;
 mod memory;
+mod pipelines;
 mod readiness;
 mod scan;
 mod short_way;

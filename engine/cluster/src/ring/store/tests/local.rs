@@ -6,14 +6,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::*;
-use crate::ring::store::{LocalEntry, LocalReplies};
+use crate::ring::store::{LocalEntry, Submission};
+use trilith_redis::command::Answer;
 use trilith_store::Runtime;
 use trilith_store::storage::faulty::{Fault, When};
 
 const RANGES: [RangeId; 3] = [3, 4, 5];
 /// Each batch fills about half a segment.
 const BATCH: u64 = 4;
-const BATCHES: u64 = 4;
+const BATCHES: u64 = 8;
 const FLUSHES: usize = 8;
 
 /// The last index of each range that was acknowledged.
@@ -34,18 +35,23 @@ async fn write(
     acknowledged: &Acknowledged,
 ) -> Result<()> {
     for number in 0..BATCHES {
-        let replies = LocalReplies::default();
+        let replies = Submission::default();
         let ticket = loop {
             match store.ranges().append_local(batch(range, number), &replies) {
                 // Nothing was logged: it is asked again.
-                Err(error) if matches!(error.kind(), ErrorKind::ReadOnly | ErrorKind::Full) => {
+                Err(error) if !store.ranges().has_stopped() => {
+                    assert!(matches!(
+                        error.kind(),
+                        ErrorKind::ReadOnly | ErrorKind::Full
+                    ));
                     store.db().runtime().sleep(Duration::from_millis(90)).await;
                 }
                 appended => break appended?,
             }
         };
         store.ranges().finish(ticket).await?;
-        assert_eq!(replies.take(), vec![Some(Reply::OK); BATCH as usize]);
+        let answers = replies.take().requests.answers;
+        assert_eq!(answers, vec![Answer::Reply(Reply::OK); BATCH as usize]);
         acknowledged
             .borrow_mut()
             .insert(range, (number + 1) * BATCH);
@@ -155,7 +161,7 @@ fn a_crash_at_any_operation_loses_nothing_that_was_acknowledged() {
 #[test]
 fn a_flush_leaves_the_log_what_has_settled_and_is_yet_to_be_applied() {
     let process = Process::founded(&RANGES, &alone());
-    let replies = LocalReplies::default();
+    let replies = Submission::default();
     let append = |range, number| {
         process
             .store

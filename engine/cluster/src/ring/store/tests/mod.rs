@@ -12,6 +12,7 @@ mod records;
 mod repair;
 mod replace;
 mod state;
+mod steps;
 mod warm;
 
 use std::sync::Arc;

@@ -83,7 +83,7 @@ impl History {
         let process = &store.process;
         let appended = (process.store)
             .ranges()
-            .append_local(entries.into_iter(), &LocalReplies::default());
+            .append_local(entries.into_iter(), &Submission::default());
         let finished = process.do_(process.store.ranges().finish(appended.unwrap()));
         finished.unwrap();
         let value = Reply::Bulk(value.to_vec().into());

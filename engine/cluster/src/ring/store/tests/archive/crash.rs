@@ -64,7 +64,7 @@ impl Workload<'_> {
     }
 
     async fn append_local(&self, entries: Vec<LocalEntry>) -> Result<()> {
-        let replies = LocalReplies::default();
+        let replies = Submission::default();
         let ticket = self
             .store
             .ranges()

@@ -163,7 +163,7 @@ fn a_disk_that_is_full_for_all_is_waited_for() {
     }
     store.process.storage.set_full(true);
     store.sleep(Duration::from_secs(5));
-    let replies = LocalReplies::default();
+    let replies = Submission::default();
     store.index[0] += 1;
     let entry = store.entry(0, &set(RANGES[0], 50, b"waits"));
     let _ticket = store

@@ -107,7 +107,7 @@ fn expired_keys_are_deleted_in_the_archive() {
     store.index[0] += 1;
     let mut expiry = store.entry(0, &Command::DbSize);
     expiry.entry.content = Content::Command(payload[0].clone());
-    let replies = LocalReplies::default();
+    let replies = Submission::default();
     let entries = [expiry].into_iter();
     let ticket = store
         .process
@@ -132,7 +132,7 @@ fn where_no_key_is_left_a_flush_is_one_command() {
         store.set(n as usize % 3, n, b"v");
     }
     // Entries of one batch, as a client's FLUSHALL makes them.
-    let replies = LocalReplies::default();
+    let replies = Submission::default();
     let mut entries = Vec::new();
     for nth in 0..3 {
         store.index[nth] += 1;

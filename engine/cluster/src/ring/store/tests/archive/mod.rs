@@ -16,7 +16,7 @@ use files::{Archived, Model};
 
 use super::*;
 use crate::ring::entry::{Content, Entry};
-use crate::ring::store::{LocalEntry, LocalReplies};
+use crate::ring::store::{LocalEntry, Submission};
 use trilith_redis::archive::{ArchiveOptions, ArchiveStats, Fsync};
 use trilith_redis::command::Deadline;
 use trilith_store::Runtime;
@@ -90,7 +90,7 @@ impl Archiving {
     /// Logs and applies a command of the `nth` range on the local path.
     fn run(&mut self, nth: usize, command: &Command) -> Reply {
         self.index[nth] += 1;
-        let replies = LocalReplies::default();
+        let replies = Submission::default();
         let entry = self.entry(nth, command);
         let ticket = self
             .process
@@ -100,7 +100,10 @@ impl Archiving {
         self.process
             .do_(self.process.store.ranges().finish(ticket.unwrap()))
             .unwrap();
-        replies.take().pop().unwrap().unwrap()
+        match replies.take().requests.answers.pop() {
+            Some(trilith_redis::command::Answer::Reply(reply)) => reply,
+            other => panic!("{other:?}"),
+        }
     }
 
     fn entry(&self, nth: usize, command: &Command) -> LocalEntry {

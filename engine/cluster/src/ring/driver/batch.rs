@@ -1,0 +1,54 @@
+//! A client's commands that are yet to be answered.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+
+use trilith_redis::command::{Command, Reply};
+use trilith_store::MaybeSend;
+
+/// Commands for [`Driver::execute_some`](super::Driver::execute_some), which removes those that it answers.
+#[derive(Default)]
+pub struct Batch {
+    pub(super) commands: Vec<Command>,
+    /// The first commands, if they have their position in the log already.
+    pub(super) executed: VecDeque<Executed>,
+}
+
+/// A command that has its position in the log.
+pub(super) enum Executed {
+    Reply(Reply),
+    /// A read that has pinned its state. It runs once there is room for its reply.
+    Read(Pin<Box<dyn PinnedRead>>),
+}
+
+pub(super) trait PinnedRead: Future<Output = Reply> + MaybeSend {}
+
+impl<F: Future<Output = Reply> + MaybeSend> PinnedRead for F {}
+
+impl Batch {
+    /// Adds a command at the end.
+    #[inline]
+    pub fn push(&mut self, command: Command) {
+        self.commands.push(command);
+    }
+
+    /// Whether all commands have been answered.
+    pub fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+
+    /// Frees the memory for more than `len` commands.
+    pub fn shrink_to(&mut self, len: usize) {
+        self.commands.shrink_to(len);
+        self.executed.shrink_to(len);
+    }
+}
+
+impl FromIterator<Command> for Batch {
+    fn from_iter<I: IntoIterator<Item = Command>>(commands: I) -> Self {
+        Self {
+            commands: commands.into_iter().collect(),
+            executed: VecDeque::new(),
+        }
+    }
+}

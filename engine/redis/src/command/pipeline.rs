@@ -1,0 +1,138 @@
+//! A client's pipeline on its way through the log: the commands as they were parsed, and their answers.
+//!
+//! Each write has an entry. The applier runs the parsed command in place of decoding that entry, and then the reads that
+//! follow it in the pipeline, which are not logged. So a pipeline takes one round whatever it alternates between, and
+//! each read sees exactly the writes before it.
+
+use std::ops::Range;
+
+use super::{Bounds, Command, Quota, Reads, Reply, Scope, State, apply};
+use trilith_store::ranges::{Changes, Records};
+
+/// A write of this many bytes is decoded from its entry. The store keeps a large value without a copy, and a parsed one
+/// shares its allocation with whatever else the client has sent.
+pub const MAX_SHARED_BYTES: usize = 4096;
+/// A read that needs more memory than this would hold up the entries after it.
+const MAX_READ_BYTES: u64 = 256 << 10;
+/// Once the replies to reads take this much memory, the other reads are left until those have been sent.
+const MAX_REPLY_BYTES: u64 = 1 << 20;
+
+/// What has become of a command.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Answer {
+    Reply(Reply),
+    /// A read that is yet to run, on the state of the pin with this number.
+    Pinned(usize),
+    /// An entry that has no command.
+    Empty,
+}
+
+/// How the reads of a pipeline run.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ReadOptions {
+    /// No range that is read has a later time.
+    pub time_ms: u64,
+    pub seed: u64,
+    /// See [`Scope::streams`].
+    pub streams: bool,
+}
+
+/// See the module. The default has no commands, and only collects one answer for each entry.
+#[derive(Debug, Default)]
+pub struct Pipeline {
+    pub commands: Vec<Command>,
+    /// In the order of the commands, as far as they have run.
+    pub answers: Vec<Answer>,
+    /// What the reads with a reply have found.
+    pub reads: Reads,
+    /// The commands that are yet to run. The first is a write.
+    left: Range<usize>,
+    options: ReadOptions,
+    reply_bytes: u64,
+    pins: usize,
+}
+
+impl Pipeline {
+    /// The commands at `run`, of which the first is a write.
+    pub fn new(commands: Vec<Command>, run: Range<usize>, options: ReadOptions) -> Self {
+        debug_assert!(commands[run.start].is_write());
+        Self {
+            commands,
+            answers: Vec::with_capacity(run.len()),
+            left: run,
+            options,
+            ..Self::default()
+        }
+    }
+
+    #[inline]
+    fn next(&self) -> Option<&Command> {
+        self.commands[self.left.clone()].first()
+    }
+
+    /// The command of the next entry, whose payload has this length, if it can be run as it is.
+    #[inline]
+    pub(super) fn parsed(&self, payload_len: usize) -> Option<&Command> {
+        // Other replicas do not have the observer of a transaction's watches.
+        let is_usable = |command: &&Command| !command.has_watches();
+        self.next()
+            .filter(|_| payload_len < MAX_SHARED_BYTES)
+            .filter(is_usable)
+    }
+
+    /// See [`Machine::answer`](trilith_store::ranges::Machine::answer).
+    #[inline]
+    pub(super) fn answer(&mut self, reply: Option<Reply>, mut state: Option<&dyn Records>) -> bool {
+        self.answers
+            .push(reply.map_or(Answer::Empty, Answer::Reply));
+        self.left.next();
+        let mut wants_pin = false;
+        while self.next().is_some_and(|command| !command.is_write()) {
+            state = state.filter(|_| self.reply_bytes < MAX_REPLY_BYTES);
+            let reply = state.and_then(|state| self.read(state));
+            wants_pin |= reply.is_none();
+            self.answers
+                .push(reply.map_or(Answer::Pinned(self.pins), Answer::Reply));
+            self.left.next();
+        }
+        self.pins += usize::from(wants_pin);
+        wants_pin
+    }
+
+    /// The reply to the next command, if that is short and memory alone decides it.
+    fn read(&mut self, records: &dyn Records) -> Option<Reply> {
+        let ReadOptions {
+            time_ms,
+            seed,
+            streams,
+        } = self.options;
+        let seed = seed.wrapping_add(self.left.start as u64);
+        let scope = Scope::of_short_read(time_ms, seed, streams);
+        let (reply, reads) = read_now(self.next()?, records, scope)?;
+        self.reply_bytes += reply.logical_bytes();
+        self.reads.hits += reads.hits;
+        self.reads.misses += reads.misses;
+        Some(reply)
+    }
+}
+
+impl Scope {
+    /// The scope of a read that entries wait for, and that ends early if it is not short.
+    pub fn of_short_read(now_ms: u64, seed: u64, streams: bool) -> Self {
+        Self {
+            streams,
+            bounds: Bounds::of(Quota::Memory(MAX_READ_BYTES)),
+            ..Self::at(now_ms, seed)
+        }
+    }
+}
+
+/// Runs a read. `None` if it has to wait, has met an expired key, or if its reply is long or an error.
+#[inline]
+pub fn read_now(command: &Command, records: &dyn Records, scope: Scope) -> Option<(Reply, Reads)> {
+    let mut changes = Changes::default();
+    let mut state = State::new(records, &mut changes, scope);
+    let reply = apply(command, &mut state).ok()?;
+    let is_decided = !state.reads.has_expired && state.long.is_none() && !reply.is_error();
+    is_decided.then_some((reply, state.reads))
+}

@@ -1,0 +1,77 @@
+//! Records that are overwritten in place.
+
+use super::*;
+
+fn overwrite(set: &mut ChunkSet, record: &Record<'_>, floor: u64) -> Overwrite {
+    // SAFETY: these tests have one thread, and borrow no record across the call.
+    unsafe { set.overwrite(hash_key(record.key), record, floor) }
+}
+
+#[test]
+fn a_record_takes_any_value_that_fits_and_leaves_its_neighbours_alone() {
+    let memory = small();
+    let mut set = memory.chunk_set();
+    let addr = set.write_with_slack(&put(b"key", 1, &[1; 20]), 16).unwrap();
+    memory.publish(hash_key(b"key"), addr).unwrap();
+    apply(&memory, &mut set, &put(b"next", 2, b"neighbour"));
+    for (seq, len) in (3..).zip([40, 0, 33, 1, 40]) {
+        let value = vec![seq as u8; len];
+        assert_eq!(
+            overwrite(&mut set, &put(b"key", seq, &value), 0),
+            Overwrite::Done
+        );
+        assert_eq!(get(&memory, b"key"), Some((seq, Kind::PUT, value)));
+        assert_eq!(get(&memory, b"next").unwrap().2, b"neighbour");
+        assert_eq!(set.chunks().records().count(), 2);
+    }
+    assert_eq!(
+        overwrite(&mut set, &put(b"key", 9, &[0; 41]), 0),
+        Overwrite::Resized
+    );
+}
+
+#[test]
+fn a_deadline_can_go_and_come_back_but_needs_its_word() {
+    let memory = small();
+    let mut set = memory.chunk_set();
+    let until = |key, seq, deadline_ms| Record {
+        deadline_ms,
+        ..put(key, seq, b"value")
+    };
+    apply(&memory, &mut set, &until(b"plain", 1, 0));
+    assert_eq!(
+        overwrite(&mut set, &until(b"plain", 2, 5), 0),
+        Overwrite::Declined
+    );
+    apply(&memory, &mut set, &until(b"timed", 3, 5));
+    for (seq, deadline_ms) in [(4, 0), (5, 9)] {
+        let record = until(b"timed", seq, deadline_ms);
+        assert_eq!(overwrite(&mut set, &record, 0), Overwrite::Done);
+        assert_eq!(set.chunks().records().last().unwrap().1, record);
+    }
+}
+
+#[test]
+fn records_that_are_pinned_or_of_another_memtable_are_kept() {
+    let memory = small();
+    let (mut frozen, mut active) = (memory.chunk_set(), memory.chunk_set());
+    apply(&memory, &mut frozen, &put(b"old", 1, b"one"));
+    apply(&memory, &mut active, &put(b"new", 2, b"two"));
+    for (key, floor) in [(b"old", 0), (b"new", 2), (b"nil", 0)] {
+        assert_eq!(
+            overwrite(&mut active, &put(key, 3, b"six"), floor),
+            Overwrite::Declined
+        );
+    }
+    assert_eq!(get(&memory, b"old").unwrap().2, b"one");
+    assert_eq!(get(&memory, b"new").unwrap().2, b"two");
+}
+
+#[test]
+fn a_value_that_may_change_is_not_lent() {
+    let memory = small();
+    let mut set = memory.chunk_set();
+    let addr = set.write(&put(b"key", 5, b"value")).unwrap();
+    assert_eq!(set.chunks().record(addr, 5).value, b"value");
+    assert_eq!(set.chunks().record(addr, 4), put(b"key", 5, b""));
+}

@@ -1,0 +1,53 @@
+//! Entries that one task has appended together, as that task and the applier share them.
+
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+
+use super::Machine;
+use crate::db::Pin;
+use crate::{Runtime, Storage};
+
+/// See the module. Clones share it.
+pub struct Submission<S: Storage, R: Runtime, M: Machine>(Arc<Mutex<Submitted<S, R, M>>>);
+
+/// The content of a [`Submission`].
+pub struct Submitted<S: Storage, R: Runtime, M: Machine> {
+    /// What the entries were made from, and the replies so far.
+    pub requests: M::Requests,
+    /// The states that [`Machine::answer`] has asked for, in order.
+    pub pins: Vec<Pin<S, R>>,
+}
+
+impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
+    pub fn new(requests: M::Requests) -> Self {
+        let pins = Vec::new();
+        Self(Arc::new(Mutex::new(Submitted { requests, pins })))
+    }
+
+    /// Takes the content back. Entries that are applied later are decoded from the log.
+    pub fn take(&self) -> Submitted<S, R, M> {
+        let mut submitted = self.lock();
+        Submitted {
+            requests: std::mem::take(&mut submitted.requests),
+            pins: std::mem::take(&mut submitted.pins),
+        }
+    }
+
+    #[inline]
+    pub(super) fn lock(&self) -> MutexGuard<'_, Submitted<S, R, M>> {
+        self.0.lock()
+    }
+}
+
+impl<S: Storage, R: Runtime, M: Machine> Default for Submission<S, R, M> {
+    fn default() -> Self {
+        Self::new(M::Requests::default())
+    }
+}
+
+impl<S: Storage, R: Runtime, M: Machine> Clone for Submission<S, R, M> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}

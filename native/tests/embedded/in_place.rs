@@ -1,0 +1,173 @@
+//! Readers, pins, scans and backups on their own threads, while a writer overwrites records in place.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use std::thread;
+
+use bytes::Bytes;
+use trilith::command::{Command, Encoder, Protocol, Reply};
+use trilith::ring::Quorum;
+use trilith::ring::driver::{Consistency, Driver, DriverOptions, NoPeers, Start};
+use trilith::slot::{range_of_slot, slot_of};
+use trilith::{Options, Range};
+use trilith_server::{FileStorage, NativeRuntime, block_on};
+
+type Node = Driver<FileStorage, NativeRuntime>;
+
+const KEYS: usize = 12;
+/// How many versions each reader has to see.
+const VERSIONS_SEEN: u64 = 300;
+
+/// Half of them share a slot.
+fn keys() -> Vec<Bytes> {
+    let name = |n| {
+        if n < KEYS / 2 {
+            format!("{{a}}{n}")
+        } else {
+            format!("key{n}")
+        }
+    };
+    (0..KEYS).map(|n| name(n).into()).collect()
+}
+
+/// Every word is the version, and so is the length, so that a mixture of two values is noticed.
+fn value(version: u64) -> Bytes {
+    version
+        .to_le_bytes()
+        .repeat(20 + version as usize % 7)
+        .into()
+}
+
+fn version_of(bytes: &[u8]) -> u64 {
+    let version = u64::from_le_bytes(*bytes.first_chunk().unwrap());
+    assert_eq!(bytes, value(version), "a torn value");
+    version
+}
+
+/// The version of values that were written together.
+fn common_version<V: AsRef<[u8]>>(values: &[V], len: usize) -> u64 {
+    let versions: Vec<u64> = values
+        .iter()
+        .map(|value| version_of(value.as_ref()))
+        .collect();
+    assert_eq!(versions, vec![versions[0]; len], "a torn state");
+    versions[0]
+}
+
+fn write(node: &Node, version: u64) {
+    let pairs = keys().into_iter().flat_map(|key| [key, value(version)]);
+    let replies = node.execute(vec![Command::MSet(pairs.collect())], Consistency::default());
+    assert_eq!(block_on(replies), [Reply::OK]);
+}
+
+fn bulks(node: &Node, command: Command) -> Vec<Bytes> {
+    let reply = block_on(node.execute(vec![command], Consistency::default())).pop();
+    let items = match reply.unwrap() {
+        Reply::Array(items) => items,
+        other => vec![other],
+    };
+    let bulk = |item| match item {
+        Reply::Bulk(value) => value,
+        other => panic!("{other:?}"),
+    };
+    items.into_iter().map(bulk).collect()
+}
+
+/// Without a pin where that is possible.
+fn get(node: &Node) -> u64 {
+    let (command, mut out) = (Command::Get(keys().swap_remove(0)), Vec::new());
+    let mut encoder = Encoder::new(&mut out, Protocol::Resp2);
+    match node.execute_now(&command, Consistency::default(), &mut encoder) {
+        true => version_of(&out[b"$160\r\n".len()..out.len() - 2]),
+        false => version_of(&bulks(node, command)[0]),
+    }
+}
+
+fn mget(node: &Node) -> u64 {
+    common_version(&bulks(node, Command::MGet(keys())), KEYS)
+}
+
+/// Scans one pinned state twice.
+fn scan(node: &Node) -> u64 {
+    let (pin, mut values) = (node.store().ranges().pin(), Vec::new());
+    for _ in 0..2 {
+        let mut scan = pin.scan(Range::between(&[0], &[1])).unwrap();
+        while let Some((_, value)) = block_on(scan.next()).unwrap() {
+            values.push(value.to_vec());
+        }
+        thread::yield_now();
+    }
+    common_version(&values, 2 * KEYS)
+}
+
+fn back_up(node: &Node) -> u64 {
+    let mut backup = block_on(node.backup(range_of_slot(slot_of(b"a")).into())).unwrap();
+    let keys = block_on(backup.next(1 << 20)).unwrap();
+    common_version(
+        &Vec::from_iter(keys.into_iter().map(|key| key.value)),
+        KEYS / 2,
+    )
+}
+
+/// Runs a reader until it has seen many versions, none of them older than what was acknowledged before.
+fn read_against_writes(read: fn(&Node) -> u64) {
+    let directory = tempfile::tempdir().unwrap();
+    let quorum = Quorum::ALONE;
+    let options = DriverOptions {
+        store: Options {
+            memory_bytes: 8 << 20,
+            memtable_bytes: Some(64 << 10),
+            ..Options::default()
+        },
+        ..DriverOptions::new("127.0.0.1:1", Start::Found { quorum })
+    };
+    let (storage, runtime) = (FileStorage::new(directory.path()), NativeRuntime::new());
+    let node = block_on(Node::open(storage, runtime, Arc::new(NoPeers), options)).unwrap();
+    block_on(node.catch_up());
+    // This waits until the node has taken its ranges over, from when on an MSET is atomic.
+    let exists = node.execute(vec![Command::Exists(keys())], Consistency::default());
+    assert_eq!(block_on(exists), [Reply::Int(0)]);
+    write(&node, 1);
+    let (acknowledged, is_done) = (AtomicU64::new(1), AtomicBool::new(false));
+    let read_all = || {
+        let (mut last, mut seen) = (0, 0);
+        while seen < VERSIONS_SEEN {
+            let at_least = acknowledged.load(SeqCst).max(last);
+            let version = read(&node);
+            assert!(version >= at_least, "{version} after {at_least}");
+            (last, seen) = (version, seen + u64::from(version != last));
+        }
+    };
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            for version in (2..).take_while(|_| !is_done.load(SeqCst)) {
+                write(&node, version);
+                acknowledged.store(version, SeqCst);
+            }
+        });
+        let read = scope.spawn(read_all).join();
+        is_done.store(true, SeqCst);
+        read.unwrap();
+    });
+    block_on(node.close()).unwrap();
+}
+
+#[test]
+fn a_get_sees_a_whole_value() {
+    read_against_writes(get);
+}
+
+#[test]
+fn an_mget_sees_one_state() {
+    read_against_writes(mget);
+}
+
+#[test]
+fn a_pin_keeps_its_state() {
+    read_against_writes(scan);
+}
+
+#[test]
+fn a_backup_has_one_state() {
+    read_against_writes(back_up);
+}
