@@ -10,6 +10,9 @@
 //! one can continue; files without an object are removed with their last reader, or when the store is loaded. The
 //! length of a segment is that of its rows.
 //!
+//! Small appends are stored as short rows, called fragments. The transaction that brings them to 16 KiB replaces them
+//! with one row (`write`). The rows of a file never overlap and leave no gaps.
+//!
 //! One transaction at a time writes everything, and all waiting tasks share it (`queue`).
 
 mod checkpoint;
@@ -266,12 +269,8 @@ impl IndexedDb {
             let detail = format!("file is truncated: {len} bytes, expected {cut_at}");
             return Err(Error::corrupt(DOING, detail).on(object).at(len));
         }
-        let row_start = file.rows_of(cut_at, cut_at).first().copied().unwrap_or(0);
+        let row_start = file.reopen_row(cut_at);
         let reader = RowReader::new(file.clone(), self.0.connection.clone());
-        let row_start = match cut_at - row_start {
-            kept if kept >= rows::ROW_CLOSED_BYTES as u64 && cut_at == len => cut_at,
-            _ => row_start,
-        };
         let tail = reader.read(row_start, cut_at).await?;
         if cut_at == len && matches!(object, Object::Segment(_)) {
             // There is nothing to cut, so this needs no space: the log can be resumed even if the disk is full.

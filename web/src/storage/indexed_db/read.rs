@@ -102,25 +102,33 @@ impl RowReader {
 
     async fn try_to_fetch(&self, offset: u64, end: u64) -> Result<Vec<(u64, Bytes)>, Failure> {
         let starts = self.file.rows_of(offset, end);
-        let (Some(&first), Some(&last)) = (starts.first(), starts.last()) else {
+        let Some(&first) = starts.first() else {
             return Ok(Vec::new());
         };
         let transaction = self.connection.begin(Mode::Read)?;
-        let range = row_range(self.file.id, first, Some(last))?;
+        let range = row_range(self.file.id, first, Some(end - 1))?;
         let request = transaction
             .store(ROWS)?
             .get_all_with_key(&range)
             .map_err(|error| Failure::of(&error))?;
         transaction.read(&request).await?;
-        let found = list_of(&request)?;
-        Ok(starts
-            .into_iter()
-            .zip(found.iter())
-            .filter_map(|(start, row)| {
-                let row = row.dyn_ref::<Uint8Array>()?;
-                Some((start, Bytes::from(row.to_vec())))
-            })
-            .collect())
+        // Fragments are not among `starts`, so the offsets follow from the lengths.
+        let mut expected = starts.iter().peekable();
+        let mut rows = Vec::new();
+        let mut at = first;
+        for row in list_of(&request)?.iter() {
+            let Some(row) = row.dyn_ref::<Uint8Array>() else {
+                break;
+            };
+            expected.next_if(|&&start| start == at);
+            rows.push((at, Bytes::from(row.to_vec())));
+            at += u64::from(row.length());
+        }
+        // A row is missing, so those after it have the wrong offsets.
+        if expected.peek().is_some() {
+            rows.clear();
+        }
+        Ok(rows)
     }
 }
 
@@ -148,7 +156,7 @@ fn assemble(rows: &[(u64, Bytes)], offset: u64, end: u64) -> Option<Bytes> {
     let mut at = offset;
     for (start, row) in rows {
         let from = usize::try_from(at.checked_sub(*start)?).ok()?;
-        let upto = row.len().min((end - start) as usize);
+        let upto = row.len().min(end.checked_sub(*start)? as usize);
         bytes.extend_from_slice(row.get(from..upto)?);
         at = start + upto as u64;
     }

@@ -13,16 +13,20 @@ use super::write::Appended;
 
 /// The longest row. Larger ones gain nothing, and are read whole.
 pub(super) const ROW_BYTES: usize = 128 << 10;
-/// A row of this length is closed; a shorter one is written again with the bytes that are appended to it. So, writing a
-/// log in small pieces rewrites half of this with each, on average.
+/// A row of this length is closed. Until then it is open, and is stored as fragments. Shorter rows would slow down
+/// opening a store, which reads the whole WAL.
 pub(super) const ROW_CLOSED_BYTES: usize = 16 << 10;
+/// A fragment of this length is closed; a shorter one is written again with the bytes that are appended to it. A small
+/// write therefore rewrites half of this on average.
+pub(super) const FRAGMENT_CLOSED_BYTES: usize = 1 << 10;
 
 /// An object's bytes in the database. Lives as long as it is in use or has a name.
 pub(super) struct File {
     pub(super) id: u64,
     /// Its name, which a replacement changes.
     pub(super) object: RefCell<Object>,
-    /// Where its rows begin, in order.
+    /// Where its rows begin, in order. Omits the fragments that a writer may merge, so that a concurrent read never
+    /// depends on their keys.
     pub(super) starts: RefCell<Vec<u64>>,
     /// Bytes that are in the database.
     pub(super) len: Cell<u64>,
@@ -46,6 +50,22 @@ impl File {
             .get(first..last.max(first))
             .unwrap_or_default()
             .to_vec()
+    }
+
+    /// The start of the open row for a writer that continues at `end`. It takes in the short rows before `end`, which
+    /// are the fragments of an earlier writer.
+    pub(super) fn reopen_row(&self, end: u64) -> u64 {
+        let mut starts = self.starts.borrow_mut();
+        let closed = starts.partition_point(|&start| start + ROW_CLOSED_BYTES as u64 <= end);
+        match starts.get(closed).copied() {
+            Some(open) if open <= end => {
+                starts.retain(|&start| start <= open || start >= end);
+                open
+            }
+            _ if end == self.len.get() => end,
+            // A long row is cut.
+            _ => starts[..closed].last().copied().unwrap_or(0),
+        }
     }
 
     /// Forgets the rows from `start` on, except for one that begins there if it `is_kept`.

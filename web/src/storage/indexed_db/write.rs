@@ -12,7 +12,7 @@ use trilith::{Durability, Error, ErrorKind, Object, Result, Writer};
 use super::failure::Failure;
 use super::name_of;
 use super::queue::{Job, Queue, Request};
-use super::rows::{File, ROW_BYTES, ROW_CLOSED_BYTES};
+use super::rows::{FRAGMENT_CLOSED_BYTES, File, ROW_BYTES, ROW_CLOSED_BYTES};
 use super::transaction::Mode;
 
 /// Bytes that are written even if no task waits for them, which limits the memory of a writer.
@@ -35,6 +35,10 @@ struct State {
     row_start: u64,
     /// All bytes from there on.
     bytes: Vec<u8>,
+    /// The start of the open row's last fragment, which the next append extends.
+    fragment_start: u64,
+    /// The database may have keys after `row_start`.
+    is_fragmented: bool,
     end: u64,
     written: u64,
     synced: u64,
@@ -49,6 +53,8 @@ struct State {
 struct Planned {
     end: u64,
     row_start: u64,
+    fragment_start: u64,
+    is_fragmented: bool,
     rows: Vec<u64>,
     mode: Mode,
 }
@@ -104,6 +110,10 @@ impl RowWriter {
             state: RefCell::new(State {
                 row_start,
                 bytes: tail,
+                // The first write replaces whatever an earlier writer left in the open row, including a write that
+                // was committed but reported as failed.
+                fragment_start: row_start,
+                is_fragmented: end > 0,
                 end,
                 written: end,
                 synced,
@@ -192,6 +202,8 @@ impl Job for Appended {
         let mut planned = Planned {
             end: state.end,
             row_start: state.row_start,
+            fragment_start: state.fragment_start,
+            is_fragmented: state.is_fragmented,
             rows: Vec::new(),
             mode,
         };
@@ -238,6 +250,8 @@ impl Job for Appended {
                 let closed = (planned.row_start - state.row_start) as usize;
                 state.bytes.drain(..closed.min(state.bytes.len()));
                 state.row_start = planned.row_start;
+                state.fragment_start = planned.fragment_start;
+                state.is_fragmented = planned.is_fragmented;
                 state.written = planned.end;
                 if planned.mode == Mode::Strict {
                     state.synced = planned.end;
@@ -249,8 +263,9 @@ impl Job for Appended {
     }
 }
 
-/// Cuts the bytes in memory into rows. The last one stays open if it is short, unless there `is_no_room`: a replaced
-/// row still takes up space for a while.
+/// Cuts the bytes in memory into rows. While the open row is short, only its last fragment is written; then the whole
+/// row replaces its fragments. If there `is_no_room`, nothing is merged and nothing stays open: a replaced row still
+/// takes up space for a while.
 fn plan_rows(
     file: &File,
     state: &State,
@@ -259,10 +274,20 @@ fn plan_rows(
     is_no_room: bool,
 ) {
     let is_table = matches!(*file.object.borrow(), Object::Table(_));
-    let mut start = state.row_start;
-    file.cache.forget_from(file.id, start);
-    for row in state.bytes.chunks(ROW_BYTES) {
-        planned.rows.push(start);
+    let is_merged = state.bytes.len() >= ROW_CLOSED_BYTES && !is_no_room;
+    let mut start = match is_merged {
+        true => state.row_start,
+        false => state.fragment_start,
+    };
+    if start == state.row_start && state.is_fragmented {
+        requests.push(Request::DeleteRows {
+            file: file.id,
+            from: start + 1,
+        });
+    }
+    file.cache.forget_from(file.id, state.row_start);
+    let unwritten = &state.bytes[(start - state.row_start) as usize..];
+    for row in unwritten.chunks(ROW_BYTES) {
         requests.push(Request::PutRow {
             file: file.id,
             start,
@@ -271,11 +296,20 @@ fn plan_rows(
         if is_table {
             file.cache.put(file.id, start, Bytes::copy_from_slice(row));
         }
-        planned.row_start = start;
-        start += row.len() as u64;
-        if row.len() >= ROW_CLOSED_BYTES || is_no_room {
-            planned.row_start = start;
+        let end = start + row.len() as u64;
+        let is_closed = row.len() >= ROW_CLOSED_BYTES || is_no_room;
+        planned.is_fragmented = start > planned.row_start && !is_closed;
+        if !planned.is_fragmented {
+            planned.rows.push(start);
         }
+        if is_closed {
+            planned.row_start = end;
+        }
+        planned.fragment_start = match is_closed || row.len() >= FRAGMENT_CLOSED_BYTES {
+            true => end,
+            false => start,
+        };
+        start = end;
     }
 }
 
