@@ -1,6 +1,6 @@
 // How the WAL is laid out in IndexedDB: small writes are stored as fragments, which are merged into rows.
 import init, { Store } from '/web/dist/wasm/trilith.js';
-import { bytes, text } from './flat.js';
+import { bytes, operations, text } from './flat.js';
 import { check, equal } from './assert.js';
 
 const ROW_CLOSED_BYTES = 16 << 10;
@@ -85,6 +85,17 @@ export const a_small_write_does_not_rewrite_the_open_row = async () => {
   await checkMerged(name);
   await checkKeys(name, count);
   return `${median} bytes per put`;
+};
+
+export const larger_writes_are_not_fragmented = async () => {
+  const name = fresh();
+  const store = await open(name);
+  for (let from = 0; from < 90; from += 30) {
+    await store.write(operations(Array.from({ length: 30 }, (_, at) => ['put', `key ${from + at}`, valueOf(from + at)])));
+  }
+  store.abandon();
+  equal((await rowsOf(name)).length, 1, 'rows');
+  await checkKeys(name, 90);
 };
 
 export const fragments_of_earlier_sessions_are_merged = async () => {

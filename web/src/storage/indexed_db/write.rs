@@ -17,6 +17,8 @@ use super::transaction::Mode;
 
 /// Bytes that are written even if no task waits for them, which limits the memory of a writer.
 const BUFFER_FULL: usize = 1 << 20;
+/// A longer append rewrites the open row: that happens only a few times per row, and costs less than deleting fragments.
+const MAX_FRAGMENTED_APPEND_BYTES: u64 = 2 << 10;
 
 /// Appends to one object. See [`trilith::Writer`].
 pub struct RowWriter(Rc<Appended>);
@@ -263,9 +265,9 @@ impl Job for Appended {
     }
 }
 
-/// Cuts the bytes in memory into rows. While the open row is short, only its last fragment is written; then the whole
-/// row replaces its fragments. If there `is_no_room`, nothing is merged and nothing stays open: a replaced row still
-/// takes up space for a while.
+/// Cuts the bytes in memory into rows. A small append to a short row writes only the last fragment; otherwise the
+/// whole row replaces its fragments. If there `is_no_room`, nothing is merged and nothing stays open: a replaced row
+/// still takes up space for a while.
 fn plan_rows(
     file: &File,
     state: &State,
@@ -274,7 +276,8 @@ fn plan_rows(
     is_no_room: bool,
 ) {
     let is_table = matches!(*file.object.borrow(), Object::Table(_));
-    let is_merged = state.bytes.len() >= ROW_CLOSED_BYTES && !is_no_room;
+    let is_large = state.end - state.written > MAX_FRAGMENTED_APPEND_BYTES;
+    let is_merged = (is_large || state.bytes.len() >= ROW_CLOSED_BYTES) && !is_no_room;
     let mut start = match is_merged {
         true => state.row_start,
         false => state.fragment_start,
