@@ -17,7 +17,7 @@ use super::transaction::Mode;
 
 /// Bytes that are written even if no task waits for them, which limits the memory of a writer.
 const BUFFER_FULL: usize = 1 << 20;
-/// A longer append rewrites the open row: that happens only a few times per row, and costs less than deleting fragments.
+/// A longer append rewrites the open row. That happens only a few times per row, and is cheaper than a merge.
 const MAX_FRAGMENTED_APPEND_BYTES: u64 = 2 << 10;
 
 /// Appends to one object. See [`trilith::Writer`].
