@@ -416,11 +416,10 @@ pub fn binary() -> io::Result<&'static Path> {
 }
 
 fn build() -> io::Result<PathBuf> {
-    // Tests lie in target/PROFILE/deps.
-    let deps = std::env::current_exe()?;
-    let profile = deps
-        .ancestors()
-        .nth(2)
+    // Programs lie in target/PROFILE, and tests in its subdirectory deps.
+    let program = std::env::current_exe()?;
+    let profile = (program.ancestors().skip(1))
+        .find(|folder| !folder.ends_with("deps"))
         .ok_or_else(|| io::Error::other("no target directory"))?;
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.current_dir(crate::source::root()).args([

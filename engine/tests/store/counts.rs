@@ -175,39 +175,59 @@ fn deadlines_of_keys_that_lost_them_in_the_log_go_when_they_are_due() {
     runtime.block_on(store.close()).unwrap();
 }
 
+fn run_lines(runtime: &TestRuntime, store: &Node, lines: &[&str]) -> Vec<Reply> {
+    runtime.block_on(store.run(lines.iter().map(|text| line(text)).collect()))
+}
+
 #[test]
-fn an_extended_deadline_stays_in_the_index_until_the_sweep_moves_it() {
+fn keys_whose_deadlines_have_moved_are_removed_on_time() {
     let runtime = TestRuntime::new(1);
     let opened = Node::open(FaultyStorage::new(), runtime.clone(), options());
     let store = runtime.block_on(opened).unwrap();
-    let run =
-        |lines: &[&str]| runtime.block_on(store.run(lines.iter().map(|text| line(text)).collect()));
-    // The number of keys, and of entries in the index.
-    let after = |seconds| {
+    let run = |lines: &[&str]| run_lines(&runtime, &store, lines);
+    let keys_after = |seconds| {
         runtime.advance(Duration::from_secs(seconds));
-        (
-            store.stats().store.keys,
-            runtime.block_on(noted_deadlines(&store)),
-        )
+        store.stats().store.keys
     };
     for key in ["longer", "barely", "deleted", "persisted", "shorter"] {
         run(&[
-            &format!("SET {key} v EX 10"),
-            &format!("PEXPIRE {key} 10001"),
+            &format!("SET {key} v EX 20"),
+            &format!("PEXPIRE {key} 20001"),
         ]);
     }
     run(&[
-        "SET longer w EX 30",
+        "SET longer w EX 60",
         "DEL deleted",
         "PERSIST persisted",
         "EXPIRE shorter 5",
     ]);
-    assert_eq!(after(1), (4, 6));
-    assert_eq!(after(6), (3, 5));
-    assert_eq!(after(6), (2, 1));
-    assert_eq!(run(&["EXISTS longer persisted"]), [Reply::Int(2)]);
-    assert_eq!(after(20), (1, 0));
-    // An entry that is days away is moved at once, or a delete would leave it for as long.
+    // A second before and after each deadline.
+    assert_eq!([4, 2, 13, 2, 38, 2].map(keys_after), [4, 3, 3, 2, 2, 1]);
+    assert_eq!(runtime.block_on(noted_deadlines(&store)), 0);
+    // An entry that is days away is exact, or a delete would leave it for as long.
     run(&["SET far v EX 200000", "EXPIRE far 300000", "DEL far"]);
-    assert_eq!(after(1), (1, 0));
+    assert_eq!(runtime.block_on(noted_deadlines(&store)), 0);
+}
+
+#[test]
+fn deadlines_that_move_back_and_forth_leave_few_entries_in_the_index() {
+    const KEYS: usize = 10;
+    // Within a window, over many, and over windows of several lengths.
+    for (least_ms, jitter_ms) in [(60_000, 50), (20_000, 60_000), (3_000, 300_000)] {
+        let (runtime, mut dice) = (TestRuntime::new(1), Dice(jitter_ms));
+        let opened = Node::open(FaultyStorage::new(), runtime.clone(), options());
+        let store = runtime.block_on(opened).unwrap();
+        for _ in 0..300 {
+            for key in (0..KEYS).cycle().take(3 * KEYS) {
+                let set = format!("SET {key} v PX {}", least_ms + dice.below(jitter_ms));
+                run_lines(&runtime, &store, &[&set]);
+            }
+            runtime.advance(Duration::from_secs(2));
+            let entries = runtime.block_on(noted_deadlines(&store));
+            assert!((KEYS..=10 * KEYS).contains(&entries), "{entries}");
+        }
+        runtime.advance(Duration::from_millis(least_ms + jitter_ms + 1_000));
+        assert_eq!(store.stats().store.keys, 0);
+        assert_eq!(runtime.block_on(noted_deadlines(&store)), 0);
+    }
 }

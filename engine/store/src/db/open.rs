@@ -45,6 +45,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
             None => new_store(&contents, &runtime)?,
         };
         let replay = layer.begin_replay(&mut manifest, &contents)?;
+        let has_crashed = contents.meta.is_some() && !manifest.clean;
         // After the next commit, a crash is not a clean end.
         (manifest.clean, manifest.host_epoch) = (false, contents.host_epoch);
         note_objects(&contents, &mut manifest);
@@ -59,6 +60,12 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
         let core = db.core();
         core.find_reserve(&contents).await;
         core.spawn(Work::Flush, Core::flush_forever);
+        if has_crashed && core.tree.has_huge_pages() {
+            // While the log is read. Otherwise page faults take a quarter of the time of replay.
+            core.spawn(Work::Upkeep, |core| async move {
+                core.tree.populate_hash_table().await
+            });
+        }
         let recovered = core.recover(
             replay,
             &segments,

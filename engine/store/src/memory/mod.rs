@@ -46,6 +46,7 @@ mod fill;
 mod hot;
 mod layout;
 mod limit;
+mod prefetch;
 mod probe;
 mod region;
 mod spill;
@@ -270,6 +271,11 @@ impl Memory {
     /// The longest record that there is room for, header included.
     pub fn chunk_bytes(&self) -> usize {
         self.arena.chunk_words() * 8
+    }
+
+    /// Where the hash table lies, and its bytes.
+    pub(crate) fn table_region(&self) -> (*const u8, usize) {
+        self.table.region()
     }
 
     /// Where the arena lies, and its bytes.

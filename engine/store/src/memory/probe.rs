@@ -246,7 +246,7 @@ impl Memory {
 
     /// Prefetches the record that the key's home bucket seems to point at.
     #[inline]
-    pub(crate) fn prefetch_match(&self, hash: u64) {
+    pub(super) fn prefetch_match(&self, hash: u64) {
         let bucket = self.table.bucket(self.table.home(hash));
         let bits = bucket.matches(tag(hash));
         if bits != 0

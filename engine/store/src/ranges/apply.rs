@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use super::prefetch::Prefetcher;
 use super::step::{Step, Stepping};
 use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Submission, blind};
 use crate::db::wal::Pending;
@@ -121,7 +120,7 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
     let mut stepping = Stepping::begin(core, applier);
     let (mut count, mut wants_pin) = (0, None);
     let hash_of = |at| entry(at).and_then(|next| M::likely_hash(next.range, next.entry));
-    let mut prefetcher = Prefetcher::new(core.tree.memory(), hash_of);
+    let mut prefetcher = core.tree.memory().prefetcher(hash_of);
     while let Some(next) = entry(count) {
         prefetcher.advance(count);
         let was_in_batch = stepping.applier.is_in_batch;

@@ -22,7 +22,6 @@ mod hook;
 mod layer;
 mod lookups;
 mod machine;
-mod prefetch;
 mod replace;
 mod step;
 mod submission;

@@ -20,7 +20,7 @@ use trilith_store::{ErrorKind, Runtime, Storage};
 const AGAIN_MOST_MS: u64 = 16;
 /// How long a write waits until enough replicas are reachable.
 const QUORUM_PATIENCE_MS: u64 = 1_000;
-/// A write waits for the reads before it if they are more than this.
+/// A round holds the replies of at most this many reads that ride or that a write overtakes.
 const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
 const OPEN_SHARE: usize = 4;
@@ -98,8 +98,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             for (op, outcome) in round.into_iter().zip(outcomes) {
                 let place = op.place;
                 if let Outcome::Done { reply, .. } = outcome {
-                    backlog.add(&reply);
-                    replies[place] = Some(reply);
+                    replies[place] = Some(if op.rides {
+                        backlog.admit(place, reply, self.store.command_bytes())
+                    } else {
+                        backlog.add(&reply);
+                        reply
+                    });
                     continue;
                 }
                 if op.kind != Kind::Write && backlog.ends_before(place) {
@@ -129,9 +133,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Takes the operations that can run now: the first ones of each range that are of one kind, and reads that can ride. Where all ranges are
-    /// under exclusive ownership, operations run in their overall order, as in a store without a cluster: a crash
-    /// leaves a prefix of them.
+    /// Takes the operations that can run now: the first ones of each range that are of one kind, and reads that can
+    /// ride. Where all ranges are under exclusive ownership, operations run in their overall order, as in a store
+    /// without a cluster: a crash leaves a prefix of them.
     fn next_round<'a>(&self, ops: &mut Vec<Op<'a>>, how: Consistency) -> Vec<Op<'a>> {
         ops.iter_mut().for_each(|op| op.rides = false);
         let is_write = |op: &Op<'_>| op.kind == Kind::Write;
@@ -144,6 +148,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         // For each range, whether its first operation is a write, and whether one of the other kind has come.
         let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
+        let mut riders = 0;
         let goes_now = |op: &mut Op<'_>| {
             let (first, is_over) = seen.entry(op.range).or_insert((is_write(op), false));
             let takes_riders = || {
@@ -151,7 +156,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     .lock()
                     .takes_riders(op.range, how)
             };
-            op.rides = *first && !*is_over && op.kind == Kind::Read && takes_riders();
+            let may_ride = op.kind == Kind::Read && riders < MAX_OVERTAKEN_READS;
+            op.rides = *first && !*is_over && may_ride && takes_riders();
+            riders += usize::from(op.rides);
             *is_over |= is_write(op) != *first && !op.rides;
             !*is_over
         };

@@ -200,6 +200,15 @@ impl<R: storage::Reader> Reader<R> {
     /// # Errors
     /// `Corrupt` where there is neither a command nor an annotation, and more follows. Those of storage.
     pub async fn next(&mut self) -> Result<Option<Item>> {
+        self.next_item(true).await
+    }
+
+    /// As [`Self::next`], but commands are only checked, which is faster.
+    pub(crate) async fn next_annotation(&mut self) -> Result<Option<Item>> {
+        self.next_item(false).await
+    }
+
+    async fn next_item(&mut self, wants_commands: bool) -> Result<Option<Item>> {
         if self.tear.is_some() {
             return Ok(None);
         }
@@ -210,7 +219,13 @@ impl<R: storage::Reader> Reader<R> {
                 return Ok(None);
             }
             match front(&self.window[self.at..], &mut self.words) {
-                Front::Command { bytes } => return self.take_command(bytes).map(Some),
+                Front::Command { bytes } => {
+                    let command = wants_commands.then(|| self.command());
+                    self.pass_command(bytes)?;
+                    if let Some(command) = command {
+                        return Ok(Some(Item::Command(command)));
+                    }
+                }
                 Front::Line { bytes, text } => return self.take_line(bytes, text).map(Some),
                 Front::Needs(bytes) if bytes > left => {
                     self.tear = Some(match self.is_zero_from(self.offset()).await? {
@@ -238,22 +253,30 @@ impl<R: storage::Reader> Reader<R> {
             .at(offset)
     }
 
-    fn take_command(&mut self, bytes: usize) -> Result<Item> {
-        let offset = self.offset();
+    /// The command that was parsed last.
+    fn command(&self) -> Command {
         let words = self.words.iter();
         let words = words.map(|word| self.window.slice(self.at + word.start..self.at + word.end));
-        let command = Command {
-            offset,
+        Command {
+            offset: self.offset(),
             args: words.collect(),
-        };
-        if command.is("multi") && self.multi.replace(offset).is_some() {
+        }
+    }
+
+    /// Moves past the command that was parsed last, and checks that transactions are well formed.
+    fn pass_command(&mut self, bytes: usize) -> Result<()> {
+        let (offset, name) = (
+            self.offset(),
+            &self.window[self.at..][self.words[0].clone()],
+        );
+        if name.eq_ignore_ascii_case(b"multi") && self.multi.replace(offset).is_some() {
             return Err(self.corrupt(offset, "nested MULTI"));
         }
-        if command.is("exec") && self.multi.take().is_none() {
+        if name.eq_ignore_ascii_case(b"exec") && self.multi.take().is_none() {
             return Err(self.corrupt(offset, "EXEC without MULTI"));
         }
         self.at += bytes;
-        Ok(Item::Command(command))
+        Ok(())
     }
 
     fn take_line(&mut self, bytes: usize, text: usize) -> Result<Item> {

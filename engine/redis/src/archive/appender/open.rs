@@ -152,7 +152,7 @@ impl<S: Storage> Appender<S> {
         let mut seen = Seen::default();
         let mut found = None;
         loop {
-            match reader.next().await {
+            match reader.next_annotation().await {
                 Ok(Some(Item::Annotation { offset, text, line })) => match line {
                     Line::Timestamp(second) => seen.time_s = seen.time_s.max(second),
                     Line::Gap(since_s) => seen.gaps.push(Missing { since_s, of: None }),

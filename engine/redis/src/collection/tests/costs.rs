@@ -55,14 +55,13 @@ fn a_queue_stays_cheap_however_long_it_is_used() {
         (true, 3000, 1000, (950, 2.2)),
         // Longer ends are overwritten in place, so records cost more than bytes.
         (false, 40, 100, (1600, 1.2)),
-        (false, 3000, 20, (1800, 1.1)),
-        (false, 3000, 1000, (2600, 1.6)),
+        (false, 3000, 20, (1200, 1.1)),
+        (false, 3000, 1000, (950, 2.2)),
     ] {
         let job = vec![b'j'; job_bytes];
-        let mut key = filled(Limits::default(), len, |list: &mut List, n, _| {
-            list.push(n, End::Front, &job)
-        });
+        let mut key = Key::<List>::new(Limits::default());
         key.context.has_short_ends = has_short_ends;
+        key.run(|list, n| (0..len).try_for_each(|_| list.push(n, End::Front, &job).map(drop)));
         let nodes = key.disk.nodes.len();
         for _ in 0..8 {
             assert_writes(

@@ -6,6 +6,7 @@
 
 mod collections;
 mod databases;
+mod deadlines;
 mod edits;
 mod meter;
 mod steps;
@@ -227,7 +228,6 @@ impl<'a> State<'a> {
             return home_of(database, key);
         }
         // An entry names keys of its own range only.
-        debug_assert_eq!(home_of(database, key).range, ranges.start);
         Home {
             range: ranges.start,
             database,

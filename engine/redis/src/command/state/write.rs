@@ -5,19 +5,14 @@ use bytes::Bytes;
 use super::{SHORT_STRING_BYTES, State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Stored, Type};
-use crate::command::METERED_SINCE;
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
-use crate::command::keyspace::{deadline_key, internal_key};
+use crate::command::keyspace::internal_key;
 use trilith_store::db;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Counts};
 
 /// What a command for the AOF takes in memory besides its arguments.
 const COMMAND_BYTES: u64 = 64;
-
-/// An early entry in the index of deadlines is not found when its key is deleted, and stays until it is due. So one is
-/// only left if that takes less than this.
-const MAX_EARLY_ENTRY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The record that a write has replaced. It may have expired.
 #[derive(Clone, Copy)]
@@ -180,23 +175,6 @@ impl State<'_> {
             deadline_ms: meta.deadline_ms,
             collection: header.and_then(|(bytes, _)| Stored { bytes, is_large }.id()),
         }))
-    }
-
-    /// Moves a key in the index of deadlines; 0 is not in it. The index lists each key at its deadline or earlier, so a
-    /// deadline that is only extended is left to the [sweep](State::expire).
-    pub(super) fn move_deadline(&mut self, home: Home, key: &[u8], old_ms: u64, new_ms: u64) {
-        let is_near = (1..self.scope.now_ms.saturating_add(MAX_EARLY_ENTRY_MS)).contains(&old_ms);
-        if is_near && new_ms > old_ms && self.scope.semantics >= METERED_SINCE {
-            return;
-        }
-        if old_ms != 0 {
-            self.changes
-                .write(&deadline_key(home, key, old_ms), Action::Delete);
-        }
-        if new_ms != 0 {
-            self.put_plain(&deadline_key(home, key, new_ms), Bytes::new());
-            self.tally.note_due(new_ms);
-        }
     }
 
     /// Writes a record that is not a key's.

@@ -66,14 +66,30 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             return;
         };
         while !self.context.is_stopping() {
-            let due = pages.due(&self.memory);
-            for from in due.clone().step_by(STEP_BYTES) {
-                let bytes = STEP_BYTES.min(due.end - from);
-                let start = self.memory.arena_region().0.wrapping_add(from);
-                self.context.runtime.populate(start, bytes);
-                self.context.runtime.breathe().await;
-            }
+            self.populate(Memory::arena_region, pages.due(&self.memory))
+                .await;
             self.context.sleep(LOOKS_APART).await;
+        }
+    }
+
+    pub(crate) fn has_huge_pages(&self) -> bool {
+        are_huge(self.memory.arena_region().1)
+    }
+
+    /// Populates the hash table, of which a few thousand keys touch every huge page.
+    pub(crate) async fn populate_hash_table(&self) {
+        let bytes = self.memory.table_region().1;
+        self.populate(Memory::table_region, 0..bytes).await;
+    }
+
+    async fn populate(&self, region: fn(&Memory) -> (*const u8, usize), part: Range<usize>) {
+        for from in part.clone().step_by(STEP_BYTES) {
+            if self.context.is_stopping() {
+                return;
+            }
+            let start = region(&self.memory).0.wrapping_add(from);
+            (self.context.runtime).populate(start, STEP_BYTES.min(part.end - from));
+            self.context.runtime.breathe().await;
         }
     }
 }

@@ -120,6 +120,24 @@ fn large_reads_between_writes_wait_until_there_is_room_for_their_replies() {
 }
 
 #[test]
+fn a_write_carries_only_a_few_of_the_large_reads_after_it() {
+    let cluster = Cluster::of(3, BALANCED);
+    cluster.pass(500);
+    let leader = cluster.leader_of(range_of_key("a"));
+    cluster.ask(leader, "SETRANGE {a}large 299999 x");
+    let lines = std::iter::once("INCR {a}n").chain(["GET {a}large"; 200]);
+    let (mut batch, mut answered): (Batch, _) = (lines.map(command).collect(), 0);
+    while !batch.is_empty() {
+        let running = (cluster.node(leader)).execute_some(&mut batch, Consistency::default());
+        let replies = cluster.runtime.block_on(running);
+        assert!(replies.len() <= 33, "{}", replies.len());
+        assert!(!replies.iter().any(|reply| matches!(reply, Reply::Error(_))));
+        answered += replies.len();
+    }
+    assert_eq!(answered, 201);
+}
+
+#[test]
 fn a_key_that_a_pipeline_has_seen_expired_is_expired_in_the_log() {
     let cluster = Cluster::of(1, BALANCED);
     cluster

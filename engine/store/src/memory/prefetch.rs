@@ -2,35 +2,37 @@
 //!
 //! A record's address is in its bucket, so each takes two prefetches, some entries apart.
 
-use crate::memory::Memory;
+use super::Memory;
 
 /// How many entries ahead the bucket is prefetched. The record follows at half the distance.
 const DISTANCE: usize = 8;
 
 /// See the module. `F` returns the hash for an entry by its number.
-pub(super) struct Prefetcher<'a, F> {
+pub(crate) struct Prefetcher<'a, F> {
     memory: &'a Memory,
     hash_of: F,
     /// Those of the next entries, by number modulo [`DISTANCE`].
     hashes: [Option<u64>; DISTANCE],
 }
 
-impl<'a, F: Fn(usize) -> Option<u64>> Prefetcher<'a, F> {
-    pub(super) fn new(memory: &'a Memory, hash_of: F) -> Self {
-        let mut this = Self {
-            memory,
+impl Memory {
+    pub(crate) fn prefetcher<F: Fn(usize) -> Option<u64>>(&self, hash_of: F) -> Prefetcher<'_, F> {
+        let mut prefetcher = Prefetcher {
+            memory: self,
             hash_of,
             hashes: [None; DISTANCE],
         };
         // The first entry is about to miss in any case.
-        (1..DISTANCE).for_each(|number| this.fetch_bucket(number));
-        (1..DISTANCE / 2).for_each(|number| this.fetch_record(number));
-        this
+        (1..DISTANCE).for_each(|number| prefetcher.fetch_bucket(number));
+        (1..DISTANCE / 2).for_each(|number| prefetcher.fetch_record(number));
+        prefetcher
     }
+}
 
+impl<F: Fn(usize) -> Option<u64>> Prefetcher<'_, F> {
     /// Called before each entry runs.
     #[inline]
-    pub(super) fn advance(&mut self, number: usize) {
+    pub(crate) fn advance(&mut self, number: usize) {
         self.fetch_bucket(number + DISTANCE);
         self.fetch_record(number + DISTANCE / 2);
     }
