@@ -25,6 +25,7 @@ pub mod log;
 pub mod lsm;
 #[doc(hidden)]
 pub mod memory;
+mod prefetch;
 #[doc(hidden)]
 pub mod random;
 #[doc(hidden)]

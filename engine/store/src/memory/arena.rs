@@ -4,16 +4,19 @@
 //! Code that reads without holding the record in place must check afterwards (see the parent module) and must not trust
 //! a length before.
 
-use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering, fence};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering, fence};
 
 use super::layout::{Addr, Header, SUPERSEDED, load_bytes, padded_rest, store_bytes};
-use super::probe::{ValueOut, prefetch};
+use super::probe::ValueOut;
 use super::region::Region;
+use crate::prefetch::prefetch;
 use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
 use crate::{Error, ErrorKind, Result};
 
 /// In [`Chunk::live`]: the chunk belongs to a memtable.
-const OWNED: u32 = 1 << 31;
+const OWNED: u64 = 1 << 63;
+/// In [`Chunk::live`]: one record that is not a tombstone. The bits below it count all records.
+const VALUE: u64 = 1 << 32;
 
 /// How far ahead of its writer a chunk is prefetched.
 const AHEAD_BYTES: usize = 2048;
@@ -24,8 +27,14 @@ pub(super) struct Chunk {
     owner: AtomicU64,
     /// Words written so far.
     used: AtomicUsize,
-    /// How many slots of the table may point here, and [`OWNED`].
-    live: AtomicU32,
+    /// The sum of [`weight`] over the records that a slot of the table may point at, and [`OWNED`].
+    live: AtomicU64,
+}
+
+/// What a record adds to [`Chunk::live`]. Both counts share a word, so that a write changes them in one operation.
+#[inline]
+fn weight(header: Header) -> u64 {
+    1 + VALUE * u64::from(header.kind() != Some(Kind::Delete))
 }
 
 pub(super) struct Arena {
@@ -47,7 +56,7 @@ impl Arena {
         let chunk = |_| Chunk {
             owner: AtomicU64::new(0),
             used: AtomicUsize::new(0),
-            live: AtomicU32::new(0),
+            live: AtomicU64::new(0),
         };
         Ok(Self {
             words: Region::new(count * chunk_words)?,
@@ -109,7 +118,7 @@ impl Arena {
     pub(super) fn disown(&self, chunk: u32) -> bool {
         let chunk = &self.chunks[chunk as usize];
         chunk.owner.store(0, Ordering::Relaxed);
-        let live = chunk.live.fetch_and(!OWNED, Ordering::AcqRel) & !OWNED;
+        let live = chunk.live.fetch_and(!OWNED, Ordering::AcqRel) % VALUE;
         self.dirty.fetch_sub(live as usize, Ordering::Relaxed);
         chunk.used.load(Ordering::Relaxed) != 0
     }
@@ -117,6 +126,11 @@ impl Arena {
     /// Whether any slot may still point into the chunk.
     pub(super) fn is_live(&self, chunk: u32) -> bool {
         self.chunks[chunk as usize].live.load(Ordering::Acquire) & !OWNED != 0
+    }
+
+    /// Whether the chunk belongs to no memtable, and no slot points at a value in it. Tombstones may be left.
+    pub(super) fn is_garbage(&self, chunk: u32) -> bool {
+        self.chunks[chunk as usize].live.load(Ordering::Relaxed) < VALUE
     }
 
     /// Words left in a chunk.
@@ -139,13 +153,18 @@ impl Arena {
         let header = header.expect("the record fits, and its slack is limited");
         store_bytes(&slots[header.key_at()..], record.key);
         store_all_but_key(slots, header, record);
-        self.finish(chunk, words);
+        self.finish(chunk, header, words);
         addr
     }
 
     /// Replaces the record at `addr` by one of the same key. The caller holds the lock of the key's home bucket.
     #[inline]
     pub(super) fn overwrite(&self, addr: Addr, header: Header, record: &Record<'_>) {
+        let change = weight(header).wrapping_sub(weight(self.header(addr)));
+        if change != 0 {
+            let live = &self.chunk_of(addr).live;
+            live.fetch_add(change, Ordering::Relaxed);
+        }
         store_all_but_key(&self.words[addr.index()..], header, record);
     }
 
@@ -161,7 +180,7 @@ impl Arena {
         for (to, from) in slots.iter().zip(&self.words[from.index()..]) {
             to.store(from.load(Ordering::Relaxed), Ordering::Relaxed);
         }
-        self.finish(chunk, words);
+        self.finish(chunk, self.header(addr), words);
         addr
     }
 
@@ -181,27 +200,27 @@ impl Arena {
     }
 
     #[inline]
-    fn finish(&self, chunk: u32, words: usize) {
+    fn finish(&self, chunk: u32, header: Header, words: usize) {
         let chunk = &self.chunks[chunk as usize];
         let used = chunk.used.load(Ordering::Relaxed);
-        if chunk.live.fetch_add(1, Ordering::Relaxed) & OWNED != 0 {
+        if chunk.live.fetch_add(weight(header), Ordering::Relaxed) & OWNED != 0 {
             self.dirty.fetch_add(1, Ordering::Relaxed);
         }
         chunk.used.store(used + words, Ordering::Release);
     }
 
-    /// Removes the chunk's last record, which no slot ever pointed at.
-    pub(super) fn take_back(&self, chunk: u32, words: usize) {
-        let chunk = &self.chunks[chunk as usize];
-        chunk.used.fetch_sub(words, Ordering::Relaxed);
-        chunk.live.fetch_sub(1, Ordering::Relaxed);
+    /// Removes a chunk's last record, which no slot ever pointed at.
+    pub(super) fn take_back(&self, addr: Addr, words: usize) {
+        self.chunk_of(addr).used.fetch_sub(words, Ordering::Relaxed);
+        self.unlink(addr);
     }
 
     /// Records that the slot that pointed at `addr` does so no more. Call it with the bucket still locked: eviction
     /// locks the same bucket before the chunk is reused.
     #[inline]
     pub(super) fn unlink(&self, addr: Addr) {
-        if self.chunk_of(addr).live.fetch_sub(1, Ordering::AcqRel) & OWNED != 0 {
+        let weight = weight(self.header(addr));
+        if self.chunk_of(addr).live.fetch_sub(weight, Ordering::AcqRel) & OWNED != 0 {
             self.dirty.fetch_sub(1, Ordering::Relaxed);
         }
     }

@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use super::probe::prefetch;
 use super::spill::Spill;
 use super::{Addr, Memory};
+use crate::prefetch::prefetch;
 use crate::record::Record;
 #[cfg(test)]
 use crate::record::SEQ_MAX;
@@ -19,7 +19,7 @@ use crate::record::SEQ_MAX;
 /// Chunks that no memtable and no filler holds.
 pub(super) struct Lists {
     pub(super) free: Vec<u32>,
-    /// In the order of eviction: those without a live record, then the oldest.
+    /// In the order of eviction: [garbage](super::Arena::is_garbage), then the oldest.
     pub(super) clean: VecDeque<u32>,
     /// Out of use: see `limit`.
     pub(super) given_up: Vec<u32>,
@@ -249,16 +249,16 @@ impl Drop for Chunks {
         }
         let mut lists = memory.lists.lock();
         for &chunk in self.taken.get_mut().iter() {
-            if !memory.arena.disown(chunk) {
-                lists.free.push(chunk);
-            } else if memory.arena.is_live(chunk) {
-                lists.clean.push_back(chunk);
-            } else {
-                // Overwrites of a few hot keys must not evict everything else. Not free at once, as a sweep may be
-                // reading it.
-                lists.clean.push_front(chunk);
+            // Garbage is not free at once, as a sweep may be reading it.
+            match memory.arena.disown(chunk) {
+                true => lists.clean.push_back(chunk),
+                false => lists.free.push(chunk),
             }
         }
+        // Older chunks may have become garbage through this set's writes.
+        let is_garbage = |chunk: &u32| memory.arena.is_garbage(*chunk);
+        let (garbage, useful): (Vec<u32>, _) = lists.clean.drain(..).partition(is_garbage);
+        lists.clean.extend(garbage.into_iter().chain(useful));
         memory.free.store(lists.free.len(), Ordering::Relaxed);
     }
 }

@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use super::bucket::SLOTS;
 use super::layout::Header;
 use super::{Addr, Memory};
+use crate::prefetch::prefetch;
 use crate::record::hash_key;
 
 /// The chunk that clean records are copied into. Its mutex is the eviction mutex.
@@ -27,6 +28,13 @@ const SWEEP_BUCKETS: usize = 256;
 impl Memory {
     /// A free chunk for a memtable, by eviction if need be. One is left over for copies, if possible.
     pub(super) fn take_chunk(&self) -> Option<u32> {
+        // Garbage is reused before fresh memory, or a short queue would grow until it has touched the whole arena.
+        let next_to_evict = self.lists.lock().clean.front().copied();
+        if next_to_evict.is_some_and(|chunk| self.arena.is_garbage(chunk))
+            && let Some(mut filler) = self.filler.try_lock()
+        {
+            self.evict_oldest(&mut filler, true);
+        }
         if let Some(chunk) = self.pop_free(1) {
             return Some(chunk);
         }
@@ -199,7 +207,7 @@ impl Memory {
         if bucket < self.table.bucket_count() {
             for slot in 0..SLOTS {
                 if let Some(addr) = self.table.bucket(bucket).slot(slot).addr() {
-                    super::probe::prefetch(self.arena.pointer(addr));
+                    prefetch(self.arena.pointer(addr));
                 }
             }
         }

@@ -46,7 +46,7 @@ impl Memory {
             .is_some();
         // Checked under the lock: an entry that was removed from this bucket has raised the number.
         if is_known || self.is_stale(read_seq) || !home.insert(addr) {
-            self.arena.take_back(chunk, words);
+            self.arena.take_back(addr, words);
             return None;
         }
         Some(())

@@ -4,8 +4,9 @@
 
 use std::sync::atomic::{Ordering, fence};
 
+use super::Memory;
 use super::bucket::SLOTS;
-use super::{Memory, probe};
+use crate::prefetch::prefetch;
 use crate::record::Kind;
 
 /// How many buckets are gone through before fills and evictions may run.
@@ -70,7 +71,7 @@ impl Memory {
             if bucket.is_referenced(slot)
                 && let Some(addr) = bucket.slot(slot).addr()
             {
-                probe::prefetch(self.arena.pointer(addr));
+                prefetch(self.arena.pointer(addr));
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::probe::prefetch;
+use crate::prefetch::prefetch;
 use crate::record::{Kind, Record};
 
 /// Where a record lies, counted in words from the arena's start, and how many cache lines it has, so that they can be

@@ -9,6 +9,7 @@ use super::bucket::{Bucket, Patience};
 use super::layout::{Header, load_bytes};
 use super::table::tag;
 use super::{Addr, Memory};
+use crate::prefetch::prefetch;
 use crate::record::Kind;
 
 /// What the table knows of a key.
@@ -278,17 +279,4 @@ enum Look {
     /// A match that changed while it was read.
     Torn,
     Absent,
-}
-
-/// Prefetches a cache line. Any address may be given.
-#[inline]
-pub(super) fn prefetch(at: *const u8) {
-    #[cfg(target_arch = "x86_64")]
-    // SAFETY: a prefetch reads nothing as far as the program can tell, and never faults.
-    unsafe {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        _mm_prefetch::<_MM_HINT_T0>(at.cast());
-    }
-    #[cfg(not(target_arch = "x86_64"))]
-    let _ = at;
 }
