@@ -75,7 +75,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         };
         let tables = |level| {
             let tables = view.levels.tables(level).iter().map(|meta| {
-                let properties = view.tables.get(&meta.id).map(|table| table.properties());
+                let properties = view
+                    .tables
+                    .get(meta.id)
+                    .ok()
+                    .map(|table| table.properties());
                 TableAnatomy {
                     id: meta.id,
                     bytes: meta.bytes,

@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         for (_, meta) in view.levels.all() {
             verified.tables += 1;
             verified.records += meta.entries;
-            match view.table(meta.id) {
+            match view.tables.get(meta.id) {
                 Ok(table) => verified.problems.extend(table.verify().await),
                 Err(error) => verified.problems.push(error),
             }

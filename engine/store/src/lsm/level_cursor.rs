@@ -3,15 +3,16 @@
 use std::sync::Arc;
 
 use super::cursor::{Cursor, Direction, Position};
-use super::levels::TableMeta;
-use super::sstable::{CursorOptions, Table, TableCursor};
+use super::levels::SortedRun;
+use super::open_tables::OpenTables;
+use super::sstable::{CursorOptions, TableCursor};
 use crate::record::Record;
 use crate::{Reader, Result};
 
-/// See the module. A table's cursor is made when its turn comes.
+/// See the module. A table's cursor is made when its turn comes, so a short scan costs the same in a level of any size.
 pub(crate) struct LevelCursor<R: Reader> {
-    /// The tables by key.
-    tables: Vec<(Arc<TableMeta>, Table<R>)>,
+    tables: SortedRun,
+    open: Arc<OpenTables<R>>,
     direction: Direction,
     options: CursorOptions,
     current: Option<TableCursor<R>>,
@@ -21,12 +22,14 @@ pub(crate) struct LevelCursor<R: Reader> {
 
 impl<R: Reader> LevelCursor<R> {
     pub(crate) fn new(
-        tables: Vec<(Arc<TableMeta>, Table<R>)>,
+        tables: SortedRun,
+        open: &Arc<OpenTables<R>>,
         direction: Direction,
         options: CursorOptions,
     ) -> Self {
         Self {
             tables,
+            open: Arc::clone(open),
             direction,
             options,
             current: None,
@@ -37,14 +40,12 @@ impl<R: Reader> LevelCursor<R> {
     /// Makes the cursor of table `at` and seeks in it; `None` past the last table.
     fn enter(&mut self, at: usize, key: Option<&[u8]>) -> Result<Position> {
         self.at = at;
-        self.current = self
-            .tables
-            .get(at)
-            .map(|(_, table)| table.cursor(self.direction, self.options));
-        match &mut self.current {
-            Some(cursor) => cursor.seek(key),
-            None => Ok(Position::End),
-        }
+        self.current = None;
+        let Some(meta) = self.tables.get(at) else {
+            return Ok(Position::End);
+        };
+        let cursor = self.open.get(meta.id)?.cursor(self.direction, self.options);
+        self.current.insert(cursor).seek(key)
     }
 
     /// Goes on to the next tables as long as the present one is at its end.
@@ -69,11 +70,11 @@ impl<R: Reader> Cursor for LevelCursor<R> {
             // exhausted.
             (Some(key), Direction::Forward) => self
                 .tables
-                .partition_point(|(meta, _)| &*meta.smallest <= key)
+                .partition_point(|meta| &*meta.smallest <= key)
                 .saturating_sub(1),
             (Some(key), Direction::Backward) => self
                 .tables
-                .partition_point(|(meta, _)| &*meta.smallest < key)
+                .partition_point(|meta| &*meta.smallest < key)
                 .wrapping_sub(1),
         };
         let position = self.enter(at, key)?;

@@ -4,6 +4,7 @@
 //! opens a table or does I/O: everything is decided from [`TableMeta`], which the manifest keeps.
 
 use std::cmp::Reverse;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 pub use super::span::Span;
@@ -71,6 +72,30 @@ pub struct Levels {
     levels: [Arc<Vec<Arc<TableMeta>>>; LEVELS],
     bytes: [u64; LEVELS],
     values: Arc<SortedMap<u64, ValuesUse>>,
+}
+
+/// Tables that are sorted by key and do not overlap. Shares the list of the level that it is a part of.
+#[derive(Clone, Debug)]
+pub(crate) struct SortedRun {
+    level: Arc<Vec<Arc<TableMeta>>>,
+    part: Range<usize>,
+}
+
+impl From<Vec<Arc<TableMeta>>> for SortedRun {
+    fn from(tables: Vec<Arc<TableMeta>>) -> Self {
+        Self {
+            part: 0..tables.len(),
+            level: Arc::new(tables),
+        }
+    }
+}
+
+impl Deref for SortedRun {
+    type Target = [Arc<TableMeta>];
+
+    fn deref(&self) -> &Self::Target {
+        &self.level[self.part.clone()]
+    }
 }
 
 const CHECKING: &str = "checking the levels";
@@ -150,11 +175,24 @@ impl Levels {
 
     /// The tables of a level below 0 that share a key with `span`; a binary search.
     pub fn run(&self, level: usize, span: Span<'_>) -> &[Arc<TableMeta>] {
+        &self.levels[level][self.positions_of(level, span)]
+    }
+
+    /// As [`Self::run`], without a borrow. `None` if it is empty.
+    pub(crate) fn shared_run(&self, level: usize, span: Span<'_>) -> Option<SortedRun> {
+        let part = self.positions_of(level, span);
+        (!part.is_empty()).then(|| SortedRun {
+            level: Arc::clone(&self.levels[level]),
+            part,
+        })
+    }
+
+    fn positions_of(&self, level: usize, span: Span<'_>) -> Range<usize> {
         debug_assert!(level > 0, "level 0 is not sorted by key");
         let tables = &self.levels[level];
         let from = tables.partition_point(|table| table.span().ends_before(span.start));
         let to = tables.partition_point(|table| !span.ends_before(&table.smallest));
-        tables.get(from..to).unwrap_or(&[])
+        from..to.max(from)
     }
 
     /// The tables of any level that share a key with `span`, in the level's order.

@@ -8,6 +8,7 @@ pub mod levels;
 pub mod manifest;
 pub(crate) mod memtable;
 pub mod merge;
+pub(crate) mod open_tables;
 pub mod range_deletes;
 pub mod skip;
 pub mod span;

@@ -15,6 +15,7 @@ use crate::lsm::compaction::cut::Cutter;
 use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
 use crate::lsm::compaction::{Choice, CompactionOptions, Merge, State, leveled, manual};
 use crate::lsm::cursor::{Cursor, Direction, Position};
+use crate::lsm::level_cursor::LevelCursor;
 use crate::lsm::levels::{Edit, LAST};
 use crate::lsm::merge::MergeCursor;
 use crate::lsm::range_deletes::RangeDeletes;
@@ -103,7 +104,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     fn choose(&self, complete_upto: u64) -> Choice {
         let (view, options) = (self.view(), &self.compactions.options);
         let damaged = self.compactions.damaged.lock().clone();
-        let deletes = collect(view.table_range_deletes());
+        let deletes = collect(view.tables.range_deletes());
         let (oldest_snapshot, now_ms) = self.oldest_reader();
         let state = State {
             oldest_snapshot,
@@ -302,7 +303,7 @@ fn merge_range_deletes<S: Storage>(
         .iter()
         .filter(|(_, meta)| meta.range_deletes > 0)
     {
-        ranges.extend_from_slice(view.table(meta.id)?.range_deletes());
+        ranges.extend_from_slice(view.tables.get(meta.id)?.range_deletes());
     }
     Ok(ranges)
 }
@@ -315,7 +316,10 @@ fn merge_sources<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<Source
     let mut at = 0;
     while let Some((level, meta)) = merge.inputs.get(at) {
         if *level == 0 {
-            let cursor = view.table(meta.id)?.cursor(Direction::Forward, options);
+            let cursor = view
+                .tables
+                .get(meta.id)?
+                .cursor(Direction::Forward, options);
             sources.push(Source::Table(SkipDeleted::new(
                 cursor,
                 Direction::Forward,
@@ -331,7 +335,7 @@ fn merge_sources<S: Storage>(view: &View<S>, merge: &Merge) -> Result<Vec<Source
             .take_while(|(other, _)| other == level);
         let metas: Vec<_> = same.map(|(_, meta)| Arc::clone(meta)).collect();
         at += metas.len();
-        let cursor = view.level_cursor(&metas, Direction::Forward, options)?;
+        let cursor = LevelCursor::new(metas.into(), &view.tables, Direction::Forward, options);
         sources.push(Source::Level(SkipDeleted::new(
             cursor,
             Direction::Forward,

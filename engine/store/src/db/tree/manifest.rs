@@ -3,10 +3,11 @@
 use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 
-use super::view::{IdMap, View};
+use super::view::View;
 use super::{Frozen, Tree};
 use crate::lsm::levels::Edit;
 use crate::lsm::manifest::Manifest;
+use crate::lsm::open_tables::IdMap;
 use crate::lsm::sstable::Table;
 use crate::lsm::values::ValuesReader;
 use crate::sorted::SortedSet;
@@ -82,15 +83,10 @@ pub(crate) struct Opened<S: Storage> {
 impl<S: Storage> Opened<S> {
     /// Adds them to a view, and removes from it what its levels no longer name.
     pub(super) fn add_to(self, view: &mut View<S>) {
-        let mut tables: IdMap<_> = IdMap::clone(&view.tables);
-        tables.extend(self.tables.into_iter().map(|table| (table.id(), table)));
-        let live = SortedSet::of(view.levels.all().map(|(_, meta)| meta.id).collect());
-        tables.retain(|id, _| live.contains(id));
-        debug_assert_eq!(tables.len(), live.len(), "every live table is open");
         let mut values: IdMap<_> = IdMap::clone(&view.values);
         values.extend(self.values.into_iter().map(|file| (file.id(), file)));
         values.retain(|id, _| view.levels.values().contains_key(id));
-        view.tables = Arc::new(tables);
+        view.tables = Arc::new(view.tables.updated(&view.levels, self.tables));
         view.values = Arc::new(values);
     }
 }
@@ -129,7 +125,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn open_added(&self, edit: &Edit) -> Result<Opened<S>> {
         let view = self.view();
         let tables = edit.add.iter().map(|(_, meta)| meta.id);
-        let tables = tables.filter(|id| !view.tables.contains_key(id)).collect();
+        let tables = tables.filter(|&id| !view.tables.contains(id)).collect();
         let values = edit.values.iter().map(|file| file.id).collect();
         self.open_files(tables, values).await
     }

@@ -58,6 +58,7 @@ pub(crate) struct Tree<S: Storage, R> {
     /// Above this number, tables may still be ingested that are older than the active memtable.
     complete_upto: AtomicU64,
     unflushed_ranges: unflushed::UnflushedRanges,
+    miss_streaks: read::MissStreaks,
     snapshots: snapshot::Snapshots,
     /// Memtables that wait to be flushed, oldest first.
     frozen: Mutex<VecDeque<Frozen>>,
@@ -105,6 +106,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             visible: AtomicU64::new(writer.seq()),
             complete_upto: AtomicU64::new(complete_upto),
             unflushed_ranges: Default::default(),
+            miss_streaks: Default::default(),
             snapshots: Default::default(),
             frozen: Mutex::default(),
             flush_wanted: Signal::default(),

@@ -1,6 +1,7 @@
 //! The path of a read: hash table, then memtables, then tables; each layer is asked only if the one above has no
 //! answer.
 
+mod absent;
 mod now;
 
 use std::sync::Arc;
@@ -19,6 +20,8 @@ use crate::lsm::values::ValueRef;
 use crate::memory::{Probe, ValueOut};
 use crate::record::{Kind, Record, SEQ_MAX, ValueType, hash_key};
 use crate::{Reader, Result, Runtime, Storage};
+
+pub(super) use absent::MissStreaks;
 
 /// What is stored of a key besides its value.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -274,7 +277,7 @@ impl<'a> Search<'a> {
         view: &View<S>,
     ) -> Option<Result<Option<Found>>> {
         for (level, meta) in view.levels.holding(self.key) {
-            let table = match view.table(meta.id) {
+            let table = match view.tables.get(meta.id) {
                 Ok(table) => table,
                 Err(error) => return Some(Err(error)),
             };
@@ -506,7 +509,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     ) -> Result<Option<Found>> {
         let (hash, key, seq_max) = (search.hash, search.key, search.seq_max);
         for (level, meta) in view.levels.holding(key) {
-            let table = view.table(meta.id)?;
+            let table = view.tables.get(meta.id)?;
             if !search.enter(table, meta, level, trace) {
                 break;
             }

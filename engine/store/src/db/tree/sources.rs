@@ -1,17 +1,15 @@
 //! The cursors under a scan or a compaction: runs of memtables, tables of level 0, whole levels.
 
-use std::sync::Arc;
-
 use super::view::View;
 use crate::Storage;
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::level_cursor::LevelCursor;
-use crate::lsm::levels::{LEVELS, TableMeta};
+use crate::lsm::levels::{LEVELS, Span};
 use crate::lsm::memtable::RunCursor;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::skip::SkipDeleted;
 use crate::lsm::sstable::{CursorOptions, TableCursor};
-use crate::record::{RangeDelete, Record};
+use crate::record::{RangeDelete, Record, SEQ_MAX};
 use crate::{Reader, Result};
 
 /// Any one source of records.
@@ -77,40 +75,25 @@ impl<S: Storage> View<S> {
                     .map(Source::Run),
             );
         }
-        let span = crate::lsm::levels::Span::between(start, end);
-        let options = CursorOptions::default();
-        for level in 0..LEVELS {
-            if level == 0 {
-                for meta in &self.levels.overlapping(level, span) {
-                    let cursor = self.table(meta.id)?.cursor(direction, options);
-                    let skipping =
-                        SkipDeleted::new(cursor, direction, deletes.clone(), seq, meta.largest_seq);
-                    sources.push(Source::Table(skipping));
-                }
-                continue;
-            }
-            let metas = self.levels.run(level, span);
-            if let Some(newest) = metas.iter().map(|meta| meta.largest_seq).max() {
-                let cursor = self.level_cursor(metas, direction, options)?;
-                let skipping = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
-                sources.push(Source::Level(skipping));
-            }
+        let (span, options) = (Span::between(start, end), CursorOptions::default());
+        let level_0 = self.levels.tables(0).iter();
+        for meta in level_0.filter(|meta| meta.span().overlaps(span)) {
+            let cursor = self.tables.get(meta.id)?.cursor(direction, options);
+            let skipping =
+                SkipDeleted::new(cursor, direction, deletes.clone(), seq, meta.largest_seq);
+            sources.push(Source::Table(skipping));
+        }
+        for run in (1..LEVELS).filter_map(|level| self.levels.shared_run(level, span)) {
+            // Finding the newest record visits every table, and serves only to skip what range deletes hide.
+            let newest = match deletes.is_empty() {
+                true => SEQ_MAX,
+                false => run.iter().map(|meta| meta.largest_seq).fold(0, u64::max),
+            };
+            let cursor = LevelCursor::new(run, &self.tables, direction, options);
+            let skipping = SkipDeleted::new(cursor, direction, deletes.clone(), seq, newest);
+            sources.push(Source::Level(skipping));
         }
         Ok(ScanSources { sources, deletes })
-    }
-
-    /// A cursor over tables of one level, which are sorted and do not overlap.
-    pub(crate) fn level_cursor(
-        &self,
-        metas: &[Arc<TableMeta>],
-        direction: Direction,
-        options: CursorOptions,
-    ) -> Result<LevelCursor<S::Reader>> {
-        let tables = metas
-            .iter()
-            .map(|meta| Ok((Arc::clone(meta), self.table(meta.id)?.clone())))
-            .collect::<Result<_>>()?;
-        Ok(LevelCursor::new(tables, direction, options))
     }
 
     /// The range deletes from `start` on and before `end` that a reader at `seq` sees. Of those in a memtable that
@@ -128,7 +111,7 @@ impl<S: Storage> View<S> {
             let goes_on = range.end.as_ref().is_none_or(|end| **end > *start);
             range.seq <= seq && begins && goes_on
         };
-        deletes.extend(self.table_range_deletes().filter(is_met).cloned());
+        deletes.extend(self.tables.range_deletes().filter(is_met).cloned());
         deletes
     }
 }

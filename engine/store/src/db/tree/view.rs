@@ -4,18 +4,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use hashbrown::HashMap;
 use parking_lot::Mutex;
 
+use crate::Storage;
 use crate::lsm::levels::Levels;
 use crate::lsm::memtable::Memtable;
-use crate::lsm::sstable::Table;
+use crate::lsm::open_tables::{IdMap, OpenTables};
 use crate::lsm::values::ValuesReader;
-use crate::record::RangeDelete;
-use crate::{Error, ErrorKind, Object, Result, Storage};
-
-/// Deterministic, and fast on the small integers that identify objects.
-pub(crate) type IdMap<T> = HashMap<u64, T, foldhash::fast::FixedState>;
 
 /// One consistent set of everything that holds records. Immutable; a change makes a new one.
 pub(crate) struct View<S: Storage> {
@@ -27,7 +22,7 @@ pub(crate) struct View<S: Storage> {
     pub frozen: Vec<Arc<Memtable>>,
     pub levels: Arc<Levels>,
     /// Every table of `levels`, open.
-    pub tables: Arc<IdMap<Table<S::Reader>>>,
+    pub tables: Arc<OpenTables<S::Reader>>,
     /// Every file of large values of `levels`, open.
     pub values: Arc<IdMap<ValuesReader<S::Reader>>>,
 }
@@ -84,26 +79,5 @@ impl<S: Storage> View<S> {
     /// The memtables, the newest first.
     pub(crate) fn memtables(&self) -> impl Iterator<Item = &Arc<Memtable>> {
         std::iter::once(&self.active).chain(&self.frozen)
-    }
-
-    /// An open table of this view.
-    pub(crate) fn table(&self, id: u64) -> Result<&Table<S::Reader>> {
-        self.tables.get(&id).ok_or_else(|| {
-            Error::new(
-                ErrorKind::Missing,
-                "reading",
-                "SSTable is in the manifest but not open",
-            )
-            .on(Object::Table(id))
-        })
-    }
-
-    /// Every range delete that any of its tables holds.
-    pub(crate) fn table_range_deletes(&self) -> impl Iterator<Item = &RangeDelete> {
-        self.levels
-            .all()
-            .filter(|(_, meta)| meta.range_deletes > 0)
-            .filter_map(|(_, meta)| self.tables.get(&meta.id))
-            .flat_map(|table| table.range_deletes())
     }
 }

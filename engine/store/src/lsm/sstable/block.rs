@@ -21,6 +21,7 @@ use bytes::Bytes;
 
 use super::Damage;
 use crate::codec::{Decoder, put_varint};
+use crate::prefetch::prefetch_all;
 use crate::record::{KEY_BYTES_MAX, Kind, Record, SEQ_MAX};
 
 /// The largest head of an entry: four varints of at most ten bytes, one of three and the flags.
@@ -200,6 +201,9 @@ pub(crate) struct Hit {
     pub(crate) same_key: bool,
 }
 
+/// A longer block is mostly one value, which a search skips.
+const MAX_PREFETCHED_BYTES: usize = 8 << 10;
+
 /// A block that was read: its bytes, and where its restarts begin.
 #[derive(Clone, Debug)]
 pub(crate) struct Block {
@@ -225,6 +229,14 @@ impl Block {
 
     pub(crate) fn bytes(&self) -> &Bytes {
         &self.bytes
+    }
+
+    /// Prefetches a data block that is about to be searched. Each entry says where the next begins, so the search
+    /// would otherwise wait for one cache line after another.
+    pub(crate) fn prefetch(&self) {
+        if self.bytes.len() <= MAX_PREFETCHED_BYTES {
+            prefetch_all(&self.bytes);
+        }
     }
 
     /// The same block, in a buffer that nothing else shares.

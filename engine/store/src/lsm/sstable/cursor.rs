@@ -152,6 +152,7 @@ impl<R: Reader> TableCursor<R> {
             }
             State::WantsData(handle) => {
                 self.data_offset = handle.offset;
+                block.prefetch();
                 self.data.reset(block);
                 let found = match &self.target {
                     Some(key) => self.data.seek(key, NEWEST),

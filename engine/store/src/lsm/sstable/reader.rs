@@ -184,6 +184,14 @@ impl<R: Reader> Table<R> {
         }
     }
 
+    /// Whether a filter block that the table keeps in memory shows that it has no key with this hash.
+    #[inline]
+    pub(crate) fn rules_out(&self, hash: u64) -> bool {
+        let (number, line) = self.0.footer.filter.locate(hash);
+        let block = self.0.pins.filter(number);
+        block.is_some_and(|block| matches!(may_hold(block, line, hash), Ok(false)))
+    }
+
     /// A cursor over its records.
     pub fn cursor(&self, direction: Direction, options: CursorOptions) -> TableCursor<R> {
         TableCursor::new(self.clone(), direction, options)
@@ -284,6 +292,7 @@ impl<R: Reader> Inner<R> {
     }
 
     fn find(&self, lookup: &Lookup<'_>, block: &Block) -> Result<Option<Found>, Damage> {
+        block.prefetch();
         let hit = block.search(lookup.key, lookup.seq_max)?;
         Ok(hit.filter(|hit| hit.same_key).map(|hit| Found {
             seq: hit.entry.seq,

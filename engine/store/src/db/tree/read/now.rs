@@ -22,12 +22,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     ) -> Result<Option<bool>> {
         let before = out.len();
         let hash = hash_key(key);
+        if self.miss_streaks.predicts_miss() && self.rules_out(hash, key) {
+            return Ok(Some(false));
+        }
         let found = match self.known(hash, key, self.visible.load(Acquire), out)? {
             Known::Here { of, deadline_ms } => is_alive(Meta { of, deadline_ms }),
             Known::Absent => Some(false),
             Known::Separated { .. } | Known::Older => None,
-            Known::Cold => return self.get_cold_now(hash, key, out, is_alive),
+            Known::Cold => self.get_cold_now(hash, key, out, is_alive)?,
         };
+        self.miss_streaks.record(found == Some(false));
         if found != Some(true) {
             out.truncate(before);
         }

@@ -1,0 +1,89 @@
+//! A faster path for a thread that keeps asking for keys that do not exist.
+//!
+//! Such a read waits for memory twice: for its bucket of the hash table, and then for the tables' filters. Asking the
+//! filters while the bucket is on its way saves one wait. It would slow reads of existing keys, so it is tried only
+//! after several misses in a row.
+
+use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
+
+use crate::db::tree::Tree;
+use crate::memory::Probe;
+use crate::record::SEQ_MAX;
+use crate::striped::Striped;
+use crate::{Runtime, Storage};
+
+const MIN_STREAK: u8 = 4;
+
+/// How many reads in a row each thread has made of keys that the store does not have. Only a hint.
+#[derive(Default)]
+pub(in crate::db::tree) struct MissStreaks(Striped<AtomicU8>);
+
+impl MissStreaks {
+    #[inline]
+    pub(super) fn predicts_miss(&self) -> bool {
+        self.0.own().load(Relaxed) >= MIN_STREAK
+    }
+
+    #[inline]
+    pub(super) fn record(&self, is_miss: bool) {
+        let streak = self.0.own();
+        let before = streak.load(Relaxed);
+        let after = if is_miss {
+            MIN_STREAK.min(before + 1)
+        } else {
+            0
+        };
+        if after != before {
+            streak.store(after, Relaxed);
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> Tree<S, R> {
+    /// Whether the filters and the hash table show that the store has no version of a key.
+    pub(super) fn rules_out(&self, hash: u64, key: &[u8]) -> bool {
+        self.memory.prefetch_bucket(hash);
+        let view = self.view.borrow();
+        let lacks_key = |id| view.tables.get(id).is_ok_and(|table| table.rules_out(hash));
+        let is_absent = view.levels.holding(key).all(|(_, meta)| lacks_key(meta.id))
+            && self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
+            // Otherwise the key may have been flushed and evicted between the two checks.
+            && self.view.borrow().generation == view.generation;
+        if is_absent {
+            self.context.counters.cold_reads.count();
+        }
+        is_absent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::record::hash_key;
+    use crate::sim::TestRuntime;
+    use crate::{Db, MemoryStorage, Options};
+
+    #[test]
+    fn keys_in_any_layer_are_found_after_a_streak_of_misses() {
+        let runtime = TestRuntime::new(1);
+        let opening = Db::open(MemoryStorage::new(), runtime.clone(), Options::default());
+        let db = runtime.block_on(opening).unwrap();
+        let tree = &db.core().tree;
+        let get = |key: &[u8]| runtime.block_on(db.get(key)).unwrap();
+        for key in [b"a flushed", b"z flushed"] {
+            runtime.block_on(db.put(key, b"value")).unwrap();
+        }
+        runtime.block_on(db.flush()).unwrap();
+        tree.memory().clear_clean();
+        runtime.block_on(db.put(b"unflushed", b"value")).unwrap();
+        for key in [b"a flushed", b"z flushed", b"unflushed"] {
+            for _ in 0..MIN_STREAK {
+                assert_eq!(get(b"missing"), None);
+            }
+            assert!(tree.miss_streaks.predicts_miss());
+            assert!(tree.rules_out(hash_key(b"missing"), b"missing"));
+            assert_eq!(get(key).unwrap(), b"value"[..]);
+            assert!(!tree.miss_streaks.predicts_miss());
+        }
+    }
+}

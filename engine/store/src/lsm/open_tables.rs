@@ -1,0 +1,67 @@
+//! The open tables of one version of the levels.
+
+use hashbrown::HashMap;
+
+use super::levels::Levels;
+use super::sstable::Table;
+use crate::record::RangeDelete;
+use crate::{Error, ErrorKind, Object, Reader, Result};
+
+/// Deterministic, and fast on the small integers that identify objects.
+pub(crate) type IdMap<T> = HashMap<u64, T, foldhash::fast::FixedState>;
+
+/// See the module. Immutable; a change makes a new one.
+pub(crate) struct OpenTables<R> {
+    by_id: IdMap<Table<R>>,
+    /// Every scan needs these, and they are few among many.
+    with_range_deletes: Vec<Table<R>>,
+}
+
+impl<R> Default for OpenTables<R> {
+    fn default() -> Self {
+        Self {
+            by_id: IdMap::default(),
+            with_range_deletes: Vec::new(),
+        }
+    }
+}
+
+impl<R: Reader> OpenTables<R> {
+    /// The tables of `levels`, each of which is open here already or is among `opened`.
+    pub(crate) fn updated(&self, levels: &Levels, opened: Vec<Table<R>>) -> Self {
+        let opened: IdMap<_> = opened
+            .into_iter()
+            .map(|table| (table.id(), table))
+            .collect();
+        let mut next = Self::default();
+        for (_, meta) in levels.all() {
+            let table = opened.get(&meta.id).or_else(|| self.by_id.get(&meta.id));
+            debug_assert!(table.is_some(), "every live table is open");
+            let Some(table) = table else { continue };
+            next.by_id.insert(meta.id, table.clone());
+            if meta.range_deletes > 0 {
+                next.with_range_deletes.push(table.clone());
+            }
+        }
+        next
+    }
+
+    pub(crate) fn contains(&self, id: u64) -> bool {
+        self.by_id.contains_key(&id)
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, id: u64) -> Result<&Table<R>> {
+        self.by_id.get(&id).ok_or_else(|| {
+            let detail = "SSTable is in the manifest but not open";
+            Error::new(ErrorKind::Missing, "reading", detail).on(Object::Table(id))
+        })
+    }
+
+    /// Every range delete that any of the tables holds.
+    pub(crate) fn range_deletes(&self) -> impl Iterator<Item = &RangeDelete> {
+        self.with_range_deletes
+            .iter()
+            .flat_map(Table::range_deletes)
+    }
+}
