@@ -21,6 +21,9 @@ use crate::{Result, Runtime, Storage};
 const MAX_BYTES: usize = 256 << 10;
 /// The replay cost of an entry besides that of its writes, in records.
 const ENTRY_COST: usize = 2;
+/// So many bytes that a step writes cost as much as one more record. Scattered writes to a large collection spend their
+/// time on fetching and searching its nodes.
+const BYTES_PER_COST: usize = 256;
 
 /// The buffers of the task that applies. Empty between steps, except for the events of an unfinished atomic batch.
 pub struct Step<M: Machine> {
@@ -216,6 +219,8 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Stepping<'a, S, R, M> {
     /// Makes the entries so far take effect. Within an atomic batch they stay invisible until its last step.
     pub(super) fn end(&mut self) {
         let (core, is_in_batch) = (self.core, self.applier.is_in_batch);
+        let bytes = self.applier.scratch.writes.bytes();
+        self.applier.add_replay_cost(bytes / BYTES_PER_COST);
         let (writer, step) = (&mut self.applier.writer, &mut *self.applier.scratch);
         if is_in_batch {
             append(core, writer, &step.writes);
