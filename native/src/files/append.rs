@@ -112,8 +112,7 @@ impl AppendFile {
             folder,
             len,
         } = start;
-        let is_log = matches!(object, Object::Segment(_));
-        let growth = Growth::new(&file, len, is_log);
+        let growth = Growth::new(&file, len, &object);
         Self {
             id,
             object,
@@ -268,8 +267,9 @@ impl AppendFile {
 
 impl Drop for AppendFile {
     fn drop(&mut self) {
-        let allocated = self.disk.get_mut().growth.allocated();
-        let written = *self.written.get_mut();
+        let growth = &self.disk.get_mut().growth;
+        let (allocated, written) = (growth.allocated(), *self.written.get_mut());
+        growth.closed(&self.file, written);
         self.directory.writer_gone(&self.object, self.id, || {
             if allocated > written {
                 // Only space is lost if this fails: zeros at the end are a clean end.
