@@ -2,7 +2,9 @@
 import { stores } from './stores.js';
 
 const KEYS = 10_000;
-const LONE_PUTS = 1000;
+const READ_KEYS = 1000;
+const PUT_ROUNDS = 21;
+const PUTS_PER_TURN = 100;
 const IN_FLIGHT = 64;
 /** Reads go on until so much time has passed. */
 const READ_MS = 500;
@@ -19,13 +21,31 @@ const rateOf = async (count, work) => {
   return (done / (performance.now() - begun)) * 1000;
 };
 
+/**
+ * The rates of awaited puts, by store and round. They differ less between stores than they drift over time, most of all
+ * while the browser is still starting, so the stores take turns.
+ */
+export const measurePuts = async (chosen) => {
+  const opened = [];
+  for (const name of chosen) opened.push({ name, store: await stores[name](`put ${name}`), rates: [] });
+  const pairs = pairsOf(PUT_ROUNDS * PUTS_PER_TURN);
+  for (let round = 0; round < PUT_ROUNDS; round++) {
+    const turn = pairs.slice(round * PUTS_PER_TURN, (round + 1) * PUTS_PER_TURN);
+    for (const { store, rates } of round % 2 === 0 ? opened : opened.toReversed()) {
+      const putAll = async () => {
+        for (const [key, value] of turn) await store.put(key, value);
+      };
+      rates.push(await rateOf(PUTS_PER_TURN, putAll));
+    }
+  }
+  for (const { store } of opened) await store.close();
+  return Object.fromEntries(opened.map(({ name, rates }) => [name, rates]));
+};
+
 export const measure = async (name) => {
   const pairs = pairsOf(KEYS);
   const rates = {};
   let store = await stores[name](`speed ${name}`);
-  rates.put = await rateOf(LONE_PUTS, async () => {
-    for (const [key, value] of pairs.slice(0, LONE_PUTS)) await store.put(key, value);
-  });
   rates['64 puts in flight'] = await rateOf(KEYS, async () => {
     let next = 0;
     const lane = async () => {
@@ -40,11 +60,11 @@ export const measure = async (name) => {
     await store.putMany(pairs);
   });
   // Each key has been read before: what is kept in memory is there.
-  for (const [key] of pairs.slice(0, LONE_PUTS)) await store.get(key);
+  for (const [key] of pairs.slice(0, READ_KEYS)) await store.get(key);
   rates.get = await rateOf(0, async (begun) => {
     let count = 0;
     while (performance.now() < begun + READ_MS) {
-      for (let at = 0; at < 50; at++) await store.get(pairs[(count + at) % LONE_PUTS][0]);
+      for (let at = 0; at < 50; at++) await store.get(pairs[(count + at) % READ_KEYS][0]);
       count += 50;
     }
     return count;

@@ -1,5 +1,5 @@
 // Speeds in a page, beside other stores: `npm ci && npm start`, behind `npm run build` in web. 10,000 keys of 16 bytes,
-// values of 100; the median of 3 fresh profiles, each of which measures all stores one after the other.
+// values of 100; the median of 3 fresh profiles, each of which measures all stores.
 //
 // Words choose stores whose names hold one of them; RUNS says how many profiles.
 import path from 'node:path';
@@ -13,24 +13,29 @@ const words = process.argv.slice(2);
 
 await build({ entryPoints: [`${HERE}/page.js`], outfile: `${HERE}/dist/page.js`, bundle: true, format: 'esm', logLevel: 'error' });
 
+const median = (numbers) => [...numbers].sort((a, b) => a - b)[numbers.length >> 1];
+
 const runs = [];
 for (let run = 0; run < RUNS; run++) {
   await withBrowser(async (browser) => {
     const page = await browser.tab();
     const names = await page.evaluate(async () => (await import('/speed/dist/page.js')).names);
+    const chosen = names.filter((name) => words.length === 0 || words.some((word) => name.includes(word)));
+    console.error(`profile ${run + 1} of ${RUNS}: awaited puts`);
+    const puts = await page.evaluate(async (chosen) => (await import('/speed/dist/page.js')).measurePuts(chosen), chosen);
     const found = {};
-    for (const name of names.filter((name) => words.length === 0 || words.some((word) => name.includes(word)))) {
+    for (const name of chosen) {
       console.error(`profile ${run + 1} of ${RUNS}: ${name}`);
-      found[name] = await page.evaluate(async (name) => {
+      const others = await page.evaluate(async (name) => {
         const { measure, openingOf } = await import('/speed/dist/page.js');
         return { ...(await measure(name)), 'open 100,000, ms': name.startsWith('trilith') ? await openingOf(name) : undefined };
       }, name);
+      found[name] = { put: median(puts[name]), ...others };
     }
     runs.push(found);
   }, { speed: HERE });
 }
 
-const median = (numbers) => [...numbers].sort((a, b) => a - b)[numbers.length >> 1];
 const shown = (number) => (number === undefined ? '' : Number(number.toPrecision(3)).toLocaleString('en'));
 const columns = Object.keys(Object.values(runs[0])[0]);
 console.log(`| | ${columns.join(' | ')} |\n|---|${'---|'.repeat(columns.length)}`);
