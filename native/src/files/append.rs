@@ -112,7 +112,8 @@ impl AppendFile {
             folder,
             len,
         } = start;
-        let growth = Growth::new(&file, len, &object);
+        let is_log = matches!(object, Object::Segment(_));
+        let growth = Growth::new(&file, len, is_log);
         Self {
             id,
             object,
@@ -267,9 +268,8 @@ impl AppendFile {
 
 impl Drop for AppendFile {
     fn drop(&mut self) {
-        let growth = &self.disk.get_mut().growth;
-        let (allocated, written) = (growth.allocated(), *self.written.get_mut());
-        growth.closed(&self.file, written);
+        let allocated = self.disk.get_mut().growth.allocated();
+        let written = *self.written.get_mut();
         self.directory.writer_gone(&self.object, self.id, || {
             if allocated > written {
                 // Only space is lost if this fails: zeros at the end are a clean end.

@@ -1,11 +1,6 @@
 //! How a file grows on the disk: the log ahead of its writes, everything else behind them.
-//!
-//! Files of the archive also leave the page cache once they are on the disk. They are kept for long and seldom read, so
-//! they would displace the SSTables' pages.
 
 use std::fs::File;
-
-use trilith::Object;
 
 use crate::sys;
 
@@ -25,15 +20,12 @@ static ZEROES: [u8; 16 << 10] = [0; _];
 
 pub(super) struct Growth {
     is_log: bool,
-    is_archive: bool,
     can_reserve: bool,
     /// Space was set aside up to here, and the file is as long; where none was, its first length.
     allocated: u64,
     step: u64,
     /// Write-back was started up to here.
     kicked: u64,
-    /// The page cache was asked to drop the bytes up to here.
-    evicted: u64,
     window_end: u64,
     /// Syncs seen in this window, and how far the last one reached.
     syncs: u32,
@@ -41,16 +33,13 @@ pub(super) struct Growth {
 }
 
 impl Growth {
-    pub(super) fn new(file: &File, len: u64, object: &Object) -> Self {
-        let is_log = matches!(object, Object::Segment(_));
+    pub(super) fn new(file: &File, len: u64, is_log: bool) -> Self {
         let mut growth = Self {
             is_log,
-            is_archive: matches!(object, Object::Archive(_)),
             can_reserve: is_log,
             allocated: len,
             step: STEP_MIN,
             kicked: len,
-            evicted: 0,
             window_end: len + WINDOW,
             syncs: 0,
             synced: len,
@@ -90,19 +79,7 @@ impl Growth {
         }
         if !self.is_log && end - self.kicked >= WRITEBACK_EVERY {
             sys::start_writeback(file, self.kicked, end - self.kicked);
-            // Only clean pages are dropped, and the last write-back has probably finished.
-            if self.is_archive && self.kicked > self.evicted {
-                sys::evict_cached(file, self.evicted, self.kicked - self.evicted);
-                self.evicted = self.kicked;
-            }
             self.kicked = end;
-        }
-    }
-
-    /// Called when the writer is done with a file of `end` bytes. A small file stays cached.
-    pub(super) fn closed(&self, file: &File, end: u64) {
-        if self.is_archive && end >= MIB {
-            sys::evict_cached(file, 0, end);
         }
     }
 
@@ -139,7 +116,7 @@ mod tests {
     fn a_log_that_is_synced_often_keeps_its_bytes_and_ends_in_zeroes() {
         let named = tempfile::NamedTempFile::new().unwrap();
         let file = named.as_file();
-        let mut growth = Growth::new(file, 0, &Object::Segment(1));
+        let mut growth = Growth::new(file, 0, true);
         let (record, mut end) = ([7; 3_001], 0);
         while end < 2 * STEP_MIN {
             let from = end;

@@ -17,9 +17,6 @@ pub(crate) fn preallocate(_file: &File, _offset: u64, _len: u64) -> io::Result<(
 /// The system writes back when it sees fit.
 pub(crate) fn start_writeback(_file: &File, _offset: u64, _len: u64) {}
 
-/// The system evicts when it sees fit.
-pub(crate) fn evict_cached(_file: &File, _offset: u64, _len: u64) {}
-
 /// Not known.
 pub(crate) fn boot_id() -> Option<u128> {
     None
