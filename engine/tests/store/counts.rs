@@ -231,3 +231,39 @@ fn deadlines_that_move_back_and_forth_leave_few_entries_in_the_index() {
         assert_eq!(runtime.block_on(noted_deadlines(&store)), 0);
     }
 }
+
+/// Replay writes blindly, and so lists deadlines elsewhere. Logged effects count on the keys that were removed.
+#[test]
+fn replay_removes_the_expired_keys_that_were_removed_before_the_crash() {
+    let runtime = TestRuntime::new(1);
+    let (process, storage) = (runtime.process(), FaultyStorage::new());
+    let roomy = || Options {
+        memtable_bytes: None,
+        segment_bytes: 1 << 20,
+        ..options()
+    };
+    let opened = Node::open(storage.clone(), process.clone(), roomy());
+    let store = runtime.block_on(opened).unwrap();
+    let set_all = |ttl_ms: u64| {
+        for key in 0..100 {
+            run_lines(&runtime, &store, &[&format!("SET key:{key} v PX {ttl_ms}")]);
+        }
+    };
+    set_all(3_600_000);
+    runtime.block_on(store.store().db().flush()).unwrap();
+    set_all(1_500);
+    runtime.advance(Duration::from_secs(3));
+    assert_eq!(store.stats().store.keys, 0);
+    // A command over two ranges is logged as its effects.
+    run_lines(&runtime, &store, &["SET source v"]);
+    for key in 0..100 {
+        run_lines(&runtime, &store, &[&format!("COPY source key:{key}")]);
+    }
+    process.kill();
+    drop(store);
+
+    let storage = storage.restart(CrashMode::ProcessKilled);
+    let opened = Node::open(storage, runtime.clone(), roomy());
+    let store = runtime.block_on(opened).unwrap();
+    assert_eq!(run_lines(&runtime, &store, &["DBSIZE"]), [Reply::Int(101)]);
+}

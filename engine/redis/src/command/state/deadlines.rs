@@ -45,21 +45,24 @@ impl State<'_> {
         self.list(home, key, listed_ms);
     }
 
-    /// Handles the entry at `listed_ms`, which is due. Removes the key if it has expired, and returns whether it did.
+    /// Handles the entry at `listed_ms`, which is due. Returns whether it has removed the key.
+    ///
+    /// Only the entry at the exact deadline removes a key. That must not depend on the rest of the index, which can be
+    /// different in replay: a blind write does not know the deadline that it replaces.
     pub(in crate::command) fn expire(&mut self, key: &[u8], listed_ms: u64) -> Result<bool, Halt> {
         let home = self.home(key);
         let present = self.record_meta(&internal_key(home, key))?;
         let deadline_ms = present.map_or(0, |meta| meta.deadline_ms);
-        let is_expired = !is_alive(deadline_ms, self.scope.now_ms);
         if deadline_ms != listed_ms {
             self.unlist(home, key, listed_ms);
-            if deadline_ms < listed_ms || self.is_listed_after(home, key, deadline_ms, listed_ms)? {
-                return Ok(false);
-            }
-            if !is_expired {
+            if deadline_ms > listed_ms
+                && !self.is_listed_after(home, key, deadline_ms, listed_ms)?
+            {
                 self.list(home, key, deadline_ms);
             }
+            return Ok(false);
         }
+        let is_expired = !is_alive(deadline_ms, self.scope.now_ms);
         if is_expired {
             self.remove(home, key)?;
         }
