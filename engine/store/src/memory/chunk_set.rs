@@ -249,10 +249,12 @@ impl Drop for Chunks {
         }
         let mut lists = memory.lists.lock();
         for &chunk in self.taken.get_mut().iter() {
-            // Garbage is not free at once, as a sweep may be reading it.
-            match memory.arena.disown(chunk) {
-                true => lists.clean.push_back(chunk),
-                false => lists.free.push(chunk),
+            // Even a chunk without live records has to pass through eviction, as a sweep may be reading it.
+            let has_records = memory.arena.disown(chunk);
+            if has_records {
+                lists.clean.push_back(chunk);
+            } else {
+                lists.free.push(chunk);
             }
         }
         // Older chunks may have become garbage through this set's writes.

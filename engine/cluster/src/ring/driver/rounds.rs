@@ -20,7 +20,7 @@ use trilith_store::{ErrorKind, Runtime, Storage};
 const AGAIN_MOST_MS: u64 = 16;
 /// How long a write waits until enough replicas are reachable.
 const QUORUM_PATIENCE_MS: u64 = 1_000;
-/// A round holds the replies of at most this many reads that ride or that a write overtakes.
+/// Bounds the replies that a round holds: so many reads may ride, and so many may come before any of its writes.
 const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
 const OPEN_SHARE: usize = 4;
