@@ -6,9 +6,9 @@ use super::code::{code_outside_tests, is_test, test_modules};
 use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
-const GROUND: [&str; 13] = [
-    "codec", "double", "error", "frame", "halt", "random", "record", "runtime", "signal", "slot",
-    "sorted", "striped", "turns",
+const GROUND: [&str; 14] = [
+    "codec", "double", "error", "frame", "halt", "prefetch", "random", "record", "runtime",
+    "signal", "slot", "sorted", "striped", "turns",
 ];
 
 /// The crates whose top-level modules are layered. Cargo keeps the order between crates.

@@ -38,8 +38,6 @@ mod verify;
 mod writer;
 
 #[cfg(test)]
-mod measure;
-#[cfg(test)]
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;

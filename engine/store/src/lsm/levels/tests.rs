@@ -1,0 +1,221 @@
+//! Tests of the levels, and builders of trees that the tests of compaction share.
+
+use std::ops::Bound;
+
+use super::*;
+use crate::ErrorKind;
+
+/// A table over `start..=end` with the sequence numbers `seqs`.
+pub(crate) fn table(
+    id: u64,
+    start: &str,
+    end: &str,
+    seqs: std::ops::RangeInclusive<u64>,
+) -> TableMeta {
+    TableMeta {
+        id,
+        bytes: 100,
+        smallest: start.as_bytes().into(),
+        largest: Bound::Included(end.as_bytes().into()),
+        smallest_seq: *seqs.start(),
+        largest_seq: *seqs.end(),
+        entries: 10,
+        deletes: 0,
+        range_deletes: 0,
+        deadlines: Deadlines::default(),
+        values: Vec::new(),
+    }
+}
+
+/// A tree of these tables.
+pub(crate) fn tree(tables: Vec<(usize, TableMeta)>) -> Levels {
+    try_tree(tables).unwrap()
+}
+
+fn try_tree(tables: Vec<(usize, TableMeta)>) -> Result<Levels> {
+    let add = tables
+        .into_iter()
+        .map(|(level, table)| (level, Arc::new(table)))
+        .collect();
+    let edit = Edit {
+        add,
+        ..Edit::default()
+    };
+    Ok(Levels::default().apply(&edit)?.levels)
+}
+
+fn ids<'a>(tables: impl IntoIterator<Item = &'a Arc<TableMeta>>) -> Vec<u64> {
+    tables.into_iter().map(|table| table.id).collect()
+}
+
+fn sample() -> Levels {
+    tree(vec![
+        (0, table(1, "a", "m", 50..=59)),
+        (0, table(2, "k", "z", 60..=69)),
+        (1, table(3, "a", "c", 40..=49)),
+        (1, table(4, "d", "f", 30..=49)),
+        (6, table(5, "b", "e", 1..=9)),
+    ])
+}
+
+#[test]
+fn a_key_is_asked_of_the_newest_first() {
+    let levels = sample();
+    let asked = |key: &str| ids(levels.holding(key.as_bytes()).map(|(_, table)| table));
+    assert_eq!(asked("l"), [2, 1]);
+    assert_eq!(asked("c"), [1, 3, 5]);
+    assert_eq!(asked("cc"), [1, 5]);
+    assert_eq!(asked("zz"), [] as [u64; 0]);
+}
+
+#[test]
+fn overlapping_tables_are_found_at_every_edge() {
+    let levels = sample();
+    let run = |start: &str, end| {
+        ids(levels.run(
+            1,
+            Span {
+                start: start.as_bytes(),
+                end,
+            },
+        ))
+    };
+    assert_eq!(run("c", Bound::Included(b"d")), [3, 4]);
+    assert_eq!(run("c", Bound::Excluded(b"d")), [3]);
+    assert_eq!(run("ca", Bound::Excluded(b"d")), [] as [u64; 0]);
+    assert_eq!(run("", Bound::Unbounded), [3, 4]);
+    assert_eq!(run("x", Bound::Excluded(b"b")), [] as [u64; 0]);
+    assert_eq!(
+        ids(&levels.overlapping(0, Span::between(b"l", None))),
+        [2, 1]
+    );
+}
+
+#[test]
+fn a_moved_table_keeps_its_id() {
+    let levels = sample();
+    let moved = Arc::clone(&levels.tables(1)[0]);
+    let edit = Edit {
+        remove: vec![3],
+        add: vec![(5, moved)],
+        ..Edit::default()
+    };
+    let next = levels.apply(&edit).unwrap().levels;
+    assert_eq!(ids(next.tables(5)), [3]);
+    assert_eq!((next.bytes(1), next.bytes(5)), (100, 100));
+    assert_eq!(next.total_bytes(), levels.total_bytes());
+}
+
+#[test]
+fn tables_that_overlap_below_level_0_are_refused() {
+    let overlap = try_tree(vec![
+        (1, table(1, "a", "c", 1..=2)),
+        (1, table(2, "c", "d", 3..=4)),
+    ]);
+    assert_eq!(overlap.unwrap_err().kind(), ErrorKind::Corrupt);
+    let mut ends_there = table(1, "a", "c", 1..=2);
+    ends_there.largest = Bound::Excluded(b"c".as_slice().into());
+    try_tree(vec![(1, ends_there), (1, table(2, "c", "d", 3..=4))]).unwrap();
+    let mut endless = table(1, "a", "c", 1..=2);
+    endless.largest = Bound::Unbounded;
+    assert!(try_tree(vec![(1, endless), (1, table(2, "x", "z", 3..=4))]).is_err());
+}
+
+#[test]
+fn tables_of_level_0_beside_each_other_make_one_run() {
+    let wide = (0, table(1, "a", "z", 1..=5));
+    let beside = |from: u64| {
+        let number = move |n| format!("k{n:02}");
+        (from..from + 9).map(move |n| {
+            let key = number(n);
+            (0, table(n, &key, &key, 10..=10))
+        })
+    };
+    let runs = |tables: Vec<_>| tree(tables).level_0_runs();
+    assert_eq!(runs(vec![]), 0);
+    assert_eq!(runs(vec![wide.clone()]), 1);
+    assert_eq!(runs(beside(10).collect()), 1);
+    assert_eq!(runs(beside(10).chain([wide.clone()]).collect()), 2);
+    assert_eq!(
+        runs((0..3).flat_map(|n| beside(10 + 9 * n)).collect()),
+        3,
+        "so many are a run for every eight"
+    );
+    let two = [
+        (0, table(1, "a", "c", 1..=5)),
+        (0, table(2, "c", "d", 6..=9)),
+    ];
+    assert_eq!(runs(two.to_vec()), 2);
+}
+
+#[test]
+fn level_0_must_tell_newer_from_older() {
+    assert!(
+        try_tree(vec![
+            (0, table(1, "a", "c", 1..=5)),
+            (0, table(2, "b", "d", 5..=9))
+        ])
+        .is_err()
+    );
+    try_tree(vec![
+        (0, table(1, "a", "c", 1..=5)),
+        (0, table(2, "d", "e", 5..=9)),
+    ])
+    .unwrap();
+}
+
+#[test]
+fn edits_that_make_no_sense_are_refused() {
+    let levels = sample();
+    let mut edit = Edit {
+        remove: vec![99],
+        ..Edit::default()
+    };
+    assert!(levels.apply(&edit).is_err());
+    edit.remove.clear();
+    edit.add = vec![(2, Arc::new(table(5, "q", "r", 1..=2)))];
+    assert!(levels.apply(&edit).is_err(), "an id twice");
+    edit.add = vec![(7, Arc::new(table(9, "q", "r", 1..=2)))];
+    assert!(levels.apply(&edit).is_err(), "no such level");
+    edit.add = vec![(2, Arc::new(table(9, "r", "q", 1..=2)))];
+    assert!(levels.apply(&edit).is_err(), "keys out of order");
+}
+
+#[test]
+fn a_values_file_lives_as_long_as_a_table_refers_to_it() {
+    let mut first = table(1, "a", "b", 1..=2);
+    first.values = vec![ValuesRef { id: 100, bytes: 60 }];
+    let edit = Edit {
+        add: vec![(0, Arc::new(first.clone()))],
+        values: vec![
+            ValuesFile { id: 100, bytes: 90 },
+            ValuesFile { id: 101, bytes: 5 },
+        ],
+        ..Edit::default()
+    };
+    let applied = Levels::default().apply(&edit).unwrap();
+    assert_eq!(applied.dead_values, [101]);
+    assert_eq!(applied.levels.values()[&100].garbage(), 30);
+    assert_eq!(applied.levels.total_bytes(), 190);
+
+    let mut second = table(2, "a", "b", 1..=2);
+    second.values = vec![ValuesRef { id: 100, bytes: 20 }];
+    let edit = Edit {
+        remove: vec![1],
+        add: vec![(1, Arc::new(second))],
+        ..Edit::default()
+    };
+    let applied = applied.levels.apply(&edit).unwrap();
+    assert_eq!(applied.levels.values()[&100].garbage(), 70);
+    let edit = Edit {
+        remove: vec![2],
+        ..Edit::default()
+    };
+    assert_eq!(applied.levels.apply(&edit).unwrap().dead_values, [100]);
+
+    first.values[0].id = 7;
+    assert!(
+        try_tree(vec![(0, first)]).is_err(),
+        "refers to a file that is not there"
+    );
+}
