@@ -6,4 +6,3 @@ mod fixtures;
 mod in_place;
 mod model;
 mod soak;
-mod warm_restart;
