@@ -22,6 +22,9 @@ pub mod command;
 pub mod double;
 mod frame;
 #[doc(hidden)]
+mod mode;
 pub mod resp;
 #[doc(hidden)]
 pub mod slot;
+
+pub use mode::Mode;

@@ -6,7 +6,7 @@
 /// Slots in all.
 pub const SLOTS: u16 = 16384;
 
-/// Ranges that the ring is cut into.
+/// Ranges that the ring is cut into in cluster mode. No [`Mode`](crate::Mode) has more.
 pub const RANGE_COUNT: u16 = 256;
 
 const SLOTS_PER_RANGE: u16 = SLOTS / RANGE_COUNT;
@@ -22,7 +22,7 @@ pub fn slot_of(key: &[u8]) -> u16 {
     crc16(hash_tag(key)) % SLOTS
 }
 
-/// The range of a slot.
+/// The range of a slot in cluster mode.
 pub fn range_of_slot(slot: u16) -> u16 {
     slot / SLOTS_PER_RANGE
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
+use trilith_redis::Mode;
 use trilith_redis::command::Reply;
 
 use crate::access::Access;
@@ -118,8 +119,8 @@ impl Hub {
     }
 
     /// Invalidates all tracked keys of a range.
-    pub fn invalidate_range(&self, range: u32) {
-        (self.tracked_keys).invalidate_all(range, self.max_push_bytes());
+    pub fn invalidate_range(&self, mode: Mode, range: u32) {
+        (self.tracked_keys).invalidate_all(mode, range, self.max_push_bytes());
     }
 
     /// The reply to TIME.

@@ -10,7 +10,8 @@ use super::simulation::{Event, Simulation};
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
-use trilith_redis::command::{home_of, internal_key};
+use trilith_redis::Mode;
+use trilith_redis::command::internal_key;
 use trilith_store::Work;
 use trilith_store::db::Sync;
 use trilith_store::random::Random;
@@ -251,7 +252,10 @@ impl Simulation {
         let (applied, _) = store.applied(range).ok()?;
         let value = random.next().to_string();
         let mut applying = poll_now(store.begin_apply())?.ok()?;
-        applying.tamper(&internal_key(home_of(0, &key), &key), value.as_bytes());
+        applying.tamper(
+            &internal_key(Mode::Cluster.home_of(0, &key), &key),
+            value.as_bytes(),
+        );
         let rot = &mut self.cluster.invariants.rot;
         rot.begin(node.id(), range, applied.index, key);
         Some(Undo::Nothing)

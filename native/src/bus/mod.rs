@@ -43,10 +43,10 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use trilith::command::Task;
-use trilith::ring::NodeId;
 use trilith::ring::driver::Transport;
 use trilith::ring::meta::Map;
 use trilith::ring::node::Packet;
+use trilith::ring::{Mode, NodeId};
 use trilith::{Error, ErrorKind, Result};
 
 use crate::server::Failure;
@@ -85,8 +85,8 @@ pub struct BusConfig {
     /// Derived from `listen` by default. If the host is a wildcard, as in `0.0.0.0:6379`, the node learns its host
     /// from its connections to peers.
     pub announce: Option<String>,
-    /// Whether the node already belongs to a cluster.
-    pub is_member: bool,
+    /// The mode of the cluster that the node already belongs to, if any.
+    pub member_of: Option<Mode>,
     /// The shared secret that peers must prove they know.
     pub secret: Option<Secret>,
     /// The certificates for mutual TLS.
@@ -104,7 +104,7 @@ impl BusConfig {
             node,
             listen,
             announce: None,
-            is_member: false,
+            member_of: None,
             secret: None,
             tls: None,
             last_map: None,
@@ -193,7 +193,9 @@ impl Bus {
             identity.announce = own_address(local).unwrap_or_default();
         }
         let shared = Shared::new(identity, config.limits, Handle::current());
-        shared.is_member.store(config.is_member, Relaxed);
+        if let Some(mode) = config.member_of {
+            shared.member_of.get_or_init(|| mode);
+        }
         Ok(Self(Arc::new(Inner {
             shared: Arc::new(shared),
             local,
@@ -266,7 +268,7 @@ impl Bus {
     /// which may be temporary.
     pub async fn meet(&self, address: &str) -> Result<NodeId> {
         match self.look_at(address).await? {
-            Found::Member(node) | Found::New(node) => Ok(node),
+            Found::Member(node, _) | Found::New(node) => Ok(node),
             Found::Itself => {
                 let broken = Broken::refused(Refusal::Itself);
                 self.0.shared.refusals.note(&address, &broken);

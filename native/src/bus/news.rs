@@ -5,7 +5,7 @@
 //! itself says it again with a higher one. Nodes that do not know of this pass over it.
 //!
 //! ```text
-//! payload of a sign of life   1 u8 | flags u8: 1, the sender belongs to a cluster | nodes
+//! payload of a sign of life   1 u8 | flags u8: 1, the sender belongs to a cluster; 2, in standalone mode | nodes
 //! a node                      id u64 | stamp u64 | length u8 | clients' address
 //! ```
 //!
@@ -16,7 +16,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::Buf;
-use trilith::ring::NodeId;
+use trilith::ring::{Mode, NodeId};
 
 use super::address::bus_address;
 use super::shared::Shared;
@@ -25,6 +25,8 @@ const VERSION: u8 = 1;
 
 /// The sender belongs to a cluster.
 const MEMBER: u8 = 1;
+/// That cluster is in standalone mode.
+const STANDALONE: u8 = 2;
 
 /// The id that says the time, and has no address.
 const CLOCK: u64 = 0;
@@ -40,7 +42,8 @@ pub(super) struct Place {
 /// What a sign of life carries.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct News {
-    pub(super) is_member: bool,
+    /// The mode of the cluster that the sender belongs to, if it belongs to one.
+    pub(super) member_of: Option<Mode>,
     /// The sender's clock, in milliseconds since 1970.
     pub(super) clock_ms: Option<u64>,
     pub(super) places: Vec<Place>,
@@ -48,7 +51,12 @@ pub(super) struct News {
 
 impl News {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION, if self.is_member { MEMBER } else { 0 }];
+        let flags = match self.member_of {
+            None => 0,
+            Some(Mode::Cluster) => MEMBER,
+            Some(Mode::Standalone) => MEMBER | STANDALONE,
+        };
+        let mut out = vec![VERSION, flags];
         if let Some(clock_ms) = self.clock_ms {
             out.extend_from_slice(&CLOCK.to_le_bytes());
             out.extend_from_slice(&clock_ms.to_le_bytes());
@@ -90,7 +98,10 @@ impl News {
             });
         }
         Some(Self {
-            is_member: flags & MEMBER != 0,
+            member_of: (flags & MEMBER != 0).then_some(match flags & STANDALONE {
+                0 => Mode::Cluster,
+                _ => Mode::Standalone,
+            }),
             clock_ms,
             places,
         })
@@ -108,7 +119,7 @@ impl Shared {
         let peers = self.peers();
         let members = peers.iter().filter(|peer| peer.is_member());
         let news = News {
-            is_member: self.is_member.load(Relaxed),
+            member_of: self.member_of.get().copied(),
             clock_ms: Some(now_ms()),
             places: own
                 .into_iter()
@@ -159,7 +170,7 @@ mod tests {
             address: address.into(),
         };
         let news = News {
-            is_member: true,
+            member_of: Some(Mode::Standalone),
             clock_ms: Some(1_700_000_000_000),
             places: vec![place(1, "a.b:7000"), place(2, "[::1]:1")],
         };

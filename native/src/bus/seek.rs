@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use trilith::ring::NodeId;
+use trilith::ring::{Mode, NodeId};
 
 use super::address::{bus_address, port_of};
 use super::dial;
@@ -14,6 +14,7 @@ use super::handshake::Wanted;
 use super::peer::LinkState;
 use super::refusal::{Broken, Refusal};
 use super::shared::Shared;
+use super::version::PROTOCOL;
 
 /// How often is looked whether a member is missing.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
@@ -36,8 +37,8 @@ pub(crate) enum Found {
     Itself,
     /// A node that belongs to no cluster yet.
     New(NodeId),
-    /// A node of a cluster.
-    Member(NodeId),
+    /// A node of a cluster in this mode.
+    Member(NodeId, Mode),
 }
 
 /// Learns which node is at an address, HOST:PORT, and where it knows members to be, and remembers all of it. A name may
@@ -46,7 +47,7 @@ pub(super) async fn introduce(shared: &Shared, address: &str) -> Result<Found, B
     let (mut found, mut failure) = (Found::Itself, None);
     for address in resolve(shared, address).await? {
         match introduce_at(shared, &address).await {
-            Ok(Found::Member(node)) => return Ok(Found::Member(node)),
+            Ok(member @ Found::Member(..)) => return Ok(member),
             Ok(new) => found = new,
             Err(broken) if broken.is_itself() => {}
             Err(broken) => failure = Some(broken),
@@ -86,10 +87,12 @@ async fn introduce_at(shared: &Shared, address: &str) -> Result<Found, Broken> {
     let mut reader = FrameReader::new(stream, session.hears, shared.limits.handshake);
     let news = reader.next(|_bytes| ()).await.ok();
     let news = news.and_then(|frame| shared.hear_news(session.node, &frame.payload));
-    // A node that has no news to tell is of a version that listens only once it is a member.
-    Ok(match news.is_none_or(|news| news.is_member) {
-        true => Found::Member(session.node),
-        false => Found::New(session.node),
+    Ok(match news.map(|news| news.member_of) {
+        Some(Some(mode)) => Found::Member(session.node, mode),
+        Some(None) => Found::New(session.node),
+        // A node that has no news to tell is of a version that listens only once it is a member.
+        None if session.protocol < PROTOCOL => Found::Member(session.node, Mode::Cluster),
+        None => return Err(Broken::closed()),
     })
 }
 

@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU16, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use trilith::ring::NodeId;
 use trilith::ring::meta::Map;
+use trilith::ring::{Mode, NodeId};
 
 use super::dial;
 use super::handshake::Identity;
@@ -66,8 +66,8 @@ pub(super) struct Shared {
     pub(super) identity: Identity,
     /// Where this node is reached.
     pub(super) own: Own,
-    /// Whether this node belongs to a cluster, if only of one.
-    pub(super) is_member: AtomicBool,
+    /// The mode of this node's cluster, once it belongs to one.
+    pub(super) member_of: OnceLock<Mode>,
     /// Grows with what is known of where members are.
     pub(super) news_version: AtomicU64,
     /// The oldest version of the protocol that the cluster's map admits.
@@ -103,7 +103,7 @@ impl Shared {
     pub(super) fn new(identity: Identity, limits: Limits, handle: Handle) -> Self {
         Self {
             own: Own::new(&identity.announce),
-            is_member: AtomicBool::new(false),
+            member_of: OnceLock::new(),
             news_version: AtomicU64::new(1),
             oldest_protocol: AtomicU16::new(identity.oldest_protocol),
             identity,
@@ -172,7 +172,7 @@ impl Shared {
         self.oldest_protocol
             .fetch_max(version::oldest_with(map.semantics), Relaxed);
         if map.members.contains_key(&self.identity.node) {
-            self.is_member.store(true, Relaxed);
+            self.member_of.get_or_init(|| map.mode);
         }
         for peer in registry.peers.values() {
             if !map.members.contains_key(&peer.node) {

@@ -110,6 +110,10 @@ pub struct StartArgs {
     #[arg(long, value_name = "PORT", default_value_t = 7001)]
     pub base_port: u16,
 
+    /// Mode of a new cluster; `cluster` if not set. An existing cluster keeps its mode.
+    #[arg(long, value_name = "MODE", value_parser = crate::server::mode::parser())]
+    pub mode: Option<trilith::ring::Mode>,
+
     /// Replication factor for a new cluster.
     #[arg(long, default_value_t = 3)]
     pub n: u8,

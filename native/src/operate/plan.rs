@@ -69,6 +69,9 @@ pub fn plan(args: &StartArgs, present: &[u16]) -> Result<Vec<Plan>, Problem> {
         add("--port", port(number).to_string());
         add("--http-port", http.to_string());
         add("--appendfsync", args.appendfsync.name().to_owned());
+        if let Some(mode) = args.mode {
+            add("--mode", mode.to_string());
+        }
         if !args.zones.is_empty() {
             let zone = usize::from(number - 1) % args.zones.len();
             add("--zone", args.zones[zone].clone());

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use trilith::ring::Mode;
 
 use super::access::AccessSettings;
 use super::archive::ArchiveSettings;
@@ -332,15 +333,20 @@ impl Config {
     }
 
     /// The immutable settings, as CONFIG GET reports them.
-    pub fn settings(&self) -> Vec<(&'static str, String)> {
+    pub fn settings(&self, mode: Mode) -> Vec<(&'static str, String)> {
         let mut settings = vec![
             ("appendfsync", self.appendfsync.name().to_owned()),
             ("bind", self.bind.to_string()),
+            (
+                "cluster-enabled",
+                if mode == Mode::Cluster { "yes" } else { "no" }.to_owned(),
+            ),
             ("daemonize", "no".to_owned()),
             ("databases", "16".to_owned()),
             ("dir", self.data.display().to_string()),
             // What does not fit into memory stays on disk.
             ("maxmemory-policy", "noeviction".to_owned()),
+            ("mode", mode.to_string()),
             ("port", self.port.to_string()),
             ("threads", self.thread_count().to_string()),
             ("warm-restart", self.warm_restart.to_string()),

@@ -109,8 +109,8 @@ impl Connection {
         };
         let reached = Reached::new(to, shared.config.membership.client_host.as_deref());
         Self {
+            client: Client::new(&shared.hub, Arc::clone(&entry), member.mode()),
             member,
-            client: Client::new(&shared.hub, Arc::clone(&entry), "cluster"),
             cluster_session: ClusterSession::new(reached),
             wire: Wire::new(stream, Arc::clone(&shared), entry),
             reader: RequestReader::default(),

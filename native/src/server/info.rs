@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use trilith::command::Databases;
+use trilith::ring::Mode;
 use trilith_session::pubsub::Topic;
 
 use super::archive;
@@ -27,7 +28,7 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
     let scripts = joined(scripts(shared, member).await);
     let cluster = &member.figures();
     let all: [(&str, String); 14] = [
-        ("Server", joined(server(shared))),
+        ("Server", joined(server(shared, member.mode()))),
         ("Clients", joined(clients(shared))),
         ("Memory", joined(memory(shared, stats)) + &scripts),
         ("Persistence", joined(persistence(shared, stats))),
@@ -38,7 +39,7 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
         ("Commandstats", shared.calls.commandstats()),
         ("Errorstats", shared.errors.errorstats()),
         ("Latencystats", shared.calls.latencystats()),
-        ("Cluster", joined(membership(cluster))),
+        ("Cluster", joined(membership(cluster, member.mode()))),
         ("Store", joined(store(stats))),
         ("Keyspace", keyspace(&databases.unwrap_or_default())),
     ];
@@ -81,13 +82,13 @@ fn is_wanted(sections: &[Bytes], name: &str) -> bool {
     }
 }
 
-fn server(shared: &Shared) -> Lines {
+fn server(shared: &Shared, mode: Mode) -> Lines {
     let uptime_s = shared.uptime().as_secs();
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("trilith_version", env!("CARGO_PKG_VERSION").into()),
         ("redis_git_sha1", "00000000".into()),
-        ("redis_mode", "cluster".into()),
+        ("redis_mode", mode.name().into()),
         (
             "os",
             format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
@@ -262,8 +263,11 @@ fn processor() -> Lines {
     ]
 }
 
-fn membership(cluster: &Figures) -> Lines {
-    let mut lines = vec![("cluster_enabled", "1".into())];
+fn membership(cluster: &Figures, mode: Mode) -> Lines {
+    let mut lines = vec![(
+        "cluster_enabled",
+        u8::from(mode == Mode::Cluster).to_string(),
+    )];
     lines.extend(cluster.cluster());
     lines
 }

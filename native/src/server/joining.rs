@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use trilith::ErrorKind;
-use trilith::ring::NodeId;
 use trilith::ring::driver::Start;
+use trilith::ring::{Mode, NodeId};
 
 use super::archive::Switch;
 use super::failure::Failure;
@@ -18,24 +18,29 @@ const ATTEMPT_EVERY: Duration = Duration::from_millis(500);
 /// How often a node that waits for others to start says so.
 const MENTION_EVERY: Duration = Duration::from_secs(30);
 
-/// What a node does whose store belongs to no cluster; `founding` is to found one.
-pub async fn begin(bus: &Bus, membership: &Membership, founding: &Start) -> Result<Start, Failure> {
+/// What a node does whose store belongs to no cluster; `founding` is to found one. Also returns the mode of
+/// the cluster that it joins.
+pub async fn begin(
+    bus: &Bus,
+    membership: &Membership,
+    founding: &Start,
+) -> Result<(Start, Option<Mode>), Failure> {
     let contacts = membership.contacts();
     if contacts.is_empty() {
-        return Ok(founding.clone());
+        return Ok((founding.clone(), None));
     }
     let may_found = membership.founder == Switch::Yes;
     let mut attempts = 0;
     let mut mentioned: Option<Instant> = None;
     loop {
         let round = ask(bus, &contacts).await;
-        if let Some(member) = round.member {
+        if let Some((member, mode)) = round.member {
             let contacts = vec![member];
-            return Ok(Start::Join { contacts });
+            return Ok((Start::Join { contacts }, Some(mode)));
         }
         if may_found && round.failures.is_empty() {
             tracing::info!("bootstrapping a new cluster: none of the --join nodes belongs to one");
-            return Ok(founding.clone());
+            return Ok((founding.clone(), None));
         }
         // A node that is new itself will know more in a moment, and a founder must not guess.
         if !may_found && round.new == 0 {
@@ -56,8 +61,8 @@ pub async fn begin(bus: &Bus, membership: &Membership, founding: &Start) -> Resu
 /// What the contacts have said.
 #[derive(Default)]
 struct Round {
-    /// One that belongs to a cluster.
-    member: Option<NodeId>,
+    /// One that belongs to a cluster, and its mode.
+    member: Option<(NodeId, Mode)>,
     /// How many belong to none yet.
     new: usize,
     failures: Vec<trilith::Error>,
@@ -67,8 +72,8 @@ async fn ask(bus: &Bus, contacts: &[String]) -> Round {
     let mut round = Round::default();
     for contact in contacts {
         match bus.look_at(contact).await {
-            Ok(Found::Member(node)) => {
-                round.member = Some(node);
+            Ok(Found::Member(node, mode)) => {
+                round.member = Some((node, mode));
                 break;
             }
             Ok(Found::New(_)) => round.new += 1,

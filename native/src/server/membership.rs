@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use trilith::ring::Mode;
 
 use super::archive::Switch;
 
@@ -19,6 +20,19 @@ pub struct Membership {
     /// that cluster. Set this on one node only.
     #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::No, env = "TRILITH_FOUNDER")]
     pub founder: Switch,
+    /// Mode of a new cluster; `cluster` if not set. An existing store keeps its mode, and a node that joins takes the
+    /// cluster's. If this flag names the other one, the node does not start.
+    #[arg(long, value_name = "MODE", value_parser = super::mode::parser(), env = "TRILITH_MODE")]
+    pub mode: Option<Mode>,
+    /// Redis's name for the mode of a new cluster: `no` selects standalone mode. Ignored if --mode is set, the store
+    /// exists, or the node joins a cluster.
+    #[arg(
+        long,
+        value_name = "YES|NO",
+        value_enum,
+        env = "TRILITH_CLUSTER_ENABLED"
+    )]
+    pub cluster_enabled: Option<Switch>,
     /// Replication factor for a new cluster: replicas per range (1 to 9).
     #[arg(long, default_value_t = 3, env = "TRILITH_N")]
     pub n: u8,

@@ -28,6 +28,7 @@ mod member;
 mod membership;
 mod memory;
 mod messages;
+pub(crate) mod mode;
 mod notify;
 mod recovery;
 mod room;

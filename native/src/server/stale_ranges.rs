@@ -41,7 +41,7 @@ impl StaleRanges {
         let is_current = (has_leader && member.trouble().is_none()) || member.leads(range);
         let was_stale = self.0[index].swap(!is_current, SeqCst);
         if !is_current && !was_stale {
-            hub.invalidate_range(range);
+            hub.invalidate_range(member.mode(), range);
         }
         is_current
     }
@@ -56,7 +56,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>) {
             () = tokio::time::sleep(CHECK_INTERVAL) => {}
         }
         if shared.hub.tracked_keys.clients() > 0 {
-            for range in (0..RANGE_COUNT.into()).filter(|&range| member.holds(range)) {
+            for range in member.mode().ranges().filter(|&range| member.holds(range)) {
                 shared.stale_ranges.check(range, &member, &shared.hub);
             }
         }

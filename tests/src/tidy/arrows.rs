@@ -19,7 +19,7 @@ const LAYERED: [&str; 3] = [
 ];
 
 /// Each module and those of its crate that it may use, besides itself, the ground and storage.
-const MAY_USE: [(&str, &[&str]); 14] = [
+const MAY_USE: [(&str, &[&str]); 15] = [
     ("storage", &[]),
     ("memory", &[]),
     ("log", &[]),
@@ -31,6 +31,7 @@ const MAY_USE: [(&str, &[&str]); 14] = [
     ("sim", &[]),
     // Collections write their changes as commands of an AOF.
     ("collection", &["archive"]),
+    ("mode", &["collection"]),
     // DUMP gives a value as an RDB file has it.
     ("command", &["archive", "collection"]),
     ("archiver", &["archive", "collection", "command"]),

@@ -18,6 +18,8 @@ pub mod replica;
 pub mod store;
 pub mod trace;
 
+pub use trilith_redis::Mode;
+
 pub use ids::{Index, LogId, META, NodeId, RangeId, RequestId, Term};
 pub use quorum::{Quorum, REPLICAS_MOST, Tolerance};
 pub use store::{Named, RangeStore};

@@ -316,6 +316,14 @@ impl Command {
         self.is_for_store() && !matches!(self.unwrapped().1, Self::DbSize)
     }
 
+    /// Whether it scans keys, or is a transaction with a command that does.
+    pub fn has_scans(&self) -> bool {
+        match self {
+            Self::Exec(transaction) => transaction.commands().iter().any(Self::scans),
+            _ => self.scans(),
+        }
+    }
+
     /// Whether it may touch keys of any range, besides those that it names.
     pub fn touches_any_range(&self) -> bool {
         match self.unwrapped().1 {

@@ -16,7 +16,7 @@ use std::ops::Deref;
 use bytes::Bytes;
 
 use crate::collection::{Home, NodeKey};
-use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use crate::slot::RANGE_COUNT;
 use trilith_store::ranges::Span;
 
 /// The number of databases.
@@ -76,13 +76,6 @@ fn prefix(range: u16, kind: u8) -> [u8; PREFIX_BYTES] {
 
 fn bounds(range: u16, kind: u8) -> Bounds {
     (prefix(range, kind), prefix(range, kind + 1))
-}
-
-/// Where a key of a database lies.
-#[inline]
-pub fn home_of(database: u8, key: &[u8]) -> Home {
-    let range = range_of_slot(slot_of(key));
-    Home { range, database }
 }
 
 /// The internal key of a key's record.

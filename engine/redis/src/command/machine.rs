@@ -154,11 +154,10 @@ impl Machine for Commands {
         let parsed = pipeline.and_then(|pipeline| pipeline.parsed(entry.payload().len()));
         let payload = Payload::decode_known(entry.payload(), parsed)?;
         let mut scope = Scope {
-            ranges: range..range + 1,
             journals: next.is_archived,
             bounds: Bounds::default(),
             semantics: METERED_SINCE - 1,
-            ..Scope::at(entry.time_ms, entry.seed)
+            ..Scope::of_ranges(range..range + 1, entry.time_ms, entry.seed)
         };
         match &payload {
             Payload::Command(command, bounds) => {

@@ -87,7 +87,7 @@ pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
 pub(crate) use keyspace::split_key;
 pub use keyspace::{
     DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of, garbage_of,
-    home_of, internal_key, internal_key_kind, keys_of, span_of, split_deadline, split_garbage,
+    internal_key, internal_key_kind, keys_of, span_of, split_deadline, split_garbage,
 };
 pub use long::{Long, NextPage, Paged, Pager, Pages, Shape};
 pub use machine::{Commands, Tally};

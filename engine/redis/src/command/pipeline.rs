@@ -7,6 +7,7 @@
 use std::ops::Range;
 
 use super::{Bounds, Command, Quota, Reads, Reply, Scope, State, apply};
+use crate::Mode;
 use trilith_store::ranges::{Changes, Records};
 
 /// A write of this many bytes is decoded from its entry. The store keeps a large value without a copy, and a parsed one
@@ -30,6 +31,7 @@ pub enum Answer {
 /// How the reads of a pipeline run.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadOptions {
+    pub mode: Mode,
     /// No range that is read has a later time.
     pub time_ms: u64,
     pub seed: u64,
@@ -102,12 +104,13 @@ impl Pipeline {
     /// The reply to the next command, if that is short and memory alone decides it.
     fn read(&mut self, records: &dyn Records) -> Option<Reply> {
         let ReadOptions {
+            mode,
             time_ms,
             seed,
             streams,
         } = self.options;
         let seed = seed.wrapping_add(self.left.start as u64);
-        let scope = Scope::of_short_read(time_ms, seed, streams);
+        let scope = Scope::of_short_read(mode, time_ms, seed, streams);
         let (reply, reads) = read_now(self.next()?, records, scope)?;
         self.reply_bytes += reply.logical_bytes();
         self.reads.hits += reads.hits;
@@ -118,11 +121,11 @@ impl Pipeline {
 
 impl Scope {
     /// The scope of a read that entries wait for, and that ends early if it is not short.
-    pub fn of_short_read(now_ms: u64, seed: u64, streams: bool) -> Self {
+    pub fn of_short_read(mode: Mode, now_ms: u64, seed: u64, streams: bool) -> Self {
         Self {
             streams,
             bounds: Bounds::of(Quota::Memory(MAX_READ_BYTES)),
-            ..Self::at(now_ms, seed)
+            ..Self::at(mode, now_ms, seed)
         }
     }
 }

@@ -166,8 +166,9 @@ impl Records for ReadSet<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Mode;
     use crate::command::Volatile;
-    use crate::command::keyspace::{home_of, internal_key};
+    use crate::command::keyspace::internal_key;
     use crate::command::testing::parse;
 
     fn with_value(value: &str) -> Volatile {
@@ -180,7 +181,10 @@ mod tests {
     fn holds_after(marks_lengths: bool, read: impl Fn(&ReadSet<'_>, &[u8])) -> [bool; 3] {
         let before = with_value("old");
         let read_set = ReadSet::new(&before, 0, marks_lengths);
-        read(&read_set, &internal_key(home_of(0, b"k"), b"k"));
+        read(
+            &read_set,
+            &internal_key(Mode::Cluster.home_of(0, b"k"), b"k"),
+        );
         ["old", "new", "longer"]
             .map(|value| holds(&read_set.encode(), &with_value(value), 0).unwrap())
     }

@@ -11,13 +11,17 @@ use bytes::Bytes;
 
 use super::transaction::is_unchanged;
 use super::{Command, Quota, Reply, State, step};
-use crate::slot::slot_of;
+use crate::Mode;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync};
 
 const OTHER_SLOT: Reply = Reply::error(
     "ERR Script attempted to access a non local key in a cluster node: every key must be in the same slot as the \
      script's declared keys",
+);
+
+const NOT_REPLICATED: Reply = Reply::error(
+    "ERR scripts cannot count, scan or flush all keys in a cluster of several nodes: send this command by itself",
 );
 
 /// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
@@ -108,6 +112,7 @@ pub type Scanner<'a> = &'a dyn Fn(&Command) -> Reply;
 /// The store as a script sees it.
 pub struct Calls<'a, 'b> {
     state: &'a mut State<'b>,
+    mode: Mode,
     /// Whether this node is the whole cluster, so that any key may be touched.
     is_all: bool,
     /// Otherwise: the slot whose keys may be.
@@ -117,9 +122,15 @@ pub struct Calls<'a, 'b> {
 }
 
 impl<'a, 'b> Calls<'a, 'b> {
-    pub fn new(state: &'a mut State<'b>, is_all: bool, scanner: Option<Scanner<'a>>) -> Self {
+    pub fn new(
+        state: &'a mut State<'b>,
+        mode: Mode,
+        is_all: bool,
+        scanner: Option<Scanner<'a>>,
+    ) -> Self {
         Self {
             state,
+            mode,
             is_all,
             slot: None,
             scanner,
@@ -150,13 +161,8 @@ impl<'a, 'b> Calls<'a, 'b> {
 
     /// Runs a command of a script, or of a transaction around one.
     fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
-        let is_elsewhere = |key: &Bytes| Some(slot_of(key)) != self.slot;
-        if !self.is_all
-            && (command.is_about_all()
-                || command.touches_any_range()
-                || command.keys().any(is_elsewhere))
-        {
-            return Ok(OTHER_SLOT);
+        if let Some(rejection) = self.out_of_reach(command) {
+            return Ok(rejection);
         }
         if command.is_about_all() {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
@@ -168,6 +174,19 @@ impl<'a, 'b> Calls<'a, 'b> {
         }
         let reply = step(command, self.state);
         self.checked(reply)
+    }
+
+    /// The error for a command whose keys the script cannot use atomically.
+    fn out_of_reach(&self, command: &Command) -> Option<Reply> {
+        let is_elsewhere = |key: &Bytes| Some(self.mode.slot_of(key)) != self.slot;
+        match self.mode {
+            _ if self.is_all => None,
+            Mode::Standalone => command.is_about_all().then_some(NOT_REPLICATED),
+            Mode::Cluster => (command.is_about_all()
+                || command.touches_any_range()
+                || command.keys().any(is_elsewhere))
+            .then_some(OTHER_SLOT),
+        }
     }
 
     /// Stops a script that has exceeded its quota, or its share of it.
@@ -200,7 +219,7 @@ impl<'a, 'b> Calls<'a, 'b> {
     /// Runs a script, or a transaction with scripts. If that is interrupted, what it has done is undone.
     pub fn run(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         if !self.is_all {
-            self.slot = command.keys().next().map(|key| slot_of(key));
+            self.slot = command.keys().next().map(|key| self.mode.slot_of(key));
         }
         let before = self.state.begin_unit(command);
         self.step(command).inspect_err(|_| self.state.undo(before))

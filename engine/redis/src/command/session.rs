@@ -95,6 +95,8 @@ pub enum Session {
     Subscribe,
     /// TIME.
     Time,
+    /// ROLE.
+    Role,
     /// UNSUBSCRIBE.
     Unsubscribe,
     /// WAIT.

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
 use super::payload::{Bounds, Quota};
 use super::{Command, Reply, Scope, State, Value, apply};
+use crate::Mode;
 use crate::collection::Limits;
 use trilith_store::db::Meta;
 use trilith_store::halt::Halt;
@@ -42,7 +43,7 @@ impl Volatile {
                 limits: self.limits,
             },
             journals: true,
-            ..Scope::at(now_ms, self.runs)
+            ..Scope::at(Mode::Cluster, now_ms, self.runs)
         };
         let mut changes = Changes::default();
         let reply = apply(command, &mut State::new(self, &mut changes, scope));

@@ -156,7 +156,7 @@ impl Client {
             ("version", Reply::fixed(REDIS_VERSION)),
             ("proto", Reply::Int(number)),
             ("id", self.id()),
-            ("mode", Reply::fixed(self.mode)),
+            ("mode", Reply::fixed(self.mode.name())),
             ("role", Reply::fixed("master")),
             ("modules", Reply::Array(Vec::new())),
         ];

@@ -108,6 +108,12 @@ impl Client {
             | Session::SSubscribe
             | Session::SUnsubscribe
             | Session::PUnsubscribe => return Answer::Subscriptions,
+            // Every node accepts writes, and none has replicas that follow Redis's replication stream.
+            Session::Role => Reply::Array(vec![
+                Reply::fixed("master"),
+                Reply::Int(0),
+                Reply::Array(Vec::new()),
+            ]),
             Session::Time => self.hub.time(),
             Session::Asking
             | Session::BgRewriteAof

@@ -6,6 +6,7 @@ mod commands;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, Protocol, Reply, Session};
 
 use crate::access::Identity;
@@ -32,7 +33,7 @@ pub struct Client {
     pub(crate) tracking: Option<Tracking>,
     subscriptions: Subscriptions,
     database: u8,
-    mode: &'static str,
+    mode: Mode,
 }
 
 /// Which replies a client wants: CLIENT REPLY.
@@ -49,8 +50,8 @@ pub enum Replies {
 }
 
 impl Client {
-    /// The state of a new connection from [`Hub::connect`]. `mode` is for HELLO: `standalone` or `cluster`.
-    pub fn new(hub: &Arc<Hub>, entry: Arc<Entry>, mode: &'static str) -> Self {
+    /// The state of a new connection from [`Hub::connect`].
+    pub fn new(hub: &Arc<Hub>, entry: Arc<Entry>, mode: Mode) -> Self {
         Self {
             identity: hub.access.anonymous(),
             protocol: Protocol::Resp2,
@@ -170,7 +171,12 @@ impl Client {
     /// Tracks the keys that `commands` are about to read. `holds` reports whether this node sees a range's changes.
     pub fn track(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool) {
         if let Some(tracking) = &mut self.tracking {
-            tracking.reads(commands, holds, self.hub.max_push_bytes());
+            let mode = self.mode;
+            tracking.reads(
+                commands,
+                |key| holds(mode.range_of(key)),
+                self.hub.max_push_bytes(),
+            );
         }
     }
 

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
+use trilith_redis::Mode;
 use trilith_redis::command::{Event, Watcher};
 
 use super::Events;
@@ -23,6 +24,7 @@ pub struct KeyEvents {
 #[derive(Debug)]
 pub struct Notifier {
     hub: Arc<Hub>,
+    mode: Mode,
     leads: Weak<Leads>,
 }
 
@@ -30,11 +32,13 @@ impl KeyEvents {
     /// Creates the watcher for a hub. `leads` reports whether this node leads a range.
     pub fn new(
         hub: &Arc<Hub>,
+        mode: Mode,
         leads: impl Fn(u32) -> bool + Send + Sync + 'static,
     ) -> (Self, Arc<Notifier>) {
         let leads: Arc<Leads> = Arc::new(leads);
         let notifier = Notifier {
             hub: Arc::clone(hub),
+            mode,
             leads: Arc::downgrade(&leads),
         };
         (Self { _leads: leads }, Arc::new(notifier))
@@ -54,14 +58,14 @@ impl Watcher for Notifier {
     }
 
     fn saw_all(&self, range: u32) {
-        self.hub.invalidate_range(range);
+        self.hub.invalidate_range(self.mode, range);
     }
 
     fn saw(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
         hub.watched_keys.touch(event.database, event.key);
         if hub.tracked_keys.is_any() {
-            hub.tracked_keys.invalidate(range, event.key, max_bytes);
+            hub.tracked_keys.invalidate(event.key, max_bytes);
         }
         if !hub.publishes_events.load(Relaxed) || event.name.is_empty() {
             return;

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use trilith_redis::Mode;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
     Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watcher, parse,
@@ -78,7 +79,7 @@ impl Server {
         let now_ms = Arc::clone(&host.now_ms);
         let hub = Hub::new(Box::new(host), rules_of_default(b""), SETTINGS);
         hub.set_users(UsersStatus::Current, 0, Users::new());
-        let (_events, notifier) = KeyEvents::new(&hub, move |_| is_leader);
+        let (_events, notifier) = KeyEvents::new(&hub, Mode::Cluster, move |_| is_leader);
         Self {
             hub,
             now_ms,
@@ -93,7 +94,7 @@ impl Server {
         let entry = self.hub.connect(Origin::Local("test".into()), -1);
         Connection {
             server: self,
-            client: Client::new(&self.hub, entry, "standalone"),
+            client: Client::new(&self.hub, entry, Mode::Cluster),
             out: Vec::new(),
         }
     }
@@ -237,7 +238,7 @@ impl Connection<'_> {
 
     fn exec(&mut self, exec: Exec) -> Reply {
         let server = self.server;
-        if exec.is_dirty(|_| server.is_leader) {
+        if exec.is_dirty(Mode::Cluster, |_| server.is_leader) {
             return Reply::NullArray;
         }
         let mut plan = exec.plan::<()>();

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use trilith_redis::Mode;
 use trilith_redis::slot::RANGE_COUNT;
 
 use super::listener::Listener;
@@ -19,7 +20,7 @@ type Readers = Vec<Weak<Listener>>;
 /// The keys that tracking clients have read.
 #[derive(Debug)]
 pub struct TrackedKeys {
-    /// Of each range, by its number.
+    /// By their range in cluster mode. In standalone mode the division only spreads the locks.
     ranges: Vec<Mutex<KeyMap<Readers>>>,
     /// Clients that hear of keys without having read them.
     broadcasts: RwLock<Readers>,
@@ -82,18 +83,9 @@ impl TrackedKeys {
         }
     }
 
-    pub(super) fn remember(
-        &self,
-        range: u32,
-        key: &[u8],
-        listener: &Arc<Listener>,
-        max_bytes: usize,
-    ) {
-        let Some(keys) = self.ranges.get(range as usize) else {
-            return;
-        };
+    pub(super) fn remember(&self, key: &[u8], listener: &Arc<Listener>, max_bytes: usize) {
         let listener = Arc::downgrade(listener);
-        let mut keys = keys.lock();
+        let mut keys = self.range_of(key).lock();
         if let Some(readers) = keys.get_mut(key) {
             if !readers.iter().any(|other| other.ptr_eq(&listener)) {
                 readers.retain(is_there);
@@ -107,17 +99,14 @@ impl TrackedKeys {
         keys.insert(Bytes::copy_from_slice(key), vec![listener]);
         drop(keys);
         if let Some(other) = other {
-            self.invalidate(range, &other, max_bytes);
+            self.invalidate(&other, max_bytes);
         }
     }
 
-    /// A key of a range has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
-    pub(crate) fn invalidate(&self, range: u32, key: &[u8], max_bytes: usize) {
-        let Some(keys) = self.ranges.get(range as usize) else {
-            return;
-        };
+    /// A key has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
+    pub(crate) fn invalidate(&self, key: &[u8], max_bytes: usize) {
         // No listener may be dropped while the lock is held: that would take it again.
-        let readers = keys.lock().remove(key).unwrap_or_default();
+        let readers = self.range_of(key).lock().remove(key).unwrap_or_default();
         let told = |listener: Arc<Listener>| {
             listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
         };
@@ -127,14 +116,16 @@ impl TrackedKeys {
     }
 
     /// Any key of a range may have changed.
-    pub(crate) fn invalidate_all(&self, range: u32, max_bytes: usize) {
-        let Some(keys) = self.ranges.get(range as usize) else {
+    pub(crate) fn invalidate_all(&self, mode: Mode, range: u32, max_bytes: usize) {
+        let parts = usize::from(RANGE_COUNT / mode.range_count());
+        let Some(parts) = self.ranges.chunks(parts).nth(range as usize) else {
             return;
         };
-        let mut locked = keys.lock();
-        let empty = KeyMap::with_hasher(*locked.hasher());
-        let keys = std::mem::replace(&mut *locked, empty);
-        drop(locked);
+        let keys = parts.iter().flat_map(|keys| {
+            let mut locked = keys.lock();
+            let empty = KeyMap::with_hasher(*locked.hasher());
+            std::mem::replace(&mut *locked, empty)
+        });
         let mut told: BTreeMap<u64, (Arc<Listener>, Vec<Bytes>)> = BTreeMap::new();
         for (key, readers) in keys {
             for listener in readers.iter().filter_map(Weak::upgrade) {
@@ -150,6 +141,10 @@ impl TrackedKeys {
         for listener in self.broadcasting() {
             listener.tell(None, max_bytes);
         }
+    }
+
+    fn range_of(&self, key: &[u8]) -> &Mutex<KeyMap<Readers>> {
+        &self.ranges[Mode::Cluster.range_of(key) as usize]
     }
 
     fn broadcasting(&self) -> Vec<Arc<Listener>> {

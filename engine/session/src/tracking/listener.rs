@@ -56,13 +56,13 @@ impl Listener {
     }
 
     /// It reads a key, and is to hear when that changes.
-    pub fn remember(self: &Arc<Self>, range: u32, key: &[u8], max_bytes: usize) {
-        self.keys.remember(range, key, self, max_bytes);
+    pub fn remember(self: &Arc<Self>, key: &[u8], max_bytes: usize) {
+        self.keys.remember(key, self, max_bytes);
     }
 
     /// No client here hears when a key changes: one that has read it should not keep it.
-    pub fn forget(&self, range: u32, key: &[u8], max_bytes: usize) {
-        self.keys.invalidate(range, key, max_bytes);
+    pub fn forget(&self, key: &[u8], max_bytes: usize) {
+        self.keys.invalidate(key, max_bytes);
     }
 
     /// Whether it hears of this key without having read it.

@@ -12,7 +12,6 @@ mod listener;
 use std::sync::Arc;
 
 use trilith_redis::command::Command;
-use trilith_redis::slot::{range_of_slot, slot_of};
 
 use crate::Client;
 use crate::clients::Tracks;
@@ -45,9 +44,9 @@ pub struct Tracking {
 }
 
 impl Tracking {
-    /// The client is about to read with these commands, which are run together. `holds` says of which ranges this node
+    /// The client is about to read with these commands, which are run together. `holds` says of which keys this node
     /// has a replica; `max_bytes` is what may wait for a client that does not read, in bytes.
-    pub fn reads(&mut self, commands: &[Command], holds: impl Fn(u32) -> bool, max_bytes: usize) {
+    pub fn reads(&mut self, commands: &[Command], holds: impl Fn(&[u8]) -> bool, max_bytes: usize) {
         let is_excepted = std::mem::take(&mut self.is_excepted);
         let hears = match self.mode {
             Mode::Read | Mode::Broadcast => true,
@@ -62,13 +61,12 @@ impl Tracking {
             .iter()
             .filter(|command| !command.is_write() || matches!(command, Command::Script(_)));
         for key in reads.flat_map(Command::keys) {
-            let range = range_of_slot(slot_of(key)).into();
             if self.mode != Mode::Broadcast {
-                self.listener.remember(range, key, max_bytes);
+                self.listener.remember(key, max_bytes);
             }
             // Asked afterwards: a replica that leaves from now on takes its keys along.
-            if !holds(range) {
-                self.listener.forget(range, key, max_bytes);
+            if !holds(key) {
+                self.listener.forget(key, max_bytes);
             }
         }
     }

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, Session, Transaction, Watched, subcommand};
-use trilith_redis::slot::{range_of_slot, slot_of};
 
 use super::watched_keys::Watches;
 use super::{NO_REPLY, Queued, Seen};
@@ -73,10 +73,10 @@ impl Exec {
     }
 
     /// Whether a watched key was modified, or may have been because this node no longer `leads` its range. EXEC then
-    /// replies with a null array.
-    pub fn is_dirty(&self, leads: impl Fn(u32) -> bool) -> bool {
+    /// replies with a null array. In standalone mode every node applies all writes, and need not lead.
+    pub fn is_dirty(&self, mode: Mode, leads: impl Fn(u32) -> bool) -> bool {
         self.watched.iter().any(|Seen { watch, .. }| {
-            watch.is_touched() || !leads(range_of_slot(slot_of(watch.key())).into())
+            watch.is_touched() || (mode == Mode::Cluster && !leads(mode.range_of(watch.key())))
         })
     }
 
@@ -241,6 +241,11 @@ fn is_about_settings(session: Session, words: &[Bytes]) -> bool {
 fn is_independent(session: Session) -> bool {
     matches!(
         session,
-        Session::Echo | Session::Memory | Session::Ping | Session::Time | Session::Unwatch
+        Session::Echo
+            | Session::Memory
+            | Session::Ping
+            | Session::Role
+            | Session::Time
+            | Session::Unwatch
     )
 }

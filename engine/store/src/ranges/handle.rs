@@ -1,5 +1,6 @@
 //! The interface of a store of ranges, besides what every [`Db`] has.
 
+use std::sync::atomic::Ordering;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
@@ -93,6 +94,22 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
         });
         core.stop_on_error(synced.await).await?;
         Ok(db)
+    }
+}
+
+/// What the manifest records for the store's owner.
+impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
+    /// Whether the owner keeps all keys in one range.
+    #[inline]
+    pub fn has_single_range(&self) -> bool {
+        self.core.layer.single_range.load(Ordering::Relaxed)
+    }
+
+    /// Records that durably. Existing keys are not moved, so the store must have no replicas.
+    pub async fn set_single_range(&self, single_range: bool) -> Result<()> {
+        update_settings(&self.core, |settings| settings.single_range = single_range).await?;
+        (self.core.layer.single_range).store(single_range, Ordering::Relaxed);
+        Ok(())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
@@ -35,6 +35,8 @@ pub struct Ranges<M> {
     pub(super) blind_writes: BlindWrites,
     pub(super) requests: PendingRequests,
     pub(super) max_step_entries: AtomicUsize,
+    /// A copy of [`Settings::single_range`].
+    pub(super) single_range: AtomicBool,
     /// The segment at whose beginning the log was last trimmed.
     trimmed_at: AtomicU64,
 }
@@ -48,6 +50,7 @@ impl<M> Ranges<M> {
             blind_writes: BlindWrites::default(),
             requests: PendingRequests::default(),
             max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
+            single_range: AtomicBool::new(false),
             trimmed_at: AtomicU64::new(0),
         }
     }
@@ -84,6 +87,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
                 ..Settings::default()
             },
         };
+        self.single_range.store(settings.single_range, Relaxed);
         let rewritten = Object::Segment(settings.leap);
         if settings.leap != 0
             && contents

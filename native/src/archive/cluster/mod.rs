@@ -98,6 +98,13 @@ impl Plan {
         for directory in directories {
             archives.push(Archive::look(directory, wanted.to).await?);
         }
+        let mut maps = archives.iter().flat_map(|archive| &archive.origin.map);
+        if maps.any(|map| map.mode == trilith::ring::Mode::Standalone) {
+            return Err(Problem::failed(
+                "cannot combine the archives of a cluster in standalone mode",
+                "every node has all keys: pass the data directory of one node, without --partial",
+            ));
+        }
         let mut remarks = find::check_cluster(&archives)?;
         let last = archives.iter().filter_map(|archive| archive.survey.last());
         let last = last.max();

@@ -83,7 +83,10 @@ async fn a_node_says_whether_it_belongs_to_a_cluster() {
     let look = || two.bus.look_at(&address);
     assert_eq!(look().await.unwrap(), Found::New(NodeId(1)));
     one.bus.learn(&map_of(&[(1, &address)]));
-    assert_eq!(look().await.unwrap(), Found::Member(NodeId(1)));
+    assert_eq!(
+        look().await.unwrap(),
+        Found::Member(NodeId(1), trilith::ring::Mode::Cluster)
+    );
     assert_eq!(one.bus.look_at(&address).await.unwrap(), Found::Itself);
     assert_eq!(one.refused(Refusal::Itself), 0);
 }

@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use trilith::command::{Command, Reply, ScanArgs, Session, parse_integer, subcommand};
-use trilith::ring::NodeId;
 use trilith::ring::driver::Consistency;
+use trilith::ring::{Mode, NodeId};
 use trilith::slot::{SLOTS, slot_of};
 
 use super::topology::Run;
@@ -32,6 +32,9 @@ pub async fn answer(
         Session::Consistency => words::consistency(arguments, cluster_session, &view),
         Session::Wait => words::wait(arguments, cluster_session, &view, &member.ranges()),
         Session::Ring => operate::answer(words, cluster_session, member).await,
+        _ if member.mode() == Mode::Standalone => {
+            Reply::error("ERR This instance has cluster support disabled")
+        }
         Session::Asking => Reply::error(
             "ERR ASKING is not supported: Trilith never sends ASK redirections, so send the command without \
              ASKING",

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use trilith::command::{Command, Reply};
-use trilith::ring::RangeId;
 use trilith::ring::driver::View;
+use trilith::ring::{Mode, RangeId};
 use trilith::slot::{range_of_slot, slot_of};
 
 use super::{ClusterSession, Topology};
@@ -13,7 +13,8 @@ use crate::server::Member;
 const CROSSSLOT: Reply = Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
 
 /// The reply to a command that is not to be run here. `None` for all that are: a command without keys, one
-/// whose slot is led here, and any of a client that does not know the map: for it, keys may be in any slots.
+/// whose slot is led here, and any of a client that does not know the map: for it, keys may be in any slots. In
+/// standalone mode no client is redirected.
 ///
 /// `view` is the one that the commands before it in the batch were judged by; it is taken if need be.
 pub fn redirect(
@@ -22,7 +23,7 @@ pub fn redirect(
     member: &Member,
     view: &mut Option<Arc<View>>,
 ) -> Option<Reply> {
-    if !cluster_session.knows_map {
+    if !cluster_session.knows_map || member.mode() == Mode::Standalone {
         return None;
     }
     let view = view.get_or_insert_with(|| member.view());

@@ -4,8 +4,7 @@ use serde::Serialize;
 use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::meta::{Map, MemberInfo, Moving};
 use trilith::ring::placement::State;
-use trilith::ring::{NodeId, Quorum, RangeId};
-use trilith::slot::{RANGE_COUNT, SLOTS};
+use trilith::ring::{Mode, NodeId, Quorum, RangeId};
 
 use super::{Topology, Trouble, short_id};
 use crate::server::shared::unix_time_us;
@@ -15,6 +14,7 @@ struct Status {
     me: String,
     /// The version of the map; 0 for none.
     version: u64,
+    mode: Mode,
     quorum: Option<QuorumStatus>,
     moving: Option<Moving>,
     members: Vec<MemberStatus>,
@@ -89,6 +89,7 @@ pub fn status(
     json(&Status {
         me: short_id(view.me),
         version: topology.version(),
+        mode: topology.mode(),
         quorum: map.map(|map| quorum(map.quorum)),
         moving: map.map(|map| map.moving),
         members: map.map_or_else(Vec::new, |map| members(map, topology)),
@@ -113,13 +114,18 @@ fn quorum(quorum: Quorum) -> QuorumStatus {
 }
 
 fn members(map: &Map, topology: &Topology<'_>) -> Vec<MemberStatus> {
-    let runs = topology.runs();
     let leaders = |node: NodeId| {
-        let slots = runs.iter().filter(|run| run.node == node);
-        let slots: u16 = slots.map(|run| run.last - run.first + 1).sum();
-        usize::from(slots / (SLOTS / RANGE_COUNT))
+        let ranges = 0..map.mode.range_count();
+        ranges
+            .filter(|&range| topology.leader_of_range(range) == node)
+            .count()
     };
-    let copies = |node: NodeId| map.table.rows().filter(|row| row.contains(&node)).count();
+    let copies = |node: NodeId| {
+        let ranges = map.mode.ranges();
+        ranges
+            .filter(|&range| map.wanted(range).0.contains(&node))
+            .count()
+    };
     let member = |(&node, info): (&NodeId, &MemberInfo)| MemberStatus {
         id: short_id(node),
         address: topology.known_address(node),

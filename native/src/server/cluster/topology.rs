@@ -1,7 +1,7 @@
 //! Which node leads which slots, as clients are told.
 
-use trilith::ring::NodeId;
 use trilith::ring::driver::View;
+use trilith::ring::{Mode, NodeId};
 use trilith::slot::{RANGE_COUNT, SLOTS, range_of_slot};
 
 use super::Reached;
@@ -70,6 +70,15 @@ impl<'a> Topology<'a> {
     /// This node.
     pub fn me(&self) -> NodeId {
         self.view.me
+    }
+
+    /// The cluster's mode, as far as the map tells.
+    pub fn mode(&self) -> Mode {
+        self.view
+            .map
+            .as_ref()
+            .map(|map| map.mode)
+            .unwrap_or_default()
     }
 
     /// The version of the map; 0 for none.

@@ -26,7 +26,7 @@ impl Connection {
         if exec.has_watches() {
             // The connection's own writes are changes too.
             self.finish_batch().await?;
-            if exec.is_dirty(|range| self.member.leads(range)) {
+            if exec.is_dirty(self.member.mode(), |range| self.member.leads(range)) {
                 self.reply(Reply::NullArray);
                 return Ok(());
             }

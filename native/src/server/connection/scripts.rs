@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith::command::{Command, Reply};
-use trilith::slot::{range_of_slot, slot_of};
 
 use super::{Connection, Slot};
 use crate::server::scripting::{Caller, Invocation, Loaded};
@@ -46,8 +45,8 @@ impl Connection {
     /// Scripts are not forwarded: where this node has no replica of the keys, even a plain client is redirected.
     pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
         self.redirect(command).or_else(|| {
-            let range = range_of_slot(slot_of(command.keys().next()?));
-            match self.member.holds(range.into()) {
+            let range = self.member.mode().range_of(command.keys().next()?);
+            match self.member.holds(range) {
                 true => None,
                 false => self.move_to_leader(command),
             }

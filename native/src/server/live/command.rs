@@ -32,7 +32,7 @@ pub async fn answer(
         Err(reply) => return reply,
     };
     match row.name {
-        "get" => get(&words[2..], shared),
+        "get" => get(&words[2..], shared, member),
         "set" => set(&words[2..], identity, shared, member)
             .await
             .unwrap_or_else(|refusal| refusal),
@@ -50,13 +50,13 @@ pub async fn answer(
     }
 }
 
-fn get(patterns: &[Bytes], shared: &Shared) -> Reply {
+fn get(patterns: &[Bytes], shared: &Shared, member: &Member) -> Reply {
     let password = if shared.hub.access.is_open() {
         ""
     } else {
         HIDDEN
     };
-    let mut settings = shared.config.settings();
+    let mut settings = shared.config.settings(member.mode());
     for (name, value) in shared.live.shown() {
         let alias = ALIASES.iter().find(|(_, present)| *present == name);
         settings.extend(alias.map(|(alias, _)| (*alias, value.clone())));
@@ -86,9 +86,9 @@ fn failed(name: &str, what: &str) -> Reply {
 }
 
 /// A setting that holds until the node ends may be set to what it is: programs set all that they have read before.
-fn keep(name: &str, value: &Bytes, shared: &Shared) -> Result<(), Reply> {
+fn keep(name: &str, value: &Bytes, shared: &Shared, member: &Member) -> Result<(), Reply> {
     let value = String::from_utf8_lossy(value);
-    let mut settings = shared.config.settings().into_iter();
+    let mut settings = shared.config.settings(member.mode()).into_iter();
     let Some((_, present)) = settings.find(|(known, _)| *known == name) else {
         return Err(Reply::Error(
             format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'").into(),
@@ -142,7 +142,7 @@ async fn set(
             .iter()
             .find(|(_, known, _)| *known == canonical(&name))
         else {
-            keep(&name, &pair[1], shared)?;
+            keep(&name, &pair[1], shared, member)?;
             continue;
         };
         let value = kind.read(&text);

@@ -16,11 +16,11 @@ use super::cluster::Backups;
 use super::config::Config;
 use super::failure::Failure;
 use super::info::human;
-use super::joining;
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
 use super::store::store_options;
+use super::{joining, mode};
 use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
@@ -80,6 +80,7 @@ impl Member {
             store: store_options(config),
             zone: membership.zone.clone(),
             weight: membership.weight,
+            mode: membership.founding_mode(),
             shards: config.thread_count(),
             ..DriverOptions::new(address, Start::Found { quorum })
         };
@@ -122,6 +123,15 @@ impl Member {
         let address = founding.address.clone();
         let (last_map, remembered) = LastMap::open(&config.data, store.id());
         let last_map = Arc::new(last_map);
+        let of_store = store.mode().or(remembered.as_ref().map(|map| map.mode));
+        let choose =
+            |of_cluster| mode::choose(&config.membership, &config.data, of_store, of_cluster);
+        if let Err(failure) = choose(None) {
+            if let Err(error) = store.close().await {
+                tracing::warn!(%error, "cannot close the store cleanly");
+            }
+            return Err(failure);
+        }
         let bus = open_bus(config, port, bus, &store, &address, &last_map)?;
         if let Some(map) = &remembered {
             bus.learn(map);
@@ -141,12 +151,13 @@ impl Member {
                 }
             }
         });
-        let start = match store.is_member() {
-            true => founding.start.clone(),
+        let (start, of_cluster) = match store.is_member() {
+            true => (founding.start.clone(), None),
             false => joining::begin(&bus, &config.membership, &founding.start).await?,
         };
         let options = DriverOptions {
             start,
+            mode: choose(of_cluster)?,
             ..founding.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;
@@ -221,7 +232,8 @@ impl Member {
     /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish.
     pub(super) fn serve(&self, shared: &Arc<Shared>) {
         let driver = self.driver.clone();
-        let (events, notifier) = KeyEvents::new(&shared.hub, move |range| driver.leads(range));
+        let (events, notifier) =
+            KeyEvents::new(&shared.hub, self.mode(), move |range| driver.leads(range));
         self.driver.watch(notifier);
         if shared.key_events.set(events).is_err() {
             tracing::error!(
@@ -278,7 +290,7 @@ fn open_bus(
     let tls = config.membership.bus_tls();
     let bus = BusConfig {
         announce: Some(address.into()),
-        is_member: store.is_member(),
+        member_of: store.mode().filter(|_| store.is_member()),
         last_map: Some(Arc::clone(last_map)),
         secret: secret.map(Secret::read).transpose()?,
         tls: tls

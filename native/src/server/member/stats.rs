@@ -5,7 +5,6 @@ use std::time::Duration;
 use trilith::command::Databases;
 use trilith::ring::RangeId;
 use trilith::ring::driver::DriverStats;
-use trilith::slot::RANGE_COUNT;
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
@@ -72,7 +71,7 @@ impl Member {
 
     /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
     pub async fn databases(&self) -> Option<Databases> {
-        let ranges: Vec<RangeId> = (0..RangeId::from(RANGE_COUNT)).collect();
+        let ranges: Vec<RangeId> = self.mode().ranges().collect();
         let counted = self.driver.store().databases(&ranges);
         tokio::time::timeout(COUNT_TIMEOUT, counted)
             .await

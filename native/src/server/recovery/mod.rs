@@ -282,6 +282,7 @@ async fn load(
 ) -> trilith::Result<(Report, u64)> {
     let founding = DriverOptions {
         store: to_be_loaded(founding.store.clone()),
+        mode: map.map_or(founding.mode, |map| map.mode),
         ..founding.clone()
     };
     let mut node = node::open(draft, founding).await?;

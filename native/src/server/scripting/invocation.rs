@@ -11,6 +11,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use trilith::command::{Calls, Interrupt, Reply, Script, Task, parse_integer};
+use trilith::ring::Mode;
 use trilith_session::access::Identity;
 use trilith_session::clients::Entry;
 use trilith_session::{Cause, Client};
@@ -141,8 +142,9 @@ fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {
     }
 }
 
-fn has_other_nodes(member: &Member) -> bool {
-    (member.view().map.as_ref()).is_some_and(|map| map.members.len() > 1)
+fn is_sharded(member: &Member) -> bool {
+    (member.view().map.as_ref())
+        .is_some_and(|map| map.mode == Mode::Cluster && map.members.len() > 1)
 }
 
 /// See the module.
@@ -181,7 +183,7 @@ impl Invocation {
                 "Can not execute a script with write flag using *_ro command.",
             ));
         }
-        if flags.is_some_and(|flags| flags.no_cluster) && has_other_nodes(member) {
+        if flags.is_some_and(|flags| flags.no_cluster) && is_sharded(member) {
             return Err(failed(
                 "Can not run script on cluster, 'no-cluster' flag is set.",
             ));

@@ -81,7 +81,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Said::AnsweredRead { request, outcome } => {
                     self.take_answered_read(request, outcome);
                 }
-                Said::Map(map) if self.must_keep(&map) => {}
+                Said::Map(map) if self.is_foreign(&map) || self.must_keep(&map) => {}
                 said => shares[shard].push(said),
             }
         }

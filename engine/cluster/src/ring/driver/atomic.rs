@@ -12,13 +12,13 @@ use bytes::Bytes;
 use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
-use super::route::{CROSSSLOT, range_of, range_of_key};
+use super::route::{CROSSSLOT, range_of};
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
+use trilith_redis::Mode;
 use trilith_redis::command::{
     Command, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
 };
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{MaybeSend, Result, Runtime, Storage};
@@ -38,6 +38,11 @@ pub(super) const TOO_LARGE: Reply = Reply::error(
 
 const NO_PATTERNS: Reply = Reply::error(
     "ERR BY and GET options of SORT denied in Cluster mode: the keys they refer to may be on other nodes",
+);
+
+const NO_SCANS: Reply = Reply::error(
+    "ERR a transaction cannot scan keys in a cluster of several nodes, and nothing was written: send SCAN, KEYS and \
+     RANDOMKEY outside of MULTI",
 );
 
 /// What has become of an atomic batch.
@@ -64,9 +69,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &Command,
         how: Consistency,
     ) -> Reply {
-        let keys = command.keys().map(|key| range_of_key(key));
+        let keys = command.keys().map(|key| self.mode.range_of(key));
         let ranges: SortedSet<RangeId> = match command.touches_any_range() {
-            true => (0..RANGE_COUNT.into()).collect(),
+            true => self.mode.ranges().collect(),
             false => keys.collect(),
         };
         let began_ms = self.now_ms();
@@ -74,9 +79,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         loop {
             if !self.is_all() || how.w > 1 || how.r > 1 {
                 return match command.unwrapped().1 {
+                    _ if self.mode == Mode::Standalone && command.has_scans() => NO_SCANS,
                     Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
                     // A node has joined meanwhile. The client retries, as after a change of leader.
-                    _ if command.has_watches() && range_of(command).is_ok() => Reply::NullArray,
+                    _ if command.has_watches() && range_of(command, self.mode).is_ok() => {
+                        Reply::NullArray
+                    }
                     _ => CROSSSLOT,
                 };
             }
@@ -182,7 +190,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // The AOF may be on where and when the effects are applied.
             journals: true,
             logs_effects: true,
-            ..Scope::at(now_ms, self.runtime.seed())
+            ..Scope::at(self.mode, now_ms, self.runtime.seed())
         }
     }
 

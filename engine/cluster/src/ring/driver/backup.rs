@@ -8,7 +8,6 @@ use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use crate::ring::store::{RangeBackup, StoreBackup};
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 const REPLACED: &str = "the replica on this node is being replaced";
@@ -51,7 +50,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Ok(None);
         }
         let mut confirmed = Vec::new();
-        for range in 0..RANGE_COUNT.into() {
+        for range in self.mode.ranges() {
             confirmed.push(match self.local.has(range) {
                 true => 0,
                 false => self.confirm_index(range).await?,

@@ -10,7 +10,6 @@ use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use crate::ring::replica::{Mutation, Replica};
 use crate::ring::store::SweepCursor;
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
@@ -27,7 +26,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// The time by the clock of some range of keys that is held here; 0 if there is none. The meta range's clock would
     /// not do, as it never steps back.
     pub(super) fn time_of_keys(&self) -> u64 {
-        let held = (0..RANGE_COUNT.into()).find(|&range| self.is_here(range));
+        let held = self.mode.ranges().find(|&range| self.is_here(range));
         held.map_or(0, |range| self.time_of(range))
     }
 

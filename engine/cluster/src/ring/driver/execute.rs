@@ -9,7 +9,7 @@ use super::backlog::Backlog;
 use super::batch::{Batch, Executed};
 use super::clients::{Kind, Op};
 use super::inner::Inner;
-use super::route::{Route, range_of_key};
+use super::route::Route;
 use super::scatter::Scattered;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
@@ -58,8 +58,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Vec<Reply> {
         let is_all = self.is_all();
         let route = |command| match is_all && how.w <= 1 && how.r <= 1 {
-            true => Route::on_only_member(command),
-            false => Route::of(command, is_all),
+            true => Route::on_only_member(command, self.mode),
+            false => Route::of(command, self.mode, is_all),
         };
         let routes: Vec<Route> = batch.commands.iter().map(route).collect();
         let mut replies = Vec::with_capacity(routes.len());
@@ -135,7 +135,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if command.is_write() {
             return command.writes_and_returns_values();
         }
-        let is_forwarded = |key: &Bytes| !self.is_here(range_of_key(key));
+        let is_forwarded = |key: &Bytes| !self.is_here(self.mode.range_of(key));
         !is_all && command.keys().any(is_forwarded)
     }
 

@@ -24,6 +24,7 @@ use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::store::RangeStore;
+use trilith_redis::Mode;
 use trilith_redis::command::Cursors;
 use trilith_store::sorted::SortedSet;
 use trilith_store::turns::Turns;
@@ -37,6 +38,7 @@ const LOOKS_APART_MS: u64 = 10;
 /// See the module.
 pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) id: NodeId,
+    pub(super) mode: Mode,
     pub(super) runtime: R,
     pub(super) store: RangeStore<S, R>,
     pub(super) transport: Arc<dyn Transport>,
@@ -91,9 +93,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         counters: Arc<Counters>,
         shards: Vec<Shard<S, R>>,
     ) -> Self {
-        let id = store.node_id();
+        let (id, mode) = (store.node_id(), store.mode());
         Self {
             id,
+            mode,
             remote: Mutex::new(Remote::new(runtime.seed() >> 2)),
             runtime,
             store,
@@ -108,7 +111,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             local: LocalPath::default(),
             scripts: Scripts::default(),
             cursors: Mutex::default(),
-            waiters: Arc::new(Waiters::new()),
+            waiters: Arc::new(Waiters::new(mode)),
             gate: async_lock::RwLock::default(),
             gatekeepers: Turns::default(),
             open_bytes: AtomicUsize::new(0),

@@ -439,7 +439,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
         out: &mut Encoder<'_>,
     ) -> bool {
-        let Route::Range(range) = Route::of(command, false) else {
+        let Route::Range(range) = Route::of(command, self.mode, false) else {
             return false;
         };
         let slot = &self.local.slots[range as usize];

@@ -111,8 +111,24 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         })
     }
 
+    /// Whether a map has the other mode. It is then that of another cluster, whose replicas this store would misread.
+    pub(super) fn is_foreign(&self, map: &Map) -> bool {
+        let is_foreign = map.mode != self.mode;
+        if is_foreign {
+            tracing::warn!(
+                "ignoring the map of a cluster in {} mode, because this node is in {} mode",
+                map.mode,
+                self.mode
+            );
+        }
+        is_foreign
+    }
+
     /// Adopts a map, if it is newer than the one known.
     pub(super) fn learn_map(self: &Arc<Self>, map: &Map) {
+        if self.is_foreign(map) {
+            return;
+        }
         {
             let mut known = self.known.lock();
             if map.version <= known.version() {

@@ -57,6 +57,7 @@ use crate::ring::meta::{Map, Proposal};
 use crate::ring::node::Packet;
 use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, Reply, Watcher};
 use trilith_store::{Error, Result, Runtime, Storage};
 
@@ -114,6 +115,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// The node: its store's own identity.
     pub fn id(&self) -> NodeId {
         self.inner.id
+    }
+
+    /// The mode of its cluster.
+    #[inline]
+    pub fn mode(&self) -> Mode {
+        self.inner.mode
     }
 
     /// The underlying store, with all replicas on this node.

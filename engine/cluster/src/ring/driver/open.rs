@@ -15,7 +15,7 @@ use crate::ring::node::Node;
 use crate::ring::quorum::Quorum;
 use crate::ring::replica::{Mutation, Recovered};
 use crate::ring::store::RangeStore;
-use trilith_redis::slot::RANGE_COUNT;
+use trilith_redis::Mode;
 use trilith_store::db::{Options as StoreOptions, Verified};
 use trilith_store::{Result, Runtime, Storage, Work};
 
@@ -55,6 +55,11 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
         !self.recovered.is_empty()
     }
 
+    /// The store's mode; `None` if it is still to be chosen.
+    pub fn mode(&self) -> Option<Mode> {
+        self.store.is_used().then(|| self.store.mode())
+    }
+
     /// Reads everything that the store has written.
     ///
     /// # Errors
@@ -79,7 +84,7 @@ async fn found<S: Storage, R: Runtime>(store: &RangeStore<S, R>) -> Result<Vec<R
         incarnation: LogId::default(),
     };
     let alone = Configuration::founding(&[me.node], Quorum::ALONE);
-    let ranges: Vec<RangeId> = (0..RangeId::from(RANGE_COUNT)).chain([META]).collect();
+    let ranges: Vec<RangeId> = store.mode().ranges().chain([META]).collect();
     store.found_all(&ranges, me, &alone).await?;
     let begun = |range| begin(range, me, &alone);
     Ok(ranges.into_iter().map(begun).collect())
@@ -96,7 +101,7 @@ async fn found_together<S: Storage, R: Runtime>(
         incarnation: LogId::default(),
     };
     let mut founded: Vec<(Configuration, Vec<RangeId>)> = Vec::new();
-    for range in (0..RangeId::from(RANGE_COUNT)).chain([META]) {
+    for range in map.mode.ranges().chain([META]) {
         let (holders, quorum) = map.wanted(range);
         let n = usize::from(quorum.replicas());
         let founding = match holders.get(..n) {
@@ -148,7 +153,12 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         mut recovered,
     } = opened;
     let destroyed = store.destroyed();
-    if recovered.is_empty() && destroyed.is_empty() {
+    if !store.is_used() {
+        let mode = match &options.start {
+            Start::FoundTogether { map } => map.mode,
+            Start::Found { .. } | Start::Join { .. } => options.mode,
+        };
+        store.set_mode(mode).await?;
         recovered = match &options.start {
             Start::Found { .. } => found(&store).await?,
             Start::FoundTogether { map } => found_together(&store, map).await?,
@@ -157,9 +167,10 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     }
     let map = read_map(&store).await?;
     let counters = Arc::<Counters>::default();
-    let count = options.shards.clamp(1, usize::from(RANGE_COUNT));
+    let ranges = usize::from(store.mode().range_count());
+    let count = options.shards.clamp(1, ranges);
     let mut ring = options.ring.clone();
-    let keep_bytes = options.store.memory_bytes / KEPT_SHARE / usize::from(RANGE_COUNT);
+    let keep_bytes = options.store.memory_bytes / KEPT_SHARE / ranges;
     ring.keep_bytes = ring.keep_bytes.min(keep_bytes.max(KEPT_LEAST));
     let mut shards = Vec::with_capacity(count);
     for place in 0..count {
@@ -185,7 +196,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     }
     let held = map.as_ref().map_or(0, |map| map.version);
     shards[0].node.note_held(held);
-    begin_cluster(&mut shards[0].node, map.as_ref(), &options);
+    begin_cluster(&mut shards[0].node, map.as_ref(), store.mode(), &options);
     let inner = Arc::new(Inner::new(
         runtime, store, transport, options, counters, shards,
     ));
@@ -202,13 +213,13 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     Ok(inner)
 }
 
-fn begin_cluster(node: &mut Node, map: Option<&Map>, options: &DriverOptions) {
+fn begin_cluster(node: &mut Node, map: Option<&Map>, mode: Mode, options: &DriverOptions) {
     match &options.start {
         Start::Join { contacts } => node.meet(contacts.clone()),
         // The node may have stopped before its first map was taken.
         Start::Found { quorum } if map.is_none() && node.range(META).is_some() => {
             let (address, zone) = (options.address.clone(), options.zone.clone());
-            node.found_cluster(Map::alone(node.id(), address, zone, *quorum));
+            node.found_cluster(Map::alone(node.id(), address, zone, *quorum).in_mode(mode));
         }
         Start::FoundTogether { map: first } if map.is_none() => {
             node.meet(first.members.keys().copied().collect());

@@ -13,6 +13,7 @@ use crate::ring::node::Packet;
 use crate::ring::quorum::Quorum;
 use crate::ring::replica::{self, Recovered};
 use crate::ring::trace::Event;
+use trilith_redis::Mode;
 use trilith_redis::command::{SEMANTICS, Task};
 use trilith_store::{MaybeSend, MaybeSync, db};
 
@@ -107,6 +108,8 @@ pub struct DriverOptions {
     pub weight: u32,
     /// What it does if its store belongs to no cluster.
     pub start: Start,
+    /// The mode of the cluster that it founds alone or joins. A store that has had replicas keeps its own mode.
+    pub mode: Mode,
     /// Shards that its ranges are divided among: as many as there are processors.
     pub shards: usize,
     /// Time between the scrub of one range that it leads and that of the next.
@@ -128,6 +131,7 @@ impl DriverOptions {
             zone: String::new(),
             weight: 1,
             start,
+            mode: Mode::Cluster,
             shards: 1,
             // All 256 ranges in about ten minutes.
             scrub_every: Duration::from_millis(2_500),

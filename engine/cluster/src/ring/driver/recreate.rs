@@ -26,6 +26,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let Some(map) = self.map() else {
             return failed(ErrorKind::Invalid, "this node has no cluster map");
         };
+        if range != META && !self.mode.ranges().contains(&range) {
+            return failed(ErrorKind::Invalid, "the cluster has no such range");
+        }
         let place = self.shard_of(range);
         {
             let shard = self.shards[place].lock();

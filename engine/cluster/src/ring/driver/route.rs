@@ -1,8 +1,9 @@
 //! Decides how a client's command is executed.
 
 use crate::ring::ids::RangeId;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
-use trilith_redis::slot::{range_of_slot, slot_of};
+use trilith_redis::slot::range_of_slot;
 
 pub(super) const CROSSSLOT: Reply =
     Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
@@ -31,16 +32,17 @@ impl Route {
     /// The route of a command. `is_only_member` says whether this node is the whole cluster; it never decides between
     /// [`Route::Range`] and another route.
     #[inline]
-    pub(super) fn of(command: &Command, is_only_member: bool) -> Self {
+    pub(super) fn of(command: &Command, mode: Mode, is_only_member: bool) -> Self {
         match command {
-            Command::Get(key) => return Self::Range(range_of_key(key)),
-            Command::Set(set) => return Self::Range(range_of_key(&set.key)),
+            Command::Get(key) => return Self::Range(mode.range_of(key)),
+            Command::Set(set) => return Self::Range(mode.range_of(&set.key)),
             _ if command.first_script().is_some() => return Self::Overlay,
+            _ if mode == Mode::Standalone => return Self::in_standalone_mode(command),
             _ if command.is_about_all() => return Self::Whole,
             _ if command.touches_any_range() => return Self::Atomic,
             _ => {}
         }
-        match (range_of(command), command.unwrapped()) {
+        match (range_of(command, mode), command.unwrapped()) {
             (Ok(Some(range)), _) => Self::Range(range),
             (Ok(None), _) => Self::NoKey,
             // Outside database 0 each part has a quota of its own, and a large part could be rejected alone.
@@ -56,11 +58,20 @@ impl Route {
         }
     }
 
+    /// The one range runs everything that does not scan keys.
+    fn in_standalone_mode(command: &Command) -> Self {
+        match command {
+            Command::Exec(_) if command.has_scans() => Self::Atomic,
+            _ if command.is_for_store() => Self::Whole,
+            _ => Self::Range(0),
+        }
+    }
+
     /// The route on a node that is the whole cluster. A transaction with watches runs on an overlay there, after all
     /// earlier entries of its ranges were applied, so that its observer has seen every write that precedes it.
     #[inline]
-    pub(super) fn on_only_member(command: &Command) -> Self {
-        match Self::of(command, true) {
+    pub(super) fn on_only_member(command: &Command, mode: Mode) -> Self {
+        match Self::of(command, mode, true) {
             Self::Range(_) if command.has_watches() => Self::Atomic,
             // Alone, each would wait for the one before it, or be overtaken.
             Self::Atomic
@@ -80,14 +91,12 @@ impl Route {
     }
 }
 
-#[inline]
-pub(super) fn range_of_key(key: &[u8]) -> RangeId {
-    range_of_slot(slot_of(key)).into()
-}
-
-/// The range of a command's keys, all of which have to be in one slot; `None` if it has none.
-pub(super) fn range_of(command: &Command) -> Result<Option<RangeId>, Reply> {
-    let mut slots = command.keys().map(|key| slot_of(key));
+/// The range of a command's keys, all of which have to be in one slot; `None` if it has none to choose by.
+pub(super) fn range_of(command: &Command, mode: Mode) -> Result<Option<RangeId>, Reply> {
+    if mode == Mode::Standalone {
+        return Ok(Some(0));
+    }
+    let mut slots = command.keys().map(|key| mode.slot_of(key));
     let Some(slot) = slots.next() else {
         return Ok(None);
     };
@@ -104,7 +113,7 @@ mod tests {
 
     #[test]
     fn the_route_depends_on_the_slots_and_on_the_size_of_the_cluster() {
-        let one = Route::Range(range_of_key(b"a"));
+        let one = Route::Range(Mode::Cluster.range_of(b"a"));
         for (line, as_only_member, among_others) in [
             ("GET a", one, one),
             ("MSET a 1 {a}b 2", one, one),
@@ -118,8 +127,16 @@ mod tests {
         ] {
             for database in [0, 1] {
                 let command = parse(line).unwrap().in_database(database);
-                assert_eq!(Route::of(&command, true), as_only_member, "{line}");
-                assert_eq!(Route::of(&command, false), among_others, "{line}");
+                assert_eq!(
+                    Route::of(&command, Mode::Cluster, true),
+                    as_only_member,
+                    "{line}"
+                );
+                assert_eq!(
+                    Route::of(&command, Mode::Cluster, false),
+                    among_others,
+                    "{line}"
+                );
             }
         }
     }

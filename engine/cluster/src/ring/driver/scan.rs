@@ -82,7 +82,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         database: u8,
         page: &mut Page,
     ) -> Result<Option<(u8, Position)>> {
-        let led = self.led().into_iter().flat_map(u8::try_from);
+        let led = self.served().into_iter().flat_map(u8::try_from);
         // If the range where the scan stopped is led elsewhere by now, it continues with the next.
         for range in led.filter(|&range| range >= first) {
             match if range == first {

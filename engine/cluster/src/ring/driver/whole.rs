@@ -1,5 +1,5 @@
-//! Commands about all keys, which means those of the ranges led here. A client that wants all keys of the cluster asks
-//! every node.
+//! Commands about all keys. In cluster mode that means those of the ranges led here, and a client that wants all keys of
+//! the cluster asks every node. In standalone mode every node answers for all keys, from its own replica.
 
 use std::sync::Arc;
 
@@ -9,7 +9,10 @@ use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
 use super::scatter::error_of_parts;
 use super::view::Consistency;
+use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
+use crate::ring::node::NodeInput;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -23,18 +26,25 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
     ) -> Reply {
         let (database, unwrapped) = command.unwrapped();
+        let reads_keys = command.is_for_store() && !matches!(unwrapped, Command::Explain { .. });
+        if self.mode == Mode::Standalone && reads_keys && !self.await_readable(0, how).await {
+            return NO_LEADER;
+        }
         let done = match unwrapped {
             // Members that know one database only know one command for both.
             Command::ClearDatabase if database == 0 && self.semantics() < 3 => {
                 Ok(self.clear(&Command::Clear, how).await)
             }
             Command::Clear | Command::ClearDatabase => Ok(self.clear(command, how).await),
-            Command::DbSize => self.count_keys(&self.led(), database).await.map(Reply::Int),
+            Command::DbSize => self
+                .count_keys(&self.served(), database)
+                .await
+                .map(Reply::Int),
             Command::Scan(scan) => self.scan(scan, database).await,
             Command::Keys(glob) => self.keys_matching(glob, database).await,
             Command::RandomKey => self.random_key(database).await,
             Command::ScanRange(range) => {
-                let ranges = self.times_of(&self.led());
+                let ranges = self.times_of(&self.served());
                 self.store.in_order(range, &ranges, database).await
             }
             Command::Explain { command, as_fields } => {
@@ -46,6 +56,35 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             )),
         };
         done.unwrap_or_else(|error| Reply::from(&error))
+    }
+
+    /// The ranges that commands about all keys read on this node.
+    pub(super) fn served(&self) -> Vec<RangeId> {
+        match self.mode {
+            Mode::Cluster => self.led(),
+            Mode::Standalone => vec![0],
+        }
+    }
+
+    /// Waits until the replica on this node is as recent as a read requires. False if it is not in time.
+    async fn await_readable(self: &Arc<Self>, range: RangeId, how: Consistency) -> bool {
+        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        let read = |request| NodeInput::Read {
+            request,
+            range,
+            level: how.level(),
+        };
+        while !(self.local.has(range) && how.r <= 1) {
+            if let Outcome::Read { .. } = self.ask_one(range, Outcome::NotLeader(None), read).await
+            {
+                break;
+            }
+            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
+                return false;
+            }
+            self.sleep_ms(5).await;
+        }
+        true
     }
 
     /// Whether a range with a replica here has no known leader.
@@ -87,7 +126,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// A key of random rank. The host's random numbers choose it: a read has no entry, and so no seed.
     async fn random_key(&self, database: u8) -> Result<Reply> {
-        let ranges = self.led();
+        let ranges = self.served();
         let mut counts = Vec::with_capacity(ranges.len());
         for &range in &ranges {
             counts.push(self.count_keys(&[range], database).await?.unsigned_abs());
@@ -111,7 +150,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Reply> {
         let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
-        for range in self.led() {
+        for range in self.served() {
             let add = |key: Bytes, _| {
                 if pattern::matches(glob, &key) {
                     let key = Reply::Bulk(key);

@@ -7,6 +7,7 @@
 //! ```text
 //! oldest semantics   version | members | table | quorum | moving | removed | users
 //! later ones         0 | semantics u8 | libraries | the same
+//! standalone mode    0 | 0 u8 | semantics u8 | libraries | the same
 //! ```
 
 use std::fmt;
@@ -19,19 +20,25 @@ use super::map::{Map, MemberInfo, Moving, OLDEST_SEMANTICS};
 use crate::ring::ids::NodeId;
 use crate::ring::placement::Table;
 use crate::ring::quorum::Quorum;
+use trilith_redis::Mode;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// Stands in the place of the version where the semantics follow.
 const MARKER: u64 = 0;
 
-/// The fields of the longer layout.
-const FIELDS_MAX: usize = 10;
+/// Stands in the place of the semantics in standalone mode, which older versions cannot join.
+const STANDALONE: u8 = 0;
+
+/// The fields of the longest layout.
+const FIELDS_MAX: usize = 11;
 
 /// The map in formats that name their fields.
 #[derive(Serialize, Deserialize)]
 #[serde(remote = "Map")]
 struct Named {
     version: u64,
+    #[serde(default)]
+    mode: Mode,
     members: SortedMap<NodeId, MemberInfo>,
     table: Table,
     quorum: Quorum,
@@ -56,6 +63,7 @@ impl Serialize for Map {
         }
         let Self {
             version,
+            mode,
             members,
             table,
             quorum,
@@ -66,7 +74,9 @@ impl Serialize for Map {
             libraries,
         } = self;
         let fields = (version, members, table, quorum, moving, removed, users);
-        if *semantics == OLDEST_SEMANTICS && libraries.is_empty() && *version != MARKER {
+        if *mode == Mode::Standalone {
+            (MARKER, STANDALONE, semantics, libraries, fields).serialize(serializer)
+        } else if *semantics == OLDEST_SEMANTICS && libraries.is_empty() && *version != MARKER {
             fields.serialize(serializer)
         } else {
             (MARKER, semantics, libraries, fields).serialize(serializer)
@@ -83,7 +93,7 @@ impl<'de> Deserialize<'de> for Map {
     }
 }
 
-/// Reads either layout.
+/// Reads any of the layouts.
 struct Positional;
 
 impl<'de> Visitor<'de> for Positional {
@@ -95,12 +105,19 @@ impl<'de> Visitor<'de> for Positional {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut fields: A) -> Result<Map, A::Error> {
         let fields = &mut fields;
-        let (semantics, libraries, version) = match next(fields)? {
-            MARKER => (next(fields)?, next(fields)?, next(fields)?),
-            version => (OLDEST_SEMANTICS, SortedMap::new(), version),
+        let ((mode, semantics), libraries, version) = match next(fields)? {
+            MARKER => {
+                let head = match next(fields)? {
+                    STANDALONE => (Mode::Standalone, next(fields)?),
+                    semantics => (Mode::Cluster, semantics),
+                };
+                (head, next(fields)?, next(fields)?)
+            }
+            version => ((Mode::Cluster, OLDEST_SEMANTICS), SortedMap::new(), version),
         };
         Ok(Map {
             version,
+            mode,
             members: next(fields)?,
             table: next(fields)?,
             quorum: next(fields)?,
@@ -122,6 +139,16 @@ fn next<'de, A: SeqAccess<'de>, T: Deserialize<'de>>(fields: &mut A) -> Result<T
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_mode_round_trips() {
+        for mode in Mode::ALL {
+            let map = Map::alone(NodeId(1), "1:6379".into(), "a".into(), Quorum::ALONE);
+            let sent = (map.in_mode(mode), 7_u8);
+            let bytes = postcard::to_allocvec(&sent).unwrap();
+            assert_eq!(postcard::from_bytes(&bytes), Ok(sent));
+        }
+    }
 
     #[test]
     fn only_later_semantics_change_the_layout() {

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::placement::{Member, State, Table, place};
 use crate::ring::quorum::Quorum;
+use trilith_redis::Mode;
 use trilith_redis::command::SEMANTICS;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
@@ -37,6 +38,8 @@ pub type Address = String;
 pub struct Map {
     /// Counts the changes; of two maps the one with the higher version is in force.
     pub version: u64,
+    /// How keys are divided among ranges. It never changes.
+    pub mode: Mode,
     /// The nodes.
     pub members: SortedMap<NodeId, MemberInfo>,
     /// Which nodes should hold which range.
@@ -205,6 +208,7 @@ impl Map {
         };
         Self {
             version: 1,
+            mode: Mode::Cluster,
             members: SortedMap::from([(node, info)]),
             table: Table::new_single(node),
             quorum,
@@ -213,6 +217,17 @@ impl Map {
             users: SortedMap::new(),
             semantics: SEMANTICS,
             libraries: SortedMap::new(),
+        }
+    }
+
+    /// The same first map of a cluster, in a mode.
+    #[must_use]
+    pub fn in_mode(self, mode: Mode) -> Self {
+        let table = self.table.truncated(mode.range_count());
+        Self {
+            mode,
+            table,
+            ..self
         }
     }
 
@@ -279,7 +294,7 @@ impl Map {
             .retain(|node, _| !newer.removed.contains(node));
         let mut members = newer.members.values();
         let has_holder = members.any(|member| member.state == State::Active);
-        if newer.version > self.version && has_holder {
+        if newer.version > self.version && has_holder && newer.mode == self.mode {
             *self = newer;
         }
     }
@@ -313,22 +328,32 @@ impl Map {
         rows.nth(range as usize).unwrap_or_default()
     }
 
-    /// The nodes that should hold a range, which may be the meta range, and its quorums.
+    /// The nodes that should hold a range, which may be the meta range, and its quorums. Those after the first N
+    /// are learners: in standalone mode, every active member has a replica.
     pub fn wanted(&self, range: RangeId) -> (Cow<'_, [NodeId]>, Quorum) {
         if range == META {
-            (self.meta_holders().into(), self.meta_quorum())
-        } else {
-            (self.holders(range).into(), self.quorum)
+            return (self.meta_holders().into(), self.meta_quorum());
         }
+        let holders = self.holders(range);
+        if self.mode == Mode::Cluster || holders.is_empty() {
+            return (holders.into(), self.quorum);
+        }
+        let learners = self.active().filter(|node| !holders.contains(node));
+        (
+            holders.iter().copied().chain(learners).collect(),
+            self.quorum,
+        )
+    }
+
+    /// The members that take replicas, by id.
+    fn active(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.members.iter();
+        members.filter_map(|(&node, member)| (member.state == State::Active).then_some(node))
     }
 
     /// The nodes that should hold the meta range: one, three or five active ones, those with the lowest ids.
     pub fn meta_holders(&self) -> Vec<NodeId> {
-        let active = self
-            .members
-            .iter()
-            .filter(|(_, member)| member.state == State::Active);
-        let mut nodes: Vec<NodeId> = active.map(|(&node, _)| node).collect();
+        let mut nodes: Vec<NodeId> = self.active().collect();
         let most = nodes.len().min(META_MOST);
         nodes.truncate(if most.is_multiple_of(2) {
             most.max(2) - 1
@@ -371,6 +396,22 @@ mod tests {
         assert_eq!(held(&map(2), 2), 256);
         assert_eq!(held(&map(4), 4), 192);
         assert!((153..=154).contains(&held(&map(5), 5)));
+    }
+
+    #[test]
+    fn in_standalone_mode_a_join_adds_a_learner_and_moves_nothing() {
+        let mut map = map(1).in_mode(Mode::Standalone);
+        for (count, id) in (2..).zip([9, 0, 4, 7, 2]) {
+            let before = map.holders(0).to_vec();
+            let join = Proposal::join(NodeId(id), format!("{id}:6379"), "a".into());
+            map.apply(&join).unwrap();
+            assert!(map.holders(0).starts_with(&before), "{map:?}");
+            assert_eq!(map.wanted(0).0.len(), count);
+        }
+        assert_eq!((map.table.range_count(), map.holders(0).len()), (1, 3));
+        map.apply(&Proposal::Drain(NodeId(7))).unwrap();
+        assert_eq!(*map.wanted(0).0, [1, 9, 0, 2, 4].map(NodeId));
+        assert!(map.wanted(1).0.is_empty());
     }
 
     #[test]

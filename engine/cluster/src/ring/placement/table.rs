@@ -28,6 +28,11 @@ impl Table {
         Self::try_from(vec![vec![node]; usize::from(ranges)])
     }
 
+    /// The table of its first `ranges`, a number that divides the number of slots.
+    pub(crate) fn truncated(&self, ranges: u16) -> Self {
+        Self::of_rows(self.rows.iter().take(ranges.into()).cloned().collect())
+    }
+
     pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
         let table = Self { rows };
         debug_assert!(table.check().is_ok(), "{:?}", table.check());

@@ -7,7 +7,6 @@ use super::{RangeStore, span_of};
 use crate::ring::ids::{LogId, RangeId};
 use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
 use trilith_redis::command::is_alive;
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::{Applied, RangeStatus};
 use trilith_store::record::ValueType;
@@ -75,7 +74,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let ranges = self.ranges();
         ranges.await_counts().await?;
         let _applying = ranges.begin_apply().await?;
-        let statuses = (0..RANGE_COUNT).map(|range| ranges.status(range.into()));
+        let statuses = self.mode().ranges().map(|range| ranges.status(range));
         Ok(StoreBackup {
             store: self.clone(),
             pin: ranges.pin(),

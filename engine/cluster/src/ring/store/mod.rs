@@ -38,6 +38,7 @@ use super::entry::{Entry, EntryExt as _};
 use super::ids::{Index, LogId, META, NodeId, RangeId};
 use super::membership::{Configuration, Member};
 use super::replica::Recovered;
+use trilith_redis::Mode;
 use trilith_redis::archiver::Archiver;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{Commands, Reply, is_step_back};
@@ -157,6 +158,33 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// The node's id: the store's own identity, which no other store has.
     pub fn node_id(&self) -> NodeId {
         members::node_of(self.ranges().context().store_id())
+    }
+
+    /// How its keys are divided among ranges.
+    #[inline]
+    pub fn mode(&self) -> Mode {
+        match self.ranges().has_single_range() {
+            true => Mode::Standalone,
+            false => Mode::Cluster,
+        }
+    }
+
+    /// Whether the store has ever had a replica, which fixes its mode.
+    pub(crate) fn is_used(&self) -> bool {
+        !self.ranges().stored().is_empty()
+    }
+
+    /// Sets the mode of a store that has never had a replica. Durable on return.
+    ///
+    /// # Errors
+    /// `Invalid` if it has had one; those of storage.
+    pub async fn set_mode(&self, mode: Mode) -> Result<()> {
+        if self.is_used() {
+            return Err(invalid("the mode of an existing store cannot be changed"));
+        }
+        let ranges = self.ranges();
+        self.with_room(|| ranges.set_single_range(mode == Mode::Standalone))
+            .await
     }
 
     /// The underlying store.

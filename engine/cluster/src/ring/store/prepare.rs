@@ -9,7 +9,7 @@ use super::RangeStore;
 use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, home_of, internal_key,
+    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, internal_key,
 };
 use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
 use trilith_store::record::hash_key;
@@ -100,9 +100,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let mut hashes = [0; 64];
-        let mut len = 0;
+        let (mode, mut len) = (self.mode(), 0);
         for (hash, (database, key)) in hashes.iter_mut().zip(keys) {
-            *hash = hash_key(&internal_key(home_of(database, key), key));
+            *hash = hash_key(&internal_key(mode.home_of(database, key), key));
             len += 1;
         }
         self.ranges().prefetch(&hashes[..len]);
@@ -177,7 +177,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             bounds: self.bounds(Quota::Memory(
                 self.command_bytes() / MAX_CONCURRENT_LOADS as u64,
             )),
-            ..Scope::at(now_ms, seed)
+            ..Scope::at(self.mode(), now_ms, seed)
         };
         let (mut overlay, mut runs) = (self.overlay(), 0);
         let dry_run = overlay.run(&scope, |state| {

@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Scope {
             streams,
             bounds: Bounds::of(Quota::Memory(self.command_bytes())),
-            ..Scope::at(now_ms, seed)
+            ..Scope::at(self.mode(), now_ms, seed)
         }
     }
 

@@ -38,7 +38,12 @@ impl<S: Storage, R: Runtime> Rider<S, R> {
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// Runs a rider whose entry is the last one that its range has applied, or pins the state for it.
     pub(super) fn start_rider(&self, rider: &Rider<S, R>, time_ms: u64) {
-        let scope = Scope::of_short_read(time_ms, self.db().runtime().seed(), rider.streams);
+        let scope = Scope::of_short_read(
+            self.mode(),
+            time_ms,
+            self.db().runtime().seed(),
+            rider.streams,
+        );
         let progress = match read_now(&rider.command, self.overlay().records(), scope) {
             Some((reply, reads)) => Progress::Done(reply, reads),
             None => Progress::Pinned(self.ranges().pin(), time_ms),

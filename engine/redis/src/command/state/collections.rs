@@ -270,7 +270,9 @@ impl State<'_> {
         to: &Bytes,
     ) -> Result<(), Stop> {
         let (home, of) = (self.home(from), value.of);
-        if of == Type::String || slot_of(from) != slot_of(to) {
+        // The keys of one range's entry count as one slot in either mode.
+        let crosses_slots = || self.scope.ranges.len() > 1 && slot_of(from) != slot_of(to);
+        if of == Type::String || crosses_slots() {
             self.delete(from)?;
             return self.put_copy((home, from), value, to);
         }

@@ -26,13 +26,13 @@ pub use value::{Meta, Stop, Value};
 
 use self::meter::Meter;
 use super::events::{self, EventKind};
-use super::keyspace::{home_of, internal_key};
+use super::keyspace::internal_key;
 use super::long::Paged;
 use super::payload::{Bounds, Quota};
 use super::{Reply, SEMANTICS, Spec, Tally};
+use crate::Mode;
 use crate::collection::node_of;
 use crate::collection::{Home, NodeKey, Nodes, Type};
-use crate::slot::RANGE_COUNT;
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
@@ -61,12 +61,18 @@ pub struct Scope {
 }
 
 impl Scope {
-    /// All ranges at a time.
-    pub fn at(now_ms: u64, seed: u64) -> Self {
+    /// All ranges of a mode at a time.
+    #[inline]
+    pub fn at(mode: Mode, now_ms: u64, seed: u64) -> Self {
+        Self::of_ranges(0..mode.range_count(), now_ms, seed)
+    }
+
+    #[inline]
+    pub(super) fn of_ranges(ranges: Range<u16>, now_ms: u64, seed: u64) -> Self {
         Self {
             now_ms,
             seed,
-            ranges: 0..RANGE_COUNT,
+            ranges,
             bounds: Bounds::of(Quota::Memory(MIN_COMMAND_BYTES as u64)),
             semantics: SEMANTICS,
             journals: false,
@@ -225,9 +231,10 @@ impl<'a> State<'a> {
     pub(super) fn home(&self, key: &[u8]) -> Home {
         let (database, ranges) = (self.database, &self.scope.ranges);
         if ranges.len() > 1 {
-            return home_of(database, key);
+            return Mode::Cluster.home_of(database, key);
         }
-        // An entry names keys of its own range only.
+        // An entry names keys of its own range only, and standalone mode has no other. So the result of an entry does
+        // not depend on the mode.
         Home {
             range: ranges.start,
             database,

@@ -37,6 +37,8 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "subcommand [argument ...]", summary: "Report memory usage.", ..ROW },
     Spec { name: "monitor", arity: 1, group: Group::Server, flags: &[Admin, NoScript, Loading, Stale], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Monitor),
         arguments: "", summary: "Stream every command that this node receives from clients. Passwords are redacted.", ..ROW },
+    Spec { name: "role", arity: 1, group: Group::Server, flags: &[NoScript, Loading, Stale, Fast, InAdmin, Dangerous], keys: NO_KEY, since: "2.8.12", complexity: "O(1)", handler: ForSession(Session::Role),
+        arguments: "", summary: "Report the role `master` without replicas, because every node accepts writes. Use RING RANGES to see leaders and followers.", ..ROW },
     Spec { name: "save", arity: 1, group: Group::Server, flags: &[Admin, NoScript, NoAsyncLoading, NoMulti], keys: NO_KEY, since: "1.0.0", complexity: "O(N) for N keys", handler: ForSession(Session::Save),
         arguments: "", summary: "Write an RDB snapshot of this node's keys and reply when it is complete. Other clients are not blocked.", ..ROW },
     Spec { name: "shutdown", arity: -1, group: Group::Server, flags: &[Admin, NoScript, Loading, Stale, NoMulti, AllowBusy], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Shutdown),

@@ -4,7 +4,7 @@
 //! manifest, a range's configuration    1 · node · version of the hard state · void up to
 //!                                      · keys with a deadline, zigzag · configured at · the ring's bytes
 //! manifest, a range's flags            bit 31: destroyed; the others are the ring's
-//! manifest, settings                   1 · flags u8 (1 always synced, 2 the log has failed) · leap
+//! manifest, settings                   1 · flags u8 (1 always synced, 2 the log has failed, 4 single range) · leap
 //! log, hard state                      vote, 0 or 1 + node · flags
 //! ```
 //!
@@ -23,6 +23,7 @@ pub(super) const DESTROYED: u32 = 1 << 31;
 const VERSION: u64 = 1;
 const ALWAYS: u8 = 1;
 const FAILED: u8 = 2;
+const SINGLE_RANGE: u8 = 4;
 
 /// The parts of a range's record for which the manifest has no field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -84,6 +85,8 @@ pub(in crate::ranges) struct Settings {
     pub always: bool,
     /// The log could not be written or synced.
     pub failed: bool,
+    /// All keys belong to one range.
+    pub single_range: bool,
     /// If this segment is there, the log begins with it; 0 for none.
     pub leap: u64,
 }
@@ -92,7 +95,8 @@ impl Settings {
     pub fn encode(self) -> Bytes {
         let always = if self.always { ALWAYS } else { 0 };
         let failed = if self.failed { FAILED } else { 0 };
-        let mut out = vec![VERSION as u8, always | failed];
+        let single_range = if self.single_range { SINGLE_RANGE } else { 0 };
+        let mut out = vec![VERSION as u8, always | failed | single_range];
         put_varint(&mut out, self.leap);
         out.into()
     }
@@ -105,10 +109,13 @@ impl Settings {
             Some(_) => return Err(newer()),
         }
         match (input.u8(), input.varint()) {
-            (Some(flags), Some(leap)) if flags & !(ALWAYS | FAILED) == 0 && input.is_empty() => {
+            (Some(flags), Some(leap))
+                if flags & !(ALWAYS | FAILED | SINGLE_RANGE) == 0 && input.is_empty() =>
+            {
                 Ok(Self {
                     always: flags & ALWAYS != 0,
                     failed: flags & FAILED != 0,
+                    single_range: flags & SINGLE_RANGE != 0,
                     leap,
                 })
             }
@@ -214,10 +221,11 @@ mod tests {
             };
             assert_eq!(Extra::decode(&extra.encode()).unwrap(), extra);
         }
-        for (always, failed) in [(false, false), (true, false), (false, true)] {
+        for flags in 0..8 {
             let settings = Settings {
-                always,
-                failed,
+                always: flags & 1 != 0,
+                failed: flags & 2 != 0,
+                single_range: flags & 4 != 0,
                 leap: 300,
             };
             assert_eq!(Settings::decode(&settings.encode()).unwrap(), settings);

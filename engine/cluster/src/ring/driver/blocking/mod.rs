@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let began = self.runtime.monotonic();
         // Probes and rounds name one key at a time, and would not notice.
-        if !self.is_all() && Route::of(&command, false) == Route::Atomic {
+        if !self.is_all() && Route::of(&command, self.mode, false) == Route::Atomic {
             return CROSSSLOT;
         }
         let id_reads = wait.id_reads();

@@ -12,12 +12,13 @@ use parking_lot::Mutex;
 use super::queues::{ClientId, QueueId, Queues, Request};
 use crate::ring::driver::execute::UNKNOWN;
 use crate::ring::ids::RangeId;
+use trilith_redis::Mode;
 use trilith_redis::command::{Event, Reply, Watcher};
-use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
 
 /// See the module.
 #[derive(Debug)]
 pub(in crate::ring::driver) struct Waiters {
+    mode: Mode,
     queues: Mutex<Queues>,
     /// The number of clients. While it is 0, the store reports no changes.
     clients: AtomicUsize,
@@ -26,11 +27,12 @@ pub(in crate::ring::driver) struct Waiters {
 }
 
 impl Waiters {
-    pub(in crate::ring::driver) fn new() -> Self {
+    pub(in crate::ring::driver) fn new(mode: Mode) -> Self {
         Self {
+            mode,
             queues: Mutex::default(),
             clients: AtomicUsize::new(0),
-            by_range: (0..RANGE_COUNT).map(|_| AtomicUsize::new(0)).collect(),
+            by_range: mode.ranges().map(|_| AtomicUsize::new(0)).collect(),
         }
     }
 
@@ -63,7 +65,7 @@ impl Waiters {
     pub(super) fn join(&self, request: Request) -> Ticket<'_> {
         let wait = &request.wait;
         let queue_of = |key: &Bytes| QueueId {
-            range: RangeId::from(range_of_slot(slot_of(key))),
+            range: self.mode.range_of(key),
             database: wait.database,
             // A queue may outlive this client, and must not keep its input buffer.
             key: Bytes::copy_from_slice(key),
@@ -87,7 +89,9 @@ impl Waiters {
         if !self.is_on() {
             return;
         }
-        let ranges = (0..RangeId::from(RANGE_COUNT))
+        let ranges = self
+            .mode
+            .ranges()
             .filter(|&range| self.has_clients(range) && is_polled(range));
         ranges.for_each(|range| self.saw_all(range));
         self.change(|queues| {

@@ -7,12 +7,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::inner::Inner;
-use super::route::range_of_key;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::membership::Configuration;
 use crate::ring::node::NodeInput;
-use trilith_redis::command::{Command, Reply, Scope, State, Type, home_of, internal_key};
+use trilith_redis::command::{Command, Reply, Scope, State, Type, internal_key};
 use trilith_redis::slot::{position_of, slot_of};
 use trilith_store::db::{BlockKind, BlockSource, Explanation, Step};
 use trilith_store::{Result, Runtime, Storage};
@@ -23,6 +22,7 @@ use layout::Layout;
 struct Path {
     key: Bytes,
     database: u8,
+    range: RangeId,
     /// The known leader of the key's range.
     leader: Option<NodeId>,
     /// What the replica here knows, if there is one.
@@ -61,11 +61,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     async fn path_of(self: &Arc<Self>, key: &Bytes, command: &Command) -> Result<Path> {
         let (database, _) = command.unwrapped();
-        let range = range_of_key(key);
+        let range = self.mode.range_of(key);
         let (leader, replica) = self.replica_of(range);
         let mut path = Path {
             key: key.clone(),
             database,
+            range,
             leader,
             replica,
             outcome: None,
@@ -85,9 +86,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.is_here(range) {
-            let record = internal_key(home_of(database, key), key);
+            let record = internal_key(self.mode.home_of(database, key), key);
             path.found = Some(self.store.db().explain_steps(&record).await?);
-            let scope = Scope::at(self.time_of(range), 0);
+            let scope = Scope::at(self.mode, self.time_of(range), 0);
             let read = |state: &mut State<'_>| {
                 state.select(database);
                 Layout::read(key, state)
@@ -135,7 +136,7 @@ impl Path {
             "key {}: slot {slot}, ring position {}, range {}",
             String::from_utf8_lossy(&self.key),
             position_of(slot),
-            range_of_key(&self.key),
+            self.range,
         )];
         if self.database != 0 {
             lines.push(format!("database {}", self.database));
@@ -203,7 +204,7 @@ impl Path {
             ("key", Reply::Bulk(self.key.clone())),
             ("slot", number(u64::from(slot))),
             ("position", number(u64::from(position_of(slot)))),
-            ("range", number(u64::from(range_of_key(&self.key)))),
+            ("range", number(u64::from(self.range))),
             ("leader", or_null(self.leader, |node| Reply::text(id(node)))),
             (
                 "term",

@@ -188,6 +188,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let now = self.now();
         let time_ms = self.time_of_reads(&mut table, plan, now)?;
         let options = ReadOptions {
+            mode: self.mode,
             time_ms,
             seed,
             streams: how.streams,

@@ -23,7 +23,6 @@ use trilith_redis::command::{
     Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
     conditional_payload, effect_payloads,
 };
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Records};
 use trilith_store::sorted::SortedMap;
@@ -109,7 +108,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if is_retry || !batch.is_slow {
             gate = Some(self.close_gate().await);
         }
-        let Some((standing, now_ms)) = self.await_standing(0..RANGE_COUNT.into()).await? else {
+        let Some((standing, now_ms)) = self.await_standing(self.mode.ranges()).await? else {
             return self.try_read_only(batch).await;
         };
         let (progress, payloads) = self.run_batch(batch, now_ms).await?;
@@ -257,7 +256,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
         let mut changes = Changes::default();
         let mut state = State::new(records, &mut changes, scope.clone());
-        let mut calls = Calls::new(&mut state, batch.reach == Reach::All, scanner);
+        let mut calls = Calls::new(&mut state, self.mode, batch.reach == Reach::All, scanner);
         let until = self.runtime.monotonic() + BATCH_TIME;
         let (mut all, mut any_ended) = (Vec::with_capacity(batch.jobs.len()), false);
         for job in batch.jobs {

@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         match is_all {
             true => Ok(Reach::All),
-            false => Ok(range_of(command)?.map_or(Reach::Nothing, Reach::Range)),
+            false => Ok(range_of(command, self.mode)?.map_or(Reach::Nothing, Reach::Range)),
         }
     }
 

@@ -15,6 +15,7 @@ mod pipelines;
 mod readiness;
 mod scan;
 mod short_way;
+mod standalone;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use super::{Consistency, Driver, DriverOptions, Opened, RangeStatus, Start, Tran
 use crate::ring::meta::{Map, Moving, Proposal};
 use crate::ring::node::Packet;
 use crate::ring::{NodeId, Quorum};
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Parsed, Reply, parse};
 use trilith_store::sim::TestRuntime;
 use trilith_store::{FaultyStorage, Runtime, Work, db};
@@ -82,6 +84,7 @@ struct Cluster {
     runtime: TestRuntime,
     wire: Wire,
     machines: Vec<Machine>,
+    mode: Mode,
     shards: usize,
     /// The budget of the nodes that are started next.
     memory_bytes: usize,
@@ -106,13 +109,18 @@ fn bulk(text: &str) -> Reply {
 
 impl Cluster {
     /// A cluster of one.
-    fn founded((n, w, r): (u8, u8, u8), shards: usize) -> Self {
+    fn founded(quorum: (u8, u8, u8), shards: usize) -> Self {
+        Self::founded_in(Mode::Cluster, quorum, shards)
+    }
+
+    fn founded_in(mode: Mode, (n, w, r): (u8, u8, u8), shards: usize) -> Self {
         let runtime = TestRuntime::new(7);
         runtime.set_time_limit(Duration::from_secs(600));
         let mut cluster = Self {
             runtime,
             wire: Wire::default(),
             machines: Vec::new(),
+            mode,
             shards,
             memory_bytes: 4 << 20,
         };
@@ -126,7 +134,11 @@ impl Cluster {
 
     /// A cluster of several, every range of which is where it belongs.
     fn of(nodes: usize, quorum: (u8, u8, u8)) -> Self {
-        let mut cluster = Self::founded(quorum, 2);
+        Self::in_mode(Mode::Cluster, nodes, quorum)
+    }
+
+    fn in_mode(mode: Mode, nodes: usize, quorum: (u8, u8, u8)) -> Self {
+        let mut cluster = Self::founded_in(mode, quorum, 2);
         // As fast as can be.
         let moving = Moving {
             at_once: 256,
@@ -150,6 +162,7 @@ impl Cluster {
                 memory_bytes: self.memory_bytes,
                 ..db::Options::default()
             },
+            mode: self.mode,
             shards: self.shards,
             ..DriverOptions::new(format!("127.0.0.1:{}", 7000 + place), start)
         }
@@ -271,7 +284,7 @@ impl Cluster {
             }
             led += view.progress.led;
         }
-        led == 257
+        led == usize::from(self.mode.range_count()) + 1
     }
 
     fn range(&self, place: usize, range: u32) -> Option<RangeStatus> {

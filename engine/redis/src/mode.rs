@@ -1,0 +1,89 @@
+//! The modes of a cluster, which decide how its keys are divided among ranges.
+//!
+//! Code that places a key, or asks whether keys can be used together, goes through [`Mode`]. The functions of
+//! [`slot`](crate::slot) describe Redis Cluster's slots, whatever the mode.
+
+use std::fmt;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use crate::collection::Home;
+use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
+
+/// How a cluster divides its keys. It is chosen when the cluster is founded, and never changes.
+///
+/// ```
+/// use trilith_redis::Mode;
+/// assert_eq!(Mode::Cluster.range_of(b"foo"), 190);
+/// assert_eq!(Mode::Standalone.range_of(b"foo"), 0);
+/// ```
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Mode {
+    /// 256 ranges with independent logs. Clients see a Redis Cluster.
+    #[default]
+    Cluster,
+    /// One range, whose log orders all writes. Clients see a standalone Redis server at every node.
+    Standalone,
+}
+
+impl Mode {
+    /// Both modes.
+    pub const ALL: [Self; 2] = [Self::Cluster, Self::Standalone];
+
+    /// Its name in options, files and replies.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Cluster => "cluster",
+            Self::Standalone => "standalone",
+        }
+    }
+
+    /// The mode with this [name](Self::name).
+    pub fn named(name: &[u8]) -> Option<Self> {
+        (Self::ALL.into_iter()).find(|mode| name.eq_ignore_ascii_case(mode.name().as_bytes()))
+    }
+
+    /// The number of data ranges.
+    #[inline]
+    pub fn range_count(self) -> u16 {
+        match self {
+            Self::Cluster => RANGE_COUNT,
+            Self::Standalone => 1,
+        }
+    }
+
+    /// The data ranges.
+    pub fn ranges(self) -> Range<u32> {
+        0..self.range_count().into()
+    }
+
+    /// The slot that a key counts as being in. Keys with the same slot can be used together in one command.
+    #[inline]
+    pub fn slot_of(self, key: &[u8]) -> u16 {
+        match self {
+            Self::Cluster => slot_of(key),
+            Self::Standalone => 0,
+        }
+    }
+
+    /// The range of a key.
+    #[inline]
+    pub fn range_of(self, key: &[u8]) -> u32 {
+        range_of_slot(self.slot_of(key)).into()
+    }
+
+    /// Where a key of a database is stored.
+    #[inline]
+    pub fn home_of(self, database: u8, key: &[u8]) -> Home {
+        let range = range_of_slot(self.slot_of(key));
+        Home { range, database }
+    }
+}
+
+impl fmt::Display for Mode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
