@@ -12,7 +12,6 @@ use crate::access::Access;
 use crate::clients::{Clients, Entry, Origin, Pauses};
 use crate::hash::Secret;
 use crate::pubsub::{Channels, Events};
-use crate::transaction::WatchedKeys;
 use crate::{Attention, Cause, TrackedKeys};
 
 /// Clocks and randomness. Ordinary commands do not use them.
@@ -51,7 +50,6 @@ pub struct Hub {
     pub channels: Channels,
     /// The keys that tracking clients have read.
     pub tracked_keys: Arc<TrackedKeys>,
-    pub(crate) watched_keys: Arc<WatchedKeys>,
     pub(crate) pauses: Pauses,
     pub(crate) host: Box<dyn Host>,
     max_push_bytes: AtomicUsize,
@@ -75,7 +73,6 @@ impl Hub {
             clients: Clients::default(),
             channels: Channels::default(),
             tracked_keys: Arc::new(TrackedKeys::new(secret)),
-            watched_keys: Arc::new(WatchedKeys::new(secret)),
             pauses: Pauses::default(),
             host,
             max_push_bytes: AtomicUsize::default(),

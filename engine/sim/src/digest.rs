@@ -46,12 +46,18 @@ impl Digest {
         for said in &packet.said {
             match said {
                 Said::Replica(message) => self.add_message(message),
-                Said::Asked(asked) => self.add_all([1, asked.request, u64::from(asked.range)]),
+                Said::Asked(asked) | Said::AskedInTerm { asked, .. } => {
+                    self.add_all([1, asked.request, u64::from(asked.range)])
+                }
                 Said::Answered { request, .. } => self.add_all([2, *request]),
                 Said::Map(_) | Said::Greeting => self.add(3),
                 // These are left out of the digest.
                 Said::Led(_)
                 | Said::Quota(_)
+                | Said::Inquiry(_)
+                | Said::Status { .. }
+                | Said::Watches { .. }
+                | Said::AskedHost { .. }
                 | Said::AskedToRead(_)
                 | Said::AnsweredRead { .. } => {}
                 Said::Probe(range, member) => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::apps::Apps;
+use super::apps::{Apps, serve_scripts};
 use super::clients::{ClientEvent, Clients};
 use super::clock_steps::ClockSteps;
 use super::cluster::{Cluster, Controller};
@@ -138,6 +138,7 @@ impl Simulation {
                 ranges.next_power_of_two() as u16,
             )
             .expect("disks have no faults yet, and the ranges divide the ring");
+        cluster.machines.iter().for_each(serve_scripts);
         let clients = Clients::new(&setup, &mut cluster);
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
         let faults = setup.faults_to_come();
@@ -366,7 +367,10 @@ impl Controller for Simulation {
                 invariants.applied(node, range, upto, &replies);
             }
             Output::Copied(bytes) => self.moved_bytes += bytes as u64,
-            Output::Started(Ok(_)) => self.record_start(index, node),
+            Output::Started(Ok(_)) => {
+                serve_scripts(&cluster.machines[index]);
+                self.record_start(index, node)
+            }
             Output::Started(Err(error)) => self.handle_failure(index, "starting", &error),
             Output::Answered(id, reply) => self.clients.receive(id, reply, cluster),
             Output::Proposed(id, result) => {

@@ -75,6 +75,8 @@ pub struct Connection {
     /// What its scripts share, from the first one on.
     caller: Option<Arc<Caller>>,
     closing: bool,
+    /// Whether some command of the batch was sent while keys were watched.
+    has_watched: bool,
 }
 
 /// A batch that took long.
@@ -127,6 +129,7 @@ impl Connection {
             shared,
             caller: None,
             closing: false,
+            has_watched: false,
         }
     }
 

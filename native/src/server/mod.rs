@@ -30,6 +30,7 @@ mod memory;
 mod messages;
 pub(crate) mod mode;
 mod notify;
+mod peers;
 mod recovery;
 mod room;
 mod scripting;

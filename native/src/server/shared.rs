@@ -11,6 +11,7 @@ use trilith_session::clients::Loss;
 use trilith_session::pubsub::KeyEvents;
 use trilith_session::{Host, Hub};
 
+use super::Member;
 use super::access::{DENIED, STARTING};
 use super::config::Config;
 use super::live::{Live, Setting};
@@ -26,12 +27,14 @@ pub struct Shared {
     pub config: Config,
     /// The port for clients, as it was given by the system.
     pub port: u16,
-    /// Users, clients, subscriptions, and watched and tracked keys.
+    /// Users, clients, subscriptions, and tracked keys.
     pub hub: Arc<Hub>,
     /// Settings that may change.
     pub live: Live,
     /// What the store tells of changes of keys.
     pub key_events: OnceLock<KeyEvents>,
+    /// The node, for the requests of other nodes.
+    pub member: OnceLock<Member>,
     /// The ranges whose keys cannot be tracked at present.
     pub stale_ranges: StaleRanges,
     /// Scripts and functions.
@@ -91,6 +94,7 @@ impl Shared {
             hub: Hub::new(host, config.access.of_default(), live.for_sessions()),
             live,
             key_events: OnceLock::new(),
+            member: OnceLock::new(),
             stale_ranges: StaleRanges::default(),
             scripts: Scripts::default(),
             slow_log: SlowLog::default(),

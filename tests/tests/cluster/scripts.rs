@@ -1,6 +1,7 @@
-//! Functions in a cluster.
+//! Scripts, functions and WATCH at every node: the leader of their key, a follower, and one without a replica.
 
 use super::*;
+use trilith_tests::Client;
 
 const LIBRARY: &str = "#!lua name=counters
 redis.register_function('add', function(keys)
@@ -9,30 +10,114 @@ redis.register_function('add', function(keys)
     return sum
 end)";
 
+fn call(client: &mut Client, words: &[&str]) -> Reply {
+    client.call(words).unwrap()
+}
+
+/// The last reply to commands whose words are separated by spaces.
+fn last_reply(client: &mut Client, lines: &[&str]) -> Reply {
+    let commands: Vec<Vec<&str>> = lines.iter().map(|line| line.split(' ').collect()).collect();
+    client.pipeline(&commands).unwrap().pop().unwrap()
+}
+
+fn error_of(reply: Reply) -> String {
+    match reply {
+        Reply::Error(text) => text,
+        other => panic!("{other:?}"),
+    }
+}
+
 #[test]
-fn a_function_is_known_to_every_node_and_runs_at_those_with_a_replica() {
+fn scripts_functions_and_watches_work_at_every_node() {
     let directory = scratch();
     let options = ClusterOptions::default().quorum(2, 2, 1).moves_at_once(64);
     let cluster = options.start(directory.path()).unwrap();
-    let call = |node, words: &[&str]| cluster.connect(node).unwrap().call(words).unwrap();
-    assert_eq!(
-        call(1, &["FUNCTION", "LOAD", LIBRARY]),
-        Reply::bulk("counters")
+    let connect = |node: usize| cluster.connect(node % 3).unwrap();
+    let loaded = call(&mut connect(1), &["FUNCTION", "LOAD", LIBRARY]);
+    assert_eq!(loaded, Reply::bulk("counters"));
+    let rules = "ACL SETUSER limited on >secret +@all ~{k}mine";
+    assert_eq!(last_reply(&mut connect(1), &[rules]), Reply::ok());
+    for node in 0..3 {
+        let sum = call(&mut connect(node), &["FCALL", "add", "1", "counter"]);
+        assert_eq!(sum, Reply::Integer(node as i64 + 1));
+        code_reaches_the_leader(&mut connect(node), node);
+        scripts_run_as_their_client(&mut connect(node), node);
+        messages_are_published_once(&mut connect(node), &mut connect(node + 1));
+        another_node_kills_a_script(&mut connect(node), &mut connect(node + 1));
+        watch_notices_a_restored_value(&mut connect(node), &mut connect(node + 1));
+    }
+}
+
+fn code_reaches_the_leader(client: &mut Client, node: usize) {
+    let long = format!(
+        "local r = {node} for _ = 1, 100 do r = {{r}} end return r --{}",
+        "-".repeat(5_000)
     );
-    let mut sums = Vec::new();
-    // A replica that has left its range stays for a moment.
-    await_some("a redirection by the third node", PATIENCE, || {
-        let mut moved = 0;
-        for node in 0..3 {
-            match call(node, &["FCALL", "add", "1", "counter"]) {
-                Reply::Integer(sum) => sums.push(sum),
-                Reply::Error(text) if text.starts_with("MOVED") => moved += 1,
-                Reply::Error(text) if text.starts_with("TRYAGAIN") => return None,
-                other => panic!("node {node}: {other:?}"),
-            }
-        }
-        (moved == 1).then_some(())
+    let nested = (0..100).fold(Reply::Integer(node as i64), |inner, _| {
+        Reply::Array(vec![inner])
+    });
+    for _ in 0..2 {
+        assert_eq!(call(client, &["EVAL", &long, "1", "k"]), nested);
+    }
+    let name = format!("staged{node}");
+    let library =
+        format!("#!lua name={name}\nredis.register_function('{name}', function() return 7 end)");
+    call(client, &["MULTI"]);
+    call(client, &["FUNCTION", "LOAD", &library]);
+    assert_eq!(
+        last_reply(client, &[&format!("FCALL {name} 1 k"), "EXEC"]),
+        Reply::Array(vec![Reply::bulk(&name), Reply::Integer(7)])
+    );
+}
+
+fn scripts_run_as_their_client(client: &mut Client, node: usize) {
+    let select = format!("SELECT {}", node + 1);
+    last_reply(client, &[&select, "AUTH limited secret"]);
+    let mut increment = |key| {
+        let script = "return redis.call('INCR', ARGV[1])";
+        call(client, &["EVAL", script, "1", "{k}mine", key])
+    };
+    assert_eq!(increment("{k}mine"), Reply::Integer(1));
+    assert!(error_of(increment("{k}theirs")).contains("can't access"));
+    let Reply::Array(denials) = call(client, &["ACL", "LOG"]) else {
+        panic!("no list");
+    };
+    assert_eq!(denials.len(), 1);
+}
+
+fn messages_are_published_once(client: &mut Client, subscriber: &mut Client) {
+    call(subscriber, &["SUBSCRIBE", "news"]);
+    // It runs twice, as it is slow.
+    let script = "redis.call('PUBLISH', 'news', ARGV[1]) for _ = 1, 3e6 do end return 1";
+    for message in ["first", "second"] {
+        call(client, &["EVAL", script, "1", "k", message]);
+        let expected = ["message", "news", message].map(Reply::bulk);
+        assert_eq!(subscriber.receive().unwrap(), Reply::Array(expected.into()));
+    }
+}
+
+fn another_node_kills_a_script(client: &mut Client, killer: &mut Client) {
+    last_reply(client, &["CONFIG SET script-time-limit 0 lua-time-limit 0"]);
+    let endless = "redis.call('SET', KEYS[1], 1) while true do end";
+    let request = trilith_tests::client::encode(&["EVAL", endless, "1", "unwritten"]);
+    client.send(&request).unwrap();
+    client.set_limit(Duration::from_millis(100)).unwrap();
+    let reply = await_some("the end of the script", PATIENCE, || {
+        call(killer, &["SCRIPT", "KILL"]);
+        client.receive().ok()
+    });
+    assert!(error_of(reply.unwrap()).contains("killed"));
+    assert_eq!(call(killer, &["GET", "unwritten"]), Reply::Nil);
+}
+
+fn watch_notices_a_restored_value(client: &mut Client, other: &mut Client) {
+    assert_eq!(last_reply(client, &["SET w 1", "WATCH w"]), Reply::ok());
+    last_reply(other, &["SET w 2", "SET w 1"]);
+    assert_eq!(last_reply(client, &["MULTI", "INCR w", "EXEC"]), Reply::Nil);
+    // A change of leader aborts a transaction too.
+    await_some("a transaction that commits", PATIENCE, || {
+        let reply = last_reply(client, &["WATCH w", "MULTI", "INCR w", "EXEC"]);
+        (reply == Reply::Array(vec![Reply::Integer(2)])).then_some(())
     })
     .unwrap();
-    assert!(sums.iter().copied().eq(1..=sums.len() as i64), "{sums:?}");
 }

@@ -109,6 +109,22 @@ pub enum Input {
         /// Replicas that must store it; never fewer than W.
         at_least: u8,
     },
+    /// Hold back writes until `Commit` or `Unfence`. Answered with the last applied entry, once all before are applied.
+    Fence {
+        /// The request to answer.
+        request: RequestId,
+    },
+    /// A write that was computed behind the fence. It is appended only if the fence is still up, and ends it.
+    Commit {
+        /// The request to answer.
+        request: RequestId,
+        /// The effects.
+        payload: Bytes,
+        /// Replicas that must store it; never fewer than W.
+        at_least: u8,
+    },
+    /// End the fence without a write.
+    Unfence,
     /// A client's read.
     Read {
         /// The client's request.
@@ -232,6 +248,8 @@ pub enum Outcome {
     Refused(Refusal),
     /// The request may or may not take effect.
     Unknown,
+    /// The leader's driver has run a call, with this result. From semantics 4 on.
+    Returned(Bytes),
 }
 
 /// Why nothing was appended.

@@ -1,4 +1,4 @@
-//! The effects of commands that have run on an overlay over several ranges, as one log entry for each range.
+//! The effects of commands that have run on an overlay, as one log entry for each range.
 //!
 //! The commands themselves cannot be logged: an entry must depend on the state of its own range only.
 //!
@@ -52,6 +52,11 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
     payloads
         .map(|(range, payload)| (range, payload.into()))
         .collect()
+}
+
+/// The payload of an entry without effects. It moves the log's time forward.
+pub fn no_effects_payload() -> Bytes {
+    Bytes::from_static(&[EFFECTS])
 }
 
 fn put_write(out: &mut Vec<u8>, key: &[u8], action: &Action) {

@@ -11,7 +11,7 @@ use super::events::{self, Watcher};
 use super::keyspace::{DATABASES, census_key, internal_key, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
 use super::{
-    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, apply, effects, read_set,
+    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, apply, effects, read_set_holds,
 };
 use crate::collection::Home;
 use crate::slot::RANGE_COUNT;
@@ -32,8 +32,8 @@ pub struct Commands {
     expired: AtomicU64,
     /// No key expires before this time, and there is no garbage unless it has passed.
     due_ms: AtomicU64,
-    /// The receivers of key changes: the driver's for blocked clients, and the host's.
-    watchers: [OnceLock<Arc<dyn Watcher>>; 2],
+    /// The receivers of key changes: the driver's for blocked clients and for watches, and the host's.
+    watchers: [OnceLock<Arc<dyn Watcher>>; 3],
     /// While the log is replayed: ranges that are known never to have held a large collection.
     plain: Mutex<SortedSet<u16>>,
     /// Tells whether this node, in this incarnation, is the only voter in a configuration.
@@ -76,7 +76,7 @@ impl Commands {
         }
     }
 
-    /// Adds a receiver of key changes. There is room for two; a third is ignored.
+    /// Adds a receiver of key changes. There is room for three; a fourth is ignored.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
         for slot in &self.watchers {
             if slot.set(Arc::clone(&watcher)).is_ok() {
@@ -172,7 +172,7 @@ impl Machine for Commands {
             }
             Payload::Expire(..) | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
-                if !read_set::holds(read_set, below, entry.time_ms)? {
+                if !read_set_holds(read_set, below, entry.time_ms)? {
                     return Ok((Reply::Null, Tally::default()));
                 }
                 self.plain.lock().remove(&range);

@@ -46,6 +46,7 @@ mod payload;
 mod pipeline;
 mod positions;
 mod read_set;
+mod receipts;
 mod reply;
 mod reply_quota;
 mod reply_read;
@@ -78,7 +79,7 @@ pub use census::{Census, Databases};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
 pub use cursors::{Cursors, Position, SCAN_HASHES, scan_hash};
 pub use dump::{KEY_EXISTS, Restore, restored_key};
-pub use effects::effect_payloads;
+pub use effects::{effect_payloads, no_effects_payload};
 pub use encoding::{METERED_SINCE, SEMANTICS};
 pub use events::{Event, EventKind, Watcher};
 pub use introspect::{answer_command, markdown};
@@ -100,7 +101,8 @@ pub use payload::{
     expire_payload, put_payload, sweep_payload,
 };
 pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
-pub use read_set::ReadSet;
+pub use read_set::{ReadSet, read_set_holds};
+pub use receipts::{Receipt, receipts_in, with_receipts};
 pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
 pub use routing::KeyUse;
@@ -109,7 +111,7 @@ pub use state::{Meta, Open, Reads, SHORT_STRING_BYTES, Scope, State, Stop, Value
 pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
-pub use transaction::{Transaction, WatchObserver, Watched, exec};
+pub use transaction::{Transaction, Watch, WatchRegistration, Watched, exec};
 pub use volatile::Volatile;
 pub use waits::{Source, Wait};
 

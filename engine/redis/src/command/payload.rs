@@ -6,10 +6,11 @@
 //!           4 · bounds · command                      any command
 //!           5 · database u8 · expired*                keys of another database to be removed
 //!           6 · sweep*                                nodes to be removed
-//!           7 · effects                               a range's part of an atomic cross-range batch
+//!           7 · effects                               a range's part of what ran on an overlay
 //!           8 · read set bytes · effects              those of scripts, if what they have read is unchanged
 //!           9 · quota · command                       any command, from semantics 4 on
 //!           11                                         a step back of the range's clock; it removes nothing
+//!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
 //! quota     KiB of memory varint · packed bytes varint · node bytes varint
@@ -21,6 +22,7 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::keyspace::DATABASES;
+use super::receipts;
 use super::step_back::STEP_BACK;
 use super::{Command, Reply};
 use crate::collection::Limits;
@@ -119,7 +121,7 @@ impl<'a> Payload<'a> {
     /// The same for a payload whose command may be known.
     #[inline]
     pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
-        let mut from = Decoder::new(payload);
+        let mut from = Decoder::new(receipts::split(payload).1);
         let bounds = match from.u8() {
             Some(COMMAND) => None,
             Some(kind @ (BOUNDED_COMMAND | METERED_COMMAND)) => {
@@ -201,7 +203,7 @@ fn read_sweep(from: &mut Decoder<'_>) -> Option<Sweep> {
 /// The command in a payload as it is encoded, if it has one.
 #[inline]
 pub(super) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
-    let mut from = Decoder::new(payload);
+    let mut from = Decoder::new(receipts::split(payload).1);
     match from.u8()? {
         COMMAND => {}
         kind @ (BOUNDED_COMMAND | METERED_COMMAND) => _ = read_bounds(kind, &mut from)?,
@@ -318,7 +320,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(kind in 0_u8..10, rest in prop::collection::vec(0_u8..20, 0..40)) {
+        fn any_bytes_are_read_or_refused(kind in 0_u8..13, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
             if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
                 let _read = effects::read(0, &payload, bytes, &mut Changes::default());

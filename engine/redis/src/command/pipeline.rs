@@ -75,11 +75,7 @@ impl Pipeline {
     /// The command of the next entry, whose payload has this length, if it can be run as it is.
     #[inline]
     pub(super) fn parsed(&self, payload_len: usize) -> Option<&Command> {
-        // Other replicas do not have the observer of a transaction's watches.
-        let is_usable = |command: &&Command| !command.has_watches();
-        self.next()
-            .filter(|_| payload_len < MAX_SHARED_BYTES)
-            .filter(is_usable)
+        self.next().filter(|_| payload_len < MAX_SHARED_BYTES)
     }
 
     /// See [`Machine::answer`](trilith_store::ranges::Machine::answer).

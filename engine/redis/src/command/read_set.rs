@@ -1,5 +1,6 @@
-//! What scripts have read of a replicated range. Their entry carries it, and is void if any of it has changed by the
-//! time that it is applied. So it does not matter what was logged meanwhile, nor whether the node still leads the range.
+//! What scripts have read of a replicated range, where they ran without holding back other writes. Their effects are
+//! valid as long as none of it has changed. The leader checks that before it logs them. During an upgrade from semantics
+//! 3, a follower's entry carries its read set, which is checked at apply.
 //!
 //! ```text
 //! read set   (internal key bytes · what was read u8 · mark u128)*
@@ -102,7 +103,7 @@ impl<'a> ReadSet<'a> {
 }
 
 /// Whether everything in an encoded read set is the same in these records at this time.
-pub(super) fn holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Halt> {
+pub fn read_set_holds(read_set: &[u8], records: &dyn Records, now_ms: u64) -> Result<bool, Halt> {
     let mut from = Decoder::new(read_set);
     while !from.is_empty() {
         let ((key, extent), before) = from
@@ -186,7 +187,7 @@ mod tests {
             &internal_key(Mode::Cluster.home_of(0, b"k"), b"k"),
         );
         ["old", "new", "longer"]
-            .map(|value| holds(&read_set.encode(), &with_value(value), 0).unwrap())
+            .map(|value| read_set_holds(&read_set.encode(), &with_value(value), 0).unwrap())
     }
 
     #[test]

@@ -11,8 +11,8 @@ use serde::{Deserialize, Deserializer};
 
 use super::reply::Reply;
 
-/// The deepest nesting of lists. XINFO in a transaction answers with eight levels.
-pub(super) const DEPTH_MAX: usize = 16;
+/// The deepest nesting of lists. A script's reply may have 128 levels, and be part of a transaction's.
+pub(super) const DEPTH_MAX: usize = 130;
 
 /// Room for elements that is allocated before they arrive.
 const ELEMENTS_AHEAD: usize = 1024;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transaction::is_unchanged;
-use super::{Command, Quota, Reply, State, step};
+use super::{Command, Quota, Reply, State, Watched, step};
 use crate::Mode;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync};
@@ -18,10 +18,6 @@ use trilith_store::{MaybeSend, MaybeSync};
 const OTHER_SLOT: Reply = Reply::error(
     "ERR Script attempted to access a non local key in a cluster node: every key must be in the same slot as the \
      script's declared keys",
-);
-
-const NOT_REPLICATED: Reply = Reply::error(
-    "ERR scripts cannot count, scan or flush all keys in a cluster of several nodes: send this command by itself",
 );
 
 /// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
@@ -58,6 +54,23 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
 
     /// Blocks that thread until a scan of keys is done.
     fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply;
+
+    /// Encodes it for the host of its range's leader, which runs it there. Without `with_code` it may leave out code that
+    /// the leader is likely to have.
+    fn export(&self, with_code: bool) -> Bytes;
+
+    /// What its last run has left to do outside the store, encoded for the node that exported it.
+    fn output(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    /// Receives the [`output`](Self::output) of its run at the leader.
+    fn set_output(&self, _output: &[u8]) {}
+
+    /// Reports that it is running as a slow script at the leader, until the result is dropped.
+    fn runs_remotely(&self) -> Box<dyn Send> {
+        Box::new(())
+    }
 }
 
 /// Why a run of a script has no effect.
@@ -95,6 +108,15 @@ impl Command {
         Self::Script(SharedScript(script))
     }
 
+    /// The script that it is, or those in a transaction.
+    pub fn scripts(&self) -> impl Iterator<Item = &Arc<dyn Script>> {
+        let commands = match self {
+            Self::Exec(transaction) => transaction.commands(),
+            command => std::slice::from_ref(command),
+        };
+        commands.iter().filter_map(Self::first_script)
+    }
+
     /// The script that it is, or the first one in a transaction.
     #[inline]
     pub fn first_script(&self) -> Option<&Arc<dyn Script>> {
@@ -119,6 +141,8 @@ pub struct Calls<'a, 'b> {
     slot: Option<u16>,
     /// Only a script on a thread of its own has one.
     scanner: Option<Scanner<'a>>,
+    /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
+    is_speculative: bool,
 }
 
 impl<'a, 'b> Calls<'a, 'b> {
@@ -134,7 +158,18 @@ impl<'a, 'b> Calls<'a, 'b> {
             is_all,
             slot: None,
             scanner,
+            is_speculative: false,
         }
+    }
+
+    /// Makes commands about all keys end the run as [slow](Interrupt::Slow), because no read set covers them.
+    pub fn set_speculative(&mut self, is_speculative: bool) {
+        self.is_speculative = is_speculative;
+    }
+
+    /// A number that grows with each script or transaction that writes.
+    pub fn write_count(&self) -> usize {
+        self.state.changes().writes().len()
     }
 
     /// The time, in milliseconds since the Unix epoch. It stands still while a script runs.
@@ -161,12 +196,13 @@ impl<'a, 'b> Calls<'a, 'b> {
 
     /// Runs a command of a script, or of a transaction around one.
     fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
-        if let Some(rejection) = self.out_of_reach(command) {
-            return Ok(rejection);
+        if self.is_out_of_reach(command) {
+            return Ok(OTHER_SLOT);
         }
         if command.is_about_all() {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
-            let scan = self.scanner.ok_or(Interrupt::Slow)?;
+            let scan = self.scanner.filter(|_| !self.is_speculative);
+            let scan = scan.ok_or(Interrupt::Slow)?;
             if command.scans() {
                 let reply = self.state.scanned(command, scan(command));
                 return self.checked(reply);
@@ -176,17 +212,14 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.checked(reply)
     }
 
-    /// The error for a command whose keys the script cannot use atomically.
-    fn out_of_reach(&self, command: &Command) -> Option<Reply> {
+    /// Whether the script cannot use a command's keys atomically.
+    fn is_out_of_reach(&self, command: &Command) -> bool {
         let is_elsewhere = |key: &Bytes| Some(self.mode.slot_of(key)) != self.slot;
-        match self.mode {
-            _ if self.is_all => None,
-            Mode::Standalone => command.is_about_all().then_some(NOT_REPLICATED),
-            Mode::Cluster => (command.is_about_all()
+        !self.is_all
+            && self.mode == Mode::Cluster
+            && (command.is_about_all()
                 || command.touches_any_range()
                 || command.keys().any(is_elsewhere))
-            .then_some(OTHER_SLOT),
-        }
     }
 
     /// Stops a script that has exceeded its quota, or its share of it.
@@ -234,7 +267,9 @@ impl<'a, 'b> Calls<'a, 'b> {
             }
             Command::Exec(transaction) => {
                 let is_unchanged = is_unchanged(transaction, self.state);
-                if !self.checked(is_unchanged)? {
+                // The registrations of its watches have not seen the writes on this overlay.
+                let is_written = |one: &Watched| self.state.has_written(one.database, &one.key);
+                if !self.checked(is_unchanged)? || transaction.watched().iter().any(is_written) {
                     return Ok(Reply::NullArray);
                 }
                 let replies = transaction

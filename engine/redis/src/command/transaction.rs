@@ -21,28 +21,44 @@ pub struct Transaction {
     commands: Vec<Command>,
     /// The keys of all of them.
     keys: Vec<Bytes>,
-    observer: Observer,
+    registrations: Registrations,
 }
 
-/// Observes writes to a transaction's watched keys, on the node that received it. Fingerprints alone would miss a key
-/// that was changed and then restored.
-pub trait WatchObserver: Debug + Send + Sync {
-    /// Whether a write to one of the keys has been applied since it was watched.
-    fn is_touched(&self) -> bool;
+/// The registration of watched keys with the leader of their range, which sees every write to them. Fingerprints alone
+/// would miss a key that was changed and then restored. The registration ends when this is dropped.
+pub trait WatchRegistration: Debug + Send + Sync {
+    /// Identifies it in the whole cluster.
+    fn id(&self) -> u128;
 }
 
-/// Not logged, and so no part of a transaction's identity. It must never decide the result of a log entry, as other
-/// replicas do not have it.
+/// A registration that another node owns.
+impl WatchRegistration for u128 {
+    fn id(&self) -> u128 {
+        *self
+    }
+}
+
+/// Not logged, and so no part of a transaction's identity. They are checked before the transaction gets its position
+/// in the log, and must never decide the result of an entry, as other replicas do not have them.
 #[derive(Clone, Debug, Default)]
-struct Observer(Option<Arc<dyn WatchObserver>>);
+struct Registrations(Vec<Arc<dyn WatchRegistration>>);
 
-impl PartialEq for Observer {
+impl PartialEq for Registrations {
     fn eq(&self, _: &Self) -> bool {
         true
     }
 }
 
-impl Eq for Observer {}
+impl Eq for Registrations {}
+
+/// The result of WATCH for the keys of one range.
+#[derive(Debug)]
+pub struct Watch {
+    /// The keys, with their fingerprints.
+    pub keys: Vec<Watched>,
+    /// Their registration.
+    pub registration: Arc<dyn WatchRegistration>,
+}
 
 /// A key that must not have changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +71,27 @@ pub struct Watched {
     pub seen: Option<Bytes>,
 }
 
+impl Watched {
+    /// Pairs keys with the reply of [`Command::Watch`] for them.
+    ///
+    /// # Errors
+    /// The reply, if it is an error.
+    pub fn from_reply(database: u8, keys: &[Bytes], reply: Reply) -> Result<Vec<Self>, Reply> {
+        let Reply::Array(marks) = reply else {
+            return Err(reply);
+        };
+        let watched = keys.iter().zip(marks).map(|(key, mark)| Self {
+            database,
+            key: key.clone(),
+            seen: match mark {
+                Reply::Bulk(mark) => Some(mark),
+                _ => None,
+            },
+        });
+        Ok(watched.collect())
+    }
+}
+
 impl Transaction {
     /// A transaction from watched keys and commands, none of which may be a transaction.
     pub fn new(watched: Vec<Watched>, commands: Vec<Command>) -> Self {
@@ -65,20 +102,20 @@ impl Transaction {
             watched,
             commands,
             keys,
-            observer: Observer::default(),
+            registrations: Registrations::default(),
         }
     }
 
-    /// Aborts the transaction if `observer` reports a write before the transaction has its position in the log.
+    /// Adds the registrations of its watched keys.
     #[must_use]
-    pub fn observed_by(mut self, observer: Arc<dyn WatchObserver>) -> Self {
-        self.observer = Observer(Some(observer));
+    pub fn registered(mut self, registrations: Vec<Arc<dyn WatchRegistration>>) -> Self {
+        self.registrations = Registrations(registrations);
         self
     }
 
-    /// Whether its observer has seen a write to a watched key.
-    pub fn is_touched(&self) -> bool {
-        (self.observer.0.as_ref()).is_some_and(|observer| observer.is_touched())
+    /// The ids of those registrations.
+    pub fn registration_ids(&self) -> impl Iterator<Item = u128> {
+        self.registrations.0.iter().map(|one| one.id())
     }
 
     /// The keys that must not have changed.
@@ -131,7 +168,7 @@ pub(super) fn is_unchanged(transaction: &Transaction, state: &mut State<'_>) -> 
             return Ok(false);
         }
     }
-    Ok(!transaction.is_touched())
+    Ok(true)
 }
 
 /// Runs one command of a transaction.
@@ -189,21 +226,8 @@ mod tests {
 
     fn watch(store: &mut Store, keys: &str) -> Vec<Watched> {
         let keys = words(keys);
-        let Reply::Array(marks) = store.apply(&Command::Watch(keys.clone())) else {
-            panic!("not a list");
-        };
-        let seen = marks.into_iter().map(|mark| match mark {
-            Reply::Bulk(mark) => Some(mark),
-            _ => None,
-        });
-        let watched = keys.into_iter().zip(seen);
-        watched
-            .map(|(key, seen)| Watched {
-                database: 0,
-                key,
-                seen,
-            })
-            .collect()
+        let reply = store.apply(&Command::Watch(keys.clone()));
+        Watched::from_reply(0, &keys, reply).unwrap()
     }
 
     #[test]

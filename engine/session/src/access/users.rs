@@ -181,6 +181,15 @@ impl Access {
         }
     }
 
+    /// The user of a client that another node has authenticated.
+    pub fn delegated(&self, name: &str) -> Option<Identity> {
+        Some(Identity {
+            user: self.user(name).filter(|_| self.are_known())?,
+            proof: Proof::Password,
+            generation: self.generation.load(SeqCst),
+        })
+    }
+
     /// Whether clients are let in without any password.
     pub fn is_open(&self) -> bool {
         self.anonymous().is_authenticated()

@@ -1,4 +1,4 @@
-//! Passes the store's key changes on to WATCH, to client tracking, and to keyspace notifications.
+//! Passes the store's key changes on to client tracking and to keyspace notifications.
 
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
@@ -54,7 +54,7 @@ impl fmt::Debug for KeyEvents {
 impl Watcher for Notifier {
     fn is_on(&self) -> bool {
         let hub = &self.hub;
-        hub.publishes_events.load(Relaxed) || hub.watched_keys.is_any() || hub.tracked_keys.is_any()
+        hub.publishes_events.load(Relaxed) || hub.tracked_keys.is_any()
     }
 
     fn saw_all(&self, range: u32) {
@@ -63,7 +63,6 @@ impl Watcher for Notifier {
 
     fn saw(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
-        hub.watched_keys.touch(event.database, event.key);
         if hub.tracked_keys.is_any() {
             hub.tracked_keys.invalidate(event.key, max_bytes);
         }

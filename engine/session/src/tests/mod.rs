@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use trilith_redis::Mode;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
-    Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watcher, parse,
+    Command, Encoder, Event, Parsed, Reply, Session, Volatile, Watch, Watched, Watcher, parse,
 };
 use trilith_redis::slot::{range_of_slot, slot_of};
 
@@ -65,6 +65,8 @@ struct Server {
     store: Mutex<Volatile>,
     notifier: Arc<Notifier>,
     _events: KeyEvents,
+    /// Shared by all watches. This store has no leader to register them with, and checks fingerprints only.
+    registration: Arc<u128>,
     /// Whether this node leads and holds all ranges, or none.
     is_leader: bool,
 }
@@ -86,6 +88,7 @@ impl Server {
             store: Mutex::default(),
             notifier,
             _events,
+            registration: Arc::new(7),
             is_leader,
         }
     }
@@ -213,9 +216,11 @@ impl Connection<'_> {
             Answer::Transaction => match client.transact(session, words) {
                 Action::Reply(reply) => reply,
                 Action::Watch(command) => {
-                    let (watches, reads) = client.watch(&command);
-                    let marks = reads.iter().map(|read| server.run(read));
-                    client.confirm_watches(watches, marks.collect())
+                    let (database, keys) = (client.database(), client.unwatched(&command));
+                    let marks = server.run(&Command::Watch(keys.clone()).in_database(database));
+                    let registration = server.registration.clone();
+                    let watch = |keys| vec![Watch { keys, registration }];
+                    client.add_watches(Watched::from_reply(database, &keys, marks).map(watch))
                 }
                 Action::Exec(exec) => self.exec(exec),
             },
@@ -238,9 +243,6 @@ impl Connection<'_> {
 
     fn exec(&mut self, exec: Exec) -> Reply {
         let server = self.server;
-        if exec.is_dirty(Mode::Cluster, |_| server.is_leader) {
-            return Reply::NullArray;
-        }
         let mut plan = exec.plan::<()>();
         while let Some(step) = plan.step(&self.client) {
             match step {

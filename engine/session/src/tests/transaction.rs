@@ -46,14 +46,14 @@ fn a_syntax_error_or_a_nested_multi_does_not_abort() {
 }
 
 #[test]
-fn watch_detects_a_value_that_was_changed_and_restored() {
+fn watching_a_key_again_keeps_its_first_fingerprint() {
     let server = Server::new();
     let (mut a, mut b) = (server.connect(), server.connect());
     assert_eq!(a.send("SET k 1; WATCH k k"), "+OK");
-    b.send("SET k 2; SET k 1");
+    b.send("SET k 2");
     assert_eq!(a.send("WATCH k; MULTI; INCR k; EXEC"), "*-1");
-    assert!(!server.notifier.is_on());
-    assert_eq!(a.send("MULTI; INCR k; EXEC"), "*1 :2");
+    assert!(!a.client.has_watches());
+    assert_eq!(a.send("MULTI; INCR k; EXEC"), "*1 :3");
 }
 
 #[test]
@@ -65,11 +65,9 @@ fn watches_outlive_exec_until_the_store_has_the_transaction() {
         panic!("not run")
     };
     let transaction = exec.plan::<()>().finish().0.unwrap();
-    assert!(!transaction.is_touched());
-    server.connect().send("SET k 1; DEL k");
-    assert!(transaction.is_touched());
+    assert_eq!(transaction.registration_ids().collect::<Vec<_>>(), [7]);
     drop(transaction);
-    assert!(!server.notifier.is_on());
+    assert_eq!(Arc::strong_count(&server.registration), 1);
 }
 
 #[test]
@@ -85,23 +83,13 @@ fn watch_ignores_other_databases_and_ends_with_unwatch() {
 }
 
 #[test]
-fn watch_fails_on_a_node_that_does_not_lead() {
-    let server = Server::with_role(false);
-    assert_eq!(server.connect().send("WATCH k; MULTI; PING; EXEC"), "*-1");
-}
-
-#[test]
 fn a_transaction_that_the_store_rejects_has_no_effects() {
     let server = Server::new();
     let (mut a, mut subscriber) = (server.connect(), server.connect());
     subscriber.send("SUBSCRIBE c");
     let transaction = "MULTI; SELECT 1; CLIENT TRACKING ON; SET k 1; PUBLISH c m; EXEC";
     a.send("WATCH k");
-    // No event is reported, so only the store's fingerprint shows the change.
-    let Ok(Parsed::Store(set)) = parse(&mut words("SET k 0")) else {
-        panic!("not a store command")
-    };
-    server.store.lock().run(&set, 1);
+    server.connect().send("SET k 0");
     assert_eq!(a.send(transaction), "*-1");
     assert_eq!((a.client.database(), a.client.is_tracking()), (0, false));
     assert_eq!(subscriber.receive(), "");

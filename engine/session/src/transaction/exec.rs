@@ -3,27 +3,24 @@
 //! A command outside the store, such as PUBLISH or CONFIG SET, is deferred until the store has committed. The few that
 //! decide how the store's commands run are answered first, and undone if it does not commit.
 
-use std::sync::Arc;
 use std::vec;
 
 use bytes::Bytes;
-use trilith_redis::Mode;
-use trilith_redis::command::{Command, Reply, Session, Transaction, Watched, subcommand};
+use trilith_redis::command::{Command, Reply, Session, Transaction, Watch, subcommand};
 
-use super::watched_keys::Watches;
-use super::{NO_REPLY, Queued, Seen};
+use super::{NO_REPLY, Queued};
 use crate::tracking::Saved;
 use crate::{Client, CommandId};
 
 /// A transaction whose client has sent EXEC.
 pub struct Exec {
-    pub(super) watched: Vec<Seen>,
+    pub(super) watches: Vec<Watch>,
     pub(super) queue: Vec<(Option<CommandId>, Queued)>,
 }
 
 /// Builds the store's transaction. `S` is the host's handle of a script.
 pub struct Plan<S> {
-    watched: Vec<Seen>,
+    watches: Vec<Watch>,
     queue: vec::IntoIter<(Option<CommandId>, Queued)>,
     commands: Vec<Command>,
     scripts_left: usize,
@@ -67,25 +64,12 @@ pub enum Outcome<S> {
 }
 
 impl Exec {
-    /// Whether keys are watched. If so, the client's earlier commands must finish before [`is_dirty`](Self::is_dirty).
-    pub fn has_watches(&self) -> bool {
-        !self.watched.is_empty()
-    }
-
-    /// Whether a watched key was modified, or may have been because this node no longer `leads` its range. EXEC then
-    /// replies with a null array. In standalone mode every node applies all writes, and need not lead.
-    pub fn is_dirty(&self, mode: Mode, leads: impl Fn(u32) -> bool) -> bool {
-        self.watched.iter().any(|Seen { watch, .. }| {
-            watch.is_touched() || (mode == Mode::Cluster && !leads(mode.range_of(watch.key())))
-        })
-    }
-
     /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
         let is_script =
             |(_, queued): &&(_, Queued)| matches!(queued, Queued::Session(Session::Eval, _));
         Plan {
-            watched: self.watched,
+            watches: self.watches,
             commands: Vec::with_capacity(self.queue.len()),
             scripts_left: self.queue.iter().filter(is_script).count(),
             queue: self.queue.into_iter(),
@@ -150,22 +134,15 @@ impl<S> Plan<S> {
 
     /// The transaction for the store. For `None` there is nothing to run, and the store's reply is an empty array.
     pub fn finish(self) -> (Option<Transaction>, Pending<S>) {
-        if self.watched.is_empty() {
-            let has_commands = !self.commands.is_empty();
-            let transaction = has_commands.then(|| Transaction::new(Vec::new(), self.commands));
-            return (transaction, self.pending);
+        if self.watches.is_empty() && self.commands.is_empty() {
+            return (None, self.pending);
         }
-        let split = |Seen { watch, mark }| {
-            let watched = Watched {
-                database: watch.database(),
-                key: watch.key().clone(),
-                seen: mark,
-            };
-            (watched, watch)
-        };
-        let (watched, watches) = self.watched.into_iter().map(split).unzip();
-        let transaction = Transaction::new(watched, self.commands);
-        let transaction = transaction.observed_by(Arc::new(Watches(watches)));
+        let (mut watched, mut registrations) = (Vec::new(), Vec::new());
+        for watch in self.watches {
+            watched.extend(watch.keys);
+            registrations.push(watch.registration);
+        }
+        let transaction = Transaction::new(watched, self.commands).registered(registrations);
         (Some(transaction), self.pending)
     }
 }

@@ -1,24 +1,21 @@
 //! Transactions: WATCH, and the queue between MULTI and EXEC.
 //!
-//! EXEC passes through three types: an [`Exec`] checks the watches, a [`Plan`] builds the store's transaction, and a
+//! EXEC passes through three types: an [`Exec`] holds the queue and the watches, a [`Plan`] builds the store's transaction, and a
 //! [`Pending`] turns the store's reply into the client's.
 
 mod exec;
-mod watched_keys;
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Command, Parsed, Reply, Session, parse, subcommand};
+use trilith_redis::command::{Command, Parsed, Reply, Session, Watch, parse, subcommand};
 
 use crate::access::Refusal;
 use crate::clients::PauseClass;
 use crate::{Client, CommandId};
 
 pub use exec::{Exec, Outcome, Pending, Plan, Step};
-use watched_keys::Watch;
-pub(crate) use watched_keys::WatchedKeys;
 
 /// How much a transaction may hold: it becomes one record of the log.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
@@ -46,15 +43,8 @@ pub const NO_REPLY: Reply = Reply::error("ERR internal error: no reply from the 
 /// A client's watches, and its queue if it has sent MULTI.
 #[derive(Debug, Default)]
 pub(crate) struct Multi {
-    watched: Vec<Seen>,
+    watches: Vec<Watch>,
     queue: Option<Queue>,
-}
-
-/// A watched key, and the store's fingerprint of its value at that time.
-#[derive(Debug)]
-struct Seen {
-    watch: Watch,
-    mark: Option<Bytes>,
 }
 
 #[derive(Debug, Default)]
@@ -89,14 +79,12 @@ pub enum Enqueued {
 pub enum Action {
     /// Send this reply.
     Reply(Reply),
-    /// Finish the client's earlier commands, and call [`Client::watch`] with the keys of this [`Command::Watch`].
+    /// Finish the client's earlier commands, watch the [new](Client::unwatched) keys of this [`Command::Watch`], and
+    /// call [`Client::add_watches`].
     Watch(Command),
     /// Run the transaction.
     Exec(Exec),
 }
-
-/// Watches that wait for the store's fingerprints of their keys.
-pub struct NewWatches(Vec<Watch>);
 
 impl Multi {
     /// The number and size of the queued commands, within MULTI.
@@ -232,49 +220,36 @@ impl Client {
             (Session::Exec, false) => Reply::error("ERR EXEC without MULTI"),
             (Session::Discard, false) => Reply::error("ERR DISCARD without MULTI"),
             _ => {
-                self.multi.watched.clear();
+                self.multi.watches.clear();
                 Reply::OK
             }
         })
     }
 
-    /// Starts to observe those keys of `command` that are not watched yet. The host runs the returned commands, one per
-    /// key as their slots may differ, and passes the replies to [`confirm_watches`](Self::confirm_watches).
-    pub fn watch(&self, command: &Command) -> (NewWatches, Vec<Command>) {
-        let database = self.database();
-        let watches = self.multi.watched.iter().map(|seen| &seen.watch);
-        let here = watches.filter(|watch| watch.database() == database);
-        let mut known: BTreeSet<&Bytes> = here.map(Watch::key).collect();
+    /// Those keys of `command` that are not watched yet.
+    pub fn unwatched(&self, command: &Command) -> Vec<Bytes> {
+        let watched = self.multi.watches.iter().flat_map(|watch| &watch.keys);
+        let here = watched.filter(|watched| watched.database == self.database());
+        let mut known: BTreeSet<&Bytes> = here.map(|watched| &watched.key).collect();
         let new = command.keys().filter(|&key| known.insert(key));
-        let (watches, reads) = new
-            .map(|key| {
-                let read = Command::Watch(vec![key.clone()]).in_database(database);
-                (self.hub.watched_keys.watch(database, key.clone()), read)
-            })
-            .unzip();
-        (NewWatches(watches), reads)
+        new.cloned().collect()
     }
 
-    /// Completes WATCH, and returns its reply.
-    pub fn confirm_watches(&mut self, watches: NewWatches, marks: Vec<Reply>) -> Reply {
-        let mut watched = Vec::with_capacity(watches.0.len());
-        for (watch, mark) in watches.0.into_iter().zip(marks) {
-            let mark = match mark {
-                Reply::Array(mut marks) => match marks.pop() {
-                    Some(Reply::Bulk(mark)) => Some(mark),
-                    _ => None,
-                },
-                error => return error,
-            };
-            watched.push(Seen { watch, mark });
-        }
-        self.multi.watched.extend(watched);
-        Reply::OK
+    /// Completes WATCH with the store's result, and returns its reply.
+    pub fn add_watches(&mut self, watches: Result<Vec<Watch>, Reply>) -> Reply {
+        let added = watches.map(|watches| self.multi.watches.extend(watches));
+        added.err().unwrap_or(Reply::OK)
+    }
+
+    /// Whether it watches keys. A stale read would then go unnoticed by EXEC, so the host makes its reads strong.
+    #[inline]
+    pub fn has_watches(&self) -> bool {
+        !self.multi.watches.is_empty()
     }
 
     fn exec(&mut self) -> Action {
         let mut queue = self.multi.queue.take().unwrap_or_default();
-        let watched = std::mem::take(&mut self.multi.watched);
+        let watches = std::mem::take(&mut self.multi.watches);
         if queue.is_aborted {
             return Action::Reply(BROKEN);
         }
@@ -286,7 +261,7 @@ impl Client {
             }
         }
         let queue = queue.commands;
-        Action::Exec(Exec { watched, queue })
+        Action::Exec(Exec { watches, queue })
     }
 
     /// The reply to a queued command that the user may no longer run.

@@ -140,6 +140,32 @@ impl Script for Turn {
     fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
         poll_now(scan).unwrap_or(Reply::error("ERR a simulated process cannot block"))
     }
+
+    fn export(&self, _with_code: bool) -> Bytes {
+        let (names, course) = (&self.names, self.course as usize);
+        let keys = format!("{} {} {}", names.holder, names.log, names.counts);
+        format!("turn {keys} {} {course}", self.token).into()
+    }
+}
+
+/// Rebuilds a script of a lock from what it has exported.
+pub(super) fn import(exported: &[u8], process: &TestRuntime) -> Option<Arc<dyn Script>> {
+    let words: Vec<&str> = str::from_utf8(exported).ok()?.split(' ').collect();
+    let ["turn", holder, log, counts, token, course] = words[..] else {
+        return None;
+    };
+    let courses = [Course::Quick, Course::Slow, Course::Killed];
+    Some(Arc::new(Turn {
+        names: Names {
+            holder: holder.into(),
+            log: log.into(),
+            counts: counts.into(),
+        },
+        keys: [holder.to_owned().into()],
+        token: token.parse().ok()?,
+        course: *courses.get(course.parse::<usize>().ok()?)?,
+        process: process.clone(),
+    }))
 }
 
 /// See the module.

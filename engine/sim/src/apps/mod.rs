@@ -3,6 +3,7 @@
 
 mod lock;
 mod queue;
+mod script_host;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -27,6 +28,7 @@ use trilith_store::{MaybeSend, MaybeSync};
 
 use lock::Lock;
 use queue::Queue;
+pub(super) use script_host::serve_scripts;
 
 /// Time between the clients' steps.
 const STEP_US: u64 = 5_000;

@@ -89,13 +89,14 @@ pub(super) fn gist(said: &Said) -> Gist {
             let (name, index) = (message.body.name(), index_of(message));
             (name, Some(message.range), message.term, index)
         }
-        Said::Asked(asked) => ("write", Some(asked.range), 0, 0),
+        Said::Asked(asked) | Said::AskedInTerm { asked, .. } => ("write", Some(asked.range), 0, 0),
         Said::Answered { .. } => ("written", None, 0, 0),
         Said::AskedToRead(asked) => ("read", Some(asked.range), 0, 0),
-        Said::AnsweredRead { .. } => ("answer", None, 0, 0),
+        Said::AnsweredRead { .. } | Said::Status { .. } => ("answer", None, 0, 0),
         Said::Map(map) => ("map", None, 0, map.version),
         Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
-        Said::Greeting => ("greeting", None, 0, 0),
+        Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
+        Said::Greeting | Said::Watches { .. } | Said::AskedHost { .. } => ("greeting", None, 0, 0),
         Said::Led(_) | Said::Quota(_) => ("led", None, 0, 0),
     };
     Gist {
@@ -160,7 +161,7 @@ pub(super) fn view(said: &Said) -> MessageView {
     } = gist(said);
     let fields = match said {
         Said::Replica(message) => fields_of(message),
-        Said::Asked(asked) => vec![
+        Said::Asked(asked) | Said::AskedInTerm { asked, .. } => vec![
             ("command", command_of(&asked.payload)),
             ("atLeast", asked.at_least.to_string()),
         ],
@@ -176,6 +177,9 @@ pub(super) fn view(said: &Said) -> MessageView {
             ("members", map.members.len().to_string()),
         ],
         Said::Probe(_, member) => vec![("member", member.node.to_string())],
+        Said::Inquiry(inquiry) => vec![("requests", inquiry.requests.len().to_string())],
+        Said::Status { status, .. } => vec![("status", format!("{status:?}"))],
+        Said::Watches { .. } | Said::AskedHost { .. } => Vec::new(),
         Said::Led(led) => vec![("ranges", led.len().to_string())],
         Said::Quota(bytes) => vec![("quota", bytes.to_string())],
         Said::Greeting => Vec::new(),

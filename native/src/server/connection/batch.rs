@@ -30,6 +30,7 @@ impl Connection {
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
             self.write_replies(replies, answered).await?;
         }
+        self.has_watched = self.client.has_watches();
         batch.shrink_to(KEPT_COMMANDS);
         self.batch = batch;
         Ok(())
@@ -39,10 +40,13 @@ impl Connection {
     async fn run_some(&mut self, batch: &mut Batch) -> Vec<Reply> {
         let limit = self.shared.slow_from();
         let watch = Stopwatch::start(limit);
-        let how = Consistency {
+        let mut how = Consistency {
             streams: true,
             ..self.cluster_session.consistency
         };
+        if self.has_watched {
+            how = how.strong();
+        }
         let mut replies = self.member.execute_some(batch, how).await;
         if let Some(limit) = limit {
             let took = watch.elapsed();

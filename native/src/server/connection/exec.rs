@@ -21,16 +21,8 @@ pub(super) struct Pending {
 }
 
 impl Connection {
-    /// Runs a transaction, unless a watched key has changed.
+    /// Adds a transaction to the batch.
     pub(super) async fn exec(&mut self, exec: Exec) -> io::Result<()> {
-        if exec.has_watches() {
-            // The connection's own writes are changes too.
-            self.finish_batch().await?;
-            if exec.is_dirty(self.member.mode(), |range| self.member.leads(range)) {
-                self.reply(Reply::NullArray);
-                return Ok(());
-            }
-        }
         let consistency = self.cluster_session.consistency;
         let mut plan = exec.plan();
         self.prepare(&mut plan).await?;

@@ -117,7 +117,7 @@ impl Connection {
             Session::Function => scripting::answer_function(words, &shared.scripts, member)
                 .await
                 .unwrap_or_else(|refusal| refusal),
-            Session::Script => scripting::answer_script(words, &shared.scripts)
+            Session::Script => scripting::answer_script(words, &shared.scripts, member)
                 .await
                 .unwrap_or_else(|refusal| refusal),
             Session::Debug => debug::answer(words, member).await,

@@ -32,7 +32,7 @@ impl Connection {
         let new = || {
             Arc::new(Caller::new(
                 &self.shared,
-                &self.client.entry,
+                Some(&self.client.entry),
                 self.member.clone(),
             ))
         };
@@ -42,9 +42,13 @@ impl Connection {
         Ok((Command::script(invocation.clone()), invocation))
     }
 
-    /// Scripts are not forwarded: where this node has no replica of the keys, even a plain client is redirected.
+    /// During an upgrade scripts are not forwarded: where this node has no replica of the keys, even a plain client is
+    /// redirected.
     pub(super) fn redirect_script(&mut self, command: &Command) -> Option<Reply> {
         self.redirect(command).or_else(|| {
+            if self.member.is_upgraded() {
+                return None;
+            }
             let range = self.member.mode().range_of(command.keys().next()?);
             match self.member.holds(range) {
                 true => None,

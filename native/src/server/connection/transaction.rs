@@ -56,17 +56,19 @@ impl Connection {
         if let Some(reply) = self.redirect(&command) {
             return Ok(reply);
         }
-        let (watches, reads) = self.client.watch(&command);
-        if let Some(reply) = reads.iter().find_map(|read| self.move_to_leader(read)) {
-            return Ok(reply);
+        let keys = self.client.unwatched(&command);
+        if !self.member.is_upgraded() {
+            let mut reads = keys.iter().map(|key| Command::Watch(vec![key.clone()]));
+            if let Some(moved) = reads.find_map(|read| self.move_to_leader(&read)) {
+                return Ok(moved);
+            }
         }
-        let how = self.cluster_session.consistency;
-        let marks = self.member.execute(reads, how).await;
-        Ok(self.client.confirm_watches(watches, marks))
+        let watches = self.member.watch_keys(self.client.database(), keys).await;
+        self.has_watched = true;
+        Ok(self.client.add_watches(watches))
     }
 
-    /// Changes of a key are seen on the leader of its range: a client that watches it has to go there, also if it does
-    /// not know the map.
+    /// Redirects even a client that does not know the map. During an upgrade, a leader may run nothing for other nodes.
     pub(super) fn move_to_leader(&mut self, command: &Command) -> Option<Reply> {
         let mut cluster_session = ClusterSession::new(self.cluster_session.reached.clone());
         cluster_session.knows_map = true;

@@ -2,6 +2,7 @@
 
 mod stats;
 
+use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
 use std::path::Path;
@@ -16,6 +17,7 @@ use super::cluster::Backups;
 use super::config::Config;
 use super::failure::Failure;
 use super::info::human;
+use super::peers::Peers;
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
@@ -38,6 +40,12 @@ pub struct Member {
     last_map: Arc<LastMap>,
     remembers_map: bool,
     room: Arc<Room>,
+}
+
+impl fmt::Debug for Member {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "node {:016x}", self.id())
+    }
 }
 
 /// Exposes the driver, which executes commands and range operations.
@@ -229,7 +237,8 @@ impl Member {
         }
     }
 
-    /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish.
+    /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish, and it
+    /// runs their scripts.
     pub(super) fn serve(&self, shared: &Arc<Shared>) {
         let driver = self.driver.clone();
         let (events, notifier) =
@@ -240,6 +249,8 @@ impl Member {
                 "server is already attached to a node; ignoring keyspace events from the second"
             );
         }
+        shared.member.get_or_init(|| self.clone());
+        self.driver.set_service(Arc::new(Peers::new(shared)));
         super::messages::receive_from(&self.bus, &shared.hub);
     }
 

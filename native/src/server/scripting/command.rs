@@ -8,10 +8,11 @@ use trilith::command::{Reply, Session, pattern, subcommand};
 
 use super::cache::SentBy;
 use super::libraries::{self, Loaded, Removes};
-use super::running::Kind;
+use super::running::{Kind, NOT_BUSY};
 use super::{Scripts, failed};
 use crate::script::{Function, Library};
 use crate::server::Member;
+use crate::server::peers::Broadcast;
 
 const ENGINE: &str = "LUA";
 
@@ -35,7 +36,11 @@ fn number(number: impl TryInto<i64>) -> Reply {
 }
 
 /// Answers SCRIPT; `words` are all of it.
-pub async fn answer_script(words: &[Bytes], scripts: &Scripts) -> Result<Reply, Reply> {
+pub async fn answer_script(
+    words: &[Bytes],
+    scripts: &Scripts,
+    member: &Member,
+) -> Result<Reply, Reply> {
     let row = subcommand(words)?;
     Ok(match (row.name, &words[2..]) {
         ("load", [body]) => Reply::text(scripts.cache.load(body, SentBy::Load).await?.sha()),
@@ -48,7 +53,7 @@ pub async fn answer_script(words: &[Bytes], scripts: &Scripts) -> Result<Reply, 
             Reply::OK
         }
         ("flush", _) => failed("SCRIPT FLUSH only support SYNC|ASYNC option"),
-        ("kill", _) => scripts.running.kill(Kind::Script),
+        ("kill", _) => kill(Kind::Script, scripts, member).await,
         ("debug", [mode]) if is(mode, "no") => Reply::OK,
         ("debug", [mode]) if is(mode, "yes") || is(mode, "sync") => {
             failed("script debugging is not supported")
@@ -81,12 +86,21 @@ pub async fn answer_function(
         }
         ("list", options) => list(options, &*libraries.current(member).await)?,
         ("stats", _) => stats(scripts, &*libraries.current(member).await),
-        ("kill", _) => scripts.running.kill(Kind::Function),
+        ("kill", _) => kill(Kind::Function, scripts, member).await,
         ("help", _) => row.help(),
         (name, _) => failed(format!(
             "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
         )),
     })
+}
+
+/// Ends the slow scripts of one kind on all nodes. It succeeds if any node had one.
+async fn kill(kind: Kind, scripts: &Scripts, member: &Member) -> Reply {
+    let here = scripts.running.kill(kind);
+    let replies = Broadcast::Kill(kind).send(member).await;
+    let others = replies.into_iter().filter(|reply| *reply != Reply::Null);
+    let rank = |reply: &Reply| (reply.is_error(), *reply == NOT_BUSY);
+    (others.chain([here]).min_by_key(rank)).unwrap_or(NOT_BUSY)
 }
 
 /// What a subcommand of FUNCTION removes and adds; `None` if it changes nothing.

@@ -1,5 +1,7 @@
 //! What a run of a script does outside the store. It is held back until the script is answered.
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use trilith::command::Reply;
 
 use super::Caller;
@@ -8,22 +10,33 @@ use crate::script::Stopped;
 use crate::server::Member;
 use crate::server::messages;
 
-#[derive(Debug)]
+/// The reasons of a denial.
+const REASONS: [&str; 3] = ["command", "key", "channel"];
+
+#[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Effect {
-    Publish(Published),
+    Publish(#[serde(with = "PublishedFields")] Published),
     /// `redis.log`, with a level from 0, debug, to 3, warning.
     Log(u8, String),
     /// A line for MONITOR.
     Monitor(String),
     /// An entry for ACL LOG.
     Denial {
-        reason: &'static str,
+        reason: String,
         object: String,
     },
 }
 
-/// The effects of one run.
-#[derive(Debug, Default)]
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Published")]
+struct PublishedFields {
+    channel: Bytes,
+    message: Bytes,
+    is_shard: bool,
+}
+
+/// The effects of one run. Those of a run on another node are sent to the node of its client.
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Deferred {
     effects: Vec<Effect>,
     bytes: usize,
@@ -48,6 +61,17 @@ impl Deferred {
         Ok(())
     }
 
+    pub(super) fn encode(&self) -> Bytes {
+        match self.effects.is_empty() {
+            true => Bytes::new(),
+            false => postcard::to_allocvec(self).unwrap_or_default().into(),
+        }
+    }
+
+    pub(super) fn decode(encoded: &[u8]) -> Self {
+        postcard::from_bytes(encoded).unwrap_or_default()
+    }
+
     /// Carries the effects out, if the script's reply shows that the run counts.
     pub(super) fn release(self, reply: &Reply, caller: &Caller, member: &Member) -> Backlog {
         let mut backlog = Backlog::default();
@@ -65,9 +89,11 @@ impl Deferred {
                 Effect::Log(_, text) => tracing::warn!(text, "script log"),
                 Effect::Monitor(line) => shared.hub.feed_monitors(&line),
                 Effect::Denial { reason, object } => {
-                    shared
-                        .hub
-                        .log_denial("lua", reason, object, &entry.attributes().user, entry);
+                    let reason = REASONS.into_iter().find(|known| *known == reason);
+                    if let Some((reason, entry)) = reason.zip(entry.as_ref()) {
+                        let user = &entry.attributes().user;
+                        shared.hub.log_denial("lua", reason, object, user, entry);
+                    }
                 }
             }
         }

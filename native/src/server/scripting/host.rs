@@ -8,8 +8,8 @@ use trilith::command::{
 };
 use trilith::slot::slot_of;
 use trilith_session::access::Refusal;
+use trilith_session::databases;
 use trilith_session::pubsub::{self, Published};
-use trilith_session::{Cause, databases};
 
 use super::deferred::{Deferred, Effect};
 use super::{Invocation, failed};
@@ -47,7 +47,7 @@ impl Host for ScriptHost<'_, '_, '_> {
             Err(refusal) => return Ok(refusal),
         };
         let hub = &self.invocation.caller.shared.hub;
-        if hub.attention.is_for(Cause::Monitor) && bytes_of(words) <= NOTES_BYTES_MAX {
+        if self.invocation.context.is_monitored && bytes_of(words) <= NOTES_BYTES_MAX {
             self.note(Effect::Monitor(hub.monitor_line(
                 words,
                 self.database,
@@ -108,7 +108,10 @@ impl ScriptHost<'_, '_, '_> {
             return Err(NOT_ALLOWED);
         }
         if let Some(Refusal::Denied { reason, object, .. }) = self.denial(spec, words) {
-            self.note(Effect::Denial { reason, object });
+            self.note(Effect::Denial {
+                reason: reason.into(),
+                object,
+            });
             let what = match reason {
                 "key" => "access at least one of the keys mentioned in the command arguments",
                 "channel" => "publish to the channel mentioned in the command",
@@ -129,13 +132,13 @@ impl ScriptHost<'_, '_, '_> {
 
     fn denial(&self, spec: &'static Spec, words: &[Bytes]) -> Option<Refusal> {
         let Invocation {
-            caller, identity, ..
+            caller, context, ..
         } = self.invocation;
         caller
             .shared
             .hub
             .access
-            .deny(identity.as_ref()?, spec, words)
+            .deny(context.identity.as_ref()?, spec, words)
     }
 
     fn note(&mut self, effect: Effect) {

@@ -10,21 +10,21 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use trilith::command::{Calls, Interrupt, Reply, Script, Task, parse_integer};
+use trilith::command::{Calls, Interrupt, Reply, Script, Task};
 use trilith::ring::Mode;
 use trilith_session::access::Identity;
 use trilith_session::clients::Entry;
 use trilith_session::{Cause, Client};
 
-use super::cache::SentBy;
+use super::code::Code;
 use super::deferred::Deferred;
-use super::failed;
 use super::host::ScriptHost;
 use super::libraries::Loaded;
-use super::running::{Kind, Listed, Run, duration};
+use super::running::{Listed, Run, duration};
+use super::{failed, remote};
 use crate::block_on;
 use crate::bus::Backlog;
-use crate::script::{Flags, Library, Limits, Program, Stopped};
+use crate::script::{Limits, Stopped};
 use crate::server::Member;
 use crate::server::info;
 use crate::server::live::Setting;
@@ -42,7 +42,7 @@ const THREADS_MAX: usize = 8;
 static THREADS: LazyLock<Workers> = LazyLock::new(|| Workers::new("trilith-script", THREADS_MAX));
 
 /// The words before the keys: the command, the script or function, and the number of keys.
-const HEAD_WORDS: usize = 3;
+pub(super) const HEAD_WORDS: usize = 3;
 
 /// The text of INFO for these sections. It blocks.
 type Info = Box<dyn Fn(&[Bytes]) -> String + Send + Sync>;
@@ -50,18 +50,19 @@ type Info = Box<dyn Fn(&[Bytes]) -> String + Send + Sync>;
 /// What all scripts of one connection share.
 pub struct Caller {
     pub(super) shared: Arc<Shared>,
-    pub(super) entry: Arc<Entry>,
+    /// `None` for a client of another node.
+    pub(super) entry: Option<Arc<Entry>>,
     pub(super) info: Info,
     runtime: Handle,
 }
 
 impl Caller {
     /// Must run within tokio.
-    pub fn new(shared: &Arc<Shared>, entry: &Arc<Entry>, member: Member) -> Self {
+    pub fn new(shared: &Arc<Shared>, entry: Option<&Arc<Entry>>, member: Member) -> Self {
         let server = Arc::clone(shared);
         Self {
             shared: Arc::clone(shared),
-            entry: Arc::clone(entry),
+            entry: entry.cloned(),
             info: Box::new(move |sections| block_on(info::text(sections, &server, &member))),
             runtime: Handle::current(),
         }
@@ -70,75 +71,10 @@ impl Caller {
 
 impl fmt::Debug for Caller {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "client {}", self.entry.id)
-    }
-}
-
-#[derive(Debug)]
-enum Code {
-    Script(Arc<Program>),
-    /// With its index in the library.
-    Function(Arc<Library>, usize),
-}
-
-impl Code {
-    /// What a command runs, and its number of keys. Errors come in Redis's order.
-    async fn of(
-        words: &[Bytes],
-        staged: Option<&Arc<Loaded>>,
-        shared: &Shared,
-        member: &Member,
-    ) -> Result<(Self, usize), Reply> {
-        let is = |name: &[u8]| {
-            words[0]
-                .get(..name.len())
-                .is_some_and(|start| start.eq_ignore_ascii_case(name))
-        };
-        let scripts = &shared.scripts;
-        if is(b"fcall") {
-            let function = match staged {
-                Some(staged) => staged.function(&words[1]),
-                None => scripts.libraries.current(member).await.function(&words[1]),
-            };
-            let (library, index) = function.ok_or(Reply::error("ERR Function not found"))?;
-            let keys = key_count(words, Reply::error("ERR Bad number of keys provided"))?;
-            return Ok((Self::Function(library, index), keys));
+        match &self.entry {
+            Some(entry) => write!(f, "client {}", entry.id),
+            None => f.write_str("a client of another node"),
         }
-        let keys = key_count(words, Reply::NOT_AN_INTEGER)?;
-        let program = match is(b"evalsha") {
-            true => scripts.cache.get(&words[1]),
-            false => Some(scripts.cache.load(&words[1], SentBy::Eval).await?),
-        };
-        let program = program.ok_or(Reply::error(
-            "NOSCRIPT No matching script. Please use EVAL.",
-        ))?;
-        Ok((Self::Script(program), keys))
-    }
-
-    /// `None` for a script without a shebang.
-    fn flags(&self) -> Option<Flags> {
-        match self {
-            Self::Script(program) => program.flags(),
-            Self::Function(library, index) => Some(library.functions()[*index].flags),
-        }
-    }
-
-    fn kind(&self) -> Kind {
-        match self {
-            Self::Script(_) => Kind::Script,
-            Self::Function(..) => Kind::Function,
-        }
-    }
-}
-
-fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {
-    let count = parse_integer(&words[2]).ok_or(no_number)?;
-    match usize::try_from(count) {
-        Ok(count) if count <= words.len() - HEAD_WORDS => Ok(count),
-        _ if count < 0 => Err(failed("Number of keys can't be negative")),
-        _ => Err(failed(
-            "Number of keys can't be greater than number of args",
-        )),
     }
 }
 
@@ -147,17 +83,27 @@ fn is_sharded(member: &Member) -> bool {
         .is_some_and(|map| map.mode == Mode::Cluster && map.members.len() > 1)
 }
 
+/// What a script takes from its client's connection and node.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) database: u8,
+    /// `None` where every client may do everything.
+    pub(super) identity: Option<Identity>,
+    pub(super) time_limit: Duration,
+    pub(super) memory_bytes: usize,
+    /// Whether some client of that node has sent MONITOR.
+    pub(super) is_monitored: bool,
+}
+
 /// See the module.
 #[derive(Debug)]
 pub struct Invocation {
     pub(super) caller: Arc<Caller>,
-    /// `None` where every client may do everything.
-    pub(super) identity: Option<Identity>,
+    pub(super) context: Context,
     pub(super) is_read_only: bool,
-    code: Code,
-    words: Vec<Bytes>,
-    key_count: usize,
-    database: u8,
+    pub(super) code: Code,
+    pub(super) words: Vec<Bytes>,
+    pub(super) key_count: usize,
     /// Of the last run.
     deferred: Mutex<Deferred>,
     slow: OnceLock<Arc<Run>>,
@@ -172,38 +118,65 @@ impl Invocation {
         caller: Arc<Caller>,
         member: &Member,
     ) -> Result<Self, Reply> {
-        let (code, key_count) = Code::of(words, staged, &caller.shared, member).await?;
-        let flags = code.flags();
+        let shared = &caller.shared;
+        let (code, key_count) = Code::of(words, staged, shared, member).await?;
+        let attention = &shared.hub.attention;
+        let context = Context {
+            database: client.database(),
+            identity: (attention.is_for(Cause::Access)).then(|| client.identity.clone()),
+            time_limit: duration(&shared.live, Setting::ScriptTimeLimit),
+            memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
+            is_monitored: attention.is_for(Cause::Monitor),
+        };
+        let words = words.iter_mut().map(std::mem::take).collect();
+        let this = Self::of(code, words, key_count, context, caller)?;
+        if this.code.flags().is_some_and(|flags| flags.no_cluster) && is_sharded(member) {
+            return Err(failed(
+                "Can not run script on cluster, 'no-cluster' flag is set.",
+            ));
+        }
+        Ok(this)
+    }
+
+    pub(super) fn of(
+        code: Code,
+        words: Vec<Bytes>,
+        key_count: usize,
+        context: Context,
+        caller: Arc<Caller>,
+    ) -> Result<Self, Reply> {
         let asks_read_only = words[0]
             .last_chunk::<3>()
             .is_some_and(|end| end.eq_ignore_ascii_case(b"_ro"));
-        let is_read_only = flags.map_or(asks_read_only, |flags| flags.no_writes);
+        let is_read_only = (code.flags()).map_or(asks_read_only, |flags| flags.no_writes);
         if asks_read_only && !is_read_only {
             return Err(failed(
                 "Can not execute a script with write flag using *_ro command.",
             ));
         }
-        if flags.is_some_and(|flags| flags.no_cluster) && is_sharded(member) {
-            return Err(failed(
-                "Can not run script on cluster, 'no-cluster' flag is set.",
-            ));
-        }
         Ok(Self {
-            identity: caller
-                .shared
-                .hub
-                .attention
-                .is_for(Cause::Access)
-                .then(|| client.identity.clone()),
             caller,
+            context,
             is_read_only,
             code,
-            words: words.iter_mut().map(std::mem::take).collect(),
+            words,
             key_count,
-            database: client.database(),
             deferred: Mutex::default(),
             slow: OnceLock::new(),
         })
+    }
+
+    /// Lists it among the node's slow scripts, until the result is dropped.
+    fn list(&self) -> Listed {
+        let run = self.slow.get_or_init(|| {
+            Arc::new(Run {
+                kind: self.code.kind(),
+                words: self.words(),
+                began: Instant::now(),
+                is_killed: AtomicBool::new(false),
+            })
+        });
+        Listed::new(run, &self.caller.shared)
     }
 
     /// Does what the script has left to do outside the store, now that it has this reply.
@@ -220,7 +193,7 @@ impl Invocation {
         let mut host = ScriptHost {
             invocation: self,
             calls,
-            database: self.database,
+            database: self.context.database,
             deferred: Deferred::default(),
             memory_bytes: limits.memory_bytes,
             published_bytes: 0,
@@ -229,7 +202,9 @@ impl Invocation {
         let (keys, args) = self.words[HEAD_WORDS..].split_at(self.key_count);
         let ran = match &self.code {
             Code::Script(program) => program.run(keys, args, &mut host, limits),
-            Code::Function(library, index) => library.run(*index, keys, args, &mut host, limits),
+            Code::Function { library, index, .. } => {
+                library.run(*index, keys, args, &mut host, limits)
+            }
         };
         match (ran, host.interrupt) {
             (_, Some(interrupt)) => Err(interrupt),
@@ -274,8 +249,7 @@ impl Script for Invocation {
     }
 
     fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
-        let shared = &self.caller.shared;
-        let memory_bytes = shared.live.size(Setting::ScriptMemoryLimit);
+        let memory_bytes = self.context.memory_bytes;
         if !calls.may_take_long() {
             let limits = Limits {
                 time: INLINE_TIME,
@@ -285,17 +259,9 @@ impl Script for Invocation {
             };
             return self.run_within(&limits, calls);
         }
-        let run = self.slow.get_or_init(|| {
-            Arc::new(Run {
-                kind: self.code.kind(),
-                words: self.words(),
-                began: Instant::now(),
-                is_killed: AtomicBool::new(false),
-            })
-        });
-        let _listed = Listed::new(run, shared);
-        let processor_time = duration(&shared.live, Setting::ScriptTimeLimit);
-        let mut limits = Limits::new(processor_time, memory_bytes);
+        let listed = self.list();
+        let run = &listed.run;
+        let mut limits = Limits::new(self.context.time_limit, memory_bytes);
         // Each record that has to be loaded restarts the script, so only a limit over all attempts is sure to end it.
         limits.time = limits.time.saturating_sub(run.began.elapsed());
         limits.kill = Some(&run.is_killed);
@@ -312,5 +278,21 @@ impl Script for Invocation {
 
     fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
         block_on(scan)
+    }
+
+    fn export(&self, with_code: bool) -> Bytes {
+        remote::export(self, with_code)
+    }
+
+    fn output(&self) -> Bytes {
+        self.deferred.lock().encode()
+    }
+
+    fn set_output(&self, output: &[u8]) {
+        *self.deferred.lock() = Deferred::decode(output);
+    }
+
+    fn runs_remotely(&self) -> Box<dyn Send> {
+        Box::new(self.list())
     }
 }

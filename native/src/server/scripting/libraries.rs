@@ -36,7 +36,7 @@ pub struct Libraries {
 /// The libraries of one version of the map.
 #[derive(Debug, Default)]
 pub struct Loaded {
-    version: u64,
+    pub(super) version: u64,
     retry_at: Option<Instant>,
     pub(super) codes: Codes,
     pub(super) by_name: BTreeMap<String, Arc<Library>>,

@@ -4,11 +4,13 @@
 //! run counts, so nothing that it does outside the store happens before it is answered.
 
 mod cache;
+mod code;
 mod command;
 mod deferred;
 mod host;
 mod invocation;
 mod libraries;
+mod remote;
 mod running;
 
 use trilith::command::Reply;
@@ -16,6 +18,8 @@ use trilith::command::Reply;
 pub use command::{answer_function, answer_script, stage};
 pub use invocation::{Caller, Invocation};
 pub use libraries::Loaded;
+pub use remote::import;
+pub use running::Kind;
 
 /// What the scripts of all connections share.
 #[derive(Debug, Default)]

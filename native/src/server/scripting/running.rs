@@ -6,15 +6,18 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use trilith::command::Reply;
 use trilith_session::Cause;
 
 use crate::server::live::{Live, Setting};
 use crate::server::shared::Shared;
 
+pub(super) const NOT_BUSY: Reply = Reply::error("NOTBUSY No scripts in execution right now.");
+
 /// What a client runs. Each has a KILL of its own.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Kind {
     Script,
     Function,
 }
@@ -37,7 +40,7 @@ impl Kind {
     }
 }
 
-/// A script on a thread of its own, over all its attempts.
+/// A script on a thread of its own, here or on a leader that runs it for this node, over all its attempts.
 #[derive(Debug)]
 pub(super) struct Run {
     pub(super) kind: Kind,
@@ -51,13 +54,13 @@ pub(super) struct Run {
 pub struct Running(Mutex<Vec<Arc<Run>>>);
 
 /// Keeps a run listed until it is dropped.
-pub(super) struct Listed<'a> {
-    run: &'a Arc<Run>,
-    shared: &'a Shared,
+pub(super) struct Listed {
+    pub(super) run: Arc<Run>,
+    shared: Arc<Shared>,
 }
 
-impl<'a> Listed<'a> {
-    pub(super) fn new(run: &'a Arc<Run>, shared: &'a Shared) -> Self {
+impl Listed {
+    pub(super) fn new(run: &Arc<Run>, shared: &Arc<Shared>) -> Self {
         let mut runs = shared.scripts.running.0.lock();
         runs.push(Arc::clone(run));
         run.is_killed.fetch_or(shared.is_stopping(), SeqCst);
@@ -65,14 +68,17 @@ impl<'a> Listed<'a> {
             .hub
             .attention
             .set(Cause::Script, busy_after(&shared.live).is_some());
-        Self { run, shared }
+        Self {
+            run: Arc::clone(run),
+            shared: Arc::clone(shared),
+        }
     }
 }
 
-impl Drop for Listed<'_> {
+impl Drop for Listed {
     fn drop(&mut self) {
         let mut runs = self.shared.scripts.running.0.lock();
-        runs.retain(|run| !Arc::ptr_eq(run, self.run));
+        runs.retain(|run| !Arc::ptr_eq(run, &self.run));
         if runs.is_empty() {
             self.shared.hub.attention.set(Cause::Script, false);
         }
@@ -109,10 +115,10 @@ impl Running {
     }
 
     /// Ends all of one kind.
-    pub(super) fn kill(&self, kind: Kind) -> Reply {
+    pub fn kill(&self, kind: Kind) -> Reply {
         let runs = self.0.lock();
         let Some(first) = runs.first() else {
-            return Reply::error("NOTBUSY No scripts in execution right now.");
+            return NOT_BUSY;
         };
         let mut reply = first.kind.busy();
         for run in runs.iter().filter(|run| run.kind == kind) {

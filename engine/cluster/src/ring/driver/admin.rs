@@ -64,10 +64,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         for said in packet.said {
             let shard = match &said {
                 Said::Replica(message) => self.shard_of(message.range),
-                Said::Asked(asked) => self.shard_of(asked.range),
+                Said::Asked(asked) | Said::AskedInTerm { asked, .. } => self.shard_of(asked.range),
+                Said::Inquiry(inquiry) => self.shard_of(inquiry.range),
                 Said::Probe(range, _) => self.shard_of(*range),
                 // The request's number identifies the shard that has sent it.
-                Said::Answered { request, .. } => (*request % self.shards.len() as u64) as usize,
+                Said::Answered { request, .. } | Said::Status { request, .. } => {
+                    (*request % self.shards.len() as u64) as usize
+                }
                 _ => 0,
             };
             match said {
@@ -77,6 +80,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     }
                 }
                 Said::Quota(bytes) => self.note_quota(from, bytes),
+                Said::Watches { ended, renewed } => self.take_watches(from, &ended, &renewed),
+                Said::AskedHost { request, payload } => self.serve_host(from, request, payload),
                 Said::AskedToRead(asked) => self.serve(from, asked),
                 Said::AnsweredRead { request, outcome } => {
                     self.take_answered_read(request, outcome);
@@ -103,7 +108,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             };
             self.gather(shard, |shard, now| {
                 for said in &share.said {
-                    if let Said::Asked(asked) = said
+                    if let Some(asked) = said.forwarded()
                         && let Some(lane) = shard.lanes.get_mut(&asked.range)
                     {
                         lane.writes += 1;

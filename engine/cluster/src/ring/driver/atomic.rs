@@ -12,12 +12,11 @@ use bytes::Bytes;
 use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
-use super::route::{CROSSSLOT, range_of};
+use super::route::CROSSSLOT;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
-use trilith_redis::Mode;
 use trilith_redis::command::{
-    Command, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
+    Command, Reads, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
 };
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -26,7 +25,7 @@ use trilith_store::{MaybeSend, Result, Runtime, Storage};
 /// How often a command is tried before it blocks other writes.
 const TRIES: u32 = 4;
 /// How long to wait until the ranges are under exclusive ownership.
-pub(super) const REST_MS: u64 = 5;
+const REST_MS: u64 = 5;
 
 /// The most bytes that are logged atomically.
 const BYTES_MAX: usize = 512 << 20;
@@ -38,11 +37,6 @@ pub(super) const TOO_LARGE: Reply = Reply::error(
 
 const NO_PATTERNS: Reply = Reply::error(
     "ERR BY and GET options of SORT denied in Cluster mode: the keys they refer to may be on other nodes",
-);
-
-const NO_SCANS: Reply = Reply::error(
-    "ERR a transaction cannot scan keys in a cluster of several nodes, and nothing was written: send SCAN, KEYS and \
-     RANDOMKEY outside of MULTI",
 );
 
 /// What has become of an atomic batch.
@@ -79,12 +73,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         loop {
             if !self.is_all() || how.w > 1 || how.r > 1 {
                 return match command.unwrapped().1 {
-                    _ if self.mode == Mode::Standalone && command.has_scans() => NO_SCANS,
                     Command::Call(call) if call.reads_unnamed_keys() => NO_PATTERNS,
-                    // A node has joined meanwhile. The client retries, as after a change of leader.
-                    _ if command.has_watches() && range_of(command, self.mode).is_ok() => {
-                        Reply::NullArray
-                    }
                     _ => CROSSSLOT,
                 };
             }
@@ -130,14 +119,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             None => return Ok(None),
         };
-        let scope = self.scope_of_overlay(now_ms);
-        let scans = self.scans_of(command).await?;
-        let run = |state: &mut State<'_>| {
-            let reply =
-                state.within_quota(command, |state| run_with_scans(command, &scans, state))?;
-            Ok((reply, state.reads, effect_payloads(state)))
-        };
-        let (reply, reads, payloads) = self.store.overlay().run(&scope, run).await?;
+        let (reply, reads, payloads) = self.run_on_overlay(command, now_ms).await?;
         if let Some(standing) = standing
             && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
         {
@@ -145,6 +127,26 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         self.counters.note_reads(reads.hits, reads.misses);
         Ok(Some(reply))
+    }
+
+    /// Runs a command by itself on the present state. Returns its reply, what it has found, and its effects on each range.
+    pub(super) async fn run_on_overlay(
+        self: &Arc<Self>,
+        command: &Command,
+        now_ms: u64,
+    ) -> Result<(Reply, Reads, SortedMap<RangeId, Bytes>), Reply> {
+        let scope = self.scope_of_overlay(now_ms);
+        let scans = self.scans_of(command).await?;
+        let run = |state: &mut State<'_>| {
+            let reply = match self.watches_hold(command) {
+                true => {
+                    state.within_quota(command, |state| run_with_scans(command, &scans, state))?
+                }
+                false => Reply::NullArray,
+            };
+            Ok((reply, state.reads, effect_payloads(state)))
+        };
+        Ok(self.store.overlay().run(&scope, run).await?)
     }
 
     /// Waits for the writes that are under way, and holds others until the result is dropped.

@@ -8,9 +8,9 @@ use super::riders::Riders;
 use super::shard::Shard;
 use super::view::Consistency;
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
-use crate::ring::ids::{LogId, NodeId, RangeId, RequestId};
+use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
 use crate::ring::node::NodeInput;
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 use bytes::Bytes;
@@ -71,17 +71,6 @@ impl Op<'_> {
             rides: false,
         }
     }
-
-    /// The outcome of a transaction whose watched keys were written to. Call this under the lock that orders the
-    /// range's entries: after an earlier check, another client could change a key and restore it unnoticed.
-    #[inline]
-    pub(super) fn aborted(&self) -> Option<Outcome> {
-        let is_touched = matches!(self.command, Some(Command::Exec(exec)) if exec.is_touched());
-        is_touched.then(|| Outcome::Done {
-            reply: Reply::NullArray,
-            at: LogId::default(),
-        })
-    }
 }
 
 impl Consistency {
@@ -109,11 +98,6 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         let range = op.range;
         if !is_write && (op.hint.is_some() || self.node.range(range).is_none()) {
             return false;
-        }
-        if let Some(outcome) = op.aborted() {
-            // The round is not awaited yet, so there is no task to wake.
-            round.put(place, outcome);
-            return true;
         }
         if let Some(lane) = self.lanes.get_mut(&range)
             && op.tries == 0
@@ -232,12 +216,23 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         at_last: Outcome,
         input: impl FnOnce(RequestId) -> NodeInput,
     ) -> Outcome {
+        self.ask_within(range, PATIENCE_MS, at_last, input).await
+    }
+
+    /// The same with a timeout, after which the outcome is `at_last`.
+    pub(super) async fn ask_within(
+        self: &Arc<Self>,
+        range: RangeId,
+        timeout_ms: u64,
+        at_last: Outcome,
+        input: impl FnOnce(RequestId) -> NodeInput,
+    ) -> Outcome {
         let round = Round::new(1);
         self.step(self.shard_of(range), |shard, now| {
             let request = shard.waiting.add(Waiter {
                 round: Arc::clone(&round),
                 place: 0,
-                until_ms: now.monotonic_ms + PATIENCE_MS,
+                until_ms: now.monotonic_ms.saturating_add(timeout_ms),
                 at_last,
             });
             shard.step(now, input(request));
@@ -257,6 +252,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         led.retain(|&range| u16::try_from(range).is_ok());
         led.sort_unstable();
         led
+    }
+
+    /// The term of a range, if it is led here.
+    pub(super) fn term_as_leader(&self, range: RangeId) -> Option<Term> {
+        let shard = self.shards[self.shard_of(range)].lock();
+        let replica = shard.node.range(range)?;
+        replica.is_leader().then(|| replica.term())
     }
 
     /// Whether a range is led here.

@@ -1,8 +1,8 @@
 //! What the driver's parts share: the shards, and how work gets into and out of them.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
@@ -18,8 +18,10 @@ use super::options::{DriverOptions, Transport};
 use super::others::Heard;
 use super::read::Remote;
 use super::scripts::Scripts;
+use super::service::Service;
 use super::shard::{Outbox, Shard};
 use super::view::View;
+use super::watches::Watches;
 use crate::ring::effect::{Effect, Now, Outcome};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::node::{NodeInput, Packet, Said};
@@ -55,6 +57,8 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     /// Reads forwarded to other nodes.
     pub(super) remote: Mutex<Remote>,
     pub(super) scripts: Scripts,
+    pub(super) watches: Arc<Watches>,
+    pub(super) service: OnceLock<Arc<dyn Service>>,
     pub(super) cursors: Mutex<Cursors>,
     /// Clients of blocking commands.
     pub(super) waiters: Arc<Waiters>,
@@ -98,6 +102,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             id,
             mode,
             remote: Mutex::new(Remote::new(runtime.seed() >> 2)),
+            watches: Arc::new(Watches::new(runtime.seed())),
+            service: OnceLock::new(),
             runtime,
             store,
             transport,
@@ -265,6 +271,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             for range in out.recalls {
                 self.reclaim(range);
             }
+            for call in out.calls {
+                self.serve_call(call);
+            }
             if out.comes_back {
                 self.store.ranges().destroy_gathered();
             }
@@ -366,12 +375,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// they may go to another node.
     fn dispatch(self: &Arc<Self>, mut packet: Packet) {
         if self.transport.is_cut(packet.to) {
-            let is_asked = |said: &mut Said| matches!(said, Said::Asked(_));
+            let is_asked = |said: &mut Said| said.forwarded().is_some();
             let asked: Vec<Said> = packet.said.extract_if(.., is_asked).collect();
-            for said in asked {
-                if let Said::Asked(asked) = said {
-                    self.return_asked(packet.to, asked.request);
-                }
+            for asked in asked.iter().filter_map(Said::forwarded) {
+                self.return_asked(packet.to, asked.request);
             }
         }
         if !packet.said.is_empty() {
@@ -396,7 +403,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     pub(super) fn send(&self, packet: Packet) {
-        let is_asked = |said: &&Said| matches!(said, Said::Asked(_) | Said::AskedToRead(_));
+        let is_asked =
+            |said: &&Said| said.forwarded().is_some() || matches!(said, Said::AskedToRead(_));
         let asked = packet.said.iter().filter(is_asked).count();
         if asked > 0 {
             self.counters.forwards.add(asked as u64);

@@ -255,14 +255,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Option<Appended<S, R>> {
         let is_read_only = self.is_read_only() && self.store.trouble().is_some();
         let mut table = self.local.table.lock();
-        let mut has_entries = false;
-        for (op, outcome) in ops.iter().zip(&mut *outcomes) {
-            if op.kind != Kind::Read && table.get(op.range as usize).is_some_and(Option::is_some) {
-                *outcome = op.aborted();
-                has_entries |= outcome.is_none();
-            }
-        }
-        if !has_entries {
+        let is_owned = |op: &Op<'_>| table.get(op.range as usize).is_some_and(Option::is_some);
+        if !ops.iter().any(|op| op.kind != Kind::Read && is_owned(op)) {
             return None;
         }
         let now = self.now();
@@ -272,7 +266,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let mut places = Vec::with_capacity(ops.len());
         let entries = ops.iter_mut().enumerate().filter_map(|(place, op)| {
-            if op.kind == Kind::Read || outcomes[place].is_some() {
+            if op.kind == Kind::Read {
                 return None;
             }
             let owned = table.get_mut(op.range as usize)?.as_mut()?;

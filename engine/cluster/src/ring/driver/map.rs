@@ -234,9 +234,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) {
         let moving = looked.progress().moving;
         let elsewhere = claims.iter().filter(|(_, (_, node))| *node != self.id);
-        let leaders: SortedMap<RangeId, NodeId> = elsewhere
-            .map(|(&range, &(_, node))| (range, node))
-            .collect();
+        let leaders: SortedMap<RangeId, (Term, NodeId)> =
+            elsewhere.map(|(&range, &claim)| (range, claim)).collect();
         for (shard, progress) in self.shards.iter().zip(&looked.progress) {
             let others = Others {
                 leaders: leaders.clone(),

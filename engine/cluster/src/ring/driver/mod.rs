@@ -13,6 +13,7 @@ mod backlog;
 mod backup;
 mod batch;
 mod blocking;
+mod calls;
 mod clients;
 mod clock;
 mod counters;
@@ -34,16 +35,19 @@ mod read;
 mod readiness;
 mod recreate;
 mod requests;
+mod retry;
 mod riders;
 mod rounds;
 mod route;
 mod scan;
 mod scatter;
 mod scripts;
+mod service;
 mod shard;
 mod sweep;
 mod tick;
 mod view;
+mod watches;
 mod whole;
 
 #[cfg(test)]
@@ -52,13 +56,15 @@ mod tests;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
+use bytes::Bytes;
+
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::{Map, Proposal};
 use crate::ring::node::Packet;
 use crate::ring::replica::Replica;
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Encoder, Reply, Watcher};
+use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 use inner::Inner;
@@ -68,6 +74,7 @@ pub use blocking::Permit;
 pub use counters::{DriverStats, StoreStats};
 pub use open::Opened;
 pub use options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
+pub use service::{Imported, Served, Service};
 pub use view::{Consistency, RangeStatus, View};
 
 /// A running node. Clones share it.
@@ -146,6 +153,35 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Registers a watcher, which is told of changes of keys in the replicas on this node.
     pub fn watch(&self, watcher: Arc<dyn Watcher>) {
         self.inner.store.commands().watch(watcher);
+    }
+
+    /// Registers what serves the hosts of other nodes. Until then, their scripts wait. A second call is ignored.
+    pub fn set_service(&self, service: Arc<dyn Service>) {
+        self.inner.service.get_or_init(|| service);
+    }
+
+    /// Sends a request to the [`Service`] of every other member that is reachable. Returns the replies that arrive in time.
+    pub async fn ask_hosts(&self, request: Bytes) -> Vec<Reply> {
+        self.inner.ask_hosts(request).await
+    }
+
+    /// Whether scripts and watches are forwarded to leaders. They are not while a member runs an older version.
+    pub fn is_upgraded(&self) -> bool {
+        self.inner.is_upgraded()
+    }
+
+    /// Runs WATCH: registers keys with the leaders of their ranges, and reads their fingerprints. While a client has
+    /// watches, its reads have to be [strong](Consistency::strong).
+    ///
+    /// # Errors
+    /// The client's reply. No key is watched then.
+    pub async fn watch_keys(&self, database: u8, keys: Vec<Bytes>) -> Result<Vec<Watch>, Reply> {
+        self.inner.watch_keys(database, keys).await
+    }
+
+    /// The number of keys that are watched on this node, for its own clients and for those of others.
+    pub fn watched_keys(&self) -> usize {
+        self.inner.watches.key_count()
     }
 
     /// Processes packets from other nodes. Yields, so that other ready tasks can add to the effects, and is ready when

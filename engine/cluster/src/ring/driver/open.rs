@@ -202,6 +202,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     ));
     if ring.mutation != Some(Mutation::SkipWakeUp) {
         inner.store.commands().watch(inner.waiters.clone());
+        inner.store.commands().watch(inner.watches.watcher());
     }
     if let Some(map) = map {
         inner.learn_map(&map);

@@ -72,7 +72,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             return;
         };
-        let request = self.remote.lock().0.add(Waiter {
+        let request = self.await_remote(Waiter {
             round: Arc::clone(round),
             place,
             until_ms: self.now_ms() + PATIENCE_MS,
@@ -85,6 +85,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             payload: op.command.map(command_payload).unwrap_or_default(),
         };
         self.tell(to, Said::AskedToRead(asked));
+    }
+
+    /// Adds a request that another driver is to answer, and returns its number.
+    pub(super) fn await_remote(&self, waiter: Waiter) -> RequestId {
+        self.remote.lock().0.add(waiter)
     }
 
     /// Sends one message to another node.

@@ -45,7 +45,7 @@ pub(super) struct Riders<S: Storage, R: Runtime> {
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
     /// Whether a range with several replicas is led here, and a commit proves as much as these reads ask for.
-    pub(super) fn takes_riders(&self, range: RangeId, how: Consistency) -> bool {
+    pub(super) fn commit_confirms_reads(&self, range: RangeId, how: Consistency) -> bool {
         let Some(replica) = self.node.range(range).filter(|replica| replica.is_leader()) else {
             return false;
         };
@@ -93,7 +93,7 @@ impl<S: Storage, R: Runtime> Riders<S, R> {
             };
             return is_submitted;
         }
-        let takes_riders = shard.takes_riders(range, how);
+        let takes_riders = shard.commit_confirms_reads(range, how);
         match (*carrier, op.command, shard.lanes.get_mut(&range)) {
             (Carrier::Entry(after), Some(command), Some(lane)) if takes_riders => {
                 let rider = Arc::new(Rider::new(after, command.clone(), how.streams));

@@ -6,20 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::backlog::Backlog;
 use super::clients::{Kind, Op};
-use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::execute::{PATIENCE_MS, UNKNOWN};
 use super::inner::Inner;
 use super::read::Read;
+use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
 use super::view::Consistency;
-use crate::ring::effect::{Invalid, Outcome, Refusal};
-use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::effect::Outcome;
+use crate::ring::ids::{LogId, NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{ErrorKind, Runtime, Storage};
 
-/// The longest pause before another attempt.
-const AGAIN_MOST_MS: u64 = 16;
-/// How long a write waits until enough replicas are reachable.
-const QUORUM_PATIENCE_MS: u64 = 1_000;
 /// Bounds the replies that a round holds: so many reads may ride, and so many may come before any of its writes.
 const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
@@ -27,10 +24,9 @@ const OPEN_SHARE: usize = 4;
 /// About how much memory a command takes besides its payload.
 pub(super) const COMMAND_BYTES: usize = 512;
 
-const NOREPLICAS: Reply = Reply::error("NOREPLICAS not enough replicas to write");
-const READ_ONLY: Reply = Reply::error(
-    "READONLY the leader for this key is rejecting writes, and nothing was written: free space on its disk, and \
-     writes resume automatically",
+const OVERTAKEN: Reply = Reply::error(
+    "TRYAGAIN this write was lost on its way to the leader, and a later one of the pipeline may have taken effect: \
+     nothing was written, try again",
 );
 const TOO_BUSY: Reply =
     Reply::error("TRYAGAIN too many commands are in progress: nothing was written, try again");
@@ -65,6 +61,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .await
     }
 
+    /// Runs one operation, whose `place` is 0.
+    pub(super) async fn run_op(self: &Arc<Self>, op: Op<'_>, how: Consistency) -> Reply {
+        let mut replies = [None];
+        self.run_ops(vec![op], how, &mut replies).await;
+        replies[0].take().unwrap_or(UNKNOWN)
+    }
+
     pub(super) async fn run_ops_within(
         self: &Arc<Self>,
         mut ops: Vec<Op<'_>>,
@@ -83,16 +86,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_held = |op: &Op<'_>| {
             op.kind == Kind::Write && op.command.is_some() && self.scripts.hold(op.range)
         };
-        while ops.iter().any(is_held) && self.now_ms() < began_ms + QUORUM_PATIENCE_MS {
+        while ops.iter().any(is_held) && self.now_ms() < began_ms + QUORUM_TIMEOUT_MS {
             self.sleep_ms(1).await;
         }
         self.prepare(&mut ops, replies).await;
-        let mut backoff_ms = 2;
+        let mut backoff = Backoff::default();
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, how);
             let writes = round.iter().filter(|op| op.kind == Kind::Write);
             writes.for_each(|op| backlog.note_write(op.place));
-            let outcomes = self.ask(&mut round, how).await;
+            let mut outcomes = self.ask(&mut round, how).await;
+            fail_overtaken(&round, &mut outcomes);
             let mut again = Vec::new();
             let mut must_wait = false;
             for (op, outcome) in round.into_iter().zip(outcomes) {
@@ -126,9 +130,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             ops = again;
             ops.retain(|op| !backlog.is_left_out(op.place));
             if must_wait {
-                self.counters.waits.add(1);
-                self.sleep_ms(backoff_ms).await;
-                backoff_ms = (2 * backoff_ms).min(AGAIN_MOST_MS);
+                self.back_off(&mut backoff).await;
             }
         }
     }
@@ -154,7 +156,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let takes_riders = || {
                 self.shards[self.shard_of(op.range)]
                     .lock()
-                    .takes_riders(op.range, how)
+                    .commit_confirms_reads(op.range, how)
             };
             let may_ride = op.kind == Kind::Read && riders < MAX_OVERTAKEN_READS;
             op.rides = *first && !*is_over && may_ride && takes_riders();
@@ -229,12 +231,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     async fn judge<'a>(
         &self,
-        op: Op<'a>,
+        mut op: Op<'a>,
         outcome: Outcome,
         how: Consistency,
         began_ms: u64,
     ) -> Verdict<'a> {
-        let is_write = op.kind == Kind::Write;
         match outcome {
             Outcome::Done { reply, .. } => Verdict::Answer(reply),
             Outcome::Read { index, behind_ms } => {
@@ -247,29 +248,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     None => Verdict::Answer(UNKNOWN),
                 }
             }
-            Outcome::Unknown if is_write => {
-                self.counters.unknown.add(1);
-                Verdict::Answer(UNKNOWN)
+            outcome if op.kind == Kind::Write => {
+                match self.judge_write(&outcome, &mut op.short_since_ms, began_ms) {
+                    Some(reply) => Verdict::Answer(reply),
+                    None => Verdict::Again(Op {
+                        tries: op.tries + 1,
+                        ..op
+                    }),
+                }
             }
-            Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)) => {
-                Verdict::Answer(Reply::error(
-                    "ERR the requested consistency needs more replicas than the range has",
-                ))
-            }
-            Outcome::Refused(Refusal::ReadOnly) => Verdict::Answer(
-                (self.store.trouble()).map_or(READ_ONLY, |error| Reply::from(&error)),
-            ),
-            Outcome::Refused(Refusal::TooFewReplicas) if is_write => {
-                // A new leader has yet to hear from its followers.
-                let since_ms = op.short_since_ms.unwrap_or(self.now_ms());
-                let is_late = self.now_ms() >= since_ms + QUORUM_PATIENCE_MS;
-                let op = Op {
-                    short_since_ms: Some(since_ms),
-                    ..op
-                };
-                self.again(op, is_late.then_some(NOREPLICAS), began_ms)
-            }
-            outcome if !is_write => {
+            outcome => {
+                if let Some(reply) = self.final_refusal(&outcome) {
+                    return Verdict::Answer(reply);
+                }
                 // Reads alternate between this node and others.
                 let is_here = op.hint.is_none() && self.is_here(op.range);
                 let hint = match outcome {
@@ -281,27 +272,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     hint: hint.or(next),
                     ..op
                 };
-                self.again(op, None, began_ms)
-            }
-            _ => {
-                let op = Op {
-                    hint: None,
-                    short_since_ms: None,
-                    ..op
-                };
-                self.again(op, None, began_ms)
+                self.again(op, began_ms)
             }
         }
     }
 
-    /// Tries an operation again, unless there is a reply or no time is left.
-    fn again<'a>(&self, op: Op<'a>, reply: Option<Reply>, began_ms: u64) -> Verdict<'a> {
-        let is_late = self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some();
-        match reply.or(is_late.then_some(NO_LEADER)) {
-            Some(reply) => {
-                self.counters.refused.add(1);
-                Verdict::Answer(reply)
-            }
+    /// Tries a read again, unless no time is left.
+    fn again<'a>(&self, op: Op<'a>, began_ms: u64) -> Verdict<'a> {
+        match self.timed_out(began_ms) {
+            Some(reply) => Verdict::Answer(reply),
             None => Verdict::Again(Op {
                 tries: op.tries + 1,
                 ..op
@@ -328,17 +307,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     has_elapsed: true,
                     ..op
                 }),
-                None => self.again(op, None, began_ms),
+                None => self.again(op, began_ms),
                 hint => Verdict::AtOnce(Op {
                     hint,
                     tries: op.tries + 1,
                     ..op
                 }),
             },
-            Ok(Read::Again) => self.again(op, None, began_ms),
+            Ok(Read::Again) => self.again(op, began_ms),
             // The replica here has just been destroyed.
             Err(error) if error.kind() == ErrorKind::Invalid && !self.is_here(op.range) => {
-                self.again(op, None, began_ms)
+                self.again(op, began_ms)
             }
             Err(error) => Verdict::Answer(Reply::from(&error)),
         }
@@ -353,5 +332,27 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn is_here(&self, range: RangeId) -> bool {
         let shard = self.shards[self.shard_of(range)].lock();
         shard.node.range(range).is_some()
+    }
+}
+
+/// Fails the writes that had no effect, where a later write to the same range may have had one. That takes a round that
+/// has reached the leader in parts. Another attempt would reorder the pipeline.
+fn fail_overtaken(round: &[Op<'_>], outcomes: &mut [Outcome]) {
+    let is_rejected =
+        |outcome: &Outcome| matches!(outcome, Outcome::NotLeader(_) | Outcome::Refused(_));
+    if !outcomes.iter().any(is_rejected) {
+        return;
+    }
+    let mut written = SortedSet::new();
+    let writes = round.iter().zip(outcomes).rev();
+    for (op, outcome) in writes.filter(|(op, _)| op.kind == Kind::Write && op.command.is_some()) {
+        if !is_rejected(outcome) {
+            written.insert(op.range);
+        } else if written.contains(&op.range) {
+            *outcome = Outcome::Done {
+                reply: OVERTAKEN,
+                at: LogId::default(),
+            };
+        }
     }
 }

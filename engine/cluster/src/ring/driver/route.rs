@@ -43,6 +43,7 @@ impl Route {
             _ => {}
         }
         match (range_of(command, mode), command.unwrapped()) {
+            (Ok(Some(_)), _) if command.has_watches() => Self::Overlay,
             (Ok(Some(range)), _) => Self::Range(range),
             (Ok(None), _) => Self::NoKey,
             // Outside database 0 each part has a quota of its own, and a large part could be rejected alone.
@@ -58,27 +59,21 @@ impl Route {
         }
     }
 
-    /// The one range runs everything that does not scan keys.
+    /// The one range runs everything that neither scans keys nor watches them.
     fn in_standalone_mode(command: &Command) -> Self {
         match command {
-            Command::Exec(_) if command.has_scans() => Self::Atomic,
+            Command::Exec(_) if command.has_scans() || command.has_watches() => Self::Overlay,
             _ if command.is_for_store() => Self::Whole,
             _ => Self::Range(0),
         }
     }
 
-    /// The route on a node that is the whole cluster. A transaction with watches runs on an overlay there, after all
-    /// earlier entries of its ranges were applied, so that its observer has seen every write that precedes it.
+    /// The route on a node that is the whole cluster.
     #[inline]
     pub(super) fn on_only_member(command: &Command, mode: Mode) -> Self {
         match Self::of(command, mode, true) {
-            Self::Range(_) if command.has_watches() => Self::Atomic,
             // Alone, each would wait for the one before it, or be overtaken.
-            Self::Atomic
-                if command.is_write() && !command.has_watches() && !command.touches_any_range() =>
-            {
-                Self::Overlay
-            }
+            Self::Atomic if command.is_write() && !command.touches_any_range() => Self::Overlay,
             route => route,
         }
     }

@@ -13,7 +13,7 @@ use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::Configuration;
 use crate::ring::meta::Map;
-use crate::ring::node::{Node, NodeEffect, NodeInput, Packet};
+use crate::ring::node::{Call, Node, NodeEffect, NodeInput, Packet};
 use crate::ring::store::RangeStore;
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
@@ -25,6 +25,8 @@ pub(super) struct Outbox<S: Storage, R: Runtime> {
     pub(super) wakers: Vec<Waker>,
     /// Ranges under exclusive ownership whose replicas have input to process.
     pub(super) recalls: Vec<RangeId>,
+    /// Other nodes' calls.
+    pub(super) calls: Vec<Call>,
     /// A replica begins where an earlier one is still being destroyed.
     pub(super) comes_back: bool,
     pub(super) jobs: Vec<Job<S, R>>,
@@ -44,6 +46,7 @@ impl<S: Storage, R: Runtime> Default for Outbox<S, R> {
             packets: Vec::new(),
             wakers: Vec::new(),
             recalls: Vec::new(),
+            calls: Vec::new(),
             comes_back: false,
             jobs: Vec::new(),
             failure: None,
@@ -172,6 +175,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             NodeEffect::Reply { request, outcome } => {
                 out.wakers.extend(self.waiting.answer(request, outcome));
             }
+            NodeEffect::Call(call) => out.calls.push(call),
             NodeEffect::Reclaim(range) => out.recalls.push(range),
             NodeEffect::Begin { range, me } => {
                 self.note(range, Exchange::Begun(me));

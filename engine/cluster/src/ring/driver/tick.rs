@@ -22,6 +22,8 @@ const POLL: u64 = 4;
 const UPKEEP: u64 = 10;
 /// Ticks between requests to join: a second.
 const JOIN: u64 = 40;
+/// Ticks between renewals of watches at other nodes: five seconds.
+const RENEW: u64 = 200;
 
 /// Ticks until the driver is closed or dropped. One that has failed only keeps redirecting clients to other nodes.
 pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>>, runtime: R) {
@@ -47,6 +49,7 @@ pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>
 impl<S: Storage, R: Runtime> Inner<S, R> {
     fn tick(self: &Arc<Self>, tick: u64, flushes_seen: &AtomicU64) {
         self.look_at_store();
+        self.maintain_watches(tick.is_multiple_of(RENEW));
         if tick.is_multiple_of(RANGES) {
             self.tick_ranges();
             self.step_clocks_back();

@@ -71,3 +71,15 @@ pub struct Consistency {
     /// The caller takes a [`Reply::Long`](trilith_redis::command::Reply::Long), and a `Reply::Encoded`.
     pub streams: bool,
 }
+
+impl Consistency {
+    /// The same with linearizable reads, whatever the cluster's quorums are.
+    #[must_use]
+    pub fn strong(self) -> Self {
+        Self {
+            r: self.r.max(1),
+            weak: false,
+            ..self
+        }
+    }
+}

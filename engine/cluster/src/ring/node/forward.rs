@@ -1,91 +1,59 @@
-//! Clients' requests for ranges that another node leads (rule 6).
+//! Forwards clients' requests to the leaders of their ranges (rule 6).
 //!
-//! A request is forwarded to the leader, and forwarded again only if it surely was not appended. If no answer comes,
-//! its outcome is unknown. It is forwarded under a number of its own, by which the leader recognizes one that arrives
-//! twice, and by which an answer to a request from before a restart matches none.
-
-use std::collections::VecDeque;
+//! A request is forwarded again only if it certainly had no effect. Each attempt has a number of its own, by which the
+//! leader recognizes a duplicate, and by which an answer from before a restart matches nothing. If no answer comes, the
+//! local replica's log may tell the outcome (`receipts`); otherwise it is unknown.
 
 use bytes::Bytes;
 
-use super::packet::{Forwarded, Said};
-use super::{Node, NodeEffect, Others};
+use super::packet::{Forwarded, Inquiry, RequestKind, RequestStatus, Said};
+use super::receipts::{Receipts, Tracked};
+use super::{Node, NodeEffect};
 use crate::ring::effect::{Input, Now, Outcome, ReadLevel, Refusal};
-use crate::ring::ids::{NodeId, RangeId, RequestId};
+use crate::ring::ids::{META, NodeId, RangeId, RequestId, Term};
+use trilith_redis::command::{Receipt, with_receipts};
 use trilith_store::sorted::{Queue, SortedMap};
 
 /// How long a forwarded request may take before its outcome is unknown.
-const PATIENCE_MS: u64 = 5_000;
+const TIMEOUT_MS: u64 = 5_000;
+/// The same, if the node that was asked is silent and nothing else can tell the outcome.
+const SILENT_TIMEOUT_MS: u64 = 2_000;
+/// How often the leader is asked about a request that it has not answered.
+const INQUIRY_INTERVAL_MS: u64 = 1_000;
+/// The most nodes that are asked, one after the other.
+const MAX_ASKED: usize = 6;
 
-/// The same, if the node that was asked is not heard any more.
-const PATIENCE_WITH_SILENCE_MS: u64 = 2_000;
-
-/// Requests with this bit came from another node.
-const FOREIGN: RequestId = 1 << 63;
-
-/// Forwarded requests, in both directions.
+/// The requests that this node has forwarded.
 #[derive(Debug, Default)]
 pub(super) struct Forwards {
-    /// Clients' requests that were forwarded, by the number that they were forwarded under.
-    sent: Queue<Sent>,
-    /// The number that the next one is forwarded under.
-    next_sent: RequestId,
-    /// How far apart these numbers are.
+    /// By the number that they were forwarded under.
+    pub(super) sent: Queue<Sent>,
+    pub(super) receipts: Receipts,
+    next_number: RequestId,
+    /// How far apart the numbers are.
     stride: RequestId,
-    /// By node, the numbers of the requests that it has lately forwarded here.
-    heard: SortedMap<NodeId, Heard>,
-    /// Other nodes' requests that are carried out here, by the number they have here.
-    foreign: Queue<(NodeId, RequestId)>,
-    next: RequestId,
 }
 
-/// A client's request that was forwarded.
+/// A client's request for the leader of a range.
 #[derive(Debug)]
-struct Sent {
-    request: RequestId,
-    range: RangeId,
+pub(super) struct Sent {
+    pub(super) request: RequestId,
+    pub(super) range: RangeId,
+    kind: RequestKind,
     payload: Bytes,
-    at_least: u8,
+    pub(super) at_least: u8,
     since_ms: u64,
+    inquired_ms: u64,
     /// The nodes that were asked.
     asked: Vec<NodeId>,
-}
-
-/// The most nodes that are asked, one after the other.
-const ASKED_MOST: usize = 6;
-
-/// The most numbers that are remembered of each node.
-const HEARD_MOST: usize = 4096;
-
-/// The numbers that one node has sent.
-#[derive(Debug, Default)]
-struct Heard {
-    numbers: Queue<()>,
-    in_order: VecDeque<RequestId>,
-}
-
-impl Heard {
-    /// Whether this number is new.
-    fn is_first(&mut self, number: RequestId) -> bool {
-        let first = self.numbers.get(number).is_none();
-        if first {
-            self.numbers.insert(number, ());
-            self.in_order.push_back(number);
-            if self.in_order.len() > HEARD_MOST
-                && let Some(oldest) = self.in_order.pop_front()
-            {
-                self.numbers.remove(oldest);
-            }
-        }
-        first
-    }
+    pub(super) tracked: Option<Tracked>,
 }
 
 impl Forwards {
     /// `salt` makes the numbers of this run differ from those of others.
     pub(super) fn new(salt: u64) -> Self {
         Self {
-            next_sent: salt >> 2,
+            next_number: salt >> 2,
             stride: 1,
             ..Self::default()
         }
@@ -93,60 +61,56 @@ impl Forwards {
 
     /// From now on numbers are `place` modulo `of`.
     pub(super) fn share_numbers(&mut self, place: u64, of: u64) {
-        self.next_sent = self.next_sent - self.next_sent % of + place;
+        self.next_number = self.next_number - self.next_number % of + place;
         self.stride = of;
     }
+}
 
-    pub(super) fn expire(&mut self, now: Now, others: &Others, out: &mut Vec<NodeEffect>) {
-        let late = self.sent.extract_if(|sent| {
-            let is_silent = sent
-                .asked
-                .last()
-                .is_some_and(|node| others.silent.contains(node));
-            let patience_ms = if is_silent {
-                PATIENCE_WITH_SILENCE_MS
-            } else {
-                PATIENCE_MS
-            };
-            sent.since_ms + patience_ms <= now.monotonic_ms
-        });
-        for Sent { request, .. } in late {
-            let outcome = Outcome::Unknown;
-            out.push(NodeEffect::Reply { request, outcome });
+impl Sent {
+    pub(super) fn new(now: Now, kind: RequestKind, asked: Forwarded) -> Self {
+        Self {
+            request: asked.request,
+            range: asked.range,
+            kind,
+            payload: asked.payload,
+            at_least: asked.at_least,
+            since_ms: now.monotonic_ms,
+            inquired_ms: now.monotonic_ms,
+            asked: Vec::new(),
+            tracked: None,
         }
+    }
+
+    pub(super) fn answer(&self, outcome: Outcome) -> NodeEffect {
+        let request = self.request;
+        NodeEffect::Reply { request, outcome }
     }
 }
 
 impl Node {
-    pub(super) fn write(
-        &mut self,
-        now: Now,
-        request: RequestId,
-        range: RangeId,
-        payload: Bytes,
-        at_least: u8,
-        out: &mut Vec<NodeEffect>,
-    ) {
-        if self.leader_of(range) == Some(self.id) {
-            let input = Input::Propose {
-                request,
-                payload,
-                at_least,
-            };
-            return self.step_range(now, range, input, out);
+    /// Submits a request to the leader of its range, which may be this node.
+    pub(super) fn submit(&mut self, now: Now, sent: Sent, out: &mut Vec<NodeEffect>) {
+        match self.leader_of(sent.range) {
+            Some(leader) if leader == self.id => self.submit_here(now, sent, out),
+            leader => {
+                let claimed = || Some(self.others.leaders.get(&sent.range)?.1);
+                let leader = leader.or_else(claimed);
+                self.send_on(sent, leader, out);
+            }
         }
-        let sent = Sent {
-            request,
-            range,
-            payload,
-            at_least,
-            since_ms: now.monotonic_ms,
-            asked: Vec::new(),
+    }
+
+    fn submit_here(&mut self, now: Now, sent: Sent, out: &mut Vec<NodeEffect>) {
+        // The driver runs its own calls without the node.
+        if sent.kind == RequestKind::Call || !self.ranges.contains_key(&sent.range) {
+            return out.push(sent.answer(Outcome::NotLeader(None)));
+        }
+        let input = Input::Propose {
+            request: sent.request,
+            payload: sent.payload,
+            at_least: sent.at_least,
         };
-        let leader = self
-            .leader_of(range)
-            .or_else(|| self.others.leaders.get(&range).copied());
-        self.send_on(sent, leader, out);
+        self.step_range(now, sent.range, input, out);
     }
 
     /// Asks the leader, if it is known, or else the nodes that hold the range by the map, each of them once. Silent
@@ -155,30 +119,59 @@ impl Node {
         let is_new = |node: &NodeId| {
             *node != self.id && !sent.asked.contains(node) && !self.others.silent.contains(node)
         };
-        let holders = self.holders_elsewhere(sent.range);
-        let next = leader
-            .into_iter()
-            .chain(holders)
-            .find(is_new)
-            .filter(|_| sent.asked.len() < ASKED_MOST);
-        let Some(next) = next else {
-            let (request, outcome) = (sent.request, Outcome::NotLeader(None));
-            return out.push(NodeEffect::Reply { request, outcome });
+        let holder = || self.holders_elsewhere(sent.range).into_iter().find(is_new);
+        let next = leader.filter(is_new).or_else(holder);
+        let Some(next) = next.filter(|_| sent.asked.len() < MAX_ASKED) else {
+            return out.push(sent.answer(Outcome::NotLeader(None)));
         };
-        let number = self.forwards.next_sent;
-        self.forwards.next_sent += self.forwards.stride;
-        let forwarded = Forwarded {
-            request: number,
-            range: sent.range,
-            payload: sent.payload.clone(),
-            at_least: sent.at_least,
-        };
-        self.packets.add(next, Said::Asked(forwarded));
+        let number = self.forwards.next_number;
+        self.forwards.next_number += self.forwards.stride;
+        sent.tracked = self.track(sent.range);
+        self.packets.add(next, self.message_for(&sent, number));
         sent.asked.push(next);
         self.forwards.sent.insert(number, sent);
     }
 
-    /// Handles the outcome of a forwarded request. It goes to another node only if it surely was not appended.
+    /// Starts to track a request, if there is a replica here whose log can tell its outcome.
+    fn track(&self, range: RangeId) -> Option<Tracked> {
+        let replica = self.ranges.get(&range)?;
+        let knows_receipts = self.map().is_some_and(|map| map.semantics >= 4);
+        // Where writes may be lost, a committed entry may be lost, and one that was replaced may win after all.
+        let is_reliable = replica.configuration().writes_survive();
+        // A replica that is being removed hears of no new term.
+        let claimed = self.others.leaders.get(&range).map_or(0, |&(term, _)| term);
+        let term = replica.term().max(claimed);
+        (knows_receipts && is_reliable && range != META && term > 0)
+            .then(|| Tracked::new(term, replica.applied().index))
+    }
+
+    fn message_for(&self, sent: &Sent, number: RequestId) -> Said {
+        let payload = match (sent.kind, &sent.tracked) {
+            (RequestKind::Write, Some(_)) => {
+                let mut receipts = Vec::with_capacity(24);
+                let receipt = Receipt {
+                    origin: self.id.0,
+                    request: number,
+                    result: &[],
+                };
+                receipt.encode(&mut receipts);
+                with_receipts(&receipts, &sent.payload)
+            }
+            _ => sent.payload.clone(),
+        };
+        let asked = Forwarded {
+            request: number,
+            range: sent.range,
+            payload,
+            at_least: sent.at_least,
+        };
+        match (sent.kind, sent.tracked.as_ref().map(Tracked::term)) {
+            (RequestKind::Write, None) => Said::Asked(asked),
+            (kind, term) => Said::AskedInTerm { asked, kind, term },
+        }
+    }
+
+    /// Handles the leader's answer. The request goes to another node only if it certainly had no effect.
     pub(super) fn take_answer(
         &mut self,
         now: Now,
@@ -186,41 +179,82 @@ impl Node {
         outcome: Outcome,
         out: &mut Vec<NodeEffect>,
     ) {
+        let can_tell = |sent: &Sent| self.can_tell_outcome(sent);
+        if outcome == Outcome::Unknown && self.forwards.sent.get(number).is_some_and(can_tell) {
+            return;
+        }
         let Some(sent) = self.forwards.sent.remove(number) else {
             return;
         };
         match outcome {
+            // This node may lead the range now.
             Outcome::NotLeader(Some(leader)) if leader == self.id => {
-                // This node may lead the range now.
-                let Sent {
-                    request,
-                    range,
-                    payload,
-                    at_least,
-                    ..
-                } = sent;
-                let input = Input::Propose {
-                    request,
-                    payload,
-                    at_least,
-                };
-                if self.ranges.contains_key(&range) {
-                    return self.step_range(now, range, input, out);
-                }
-                let outcome = Outcome::NotLeader(None);
-                out.push(NodeEffect::Reply { request, outcome });
+                self.submit_here(now, sent, out)
             }
             Outcome::NotLeader(leader) => self.send_on(sent, leader, out),
             Outcome::Refused(Refusal::Void) => self.send_on(sent, None, out),
-            outcome => out.push(NodeEffect::Reply {
-                request: sent.request,
-                outcome,
-            }),
+            outcome => out.push(sent.answer(outcome)),
         }
     }
 
+    /// Handles the leader's answer to an inquiry.
+    pub(super) fn take_status(&mut self, now: Now, number: RequestId, status: RequestStatus) {
+        let Some(sent) = self.forwards.sent.get_mut(number) else {
+            return;
+        };
+        match (status, &mut sent.tracked) {
+            // A script may run for as long as its time limit allows.
+            (RequestStatus::InProgress, _) if sent.kind == RequestKind::Call => {
+                sent.since_ms = now.monotonic_ms
+            }
+            (RequestStatus::Ended { last }, Some(tracked)) => tracked.ends_by(last),
+            _ => {}
+        }
+    }
+
+    /// Ends the requests that are ruled out or have timed out, and asks about those that are late.
+    pub(super) fn tick_forwards(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
+        let all = self.forwards.sent.iter();
+        let ended = all.filter_map(|(number, sent)| Some((number, self.ending(now, sent)?)));
+        for (number, outcome) in ended.collect::<Vec<_>>() {
+            let sent = self.forwards.sent.remove(number);
+            out.extend(sent.map(|sent| sent.answer(outcome)));
+        }
+        let mut late: SortedMap<(NodeId, RangeId, Option<Term>), Vec<RequestId>> = SortedMap::new();
+        for (number, sent) in self.forwards.sent.iter_mut() {
+            let term = sent.tracked.as_ref().map(Tracked::term);
+            let is_due = sent.inquired_ms + INQUIRY_INTERVAL_MS <= now.monotonic_ms;
+            let is_useful = term.is_some() || sent.kind == RequestKind::Call;
+            if let Some(&to) = sent.asked.last().filter(|_| is_due && is_useful) {
+                sent.inquired_ms = now.monotonic_ms;
+                late.entry((to, sent.range, term)).or_default().push(number);
+            }
+        }
+        for ((to, range, term), requests) in late {
+            let inquiry = Inquiry {
+                range,
+                term,
+                requests,
+            };
+            self.packets.add(to, Said::Inquiry(inquiry));
+        }
+    }
+
+    /// The outcome of a request whose answer is no longer awaited.
+    fn ending(&self, now: Now, sent: &Sent) -> Option<Outcome> {
+        if self.is_ruled_out(sent) {
+            return Some(Outcome::NotLeader(None));
+        }
+        let is_silent = |node| self.others.silent.contains(node);
+        let timeout_ms = match sent.asked.last().is_some_and(is_silent) {
+            true if !self.can_tell_outcome(sent) => SILENT_TIMEOUT_MS,
+            _ => TIMEOUT_MS,
+        };
+        (sent.since_ms + timeout_ms <= now.monotonic_ms).then_some(Outcome::Unknown)
+    }
+
     /// A node that may know about a range that is not here.
-    fn hint(&self, range: RangeId) -> Option<NodeId> {
+    pub(super) fn hint(&self, range: RangeId) -> Option<NodeId> {
         self.holders_elsewhere(range).first().copied()
     }
 
@@ -239,56 +273,6 @@ impl Node {
             request,
             outcome: Outcome::NotLeader(self.hint(range)),
         });
-    }
-
-    pub(super) fn take_forwarded(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        asked: Forwarded,
-        out: &mut Vec<NodeEffect>,
-    ) {
-        let Forwarded {
-            request,
-            range,
-            payload,
-            at_least,
-        } = asked;
-        if !self
-            .forwards
-            .heard
-            .entry(from)
-            .or_default()
-            .is_first(request)
-        {
-            return;
-        }
-        if !self.ranges.contains_key(&range) {
-            let outcome = Outcome::NotLeader(self.hint(range));
-            return self.packets.add(from, Said::Answered { request, outcome });
-        }
-        let here = FOREIGN | self.forwards.next;
-        self.forwards.next += 1;
-        self.forwards.foreign.insert(here, (from, request));
-        let input = Input::Propose {
-            request: here,
-            payload,
-            at_least,
-        };
-        self.step_range(now, range, input, out);
-    }
-
-    /// Answers a client of this node, or the node that forwarded the request.
-    pub(super) fn answer(
-        &mut self,
-        request: RequestId,
-        outcome: Outcome,
-        out: &mut Vec<NodeEffect>,
-    ) {
-        match self.forwards.foreign.remove(request) {
-            Some((node, request)) => self.packets.add(node, Said::Answered { request, outcome }),
-            None => out.push(NodeEffect::Reply { request, outcome }),
-        }
     }
 
     /// The leader of a range, as far as this node knows.

@@ -9,26 +9,30 @@ mod orphans;
 mod ownership;
 mod pace;
 mod packet;
+mod receipts;
+mod serve;
 mod steer;
 mod throttle;
 
 use bytes::Bytes;
 
 use super::effect::{Effect, Input, Now, Outcome, ReadLevel};
-use super::ids::{LogId, NodeId, RangeId, RequestId};
+use super::ids::{LogId, NodeId, RangeId, RequestId, Term};
 use super::membership::{Configuration, Member};
 use super::message::{Body, Message};
 use super::replica::{Options, Recovered, Replica};
 use trilith_store::random::Random;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
-use forward::Forwards;
+use forward::{Forwards, Sent};
 use pace::Pace;
 use packet::Packets;
+use serve::Served;
 use steer::{OWN, Steering};
 use throttle::Throttle;
 
-pub use packet::{Forwarded, ForwardedRead, Packet, Said};
+pub use packet::{Forwarded, ForwardedRead, Inquiry, Packet, RequestKind, RequestStatus, Said};
+pub use serve::{Call, Origin};
 pub use steer::Progress;
 
 /// An input of a node.
@@ -52,6 +56,15 @@ pub enum NodeInput {
         payload: Bytes,
         /// Replicas that must store it; never fewer than W.
         at_least: u8,
+    },
+    /// A call for the driver of a range's leader, which is another node.
+    Call(Forwarded),
+    /// The driver has run another node's [`Call`].
+    Answer {
+        /// The call's number here.
+        request: RequestId,
+        /// Its outcome.
+        outcome: Outcome,
     },
     /// A client's read, answered here if this node holds the range.
     Read {
@@ -81,6 +94,8 @@ pub enum NodeEffect {
     },
     /// Return the exclusive ownership of a range.
     Reclaim(RangeId),
+    /// Run another node's call.
+    Call(Call),
     /// Answer a client.
     Reply {
         /// Its request.
@@ -93,8 +108,8 @@ pub enum NodeEffect {
 /// What a driver knows of other nodes, beyond what their replicas say here.
 #[derive(Clone, Debug, Default)]
 pub struct Others {
-    /// The leader of each range, as that node says.
-    pub leaders: SortedMap<RangeId, NodeId>,
+    /// The leader of each range, as that node says, and its term.
+    pub leaders: SortedMap<RangeId, (Term, NodeId)>,
     /// Members that are not heard any more.
     pub silent: SortedSet<NodeId>,
     /// Ranges that the other shares of this node are moving.
@@ -112,6 +127,7 @@ pub struct Node {
     /// The last incarnation of each range's replicas that were destroyed here: none of them may come back.
     destroyed: SortedMap<RangeId, LogId>,
     forwards: Forwards,
+    served: Served,
     packets: Packets,
     steering: Steering,
     throttle: Throttle,
@@ -136,6 +152,7 @@ impl Node {
             id,
             options,
             forwards: Forwards::new(random.next()),
+            served: Served::default(),
             random,
             ranges: SortedMap::new(),
             local: SortedMap::new(),
@@ -206,7 +223,19 @@ impl Node {
                 range,
                 payload,
                 at_least,
-            } => self.write(now, request, range, payload, at_least, out),
+            } => {
+                let asked = Forwarded {
+                    request,
+                    range,
+                    payload,
+                    at_least,
+                };
+                self.submit(now, Sent::new(now, RequestKind::Write, asked), out)
+            }
+            NodeInput::Call(asked) => {
+                self.submit(now, Sent::new(now, RequestKind::Call, asked), out)
+            }
+            NodeInput::Answer { request, outcome } => self.answer(request, outcome, out),
             NodeInput::Read {
                 request,
                 range,
@@ -240,7 +269,8 @@ impl Node {
 
     fn tick(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
         self.step_all(now, &Input::Tick, out);
-        self.forwards.expire(now, &self.others, out);
+        self.tick_forwards(now, out);
+        self.served.expire(now);
         self.set_pace(now);
         self.steer(now, out);
         self.look_after_orphans(now);
@@ -272,6 +302,9 @@ impl Node {
         let Some(input) = self.keep_back(range, input, out) else {
             return;
         };
+        if let Input::Applied { upto, replies } = &input {
+            self.redeem_receipts(range, upto.index, replies, out);
+        }
         if let Input::SnapshotRead { bytes, .. } = &input {
             self.throttle.charge(bytes.len());
         }
@@ -297,6 +330,10 @@ impl Node {
                 // Whether a change of the node's own has taken effect shows the next time it looks.
                 Effect::Reply { request, .. } if request & OWN != 0 => {}
                 Effect::Reply { request, outcome } => self.answer(request, outcome, out),
+                Effect::Apply(entries) => {
+                    self.scan_receipts(range, &entries);
+                    out.push(NodeEffect::Range(range, Effect::Apply(entries)));
+                }
                 Effect::Destroy => {
                     if let Some(replica) = self.ranges.remove(&range) {
                         self.leader_changed |= replica.is_leader();
@@ -323,7 +360,14 @@ impl Node {
         for said in packet.said {
             match said {
                 Said::Replica(message) => self.hear(now, message, out),
-                Said::Asked(asked) => self.take_forwarded(now, packet.from, asked, out),
+                Said::Asked(asked) => {
+                    self.take_forwarded(now, packet.from, (asked, RequestKind::Write, None), out)
+                }
+                Said::AskedInTerm { asked, kind, term } => {
+                    self.take_forwarded(now, packet.from, (asked, kind, term), out)
+                }
+                Said::Inquiry(inquiry) => self.take_inquiry(now, packet.from, inquiry),
+                Said::Status { request, status } => self.take_status(now, request, status),
                 Said::Map(map) => self.learn(*map),
                 Said::Greeting => self.greeted(packet.from, packet.map_version),
                 Said::Probe(range, member) => self.take_probe(now, range, member, out),
@@ -333,6 +377,8 @@ impl Node {
                 // Handled by the driver.
                 Said::Led(_)
                 | Said::Quota(_)
+                | Said::Watches { .. }
+                | Said::AskedHost { .. }
                 | Said::AskedToRead(_)
                 | Said::AnsweredRead { .. } => {}
             }

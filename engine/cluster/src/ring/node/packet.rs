@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ring::effect::{Outcome, ReadLevel};
-use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
+use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::Message;
 use crate::ring::meta::Map;
@@ -57,6 +57,80 @@ pub enum Said {
     },
     /// The bytes of memory that one command may take on the sender. From driver to driver, from semantics 4 on.
     Quota(u64),
+    /// A request for the leader of its range. This and the following need semantics 4.
+    AskedInTerm {
+        /// The request.
+        asked: Forwarded,
+        /// What its payload is.
+        kind: RequestKind,
+        /// The only term in which it may take effect, if the sender looks for it in the log.
+        term: Option<Term>,
+    },
+    /// Asks about requests that were not answered yet.
+    Inquiry(Inquiry),
+    /// The answer to an inquiry, for one request.
+    Status {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// What has become of it.
+        status: RequestStatus,
+    },
+    /// Maintains the sender's watches at the receiver. From driver to driver.
+    Watches {
+        /// The numbers of those that have ended.
+        ended: Vec<u64>,
+        /// The numbers of those whose leases are renewed.
+        renewed: Vec<u64>,
+    },
+    /// A request from host to host, which is answered like a read.
+    AskedHost {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// The request, as the hosts encode it.
+        payload: Bytes,
+    },
+}
+
+impl Said {
+    /// The request for a leader that it carries, if any.
+    pub fn forwarded(&self) -> Option<&Forwarded> {
+        match self {
+            Self::Asked(asked) | Self::AskedInTerm { asked, .. } => Some(asked),
+            _ => None,
+        }
+    }
+}
+
+/// What a leader does with a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestKind {
+    /// It appends the payload to the log.
+    Write,
+    /// Its driver runs it: scripts, or WATCH.
+    Call,
+}
+
+/// Asks the node that requests were forwarded to what has become of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inquiry {
+    /// Their range.
+    pub range: RangeId,
+    /// The term that they were sent for.
+    pub term: Option<Term>,
+    /// The asking node's numbers of them.
+    pub requests: Vec<RequestId>,
+}
+
+/// What has become of a forwarded request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RequestStatus {
+    /// It will be answered.
+    InProgress,
+    /// It was answered, or has not arrived and will be ignored if it does.
+    Ended {
+        /// If it has an entry, that is not after this index.
+        last: Index,
+    },
 }
 
 /// A client's read on its way to a node that holds the range.

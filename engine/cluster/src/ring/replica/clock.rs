@@ -123,7 +123,8 @@ impl Replica {
             return;
         };
         let hands_over = matches!(&self.role, Role::Leader(leader) if leader.handover.is_some());
-        if self.hold() != Some(swept) || hands_over || self.check_writable().is_err() {
+        let may_append = !hands_over && !self.is_fenced() && self.check_writable().is_ok();
+        if self.hold() != Some(swept) || !may_append {
             return;
         }
         let mut entry = self.next_entry(Content::Command(step_back_payload()));

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::fence::Fence;
 use super::reads::Rounds;
 use super::scrub::Findings;
 use super::snapshots::Outgoing;
@@ -26,6 +27,7 @@ pub(super) struct Leadership {
     /// Whether it has set the range's clock. Until then its entries repeat the time of the last one.
     pub has_set_clock: bool,
     pub writes: Writes,
+    pub fence: Option<Fence>,
     pub rounds: Rounds,
     pub next_heartbeat_ms: u64,
     pub next_look_ms: u64,
@@ -161,6 +163,7 @@ impl Replica {
             clocks: VoterClocks::polling(now_ms + self.options.election_ms),
             has_set_clock: false,
             writes: Writes::default(),
+            fence: None,
             rounds: Rounds::default(),
             next_heartbeat_ms: now_ms,
             next_look_ms: now_ms + 1000,
@@ -286,6 +289,9 @@ impl Replica {
         // log.
         self.following.begin_term();
         self.leave_undecided(&leadership.writes);
+        if let Some(fence) = leadership.fence {
+            self.release(fence);
+        }
         if let Some((_, request)) = leadership.change {
             self.reply(request, Outcome::Unknown);
         }

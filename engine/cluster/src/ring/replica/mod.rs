@@ -1,7 +1,7 @@
 //! One range: a replicated log and its members, as a replica that is stepped and does no I/O.
 //!
 //! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
-//! `leadership` and `replication` (the leader's side), `writes`, `reads`, `snapshots`, `change`, `clock` and
+//! `leadership` and `replication` (the leader's side), `writes`, `fence`, `reads`, `snapshots`, `change`, `clock` and
 //! `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a range with a single
 //! replica.
 //!
@@ -13,6 +13,7 @@ mod appends;
 mod change;
 mod clock;
 mod election;
+mod fence;
 mod follower;
 mod leadership;
 mod log;
@@ -299,9 +300,25 @@ impl Replica {
             Input::ReadOnly(is_read_only) => self.note_read_only(is_read_only),
             Input::Propose {
                 request,
+                ref payload,
+                ..
+            } if self.is_fenced() => {
+                let bytes = payload.len();
+                self.wait_at_fence(request, input, bytes)
+            }
+            Input::Elapse { request } if self.is_fenced() => self.wait_at_fence(request, input, 0),
+            Input::Propose {
+                request,
                 payload,
                 at_least,
             } => self.propose(request, payload, at_least),
+            Input::Fence { request } => self.raise_fence(request),
+            Input::Commit {
+                request,
+                payload,
+                at_least,
+            } => self.commit_fenced(request, payload, at_least),
+            Input::Unfence => self.lower_fence(),
             Input::Read { request, level } => self.read(request, level),
             Input::Elapse { request } => self.elapse(request),
             Input::StepBack(swept) => self.step_back(swept),
@@ -343,6 +360,7 @@ impl Replica {
         } else if self.now.monotonic_ms >= self.election_due_ms && !self.stood_still {
             self.election_is_due();
         }
+        self.expire_fence();
         self.expire_undecided();
         self.reads
             .expire(self.now.monotonic_ms, self.options.read_ms, &mut self.out);
@@ -428,6 +446,7 @@ impl Replica {
         self.note_replies(replies);
         self.acknowledge();
         if self.is_leader() {
+            self.report_drained();
             self.drive_handover();
             self.leave_when_done();
         }
@@ -514,6 +533,8 @@ impl Replica {
 fn request_of(input: &Input) -> Option<RequestId> {
     match input {
         Input::Propose { request, .. }
+        | Input::Fence { request }
+        | Input::Commit { request, .. }
         | Input::Read { request, .. }
         | Input::Elapse { request }
         | Input::Recover { request }

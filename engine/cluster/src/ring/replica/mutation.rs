@@ -15,6 +15,8 @@ pub enum Mutation {
     ReadUnconfirmed,
     /// Rule 6: a leader that steps down reports pending writes as not written.
     CallItNotWritten,
+    /// Rule 6: a node overlooks the receipts of its forwarded requests, and sends them again.
+    IgnoreReceipts,
     /// Rule 7: a leader that is not confirmed keeps leading.
     NeverStepDown,
     /// Rule 8: voters change at once, without a joint phase.
@@ -37,19 +39,22 @@ pub enum Mutation {
     RunAhead,
     /// Rule 13: a snapshot is installed over what is there.
     MergeSnapshot,
+    /// Rule 14: scripts run before the entries in front of the fence are applied.
+    FenceUndrained,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
 }
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 20] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
         Self::ApplyUncommitted,
         Self::ReadUnconfirmed,
         Self::CallItNotWritten,
+        Self::IgnoreReceipts,
         Self::NeverStepDown,
         Self::ChangeAtOnce,
         Self::IgnoreIncarnation,
@@ -61,6 +66,7 @@ impl Mutation {
         Self::StepBackUnswept,
         Self::RunAhead,
         Self::MergeSnapshot,
+        Self::FenceUndrained,
         Self::SkipWakeUp,
     ];
 
@@ -73,7 +79,7 @@ impl Mutation {
             Self::CommitOlderTerms => 3,
             Self::ApplyUncommitted => 4,
             Self::ReadUnconfirmed => 5,
-            Self::CallItNotWritten => 6,
+            Self::CallItNotWritten | Self::IgnoreReceipts => 6,
             Self::NeverStepDown => 7,
             Self::ChangeAtOnce | Self::IgnoreIncarnation => 8,
             Self::ForgetAmnesia => 9,
@@ -84,6 +90,7 @@ impl Mutation {
             | Self::StepBackUnswept => 11,
             Self::RunAhead => 12,
             Self::MergeSnapshot => 13,
+            Self::FenceUndrained => 14,
         }
     }
 }

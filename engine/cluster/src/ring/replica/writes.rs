@@ -78,17 +78,13 @@ impl Replica {
         }
     }
 
-    /// Checks everything for which a write can be refused, before it is appended.
-    fn may_propose(&self, payload: &[u8], at_least: u8) -> Result<(), Outcome> {
+    /// The leader's state, if this replica leads and is not about to stop.
+    pub(super) fn check_leads(&self) -> Result<&Leadership, Outcome> {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
         if let Some(handover) = &leadership.handover {
             return Err(Outcome::NotLeader(handover.asked.then_some(handover.to)));
-        }
-        self.check_writable()?;
-        if leadership.writes.bytes > self.options.uncommitted_bytes {
-            return Err(Outcome::Refused(Refusal::Busy));
         }
         let configuration = self.log.configuration();
         if configuration.member(self.me.node) != Some(self.me) {
@@ -96,6 +92,17 @@ impl Replica {
             let next = configuration.voters.members.first();
             return Err(Outcome::NotLeader(next.map(|member| member.node)));
         }
+        Ok(leadership)
+    }
+
+    /// Checks everything for which a write can be refused, before it is appended.
+    fn may_propose(&self, payload: &[u8], at_least: u8) -> Result<(), Outcome> {
+        let leadership = self.check_leads()?;
+        self.check_writable()?;
+        if leadership.writes.bytes > self.options.uncommitted_bytes {
+            return Err(Outcome::Refused(Refusal::Busy));
+        }
+        let configuration = self.log.configuration();
         if at_least > configuration.voters.quorum.replicas() {
             return Err(Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)));
         }

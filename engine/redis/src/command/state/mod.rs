@@ -169,6 +169,15 @@ impl<'a> State<'a> {
         self.changes
     }
 
+    /// Whether a key was written to through this state.
+    pub(super) fn has_written(&self, database: u8, key: &[u8]) -> bool {
+        let home = Home {
+            database,
+            ..self.home(key)
+        };
+        self.changes.written(&internal_key(home, key)).is_some()
+    }
+
     /// The record of `key`, if the key is alive.
     ///
     /// # Errors

@@ -62,7 +62,8 @@ struct Logged<S: Storage, R: Runtime> {
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Whether commands with these routes can run as a pipeline, as far as is known without a lock.
     pub(in crate::ring::driver) fn is_local(&self, routes: &[Route], how: Consistency) -> bool {
-        let is_local = |route: &Route| matches!(*route, Route::Range(range) if self.local.has(range) && !self.scripts.hold(range));
+        let is_local =
+            |route: &Route| matches!(*route, Route::Range(range) if self.local.has(range));
         // The local path has one replica, which is too few if more are asked for.
         how.w <= 1 && how.r <= 1 && routes.iter().all(is_local)
     }
@@ -145,8 +146,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let payload = if !command.is_write() {
                 has_reads = true;
                 Payload::None
-            } else if command.has_watches() {
-                return None;
             } else if small_bytes(command).is_some() {
                 let start = payloads.len();
                 put_payload(&mut payloads, command, bounds);

@@ -1,7 +1,7 @@
 //! Commands about keys of several slots.
 
 use super::*;
-use trilith_redis::command::{Transaction, WatchObserver, Watched};
+use trilith_redis::command::Transaction;
 use trilith_store::storage::faulty::CrashMode;
 
 /// In five slots, and five ranges.
@@ -55,47 +55,6 @@ fn a_node_that_is_alone_takes_keys_of_any_slots() {
         ("DBSIZE", Reply::Int(0)),
     ] {
         assert_eq!(cluster.ask(0, line), reply, "{line}");
-    }
-}
-
-#[derive(Debug)]
-struct Touched(bool);
-
-impl WatchObserver for Touched {
-    fn is_touched(&self) -> bool {
-        self.0
-    }
-}
-
-#[test]
-fn a_watched_key_that_was_set_and_deleted_on_the_way_aborts_the_transaction() {
-    for (nodes, line) in [
-        (1, "INCR apple"),
-        (1, "INCR banana"),
-        (1, "EXISTS apple"),
-        (3, "INCR apple"),
-        (3, "EXISTS apple"),
-    ] {
-        let cluster = Cluster::of(nodes, BALANCED);
-        cluster.insist(0, "DEL apple");
-        let leader = cluster.node(cluster.leader_of(range_of_key("apple")));
-        for is_touched in [true, false] {
-            let absent = Watched {
-                database: 0,
-                key: "apple".into(),
-                seen: None,
-            };
-            let exec = Transaction::new(vec![absent], vec![command(line)]);
-            let exec = Command::Exec(Box::new(exec.observed_by(Arc::new(Touched(is_touched)))));
-            let batch = vec![exec, command("SET {apple}later 1")];
-            let executing = leader.execute(batch, Consistency::default());
-            let first = match is_touched {
-                true => Reply::NullArray,
-                false => Reply::Array(vec![Reply::Int(line.starts_with("INCR").into())]),
-            };
-            let replies = cluster.runtime.block_on(executing);
-            assert_eq!(replies, [first, Reply::OK], "{line} on {nodes} nodes");
-        }
     }
 }
 

@@ -1,41 +1,9 @@
 //! Steps of the wall clock, and the expiry of many keys.
 
-use std::pin::Pin;
-
-use bytes::Bytes;
-
 use super::*;
-use trilith_redis::command::{Calls, Interrupt, Script, Task};
-use trilith_store::storage::faulty::CrashMode;
 
 const HOUR_MS: i64 = 3_600_000;
 const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
-
-/// A script that runs one command.
-#[derive(Debug)]
-struct OneCall([Bytes; 1], String);
-
-impl Script for OneCall {
-    fn keys(&self) -> &[Bytes] {
-        &self.0
-    }
-
-    fn words(&self) -> Vec<Bytes> {
-        vec![self.1.clone().into()]
-    }
-
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
-        calls.call(&command(&self.1))
-    }
-
-    fn spawn(&self, _: Pin<Box<dyn Task>>) {
-        unreachable!("it is never slow");
-    }
-
-    fn block_on(&self, _: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
-        unreachable!("it does not scan");
-    }
-}
 
 impl Cluster {
     fn step_clocks(&self, places: impl IntoIterator<Item = usize>, by_ms: i64) {
@@ -53,14 +21,6 @@ impl Cluster {
         process.skew_wall(skew_ms);
         let contacts = Vec::new();
         self.boot_in(process, place, Start::Join { contacts });
-    }
-
-    fn eval(&self, place: usize, line: &str) -> Reply {
-        let key = line.split(' ').nth(1).unwrap().to_owned();
-        let script = OneCall([key.into()], line.into());
-        let batch = vec![Command::script(Arc::new(script))];
-        let executing = self.node(place).execute(batch, Consistency::default());
-        self.runtime.block_on(executing).pop().unwrap()
     }
 
     /// New keys live as long as they are given, for every kind of read and write at any node. `offset_ms` is how far

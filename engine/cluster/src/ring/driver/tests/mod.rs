@@ -8,14 +8,18 @@ mod clock;
 mod cluster;
 mod explain;
 mod failures;
+mod forwarding;
 mod full_disk;
 mod map;
 mod memory;
 mod pipelines;
 mod readiness;
 mod scan;
+mod script_host;
+mod scripts;
 mod short_way;
 mod standalone;
+mod watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,10 +30,12 @@ use parking_lot::Mutex;
 use super::{Consistency, Driver, DriverOptions, Opened, RangeStatus, Start, Transport};
 use crate::ring::meta::{Map, Moving, Proposal};
 use crate::ring::node::Packet;
+use crate::ring::replica::{self, Mutation};
 use crate::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Parsed, Reply, parse};
 use trilith_store::sim::TestRuntime;
+use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, Runtime, Work, db};
 
 type Node = Driver<FaultyStorage, TestRuntime>;
@@ -88,6 +94,8 @@ struct Cluster {
     shards: usize,
     /// The budget of the nodes that are started next.
     memory_bytes: usize,
+    /// The rule that they break.
+    mutation: Option<Mutation>,
 }
 
 const BALANCED: (u8, u8, u8) = (3, 2, 2);
@@ -123,6 +131,7 @@ impl Cluster {
             mode,
             shards,
             memory_bytes: 4 << 20,
+            mutation: None,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
         cluster.add(Start::Found { quorum });
@@ -164,6 +173,10 @@ impl Cluster {
             },
             mode: self.mode,
             shards: self.shards,
+            ring: replica::Options {
+                mutation: self.mutation,
+                ..replica::Options::default()
+            },
             ..DriverOptions::new(format!("127.0.0.1:{}", 7000 + place), start)
         }
     }
@@ -192,6 +205,7 @@ impl Cluster {
             Driver::start(opened, Arc::new(wire.clone()), options).await
         };
         let node = self.runtime.block_on(opening).unwrap();
+        node.set_service(Arc::new(script_host::Host(process.clone())));
         let (pumped, clock) = (node.clone(), process.clone());
         process.spawn(Work::Upkeep, async move {
             loop {
@@ -211,6 +225,48 @@ impl Cluster {
         }
         machine.storage.crash();
         machine.process.kill();
+    }
+
+    /// Restarts every node with a rule broken.
+    fn break_rule(&mut self, mutation: Option<Mutation>) {
+        self.mutation = mutation;
+        for place in 0..self.machines.len() {
+            self.restart(place);
+        }
+        self.await_that("all ranges are in place", |cluster| {
+            cluster.are_in_place(cluster.machines.len())
+        });
+    }
+
+    fn restart(&mut self, place: usize) {
+        self.kill(place);
+        let machine = &mut self.machines[place];
+        machine.storage = machine.storage.survivor(CrashMode::ProcessKilled);
+        let contacts = Vec::new();
+        self.boot(place, Start::Join { contacts });
+    }
+
+    /// Starts a client that sends its batches one after the other. Its replies are added as they come.
+    fn client(&self, place: usize, batches: Vec<Vec<Command>>) -> Arc<Mutex<Vec<Reply>>> {
+        let (node, replies) = (
+            self.node(place).clone(),
+            Arc::<Mutex<Vec<Reply>>>::default(),
+        );
+        let shared = Arc::clone(&replies);
+        self.machines[place].process.spawn(Work::Ring, async move {
+            for batch in batches {
+                let answered = node.execute(batch, Consistency::default()).await;
+                shared.lock().extend(answered);
+            }
+        });
+        replies
+    }
+
+    fn execute(&self, place: usize, command: Command) -> Reply {
+        let executing = self
+            .node(place)
+            .execute(vec![command], Consistency::default());
+        self.runtime.block_on(executing).pop().unwrap()
     }
 
     fn node(&self, place: usize) -> &Node {
@@ -301,6 +357,12 @@ impl Cluster {
                     .is_some_and(|status| status.role == "master")
         };
         (0..self.machines.len()).find(is_leader).unwrap()
+    }
+
+    /// The machine that leads the first range, and another.
+    fn leader_and_follower(&self) -> (usize, usize) {
+        let leader = self.leader_of(0);
+        (leader, (leader + 1) % self.machines.len())
     }
 }
 

@@ -70,6 +70,9 @@ fn every_broken_rule_is_noticed_by_walks() {
         Mutation::IgnoreClockSteps,
         Mutation::FollowOwnClock,
         Mutation::StepBackUnswept,
+        // These need a driver, whose tests have them.
+        Mutation::IgnoreReceipts,
+        Mutation::FenceUndrained,
     ];
     let mutations = Mutation::ALL
         .iter()

@@ -1,0 +1,179 @@
+//! Runs a batch of jobs on one overlay. Nothing here is logged.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::super::inner::Inner;
+use super::super::view::Consistency;
+use super::{Job, Progress, Reach};
+use crate::ring::ids::RangeId;
+use trilith_redis::command::{
+    Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
+    effect_payloads,
+};
+use trilith_store::halt::Halt;
+use trilith_store::ranges::{Changes, Records};
+use trilith_store::sorted::SortedMap;
+use trilith_store::{Runtime, Storage};
+
+/// How often a batch runs again for records that only the disk has. A script that needs more is slow.
+const MAX_HALTS: u32 = 4;
+/// After this time a batch takes no further script, as other writes wait for it.
+const BATCH_TIME: Duration = Duration::from_millis(5);
+
+/// Jobs that run together.
+#[derive(Clone, Copy)]
+pub(super) struct Batch<'a> {
+    pub(super) reach: Reach,
+    pub(super) jobs: &'a [Arc<Job>],
+    /// Whether it is one command, which may take long and use the whole quota.
+    pub(super) is_slow: bool,
+    /// Whether other writes to its range continue, so that it records what it reads.
+    is_speculative: bool,
+}
+
+/// The result of a batch.
+#[derive(Default)]
+pub(super) struct Ran {
+    /// That of each job.
+    pub(super) progress: Vec<Progress>,
+    /// The effects on each range.
+    pub(super) payloads: SortedMap<RangeId, Bytes>,
+    /// Whether any command has run to its end. Otherwise no reply depends on the state.
+    pub(super) has_completed: bool,
+    /// Whether a key was missing because it had expired.
+    pub(super) saw_expired: bool,
+    /// What a speculative batch has read.
+    pub(super) read_set: Vec<u8>,
+}
+
+impl<'a> Batch<'a> {
+    pub(super) fn new(reach: Reach, jobs: &'a [Arc<Job>], is_slow: bool) -> Self {
+        Self {
+            reach,
+            jobs,
+            is_slow,
+            is_speculative: false,
+        }
+    }
+
+    pub(super) fn speculative(self) -> Self {
+        Self {
+            is_speculative: true,
+            ..self
+        }
+    }
+
+    pub(super) fn commands(self) -> impl Iterator<Item = &'a Command> {
+        self.jobs.iter().flat_map(|job| &job.commands)
+    }
+
+    /// Its command, if that is slow and has no script: a large transaction, or one that scans.
+    pub(super) fn large_command(self) -> Option<&'a Command> {
+        let first = self.commands().next();
+        first.filter(|command| self.is_slow && command.first_script().is_none())
+    }
+
+    /// The highest of the jobs' consistencies.
+    pub(super) fn consistency(self) -> Consistency {
+        let all = || self.jobs.iter().map(|job| job.how);
+        Consistency {
+            w: all().map(|how| how.w).max().unwrap_or(0),
+            r: all().map(|how| how.r).max().unwrap_or(0),
+            weak: all().all(|how| how.weak),
+            streams: false,
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// Runs a batch on the state as it is now.
+    pub(super) async fn run_batch(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+        now_ms: u64,
+    ) -> Result<Ran, Reply> {
+        if let Some(command) = batch.large_command() {
+            let (reply, reads, payloads) = Box::pin(self.run_on_overlay(command, now_ms)).await?;
+            self.counters.note_reads(reads.hits, reads.misses);
+            let progress = Progress {
+                has_written: !payloads.is_empty(),
+                ..Progress::repeat(reply, 1)
+            };
+            return Ok(Ran {
+                progress: vec![progress],
+                payloads,
+                has_completed: true,
+                saw_expired: reads.has_expired,
+                read_set: Vec::new(),
+            });
+        }
+        let scope = self.scope_of_overlay(now_ms);
+        let marks_lengths = self.semantics() >= METERED_SINCE;
+        let mut halts = 0;
+        let run = |records: &dyn Records| {
+            let may_halt = batch.is_slow || halts < MAX_HALTS;
+            halts += 1;
+            if !batch.is_speculative {
+                return self.run_scripts(batch, records, &scope, may_halt);
+            }
+            let records = ReadSet::new(records, now_ms, marks_lengths);
+            let ran = self.run_scripts(batch, &records, &scope, may_halt)?;
+            let read_set = records.encode();
+            Ok(Ran { read_set, ..ran })
+        };
+        Ok(self.store.overlay().run_on_records(run).await?)
+    }
+
+    fn run_scripts(
+        self: &Arc<Self>,
+        batch: Batch<'_>,
+        records: &dyn Records,
+        scope: &Scope,
+        may_halt: bool,
+    ) -> Result<Ran, Halt> {
+        let host = batch.commands().next().and_then(Command::first_script);
+        let scan = |command: &Command| {
+            let scan = pin!(self.execute_whole(command, Consistency::default()));
+            host.map_or(Reply::Null, |host| host.block_on(scan))
+        };
+        let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
+        let mut changes = Changes::default();
+        let mut state = State::new(records, &mut changes, scope.clone());
+        let mut calls = Calls::new(&mut state, self.mode, batch.reach == Reach::All, scanner);
+        calls.set_speculative(batch.is_speculative);
+        let until = self.runtime.monotonic() + BATCH_TIME;
+        let mut ran = Ran::default();
+        for job in batch.jobs {
+            let (mut progress, writes_before) = (Progress::default(), calls.write_count());
+            for command in job.commands.iter().take_while(|_| !job.has_ended()) {
+                // Each job gets at least one script further, unless the entry is full.
+                let is_late = || !progress.replies.is_empty() && self.runtime.monotonic() >= until;
+                if progress.is_slow || calls.is_full() || is_late() {
+                    break;
+                }
+                if !self.watches_hold(command) {
+                    progress.replies.push(Reply::NullArray);
+                    continue;
+                }
+                let result = calls.run(command);
+                ran.has_completed |= result.is_ok();
+                match result {
+                    Ok(reply) | Err(Interrupt::Abort(reply)) => progress.replies.push(reply),
+                    Err(Interrupt::Halt(halt)) if may_halt => return Err(halt),
+                    Err(Interrupt::Halt(_) | Interrupt::Slow) => progress.is_slow = true,
+                }
+            }
+            progress.has_written = calls.write_count() > writes_before;
+            ran.progress.push(progress);
+        }
+        self.counters
+            .note_reads(state.reads.hits, state.reads.misses);
+        ran.saw_expired = state.reads.has_expired;
+        ran.payloads = effect_payloads(&state);
+        Ok(ran)
+    }
+}

@@ -1,0 +1,89 @@
+//! A forwarded request takes effect once, and its client learns so, whatever becomes of the leader or of a message.
+
+use super::*;
+
+const CALLS: usize = 60;
+
+/// Starts clients that increment a key at a node, by pipelines of commands and by scripts.
+fn start_clients(cluster: &Cluster, place: usize) -> [Arc<Mutex<Vec<Reply>>>; 2] {
+    [command("INCR n"), cluster.script(place, "INCR n")]
+        .map(|call| cluster.client(place, vec![vec![call; 3]; CALLS / 3]))
+}
+
+/// Whether each increment was acknowledged, in its client's order, and has taken effect once.
+fn ran_exactly_once(cluster: &Cluster, place: usize, clients: &[Arc<Mutex<Vec<Reply>>>]) -> bool {
+    cluster.await_that("all clients are done", |_| {
+        clients.iter().all(|replies| replies.lock().len() == CALLS)
+    });
+    let mut all = Vec::new();
+    for replies in clients {
+        let number = |reply: &Reply| match reply {
+            Reply::Int(number) => *number,
+            other => panic!("{other:?}"),
+        };
+        let numbers: Vec<i64> = replies.lock().iter().map(number).collect();
+        assert!(numbers.is_sorted(), "{numbers:?}");
+        all.extend(numbers);
+    }
+    all.sort_unstable();
+    let total = 2 * CALLS as i64;
+    cluster.ask(place, "GETDEL n") == bulk(&total.to_string()) && all.into_iter().eq(1..=total)
+}
+
+/// Kills the leader at each moment of a round trip in turn.
+fn survives_failovers(mutation: Option<Mutation>) -> bool {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.break_rule(mutation);
+    (5..17).all(|delay_ms| {
+        let (leader, follower) = cluster.leader_and_follower();
+        let clients = start_clients(&cluster, follower);
+        cluster.pass(delay_ms);
+        cluster.kill(leader);
+        let is_exact = ran_exactly_once(&cluster, follower, &clients);
+        cluster.restart(leader);
+        cluster.pass(3_000);
+        is_exact
+    })
+}
+
+#[test]
+fn a_failover_neither_fails_nor_repeats_a_forwarded_request() {
+    assert!(survives_failovers(None));
+    assert!(!survives_failovers(Some(Mutation::IgnoreReceipts)));
+}
+
+#[test]
+fn requests_to_a_paused_leader_go_to_its_successor() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    for delay_ms in 5..11 {
+        let (leader, follower) = cluster.leader_and_follower();
+        let clients = start_clients(&cluster, follower);
+        cluster.pass(delay_ms);
+        cluster.machines[leader].process.pause();
+        cluster.pass(1_500);
+        // It now reads the requests that were sent again elsewhere.
+        cluster.machines[leader].process.resume();
+        cluster.pass(3_000);
+        assert!(ran_exactly_once(&cluster, follower, &clients));
+    }
+}
+
+#[test]
+fn a_request_or_its_answer_may_be_lost_or_late() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    for (delay_ms, to) in (5..11).flat_map(|delay_ms| [(delay_ms, leader), (delay_ms, follower)]) {
+        let clients = start_clients(&cluster, follower);
+        cluster.pass(delay_ms);
+        let (process, to) = (&cluster.machines[to].process, cluster.node(to).id());
+        process.pause();
+        cluster.pass(10);
+        let late = cluster.wire.take(to);
+        process.resume();
+        cluster.pass(2_500);
+        late.into_iter()
+            .for_each(|packet| cluster.wire.send(packet));
+        cluster.pass(100);
+        assert!(ran_exactly_once(&cluster, follower, &clients));
+    }
+}

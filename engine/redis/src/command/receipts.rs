@@ -1,0 +1,94 @@
+//! Receipts: the forwarded requests that a log entry carries out. They have no effect on the state. A node that gets
+//! no answer from a leader finds the outcome of its request in its own replica's log.
+//!
+//! ```text
+//! payload   12 · receipts bytes · payload
+//! receipt   origin u64 · request u64 · result bytes
+//! ```
+
+use bytes::Bytes;
+
+use trilith_store::codec::{Decoder, put_bytes};
+
+const RECEIPTS: u8 = 12;
+
+/// One forwarded request of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Receipt<'a> {
+    /// The node that has forwarded it.
+    pub origin: u64,
+    /// That node's number for it.
+    pub request: u64,
+    /// What it has returned, such as the replies of scripts. Empty if that is the reply of the entry's command.
+    pub result: &'a [u8],
+}
+
+impl Receipt<'_> {
+    /// Appends it to the encoded receipts of an entry.
+    pub fn encode(&self, receipts: &mut Vec<u8>) {
+        receipts.extend_from_slice(&self.origin.to_le_bytes());
+        receipts.extend_from_slice(&self.request.to_le_bytes());
+        put_bytes(receipts, self.result);
+    }
+}
+
+/// A payload with [encoded](Receipt::encode) receipts. Needs semantics 4.
+pub fn with_receipts(receipts: &[u8], payload: &[u8]) -> Bytes {
+    let mut out = Vec::with_capacity(receipts.len() + payload.len() + 6);
+    out.push(RECEIPTS);
+    put_bytes(&mut out, receipts);
+    out.extend_from_slice(payload);
+    out.into()
+}
+
+/// The receipts of a payload, if it has any.
+pub fn receipts_in(payload: &[u8]) -> impl Iterator<Item = Receipt<'_>> {
+    let mut from = Decoder::new(split(payload).0);
+    std::iter::from_fn(move || {
+        Some(Receipt {
+            origin: from.u64()?,
+            request: from.u64()?,
+            result: from.bytes()?,
+        })
+    })
+}
+
+/// Splits a payload into its receipts and the rest. The rest is empty if the payload is malformed.
+#[inline]
+pub(super) fn split(payload: &[u8]) -> (&[u8], &[u8]) {
+    let [RECEIPTS, rest @ ..] = payload else {
+        return (&[], payload);
+    };
+    let mut from = Decoder::new(rest);
+    match from.bytes() {
+        Some(receipts) => (receipts, from.rest()),
+        None => (&[], &[]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::parse;
+    use super::super::{command_in, command_payload};
+    use super::*;
+
+    #[test]
+    fn receipts_round_trip_and_leave_the_command_as_it_is() {
+        let command = parse("RPUSH k a").unwrap();
+        let plain = command_payload(&command);
+        let receipts = [&b""[..], b"replies"].map(|result| Receipt {
+            origin: u64::MAX,
+            request: 7,
+            result,
+        });
+        let mut encoded = Vec::new();
+        receipts.iter().for_each(|one| one.encode(&mut encoded));
+        let payload = with_receipts(&encoded, &plain);
+        assert_eq!(receipts_in(&payload).collect::<Vec<_>>(), receipts);
+        assert_eq!(command_in(&payload), Some(command));
+        assert_eq!(receipts_in(&plain).count(), 0);
+        for len in 0..payload.len() {
+            assert_eq!(command_in(&payload.slice(..len)), None, "cut at {len}");
+        }
+    }
+}
