@@ -3,9 +3,8 @@
 use bytes::Bytes;
 use trilith_redis::command::{Reply, check_database, parse_integer};
 
-const NOT_SUPPORTED: Reply = Reply::error(
-    "ERR SWAPDB is not supported: databases span all ranges and cannot be swapped atomically",
-);
+const NOT_SUPPORTED: Reply =
+    Reply::error("ERR SWAPDB is not supported: use MOVE or RENAME on the keys instead");
 
 /// The reply to SWAPDB. A database may be swapped with itself, which changes nothing.
 pub fn swap(first: &Bytes, second: &Bytes) -> Reply {

@@ -58,6 +58,7 @@ impl Digest {
                 | Said::Status { .. }
                 | Said::Watches { .. }
                 | Said::AskedHost { .. }
+                | Said::Waiting(_)
                 | Said::AskedToRead(_)
                 | Said::AnsweredRead { .. } => {}
                 Said::Probe(range, member) => {

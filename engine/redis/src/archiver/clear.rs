@@ -4,6 +4,8 @@
 //! key left when all of these have been applied, one FLUSHALL is archived. Otherwise each key gets a DEL of its own, from
 //! a snapshot that was taken before, and the entry's other commands follow those. Writes of the same range wait for
 //! that, and all writes do while the DELs are an open unit of the feed.
+//!
+//! None of that is needed in standalone mode, where one entry flushes the whole store: see [`flushes_of`].
 
 use std::sync::atomic::Ordering::SeqCst;
 
@@ -12,6 +14,7 @@ use super::KeyWalk;
 use super::task::WRITE_BYTES;
 use crate::archive::aof::encode;
 use crate::archive::{Appender, Batch};
+use crate::command::split_key;
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::Changes;
 use trilith_store::sorted::SortedMap;
@@ -44,6 +47,22 @@ impl<S: Storage, R: Runtime> Clear<S, R> {
             spans: spans.collect(),
         }
     }
+}
+
+/// The FLUSHALL and FLUSHDB commands that remove what `changes` do, in a store with one range.
+pub(super) fn flushes_of(changes: &Changes) -> Vec<u8> {
+    let mut commands = Vec::new();
+    for (start, _) in changes.cleared() {
+        if let Some((database, _)) = split_key(start) {
+            encode::in_database(&mut commands, database, |out| {
+                encode::command(out, &["FLUSHDB"])
+            });
+        } else if start.len() == size_of::<u16>() {
+            // It names the range alone. Any other span is that of a database's collection nodes.
+            encode::flush_all(&mut commands);
+        }
+    }
+    commands
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {

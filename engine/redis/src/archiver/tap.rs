@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
-use super::clear::Clear;
+use super::clear::{Clear, flushes_of};
 use super::task::WRITE_BYTES;
 use super::{Archiver, is_archived};
 use crate::archive::Fsync;
@@ -40,16 +40,25 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         self.wake();
     }
 
-    /// Pins the keys that the entry removes without naming them, so that they can be archived afterwards.
+    /// Pins the keys that the entry removes without naming them, so that they can be archived afterwards. Where one
+    /// range has all keys, the flush itself is archived.
     fn before_clear(&self, range: u32, entry: &Entry, changes: &Changes) {
         if let Ok(db) = self.db.upgrade()
             && db.counts(range).keys > 0
         {
-            let clear = Clear::new(db.pin(), entry.index, changes);
-            if self
+            if !self
                 .feed
                 .hold(range, entry.index, entry.time_ms, &changes.journal)
             {
+                return;
+            }
+            if db.has_single_range() {
+                self.feed
+                    .delete(range, entry.index, &flushes_of(changes), 1);
+                self.feed.release(range, entry.index);
+                self.wake_writer_for(self.feed.waiting());
+            } else {
+                let clear = Clear::new(db.pin(), entry.index, changes);
                 self.clears.lock().insert(range, clear);
             }
         }

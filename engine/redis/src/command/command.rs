@@ -324,6 +324,15 @@ impl Command {
         }
     }
 
+    /// Whether it has to be logged to run on a range: it writes, or is a transaction that counts keys. Counts are not
+    /// versioned, so they agree with the transaction's other reads only while its entry is applied.
+    #[inline]
+    pub fn needs_entry(&self) -> bool {
+        let counts = |command: &Self| matches!(command.unwrapped().1, Self::DbSize);
+        self.is_write()
+            || matches!(self, Self::Exec(transaction) if transaction.commands().iter().any(counts))
+    }
+
     /// Whether it may touch keys of any range, besides those that it names.
     pub fn touches_any_range(&self) -> bool {
         match self.unwrapped().1 {

@@ -1,14 +1,16 @@
 //! SCAN's cursors: where a scan continues.
 //!
 //! A range is scanned in key order, and a key does not fit into a cursor. So the cursor carries the key's fingerprint,
-//! and a table of bounded size holds the key. If the key has been evicted, or another process issued the cursor, the scan
+//! and a table of bounded size holds the key. The cursor also names the node with that table, to which other nodes
+//! forward it. If the key has been evicted, or that node has restarted or is unreachable, the scan
 //! restarts its range: SCAN may return a key twice, but must not skip one. If that happens twice in one range, the range
 //! is scanned in the order of key hashes, which is slower and needs no table. So every scan ends.
 //!
 //! ```text
-//! bits 48..50   kind of position
-//! bits 40..48   range
-//! bits  0..40   the key's fingerprint, or a hash
+//! bits 46..53   the issuer
+//! bits 44..46   kind of position
+//! bits 36..44   range
+//! bits  0..36   the key's fingerprint, or a hash
 //! ```
 
 use std::collections::BTreeMap;
@@ -16,8 +18,12 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
-const HASH_BITS: u32 = 40;
-const KIND_SHIFT: u32 = 48;
+const HASH_BITS: u32 = 36;
+const KIND_SHIFT: u32 = 44;
+const ISSUER_SHIFT: u32 = 46;
+
+/// The number of issuers that cursors can tell apart.
+pub const SCAN_ISSUERS: u64 = 1 << 7;
 
 /// The number of values that [`scan_hash`] has.
 pub const SCAN_HASHES: u64 = 1 << HASH_BITS;
@@ -38,6 +44,11 @@ const ENTRY_BYTES: usize = 128;
 /// The hash that orders a scan at [`Position::FromHash`].
 pub fn scan_hash(key: &[u8]) -> u64 {
     xxh3_64(key) % SCAN_HASHES
+}
+
+/// The number of the node that issued a cursor; `None` at the start of a scan.
+pub fn issuer_of(cursor: u64) -> Option<u64> {
+    (cursor != 0).then_some(cursor >> ISSUER_SHIFT)
 }
 
 /// Where a scan continues within a range.
@@ -88,8 +99,17 @@ struct Lru {
 }
 
 impl Cursors {
-    /// A cursor for a position in a range. It is never 0.
-    pub fn issue(&mut self, range: u8, position: Position) -> u64 {
+    /// A cursor for a position in a range. It is never 0. `issuer` is below [`SCAN_ISSUERS`].
+    pub fn issue(&mut self, issuer: u64, range: u8, position: Position) -> u64 {
+        issuer << ISSUER_SHIFT | self.encode(range, position)
+    }
+
+    /// Whether the table has the key of a cursor.
+    pub fn knows(&self, cursor: u64) -> bool {
+        self.entries.contains_key(&(cursor % (1 << KIND_SHIFT)))
+    }
+
+    fn encode(&mut self, range: u8, position: Position) -> u64 {
         let range = u64::from(range) << HASH_BITS;
         match position {
             Position::FromHash(hash) => FROM_HASH << KIND_SHIFT | range | hash,
@@ -106,7 +126,10 @@ impl Cursors {
 
     /// The range and the position at which a cursor continues.
     pub fn resolve(&mut self, cursor: u64) -> (u8, Position) {
-        let (kind, id) = (cursor >> KIND_SHIFT, cursor % (1 << KIND_SHIFT));
+        let (kind, id) = (
+            (cursor % (1 << ISSUER_SHIFT)) >> KIND_SHIFT,
+            cursor % (1 << KIND_SHIFT),
+        );
         let position = match kind {
             _ if cursor == 0 => Position::START,
             FROM_HASH => Position::FromHash(id % SCAN_HASHES),
@@ -205,7 +228,8 @@ mod tests {
         let last = Position::FromHash(SCAN_HASHES - 1);
         for position in [Position::START, after("k"), after(""), last] {
             for range in [0, 255] {
-                let cursor = cursors.issue(range, position.clone());
+                let cursor = cursors.issue(SCAN_ISSUERS - 1, range, position.clone());
+                assert_eq!(issuer_of(cursor), Some(SCAN_ISSUERS - 1));
                 assert!((1..1 << 53).contains(&cursor));
                 for _retry in 0..2 {
                     assert_eq!(cursors.resolve(cursor), (range, position.clone()));
@@ -217,11 +241,11 @@ mod tests {
     #[test]
     fn scans_that_continue_or_repeat_evict_no_pending_cursor() {
         let mut cursors = Cursors::default();
-        let slow = cursors.issue(9, after(0));
+        let slow = cursors.issue(0, 9, after(0));
         for number in 0..FLOOD {
-            let fast = cursors.issue(9, after(number));
+            let fast = cursors.issue(0, 9, after(number));
             cursors.resolve(fast);
-            cursors.issue(9, after("abandoned"));
+            cursors.issue(0, 9, after("abandoned"));
         }
         assert_eq!(cursors.resolve(slow), (9, after(0)));
     }
@@ -229,9 +253,9 @@ mod tests {
     #[test]
     fn abandoned_cursors_take_bounded_memory() {
         let mut cursors = Cursors::default();
-        let oldest = cursors.issue(9, after("k"));
+        let oldest = cursors.issue(0, 9, after("k"));
         for number in 0..FLOOD {
-            cursors.issue(1, after(number));
+            cursors.issue(0, 1, after(number));
         }
         assert!(cursors.entries.len() <= MAX_PENDING_BYTES / ENTRY_BYTES);
         assert_eq!(cursors.resolve(oldest), (9, RESTART));
@@ -240,13 +264,13 @@ mod tests {
     #[test]
     fn a_cursor_of_another_process_restarts_and_then_goes_by_hash() {
         let (mut there, mut here) = (Cursors::default(), Cursors::default());
-        here.issue(9, after("z"));
-        assert_eq!(here.resolve(there.issue(9, after("a"))), (9, RESTART));
+        here.issue(0, 9, after("z"));
+        assert_eq!(here.resolve(there.issue(0, 9, after("a"))), (9, RESTART));
         let again = Position::After {
             key: Some("a".into()),
             is_restarted: true,
         };
-        let cursor = there.issue(9, again);
+        let cursor = there.issue(0, 9, again);
         assert_eq!(here.resolve(cursor), (9, Position::FromHash(0)));
     }
 }

@@ -45,6 +45,7 @@ pub mod pattern;
 mod payload;
 mod pipeline;
 mod positions;
+mod random_key;
 mod read_set;
 mod receipts;
 mod reply;
@@ -77,7 +78,7 @@ pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
 pub use census::{Census, Databases};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
-pub use cursors::{Cursors, Position, SCAN_HASHES, scan_hash};
+pub use cursors::{Cursors, Position, SCAN_HASHES, SCAN_ISSUERS, issuer_of, scan_hash};
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::{effect_payloads, no_effects_payload};
 pub use encoding::{METERED_SINCE, SEMANTICS};
@@ -95,12 +96,13 @@ pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
 pub use object::memory_usage;
-pub use ordered::{KeyRange, key_of_rank, keys_in_order};
+pub use ordered::{KeyRange, keys_in_order};
 pub use payload::{
     Bounds, Quota, Sweep, bounded_payload, command_in, command_payload, conditional_payload,
     expire_payload, put_payload, sweep_payload,
 };
 pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
+pub use random_key::{key_by_seeking, key_of_rank};
 pub use read_set::{ReadSet, read_set_holds};
 pub use receipts::{Receipt, receipts_in, with_receipts};
 pub use reply::{Encoder, Protocol, Reply};

@@ -130,32 +130,7 @@ pub async fn keys_in_order<S: Storage, R: Runtime>(
     Ok(Reply::Array(found))
 }
 
-/// The live key of this rank, counted in order through the ranges; the last one if there are fewer. `open` begins a
-/// scan of internal keys.
-///
-/// # Errors
-/// Those of storage.
-pub async fn key_of_rank<S: Storage, R: Runtime>(
-    homes: impl IntoIterator<Item = (Home, u64)>,
-    mut rank: u64,
-    open: impl Fn(Range) -> Result<Scan<S, R>>,
-) -> Result<Option<Bytes>> {
-    let mut last = None;
-    for (home, now_ms) in homes {
-        let (start, end) = keys_of(home);
-        let mut walk = open(Range::between(&start, &end))?;
-        while let Some(key) = next_alive(&mut walk, now_ms).await? {
-            if rank == 0 {
-                return Ok(Some(key));
-            }
-            rank -= 1;
-            last = Some(key);
-        }
-    }
-    Ok(last)
-}
-
-async fn next_alive<S: Storage, R: Runtime>(
+pub(super) async fn next_alive<S: Storage, R: Runtime>(
     walk: &mut Scan<S, R>,
     now_ms: u64,
 ) -> Result<Option<Bytes>> {

@@ -11,13 +11,14 @@ use trilith_redis::command::{Event, Watcher};
 use super::Events;
 use crate::Hub;
 
-/// Reports whether this node leads a range. Followers see the same changes, but publish nothing.
-type Leads = dyn Fn(u32) -> bool + Send + Sync;
+/// Reports whether this node publishes the change of a range that is being applied: in cluster mode if it leads the
+/// range, and in standalone mode unless it is replaying.
+type Publishes = dyn Fn(u32) -> bool + Send + Sync;
 
 /// Keyspace notifications are published while this exists. It is separate from the [`Notifier`] so that the store,
 /// which owns the notifier, is not kept alive by it.
 pub struct KeyEvents {
-    _leads: Arc<Leads>,
+    _publishes: Arc<Publishes>,
 }
 
 /// The [`Watcher`] to register with the store.
@@ -25,23 +26,28 @@ pub struct KeyEvents {
 pub struct Notifier {
     hub: Arc<Hub>,
     mode: Mode,
-    leads: Weak<Leads>,
+    publishes: Weak<Publishes>,
 }
 
 impl KeyEvents {
-    /// Creates the watcher for a hub. `leads` reports whether this node leads a range.
+    /// Creates the watcher for a hub. `publishes` reports whether this node publishes the events of a range.
     pub fn new(
         hub: &Arc<Hub>,
         mode: Mode,
-        leads: impl Fn(u32) -> bool + Send + Sync + 'static,
+        publishes: impl Fn(u32) -> bool + Send + Sync + 'static,
     ) -> (Self, Arc<Notifier>) {
-        let leads: Arc<Leads> = Arc::new(leads);
+        let publishes: Arc<Publishes> = Arc::new(publishes);
         let notifier = Notifier {
             hub: Arc::clone(hub),
             mode,
-            leads: Arc::downgrade(&leads),
+            publishes: Arc::downgrade(&publishes),
         };
-        (Self { _leads: leads }, Arc::new(notifier))
+        (
+            Self {
+                _publishes: publishes,
+            },
+            Arc::new(notifier),
+        )
     }
 }
 
@@ -70,7 +76,12 @@ impl Watcher for Notifier {
             return;
         }
         let wanted = Events::of_bits(hub.keyspace_events.load(Relaxed));
-        if !wanted.has(event.class) || !self.leads.upgrade().is_some_and(|leads| leads(range)) {
+        if !wanted.has(event.class)
+            || !self
+                .publishes
+                .upgrade()
+                .is_some_and(|publishes| publishes(range))
+        {
             return;
         }
         let (name, key) = (

@@ -1,7 +1,8 @@
 //! Messages: which clients are subscribed to what, and what is published.
 //!
 //! Subscribers are a node's own. What a client publishes goes to all nodes by the bus, at most once; a subscriber
-//! that misses a message is disconnected. What happens to keys is told on the node that leads their range. Shard
+//! that misses a message is disconnected. What happens to keys is told on the node that leads their range, or in
+//! standalone mode on every node. Shard
 //! channels go the same way, so a subscription holds on any node, whichever leads the channel's slot.
 
 mod classes;

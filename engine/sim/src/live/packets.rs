@@ -76,7 +76,7 @@ impl Reported {
                 Body::Clock { .. } => false,
                 _ => true,
             },
-            Said::Greeting | Said::Led(_) | Said::Quota(_) => false,
+            Said::Greeting | Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => false,
             _ => true,
         }
     }
@@ -97,7 +97,7 @@ pub(super) fn gist(said: &Said) -> Gist {
         Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
         Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
         Said::Greeting | Said::Watches { .. } | Said::AskedHost { .. } => ("greeting", None, 0, 0),
-        Said::Led(_) | Said::Quota(_) => ("led", None, 0, 0),
+        Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
     };
     Gist {
         kind: KINDS.iter().position(|kind| *kind == name).unwrap_or(0),
@@ -181,6 +181,7 @@ pub(super) fn view(said: &Said) -> MessageView {
         Said::Status { status, .. } => vec![("status", format!("{status:?}"))],
         Said::Watches { .. } | Said::AskedHost { .. } => Vec::new(),
         Said::Led(led) => vec![("ranges", led.len().to_string())],
+        Said::Waiting(waiters) => vec![("waiters", waiters.len().to_string())],
         Said::Quota(bytes) => vec![("quota", bytes.to_string())],
         Said::Greeting => Vec::new(),
     };

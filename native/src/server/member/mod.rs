@@ -10,7 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use trilith::Result;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
-use trilith::ring::{META, Quorum, RangeId};
+use trilith::ring::{META, Mode, Quorum, RangeId};
 use trilith_session::pubsub::KeyEvents;
 
 use super::cluster::Backups;
@@ -241,8 +241,11 @@ impl Member {
     /// runs their scripts.
     pub(super) fn serve(&self, shared: &Arc<Shared>) {
         let driver = self.driver.clone();
-        let (events, notifier) =
-            KeyEvents::new(&shared.hub, self.mode(), move |range| driver.leads(range));
+        let publishes = move |range| match driver.mode() {
+            Mode::Cluster => driver.leads(range),
+            Mode::Standalone => !driver.store().is_replaying(),
+        };
+        let (events, notifier) = KeyEvents::new(&shared.hub, self.mode(), publishes);
         self.driver.watch(notifier);
         if shared.key_events.set(events).is_err() {
             tracing::error!(

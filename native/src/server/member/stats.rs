@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use trilith::command::Databases;
-use trilith::ring::RangeId;
-use trilith::ring::driver::DriverStats;
+use trilith::command::{Command, Databases};
+use trilith::ring::driver::{Consistency, DriverStats};
+use trilith::ring::{Mode, RangeId};
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
@@ -14,6 +14,8 @@ use crate::server::{Figure, Stats, archive, standing, surroundings};
 
 /// How long INFO waits for the counts of keys, which are not known for a while after a crash.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for the leader.
+const READ_TIMEOUT: Duration = Duration::from_millis(250);
 
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.
@@ -72,6 +74,11 @@ impl Member {
     /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
     pub async fn databases(&self) -> Option<Databases> {
         let ranges: Vec<RangeId> = self.mode().ranges().collect();
+        if self.mode() == Mode::Standalone {
+            // A read brings the replica here up to date. Without a leader, its counts are reported as they are.
+            let read = self.execute(vec![Command::DbSize], Consistency::default());
+            let _current = tokio::time::timeout(READ_TIMEOUT, read).await;
+        }
         let counted = self.driver.store().databases(&ranges);
         tokio::time::timeout(COUNT_TIMEOUT, counted)
             .await

@@ -8,7 +8,7 @@
 use trilith_redis::archive::aof::{Command, Positions};
 
 /// Commands whose effect does not depend on the state, as a node writes them.
-const ABSOLUTE: [&str; 5] = ["set", "del", "flushall", "select", "function"];
+const ABSOLUTE: [&str; 6] = ["set", "del", "flushall", "flushdb", "select", "function"];
 
 /// How a file overlaps the snapshot, as far as it has been read.
 #[derive(Clone, Copy, Debug, Default)]

@@ -11,6 +11,7 @@ use super::view::RangeStatus;
 use crate::ring::effect::{Input, Outcome, Refusal};
 use crate::ring::ids::{META, NodeId, RangeId};
 use crate::ring::membership::Member;
+use crate::ring::message::Body;
 use crate::ring::meta::{OLDEST_SEMANTICS, Proposal, encode_proposal};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::replica::Replica;
@@ -63,7 +64,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut shares: Vec<Vec<Said>> = self.shards.iter().map(|_| Vec::new()).collect();
         for said in packet.said {
             let shard = match &said {
-                Said::Replica(message) => self.shard_of(message.range),
+                Said::Replica(message) => {
+                    if let (0, Body::Append(append)) = (message.range, &message.body) {
+                        self.store.note_commit(append.commit);
+                    }
+                    self.shard_of(message.range)
+                }
                 Said::Asked(asked) | Said::AskedInTerm { asked, .. } => self.shard_of(asked.range),
                 Said::Inquiry(inquiry) => self.shard_of(inquiry.range),
                 Said::Probe(range, _) => self.shard_of(*range),
@@ -82,6 +88,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Said::Quota(bytes) => self.note_quota(from, bytes),
                 Said::Watches { ended, renewed } => self.take_watches(from, &ended, &renewed),
                 Said::AskedHost { request, payload } => self.serve_host(from, request, payload),
+                Said::Waiting(waiters) => self.note_waiters(from, waiters),
                 Said::AskedToRead(asked) => self.serve(from, asked),
                 Said::AnsweredRead { request, outcome } => {
                     self.take_answered_read(request, outcome);

@@ -223,7 +223,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if bounds.is_none() && command.semantics() >= 3 {
             return Err(NOT_UPGRADED);
         }
-        let (kind, payload) = match command.is_write() {
+        let (kind, payload) = match command.needs_entry() {
             true => (Kind::Write, bounded_payload(command, bounds)),
             false => (Kind::Read, Bytes::new()),
         };

@@ -163,6 +163,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let elections = looked.led.iter().filter(is_new).count() as u64;
         if elections > 0 {
             self.counters.elections.add(elections);
+            if looked.led.first().is_some_and(|&(range, _)| range == 0) {
+                self.store.note_commit(0);
+            }
             // Keys of these ranges may have expired long ago.
             self.store.commands().note_deadline(0);
         }

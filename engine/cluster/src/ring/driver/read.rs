@@ -16,6 +16,9 @@ use trilith_store::{Result, Runtime, Storage};
 /// How long to wait for one node before another one is asked.
 const PATIENCE_MS: u64 = 1_500;
 
+/// The same for a command that may read all keys.
+const UNBOUNDED_SCAN_MS: u64 = 30_000;
+
 /// The most reads for other nodes in progress at a time.
 const SERVED_MOST: usize = 4096;
 
@@ -72,14 +75,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             return;
         };
-        let request = self.await_remote(Waiter {
-            round: Arc::clone(round),
-            place,
-            until_ms: self.now_ms() + PATIENCE_MS,
-            at_last: Outcome::NotLeader(None),
-        });
         let asked = ForwardedRead {
-            request,
+            request: self.await_remote(round, place, PATIENCE_MS),
             range: op.range,
             level,
             payload: op.command.map(command_payload).unwrap_or_default(),
@@ -87,9 +84,41 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.tell(to, Said::AskedToRead(asked));
     }
 
-    /// Adds a request that another driver is to answer, and returns its number.
-    pub(super) fn await_remote(&self, waiter: Waiter) -> RequestId {
-        self.remote.lock().0.add(waiter)
+    /// Has another node count or scan the keys that it serves.
+    pub(super) async fn read_keys_at(
+        &self,
+        to: NodeId,
+        command: &Command,
+        level: ReadLevel,
+    ) -> Outcome {
+        let timeout_ms = match command.unwrapped().1 {
+            Command::Keys(_) | Command::ScanRange(_) => UNBOUNDED_SCAN_MS,
+            _ => PATIENCE_MS,
+        };
+        let round = Round::new(1);
+        let asked = ForwardedRead {
+            request: self.await_remote(&round, 0, timeout_ms),
+            range: 0,
+            level,
+            payload: command_payload(command),
+        };
+        self.tell(to, Said::AskedToRead(asked));
+        round.all().await.pop().unwrap_or(Outcome::NotLeader(None))
+    }
+
+    /// Numbers a request to another driver, whose outcome goes to `place` in `round`.
+    pub(super) fn await_remote(
+        &self,
+        round: &Arc<Round>,
+        place: usize,
+        timeout_ms: u64,
+    ) -> RequestId {
+        self.remote.lock().0.add(Waiter {
+            round: Arc::clone(round),
+            place,
+            until_ms: self.now_ms() + timeout_ms,
+            at_last: Outcome::NotLeader(None),
+        })
     }
 
     /// Sends one message to another node.
@@ -143,6 +172,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // The command may be of a later version, which another node may know.
             return Outcome::NotLeader(None);
         };
+        if command.is_for_store() {
+            let (reply, at) = (self.read_keys_here(&command, level).await, LogId::default());
+            return reply.map_or(Outcome::NotLeader(None), |reply| Outcome::Done {
+                reply,
+                at,
+            });
+        }
         if let Some(lane) = self.shards[self.shard_of(range)]
             .lock()
             .lanes

@@ -1,4 +1,4 @@
-//! SCAN: one page of the keys of the ranges led here. `command/cursors.rs` describes the positions between pages.
+//! SCAN: one page of the keys of the ranges served here. `command/cursors.rs` describes the positions between pages.
 
 use std::convert::Infallible;
 
@@ -6,7 +6,11 @@ use bytes::Bytes;
 
 use super::inner::Inner;
 use super::whole::KEYS_AT_ONCE;
-use trilith_redis::command::{Position, Reply, SCAN_HASHES, ScanArgs, Type, pattern, scan_hash};
+use crate::ring::ids::NodeId;
+use trilith_redis::command::{
+    Position, Reply, SCAN_HASHES, SCAN_ISSUERS, ScanArgs, Type, issuer_of, pattern, scan_hash,
+};
+use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, Runtime, Storage};
 
 /// The most keys that one SCAN examines in key order, whatever COUNT says.
@@ -55,7 +59,39 @@ fn is_wanted(scan: &ScanArgs, key: &[u8], of: Type) -> bool {
         && glob.is_none_or(|glob| pattern::matches(glob, key))
 }
 
+/// The members by the numbers that name them in cursors. A number derives from its node's id, so that it outlasts changes
+/// of the membership. Where two collide, the later node takes the next free one.
+fn issuers(members: impl Iterator<Item = NodeId>) -> SortedMap<u64, NodeId> {
+    let mut issuers = SortedMap::new();
+    for node in members {
+        let mut numbers = (0..SCAN_ISSUERS).map(|step| node.0.wrapping_add(step) % SCAN_ISSUERS);
+        if let Some(free) = numbers.find(|number| !issuers.contains_key(number)) {
+            issuers.insert(free, node);
+        }
+    }
+    issuers
+}
+
 impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// The other node that issued a cursor, if it is reachable and resolves cursors for others.
+    pub(super) fn issuer_elsewhere(&self, cursor: u64) -> Option<NodeId> {
+        let view = self.view.load();
+        let map = view.map.as_ref().filter(|map| map.semantics >= 4)?;
+        let issuers = issuers(map.members.keys().copied());
+        let &node = issuers.get(&issuer_of(cursor)?)?;
+        // A node without a number would take its own cursors for those of another.
+        let is_numbered = issuers.values().any(|&other| other == self.id);
+        let is_own = node == self.id || self.cursors.lock().knows(cursor);
+        (is_numbered && !is_own && !view.silent.contains(&node)).then_some(node)
+    }
+
+    fn own_issuer(&self) -> u64 {
+        let view = self.view.load();
+        let issuers = issuers(view.map.iter().flat_map(|map| map.members.keys().copied()));
+        let own = issuers.iter().find(|(_, node)| **node == self.id);
+        own.map_or(self.id.0 % SCAN_ISSUERS, |(&number, _)| number)
+    }
+
     /// Some keys, and a cursor after them.
     pub(super) async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
         let (range, position) = self.cursors.lock().resolve(scan.cursor);
@@ -66,7 +102,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let next = self.scan_from(range, position, scan, database, &mut page);
         let cursor = match next.await? {
-            Some((range, position)) => self.cursors.lock().issue(range, position),
+            Some((range, position)) => {
+                let issuer = self.own_issuer();
+                self.cursors.lock().issue(issuer, range, position)
+            }
             None => 0,
         };
         let found = Reply::Array(page.keys.into_iter().map(Reply::Bulk).collect());

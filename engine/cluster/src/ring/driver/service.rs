@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::inner::Inner;
-use super::requests::{Round, Waiter};
+use super::requests::Round;
 use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::ids::{LogId, NodeId, RequestId};
 use crate::ring::node::Said;
@@ -53,12 +53,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let round = Round::new(others.len());
         for (place, to) in others.into_iter().enumerate() {
-            let request = self.await_remote(Waiter {
-                round: Arc::clone(&round),
-                place,
-                until_ms: self.now_ms() + TIMEOUT_MS,
-                at_last: Outcome::Unknown,
-            });
+            let request = self.await_remote(&round, place, TIMEOUT_MS);
             let payload = payload.clone();
             self.tell(to, Said::AskedHost { request, payload });
         }

@@ -9,7 +9,7 @@ use super::execute::{NO_LEADER, PATIENCE_MS};
 use super::inner::Inner;
 use super::scatter::error_of_parts;
 use super::view::Consistency;
-use crate::ring::effect::Outcome;
+use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use trilith_redis::Mode;
@@ -18,6 +18,10 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// Keys that are read at a time, so that other tasks get their turn.
 pub(super) const KEYS_AT_ONCE: usize = 1_000;
+/// Up to this many keys in a range, RANDOMKEY counts its way to one, which makes all equally likely. Beyond, it seeks.
+const MAX_COUNTED_KEYS: u64 = 1_024;
+/// The pause before another node is asked.
+const RETRY_MS: u64 = 10;
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn execute_whole(
@@ -25,37 +29,80 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &Command,
         how: Consistency,
     ) -> Reply {
-        let (database, unwrapped) = command.unwrapped();
-        let reads_keys = command.is_for_store() && !matches!(unwrapped, Command::Explain { .. });
-        if self.mode == Mode::Standalone && reads_keys && !self.await_readable(0, how).await {
-            return NO_LEADER;
-        }
-        let done = match unwrapped {
+        match command.unwrapped() {
             // Members that know one database only know one command for both.
-            Command::ClearDatabase if database == 0 && self.semantics() < 3 => {
-                Ok(self.clear(&Command::Clear, how).await)
+            (0, Command::ClearDatabase) if self.semantics() < 3 => {
+                self.clear(&Command::Clear, how).await
             }
-            Command::Clear | Command::ClearDatabase => Ok(self.clear(command, how).await),
-            Command::DbSize => self
+            (_, Command::Clear | Command::ClearDatabase) => self.clear(command, how).await,
+            (database, Command::Explain { command, as_fields }) => {
+                let command = command.clone().in_database(database);
+                let explained = self.explain(&command, *as_fields).await;
+                explained.unwrap_or_else(Reply::from)
+            }
+            _ => self.read_keys(command, how.level()).await,
+        }
+    }
+
+    /// Counts or scans keys: at the node that issued the cursor, else here, else at a node whose replica is up to date.
+    async fn read_keys(self: &Arc<Self>, command: &Command, level: ReadLevel) -> Reply {
+        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        let mut tries = 0;
+        loop {
+            let mut elsewhere = match command.unwrapped().1 {
+                Command::Scan(scan) => self.issuer_elsewhere(scan.cursor),
+                _ => None,
+            };
+            if elsewhere.is_none() {
+                if let Some(reply) = self.read_keys_here(command, level).await {
+                    return reply;
+                }
+                let holders = self.holders_elsewhere(0);
+                elsewhere = holders.get(tries % holders.len().max(1)).copied();
+            }
+            if let Some(node) = elsewhere
+                && let Outcome::Done { reply, .. } = self.read_keys_at(node, command, level).await
+            {
+                return reply;
+            }
+            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
+                return NO_LEADER;
+            }
+            tries += 1;
+            self.sleep_ms(RETRY_MS).await;
+        }
+    }
+
+    /// Counts or scans the keys that this node serves. `None` if its replica is not known to be as recent as `level`
+    /// requires, which is checked in standalone mode only.
+    pub(super) async fn read_keys_here(
+        self: &Arc<Self>,
+        command: &Command,
+        level: ReadLevel,
+    ) -> Option<Reply> {
+        if self.mode == Mode::Standalone && !self.is_readable(0, level).await {
+            return None;
+        }
+        let was_here = self.is_here(0);
+        let done = match command.unwrapped() {
+            (database, Command::DbSize) => self
                 .count_keys(&self.served(), database)
                 .await
                 .map(Reply::Int),
-            Command::Scan(scan) => self.scan(scan, database).await,
-            Command::Keys(glob) => self.keys_matching(glob, database).await,
-            Command::RandomKey => self.random_key(database).await,
-            Command::ScanRange(range) => {
+            (database, Command::Scan(scan)) => self.scan(scan, database).await,
+            (database, Command::Keys(glob)) => self.keys_matching(glob, database).await,
+            (database, Command::RandomKey) => self.random_key(database).await,
+            (database, Command::ScanRange(range)) => {
                 let ranges = self.times_of(&self.served());
                 self.store.in_order(range, &ranges, database).await
-            }
-            Command::Explain { command, as_fields } => {
-                let command = command.clone().in_database(database);
-                self.explain(&command, *as_fields).await
             }
             _ => Ok(Reply::error(
                 "ERR this command cannot be routed in a cluster",
             )),
         };
-        done.unwrap_or_else(|error| Reply::from(&error))
+        // A replica that has left meanwhile may have lost its keys during the scan.
+        let is_intact = self.mode == Mode::Cluster || (was_here && self.is_here(0));
+        is_intact.then(|| done.unwrap_or_else(Reply::from))
     }
 
     /// The ranges that commands about all keys read on this node.
@@ -66,25 +113,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Waits until the replica on this node is as recent as a read requires. False if it is not in time.
-    async fn await_readable(self: &Arc<Self>, range: RangeId, how: Consistency) -> bool {
-        let deadline_ms = self.now_ms() + PATIENCE_MS;
+    /// Whether the replica on this node is as recent as a read requires. Waits for that, if it has a leader.
+    async fn is_readable(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> bool {
+        // Under exclusive ownership no other node votes, and every acknowledged write is applied.
+        if self.local.has(range) && !matches!(level, ReadLevel::Strong { at_least: 2.. }) {
+            return true;
+        }
         let read = |request| NodeInput::Read {
             request,
             range,
-            level: how.level(),
+            level,
         };
-        while !(self.local.has(range) && how.r <= 1) {
-            if let Outcome::Read { .. } = self.ask_one(range, Outcome::NotLeader(None), read).await
-            {
-                break;
-            }
-            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
-                return false;
-            }
-            self.sleep_ms(5).await;
-        }
-        true
+        let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
+        matches!(outcome, Outcome::Read { .. })
     }
 
     /// Whether a range with a replica here has no known leader.
@@ -144,7 +185,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         });
         let (before, from) = ranges.split_at(first.unwrap_or(0));
         let ranges = self.times_of(&[from, before].concat());
-        let key = self.store.key_of_rank(&ranges, database, rank).await?;
+        let is_large = first.is_some_and(|first| counts[first] > MAX_COUNTED_KEYS);
+        let key = match is_large {
+            true => self.store.key_by_seeking(&ranges, database).await?,
+            false => self.store.key_of_rank(&ranges, database, rank).await?,
+        };
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 

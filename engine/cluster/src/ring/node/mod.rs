@@ -31,7 +31,9 @@ use serve::Served;
 use steer::{OWN, Steering};
 use throttle::Throttle;
 
-pub use packet::{Forwarded, ForwardedRead, Inquiry, Packet, RequestKind, RequestStatus, Said};
+pub use packet::{
+    Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, RequestKind, RequestStatus, Said,
+};
 pub use serve::{Call, Origin};
 pub use steer::Progress;
 
@@ -254,9 +256,17 @@ impl Node {
             let mut effects = std::mem::take(&mut self.effects);
             if let Some(replica) = self.ranges.get_mut(&range) {
                 let was_leader = replica.is_leader();
-                replica.feed_learners(self.throttle.left());
+                let map = self.steering.map.as_ref();
+                let is_throttled =
+                    !map.is_some_and(|map| steer::has_permanent_learners(map, replica));
+                replica.feed_learners(if is_throttled {
+                    self.throttle.left()
+                } else {
+                    usize::MAX
+                });
                 replica.flush(now, &mut effects);
-                self.throttle.charge(replica.take_fed());
+                let fed = replica.take_fed();
+                self.throttle.charge(if is_throttled { fed } else { 0 });
                 self.leader_changed |= replica.is_leader() != was_leader;
             }
             self.sort_out(range, effects, out);
@@ -379,6 +389,7 @@ impl Node {
                 | Said::Quota(_)
                 | Said::Watches { .. }
                 | Said::AskedHost { .. }
+                | Said::Waiting(_)
                 | Said::AskedToRead(_)
                 | Said::AnsweredRead { .. } => {}
             }

@@ -8,6 +8,7 @@ use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
 use crate::ring::message::Message;
 use crate::ring::meta::Map;
+use trilith_redis::command::Source;
 use trilith_store::sorted::SortedMap;
 
 /// Everything that one node has to send to another at one moment.
@@ -57,6 +58,9 @@ pub enum Said {
     },
     /// The bytes of memory that one command may take on the sender. From driver to driver, from semantics 4 on.
     Quota(u64),
+    /// The sender's blocked clients that other nodes' clients should not overtake. Replaces the last such list. From
+    /// driver to driver, in standalone mode.
+    Waiting(Vec<OldestWaiter>),
     /// A request for the leader of its range. This and the following need semantics 4.
     AskedInTerm {
         /// The request.
@@ -184,4 +188,19 @@ impl Packets {
             said,
         })
     }
+}
+
+/// The client of a node that has waited longest for the elements of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OldestWaiter {
+    /// The key's database.
+    pub database: u8,
+    /// The key.
+    pub key: Bytes,
+    /// What it waits for.
+    pub source: Source,
+    /// Its number on its node.
+    pub client: u64,
+    /// How long it has waited.
+    pub waited_ms: u64,
 }

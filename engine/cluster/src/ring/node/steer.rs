@@ -8,6 +8,7 @@ use crate::ring::effect::{Change, Input, Now};
 use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::meta::{Map, Proposal, encode_proposal, mover};
 use crate::ring::replica::Replica;
+use trilith_redis::Mode;
 use trilith_store::sorted::SortedMap;
 
 /// How often a node checks whether its ranges are where the map wants them.
@@ -240,6 +241,11 @@ impl Node {
 fn is_in_place(map: &Map, replica: &Replica) -> bool {
     let (target, quorum) = map.wanted(replica.id());
     mover::is_in_place(replica.configuration(), &target, quorum)
+}
+
+/// Whether a range's learners are there to serve clients, and so must get its entries as fast as its voters do.
+pub(super) fn has_permanent_learners(map: &Map, replica: &Replica) -> bool {
+    map.mode == Mode::Standalone && replica.has_learners()
 }
 
 /// Whether a new replica that is to vote is catching up.

@@ -7,10 +7,11 @@ use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Home, Type};
 use trilith_redis::command::{
     Census, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key, is_alive,
-    key_of_rank, keys_in_order, keys_of,
+    key_by_seeking, key_of_rank, keys_in_order, keys_of,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Range, Scan};
+use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
@@ -115,6 +116,25 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         rank: u64,
     ) -> Result<Option<Bytes>> {
         key_of_rank(homes(ranges, database), rank, |range| self.scan(range)).await
+    }
+
+    /// A random live key of the first of these ranges that has any, each at its own time.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn key_by_seeking(
+        &self,
+        ranges: &[(RangeId, u64)],
+        database: u8,
+    ) -> Result<Option<Bytes>> {
+        let pin = self.ranges().pin();
+        for home in homes(ranges, database) {
+            let random = Random::new(self.db().runtime().seed());
+            if let Some(key) = key_by_seeking(home, random, |range| pin.scan(range)).await? {
+                return Ok(Some(key));
+            }
+        }
+        Ok(None)
     }
 
     /// Scans all records, expired ones included.

@@ -14,6 +14,7 @@
 mod backup;
 mod due;
 mod encode;
+mod history;
 mod keys;
 mod lost;
 mod members;
@@ -96,6 +97,7 @@ struct Inner<S: Storage, R: Runtime> {
     read_ahead: prepare::ReadAhead,
     /// Counts the steps back of ranges' clocks, each before it is applied.
     steps_back: AtomicU64,
+    history: history::History,
 }
 
 /// The internal keys that a range spans.
@@ -131,7 +133,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let found = ranges.stored();
         let live = found.into_iter().filter(|found| !found.destroyed);
         let recovered: Result<Vec<Recovered>> = live.map(encode::recovered).collect();
+        let recovered = recovered?;
         let inner = Arc::new(Inner {
+            history: history::History::of(&recovered),
             db,
             ranges,
             archiver,
@@ -143,7 +147,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             read_ahead: prepare::ReadAhead::default(),
             steps_back: AtomicU64::new(0),
         });
-        Ok((Self { inner }, recovered?))
+        Ok((Self { inner }, recovered))
     }
 
     /// The replicas that were destroyed here: they are never made again under the same incarnation.
@@ -266,9 +270,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 }
                 // A step back is counted, and a rider starts, when everything before it is visible.
                 let upto = riders.first().map_or(Index::MAX, |rider| rider.after.index);
-                let joins = |next: &&Arc<Entry>| next.index <= upto && !steps_back(next);
+                let is_history = self.is_history(range, first);
+                let joins = |next: &&Arc<Entry>| {
+                    next.index <= upto
+                        && !steps_back(next)
+                        && (!is_history || self.is_history(range, next))
+                };
                 let step = &left[..=others.iter().take_while(joins).count()];
+                let replaying = is_history.then(|| self.begin_replaying());
                 let count = applying.apply(range, step, &mut replies).await?;
+                drop(replaying);
                 let last = &left[count - 1];
                 let due = riders.partition_point(|rider| rider.after.index <= last.index);
                 for rider in riders[..due]

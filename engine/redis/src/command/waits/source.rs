@@ -3,11 +3,12 @@
 //! Probes are ordinary commands, so they can be forwarded to another node, and they add nothing to a log.
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::command::{Command, Parsed, Reply, parse};
 
 /// What a client takes from a key. Clients with the same source compete for its elements.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Source {
     /// The elements of a list. The default is the least.
     #[default]

@@ -5,6 +5,7 @@
 //! sends the commands of as many clients as there are elements, as one batch that keeps their order. These are ordinary
 //! writes, so the log decides which node's client gets an element.
 
+mod fairness;
 mod queues;
 mod waiters;
 
@@ -19,7 +20,9 @@ use super::execute::UNKNOWN;
 use super::inner::Inner;
 use super::route::{CROSSSLOT, Route};
 use super::view::Consistency;
-use crate::ring::ids::RangeId;
+use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::node::{OldestWaiter, Said};
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, Source, Wait};
 use trilith_store::{Runtime, Storage};
 
@@ -62,6 +65,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let request = Request {
             wait: Arc::clone(&wait),
             how,
+            since_ms: self.now_ms(),
             permit,
         };
         let ticket = self.waiters.join(request.clone());
@@ -77,7 +81,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 .unwrap_or(Reply::NullArray)
         });
         let ended = self.run_rounds(&ticket, how, end).await;
-        ticket.leave().await.or(ended.err()).unwrap_or(UNKNOWN)
+        let was_announced = ticket.is_announced();
+        let reply = ticket.leave().await;
+        if was_announced {
+            self.announce_waiters();
+        }
+        reply.or(ended.err()).unwrap_or(UNKNOWN)
     }
 
     async fn execute_one(self: &Arc<Self>, command: Command, how: Consistency) -> Reply {
@@ -109,8 +118,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let probes = probes.collect();
             let lengths = self.execute(probes, how).await;
             let (_, length) = lengths.into_iter().enumerate().find(|(position, length)| {
-                ticket.is_within(*position, wait.source.supply(std::slice::from_ref(length)))
-                    || length.is_error()
+                let supply = wait.source.supply(std::slice::from_ref(length));
+                ticket.is_within(*position, supply, request.since_ms) || length.is_error()
             })?;
             if length.is_error() {
                 return Some(length);
@@ -146,9 +155,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Runs the commands of a queue's first clients, and hands them their replies.
-    async fn try_clients(self: &Arc<Self>, round: &mut Round<'_>, count: usize) {
+    async fn try_clients(self: &Arc<Self>, round: &mut Round<'_>, supply: usize) {
         let key = round.queue.key.clone();
-        let claimed = round.claim(count);
+        let claimed = round.claim(supply, self.now_ms());
         let batches: Vec<_> = claimed
             .chunk_by(|one, other| one.how == other.how)
             .collect();
@@ -186,6 +195,30 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Has the keys probed whose changes this node would not hear of, and those whose last round has failed.
     pub(super) fn poll_waiters(&self) {
         self.waiters.poll(|range| !self.follows(range));
+        self.announce_waiters();
+    }
+
+    /// Tells the other members which clients here they should not overtake: see [`fairness`].
+    fn announce_waiters(&self) {
+        if self.mode != Mode::Standalone || self.is_all() {
+            return;
+        }
+        let (Some(waiters), Some(map)) = (self.waiters.announcement(self.now_ms()), self.map())
+        else {
+            return;
+        };
+        for &node in map.members.keys().filter(|&&node| node != self.id) {
+            self.tell(node, Said::Waiting(waiters.clone()));
+        }
+    }
+
+    pub(super) fn note_waiters(&self, node: NodeId, waiters: Vec<OldestWaiter>) {
+        if self
+            .map()
+            .is_some_and(|map| map.members.contains_key(&node))
+        {
+            self.waiters.note_rivals(node, waiters, self.now_ms());
+        }
     }
 
     /// Whether a replica on this node applies a range's entries as they are committed.

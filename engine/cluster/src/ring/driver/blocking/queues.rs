@@ -10,8 +10,10 @@ use std::task::{Poll, Waker};
 use bytes::Bytes;
 
 use super::Permit;
+use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rivals};
 use crate::ring::driver::Consistency;
 use crate::ring::ids::RangeId;
+use crate::ring::node::OldestWaiter;
 use trilith_redis::command::{Reply, Source, Wait};
 
 /// Clients are numbered in the order of their arrival.
@@ -32,6 +34,8 @@ struct Queue {
     /// Set if the key may have changed since the last round began. A client's keys are served in this order.
     ready_since: Option<u64>,
     has_round: bool,
+    /// The serial number of the last change of the key.
+    changed: u64,
 }
 
 /// What a client has asked for.
@@ -39,6 +43,8 @@ struct Queue {
 pub(super) struct Request {
     pub(super) wait: Arc<Wait>,
     pub(super) how: Consistency,
+    /// When it arrived, by the monotonic clock.
+    pub(super) since_ms: u64,
     pub(super) permit: Option<Arc<dyn Permit>>,
 }
 
@@ -81,6 +87,9 @@ pub(super) struct Queues {
     serial: u64,
     /// Queues that become ready at the next poll.
     pub(super) retries: BTreeSet<QueueId>,
+    pub(super) rivals: Rivals,
+    /// The clients that were last announced to other nodes.
+    pub(super) announced: Vec<ClientId>,
     /// Tasks to wake once the lock is released.
     pub(super) woken: Vec<Waker>,
 }
@@ -186,7 +195,51 @@ impl Queues {
     pub(super) fn set_ready_from(&mut self, first: &QueueId, matches: impl Fn(&QueueId) -> bool) {
         let ids = self.queues.range(first..).map(|(id, _)| id);
         let ids: Vec<QueueId> = ids.take_while(|id| matches(id)).cloned().collect();
-        ids.iter().for_each(|id| self.set_ready(id));
+        for id in &ids {
+            self.set_ready(id);
+            if let Some(queue) = self.queues.get_mut(id) {
+                queue.changed = self.serial;
+            }
+        }
+    }
+
+    /// How many of a key's elements the clients here may take. The others are left to older clients of other nodes.
+    pub(super) fn share_of(&mut self, id: &QueueId, supply: usize, now_ms: u64) -> usize {
+        if supply == 0 {
+            self.rivals.note_empty(id);
+            return 0;
+        }
+        let Some((_, oldest)) = self.members(id).next() else {
+            return supply;
+        };
+        let reserved = self.rivals.reserve(id, oldest.request.since_ms, now_ms);
+        if reserved > 0 {
+            self.retries.insert(id.clone());
+        }
+        supply.saturating_sub(reserved)
+    }
+
+    /// The oldest client of each queue, if it has seen its key change and still waits.
+    pub(super) fn overtaken(&self, now_ms: u64) -> Vec<OldestWaiter> {
+        let oldest = self.queues.iter().filter_map(|(id, queue)| {
+            let mut members = self.members(id);
+            let (number, client) =
+                members.find(|(_, client)| !matches!(client.state, State::Done(_)))?;
+            let waited_ms = now_ms.saturating_sub(client.request.since_ms);
+            // Every reader of a stream gets every entry.
+            let competes = id.source != Source::Stream && id.key.len() <= MAX_ANNOUNCED_KEY_BYTES;
+            (competes && number < queue.changed && waited_ms >= MIN_WAIT_MS).then(|| OldestWaiter {
+                database: id.database,
+                key: id.key.clone(),
+                source: id.source.clone(),
+                client: number,
+                waited_ms,
+            })
+        });
+        let mut oldest: Vec<OldestWaiter> = oldest.collect();
+        oldest.sort_by_key(|waiter| waiter.client);
+        oldest.truncate(MAX_ANNOUNCED);
+        oldest
     }
 
     /// Begins a round, if one falls to this client. `None` once the client has its answer.

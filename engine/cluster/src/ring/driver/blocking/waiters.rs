@@ -11,7 +11,8 @@ use parking_lot::Mutex;
 
 use super::queues::{ClientId, QueueId, Queues, Request};
 use crate::ring::driver::execute::UNKNOWN;
-use crate::ring::ids::RangeId;
+use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::node::OldestWaiter;
 use trilith_redis::Mode;
 use trilith_redis::command::{Event, Reply, Watcher};
 
@@ -84,6 +85,25 @@ impl Waiters {
         }
     }
 
+    /// What to announce to the other nodes; `None` if there is nothing, and was nothing before.
+    pub(super) fn announcement(&self, now_ms: u64) -> Option<Vec<OldestWaiter>> {
+        let mut queues = self.queues.lock();
+        queues.rivals.expire(now_ms);
+        let waiters = queues.overtaken(now_ms);
+        let clients = waiters.iter().map(|waiter| waiter.client).collect();
+        let before = std::mem::replace(&mut queues.announced, clients);
+        (!waiters.is_empty() || !before.is_empty()).then_some(waiters)
+    }
+
+    /// Records the announcement of another node.
+    pub(super) fn note_rivals(&self, node: NodeId, waiters: Vec<OldestWaiter>, now_ms: u64) {
+        self.change(|queues| {
+            for id in queues.rivals.replace(node, waiters, now_ms) {
+                queues.set_ready(&id);
+            }
+        });
+    }
+
     /// Makes the queues of some ranges ready, and those that are due for a retry.
     pub(super) fn poll(&self, is_polled: impl Fn(RangeId) -> bool) {
         if !self.is_on() {
@@ -140,11 +160,15 @@ pub(super) struct Ticket<'a> {
 
 impl Ticket<'_> {
     /// Whether this many elements, in the key at a position, are enough for those that wait and for this new client.
-    pub(super) fn is_within(&self, position: usize, elements: usize) -> bool {
-        self.waiters
-            .queues
-            .lock()
-            .has_fewer(&self.queues[position], elements)
+    pub(super) fn is_within(&self, position: usize, elements: usize, now_ms: u64) -> bool {
+        let (mut queues, id) = (self.waiters.queues.lock(), &self.queues[position]);
+        let elements = queues.share_of(id, elements, now_ms);
+        queues.has_fewer(id, elements)
+    }
+
+    /// Whether other nodes may leave an element to this client.
+    pub(super) fn is_announced(&self) -> bool {
+        self.waiters.queues.lock().announced.contains(&self.client)
     }
 
     /// Ends the client's first try, which has found nothing.
@@ -201,11 +225,13 @@ pub(super) struct Round<'a> {
 }
 
 impl Round<'_> {
-    /// Reserves the first `count` idle clients: none of them can leave, or be tried for another key, until released.
-    pub(super) fn claim(&mut self, count: usize) -> Vec<Request> {
-        let claimed = self
-            .waiters
-            .change(|queues| queues.claim(&self.queue, count));
+    /// Reserves an idle client for each of this node's share of `supply` elements: none of them can leave, or be tried
+    /// for another key, until released.
+    pub(super) fn claim(&mut self, supply: usize, now_ms: u64) -> Vec<Request> {
+        let claimed = self.waiters.change(|queues| {
+            let count = queues.share_of(&self.queue, supply, now_ms);
+            queues.claim(&self.queue, count)
+        });
         let (clients, requests) = claimed.into_iter().unzip();
         self.claimed = clients;
         requests

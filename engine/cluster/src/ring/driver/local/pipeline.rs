@@ -144,6 +144,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 return None;
             };
             let payload = if !command.is_write() {
+                if command.needs_entry() {
+                    return None;
+                }
                 has_reads = true;
                 Payload::None
             } else if small_bytes(command).is_some() {

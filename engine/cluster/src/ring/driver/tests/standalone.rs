@@ -1,6 +1,7 @@
 //! Standalone mode: every node serves every command, whatever its keys.
 
 use super::*;
+use trilith_redis::command::{Event, Watcher};
 use trilith_store::storage::faulty::CrashMode;
 
 const NODES: usize = 4;
@@ -66,4 +67,168 @@ fn a_node_does_not_join_a_cluster_of_the_other_mode() {
     cluster.pass(10_000);
     assert!(cluster.node(1).view().map.is_none());
     assert!(cluster.node(1).ranges().is_empty());
+}
+
+/// The keys of a whole scan whose pages are requested from these nodes in turn, and from the first again after the last.
+fn scan_through(cluster: &Cluster, nodes: &[usize], mut cursor: String) -> Vec<Reply> {
+    let mut found = Vec::new();
+    for &node in nodes.iter().cycle().take(100) {
+        let (next, page) = scan_page(cluster, node, &cursor);
+        found.extend(page);
+        cursor = next;
+        if cursor == "0" {
+            return found;
+        }
+    }
+    panic!("the scan does not end");
+}
+
+fn scan_page(cluster: &Cluster, node: usize, cursor: &str) -> (String, Vec<Reply>) {
+    match cluster.ask(node, &format!("SCAN {cursor}")) {
+        Reply::Array(reply) => match &reply[..] {
+            [Reply::Bulk(next), Reply::Array(page)] => {
+                (String::from_utf8(next.to_vec()).unwrap(), page.clone())
+            }
+            other => panic!("{other:?}"),
+        },
+        other => panic!("{other:?}"),
+    }
+}
+
+fn fill(cluster: &Cluster, keys: &[String]) -> Vec<Reply> {
+    for keys in keys.chunks(500) {
+        let sets: Vec<String> = keys.iter().map(|key| format!("SET {key} x")).collect();
+        let replies = cluster.run(0, &sets.iter().map(String::as_str).collect::<Vec<_>>());
+        assert!(replies.iter().all(|reply| *reply == Reply::OK));
+    }
+    keys.iter().map(|key| bulk(key)).collect()
+}
+
+fn numbered(count: usize) -> Vec<String> {
+    (0..count)
+        .map(|number| format!("key:{number:04}"))
+        .collect()
+}
+
+#[test]
+fn a_scan_that_alternates_between_nodes_returns_each_key_once() {
+    let cluster = standalone();
+    let keys = fill(&cluster, &numbered(95));
+    assert_eq!(scan_through(&cluster, &[1, 2, 3, 0], "0".into()), keys);
+}
+
+#[test]
+fn in_cluster_mode_a_scan_stays_with_the_keys_of_its_first_node() {
+    let cluster = Cluster::of(3, (3, 2, 2));
+    fill(&cluster, &numbered(200));
+    let direct = scan_through(&cluster, &[1], "0".into());
+    assert_eq!(scan_through(&cluster, &[1, 2, 0], "0".into()), direct);
+}
+
+#[test]
+fn a_scan_restarts_when_the_issuer_of_its_cursor_has_died() {
+    let mut cluster = standalone();
+    let keys = fill(&cluster, &numbered(95));
+    let (cursor, _) = scan_page(&cluster, 1, "0");
+    cluster.kill(1);
+    assert_eq!(scan_through(&cluster, &[2, 3], cursor), keys);
+}
+
+#[test]
+fn a_drained_node_answers_for_all_keys() {
+    let cluster = standalone();
+    let keys = fill(&cluster, &numbered(25));
+    cluster.propose(Proposal::Drain(cluster.node(1).id()));
+    cluster.await_that("it has no replica", |cluster| cluster.range(1, 0).is_none());
+    assert_eq!(cluster.ask(1, "DBSIZE"), Reply::Int(25));
+    assert_eq!(scan_through(&cluster, &[1], "0".into()), keys);
+    assert_eq!(cluster.ask(1, "KEYS *"), Reply::Array(keys));
+}
+
+#[test]
+fn randomkey_reaches_all_parts_of_a_large_range() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 1, (3, 2, 2));
+    let mut names = numbered(3_000);
+    names.extend(["key:".to_owned(), "zebra".to_owned()]);
+    let keys = fill(&cluster, &names);
+    let mut drawn = vec![false; keys.len()];
+    for reply in cluster.run(0, &["RANDOMKEY"; 1_000]) {
+        drawn[keys.iter().position(|key| *key == reply).unwrap()] = true;
+    }
+    assert!(drawn[..3_000].chunks(100).all(|part| part.contains(&true)));
+    assert_eq!(drawn[3_000..], [true, true]);
+}
+
+#[test]
+fn blocked_clients_of_all_nodes_take_turns() {
+    let cluster = standalone();
+    let leader = cluster.leader_of(0);
+    let block = |node| cluster.block(node, "BLPOP jobs 0");
+    let mut workers: Vec<_> = (0..NODES).map(block).collect();
+    let mut served = [0; NODES];
+    for _ in 0..10 * NODES {
+        assert_eq!(cluster.ask(leader, "RPUSH jobs job"), Reply::Int(1));
+        cluster.pass(40);
+        let node = workers.iter().position(|worker| worker.state() != "waits");
+        let node = node.expect("an element was left in the list");
+        served[node] += 1;
+        workers[node] = block(node);
+    }
+    assert!(served.iter().all(|&jobs| jobs >= 9), "{served:?}");
+}
+
+#[test]
+fn a_learner_keeps_up_whatever_the_rebalancing_rate() {
+    let cluster = standalone();
+    cluster.propose(Proposal::Moving(Moving {
+        bytes_per_second: 1_000,
+        ..Moving::default()
+    }));
+    fill(&cluster, &numbered(1_000));
+    cluster.pass(200);
+    for node in 0..NODES {
+        assert_eq!(cluster.node(node).store().dbsize(), 1_000);
+    }
+}
+
+/// Counts the changes that a server would publish.
+struct Published(Node, Mutex<usize>);
+
+impl Watcher for Published {
+    fn is_on(&self) -> bool {
+        true
+    }
+
+    fn saw(&self, _range: u32, _event: Event<'_>) {
+        *self.1.lock() += usize::from(!self.0.store().is_replaying());
+    }
+
+    fn saw_all(&self, _range: u32) {}
+}
+
+impl std::fmt::Debug for Published {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.1.fmt(f)
+    }
+}
+
+#[test]
+fn a_restarted_follower_publishes_neither_its_own_log_nor_what_it_has_missed() {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, (3, 2, 2));
+    let follower = (1..3).find(|&node| node != cluster.leader_of(0)).unwrap();
+    fill(&cluster, &numbered(10));
+    cluster.pass(2_000);
+    cluster.kill(follower);
+    let machine = &mut cluster.machines[follower];
+    machine.storage = machine.storage.restart(CrashMode::ProcessKilled);
+    fill(&cluster, &numbered(20));
+    cluster.boot(follower, Start::Join { contacts: vec![] });
+    let published = Arc::new(Published(cluster.node(follower).clone(), Mutex::new(0)));
+    cluster.node(follower).watch(published.clone());
+    cluster.await_that("it has caught up", |cluster| {
+        cluster.node(follower).store().dbsize() == 20
+    });
+    assert_eq!(cluster.ask(0, "SET new 1"), Reply::OK);
+    cluster.pass(200);
+    assert_eq!(*published.1.lock(), 1);
 }
