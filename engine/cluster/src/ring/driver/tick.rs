@@ -20,7 +20,7 @@ const LOOK: u64 = 4;
 const POLL: u64 = 4;
 /// Ticks between checks for late requests, expired keys and flushes.
 const UPKEEP: u64 = 10;
-/// Ticks between requests to join: a second.
+/// Ticks between requests to join: a second. During the first second they are as frequent as looks.
 const JOIN: u64 = 40;
 /// Ticks between renewals of watches at other nodes: five seconds.
 const RENEW: u64 = 200;
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.tell_flushed(flushes_seen);
             self.sweep();
         }
-        if tick.is_multiple_of(JOIN) {
+        if tick.is_multiple_of(if tick < JOIN { LOOK } else { JOIN }) {
             self.update_map();
         }
         let scrub = (self.options.scrub_every.as_millis() / TICK.as_millis()).max(1) as u64;

@@ -205,7 +205,9 @@ impl Node {
             let (target, quorum) = map.wanted(replica.id());
             let caught_up = |node| replica.has_caught_up(node);
             let change = mover::next_change(replica.configuration(), &target, quorum, caught_up);
-            let begins = matches!(&change, Some(Change::Learners { add, .. }) if !add.is_empty());
+            let adds = matches!(&change, Some(Change::Learners { add, .. }) if !add.is_empty());
+            // The limits protect clients from the cost of copying data, and must not delay a new cluster.
+            let begins = adds && !replica.is_blank();
             // A replica that will never catch up, as its node is gone, must not keep another from being begun.
             if begins && free == 0 && !is_moving(map, replica) {
                 continue;

@@ -5,8 +5,12 @@ use std::sync::Arc;
 use super::{Replica, Role};
 use crate::ring::effect::HardState;
 use crate::ring::entry::Entry;
+use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
+
+/// A log with more elections and changes of membership than this is not searched for commands.
+const MAX_BLANK_ENTRIES: Index = 64;
 
 impl Replica {
     /// Since when the oldest pending write of this leader has waited.
@@ -20,6 +24,17 @@ impl Replica {
     /// Whether this is the leader, and the range has learners.
     pub fn has_learners(&self) -> bool {
         self.is_leader() && !self.log.configuration().learners.is_empty()
+    }
+
+    /// Whether nothing was ever written to the range, so that a new replica costs only a few empty entries.
+    pub fn is_blank(&self) -> bool {
+        let has_no_command = |index| {
+            self.log
+                .entry(index)
+                .is_some_and(|entry| !entry.is_command())
+        };
+        let last = self.log.last().index;
+        last <= MAX_BLANK_ENTRIES && (1..=last).all(has_no_command)
     }
 
     /// The range.

@@ -232,3 +232,16 @@ fn a_restarted_follower_publishes_neither_its_own_log_nor_what_it_has_missed() {
     cluster.pass(200);
     assert_eq!(*published.1.lock(), 1);
 }
+
+#[test]
+fn an_empty_cluster_of_three_forms_within_two_seconds_in_either_mode() {
+    for mode in Mode::ALL {
+        let mut cluster = Cluster::founded_in(mode, (3, 2, 2), 2);
+        for _ in 0..2 {
+            let contacts = vec![cluster.node(0).id()];
+            cluster.add(Start::Join { contacts });
+        }
+        cluster.pass(2_000);
+        assert!(cluster.are_in_place(3), "{mode}");
+    }
+}
