@@ -79,14 +79,16 @@ jobs:
         with:
           pattern: program-*
           merge-multiple: true
-      - name: Point the Kubernetes manifest at the published image
+      - name: Point the Kubernetes manifests at the published image
         env:
           IMAGE: ${{ needs.names.outputs.image }}
         run: |
-          sed "s|image: trilith:|image: $IMAGE:|" packaging/kubernetes.yaml >kubernetes.yaml
+          for file in kubernetes.yaml kubernetes.standalone.yaml; do
+            sed "s|image: trilith:|image: $IMAGE:|" "packaging/$file" >"$file"
+          done
       - env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes trilith-*.tar.gz* kubernetes.yaml
+        run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --verify-tag --generate-notes trilith-*.tar.gz* kubernetes*.yaml
 
   image:
     needs: [names, programs]

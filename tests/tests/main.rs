@@ -21,4 +21,5 @@ mod released;
 mod server;
 mod sim;
 mod soak;
+mod standalone;
 mod warm_restart;

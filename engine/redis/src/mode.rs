@@ -8,7 +8,6 @@ use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::collection::Home;
 use crate::slot::{RANGE_COUNT, range_of_slot, slot_of};
 
 /// How a cluster divides its keys. It is chosen when the cluster is founded, and never changes.
@@ -31,6 +30,15 @@ pub enum Mode {
 impl Mode {
     /// Both modes.
     pub const ALL: [Self; 2] = [Self::Cluster, Self::Standalone];
+
+    /// The mode of a store, which [records](trilith_store::ranges::RangeDb::has_single_range) only this.
+    #[inline]
+    pub fn of_store(has_single_range: bool) -> Self {
+        match has_single_range {
+            true => Self::Standalone,
+            false => Self::Cluster,
+        }
+    }
 
     /// Its name in options, files and replies.
     pub fn name(self) -> &'static str {
@@ -72,13 +80,6 @@ impl Mode {
     #[inline]
     pub fn range_of(self, key: &[u8]) -> u32 {
         range_of_slot(self.slot_of(key)).into()
-    }
-
-    /// Where a key of a database is stored.
-    #[inline]
-    pub fn home_of(self, database: u8, key: &[u8]) -> Home {
-        let range = range_of_slot(self.slot_of(key));
-        Home { range, database }
     }
 }
 

@@ -2,12 +2,14 @@
 
 use std::path::PathBuf;
 
+use trilith::ring::Mode;
+
 use super::time::parse_moment;
 use crate::server::parse_size;
 
 const BACKUP_NOTES: &str = "\
     The backup contains every write acknowledged before it started. Each range is a consistent\n\
-    snapshot; on a single node, all ranges are from the same point in time. Ranges unchanged\n\
+    snapshot; on a single node or in standalone mode, so is the whole backup. Ranges unchanged\n\
     since the previous backup are hard-linked from it, or copied if that is not possible.\n\
     To resume an interrupted backup, run the same command again.";
 
@@ -42,6 +44,11 @@ pub struct BackupArgs {
     /// Number of ranges to transfer concurrently. A single node is always read sequentially.
     #[arg(long, value_name = "COUNT", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=16))]
     pub parallel: u8,
+
+    /// Target size of each file of a cluster in standalone mode. An interrupted backup resumes after the last complete
+    /// file.
+    #[arg(long, value_name = "SIZE", default_value = "256mb", value_parser = parse_size)]
+    pub file_size: u64,
 
     /// Print the report as JSON.
     #[arg(long)]
@@ -155,6 +162,10 @@ pub enum Take {
 /// Options shared by `restore` and `import`.
 #[derive(Clone, Debug, clap::Args)]
 pub struct LoadingArgs {
+    /// Mode of the data directory to create. Defaults to the mode of the source, and to `cluster` for Redis's files.
+    #[arg(long, value_name = "MODE", value_parser = crate::server::mode::parser(), conflicts_with_all = SERVER)]
+    pub mode: Option<Mode>,
+
     /// Skip unsupported data, such as module types, and list it in the report instead of failing.
     #[arg(long)]
     pub skip_unsupported: bool,
@@ -332,6 +343,7 @@ mod tests {
             "import x.rdb --at a:1 --port 2",
             "import x.rdb --at a:1 --into d",
             "import x.rdb --into d --allow-flush",
+            "import x.rdb --at a:1 --mode standalone",
         ] {
             assert!(address(words).is_err(), "{words}");
         }

@@ -43,7 +43,8 @@ impl Bringing<'_> {
             Source::Backup(folder) => Some(backup::carried(folder, self.carried)?),
             _ => None,
         };
-        let mut destination = self.to.open(self.may_flush).await?;
+        let mode = source.mode().await;
+        let mut destination = self.to.open(mode, self.may_flush).await?;
         if self.must_be_empty {
             destination.check_empty()?;
         }
@@ -66,6 +67,7 @@ impl Bringing<'_> {
             }
             (loaded, ..) => loaded,
         };
+        let remark_on_mode = destination.remark_on_mode();
         let address = destination.address().map(ToOwned::to_owned);
         let (report, mut keys) = destination.end(loaded).await?;
         if let (Some(carried), Some(address)) = (&carried, &address) {
@@ -74,19 +76,19 @@ impl Bringing<'_> {
             said.extend(carried.apply_to_cluster(address, is_new, self.carried));
         }
         if self.in_json {
-            let mut json = show::report_json(&source, &report, keys);
+            let mut json = show::report_json(&source, mode, &report, keys);
             json["applied"] = serde_json::json!(said);
             return self.conclude(json.to_string(), report.lost, &installed);
         }
         let mut text = show::report(&source, &report, keys, &self.to.name());
-        for line in said {
+        for line in said.into_iter().chain(remark_on_mode) {
             text.push_str(&line);
             text.push('\n');
         }
         let moment = self.wanted.to.map(time::show);
         let missing = match source {
             Source::Backup(_) => Default::default(),
-            _ => report.missing(),
+            _ => report.missing(mode),
         };
         text.extend(part::warning(self.from, &missing, moment.as_deref()));
         self.conclude(text, report.lost, &installed)

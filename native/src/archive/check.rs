@@ -5,6 +5,7 @@ use trilith::archive::aof::Scan;
 use trilith::restore::{
     Depth, Found, Log, Mended, Survey, describe_skipped, inspect, mend, sound_bytes,
 };
+use trilith::ring::Mode;
 use trilith::{ErrorKind, Object, Reader as _, Result, Storage};
 
 use super::args::CheckArchiveArgs;
@@ -33,6 +34,7 @@ struct Checked {
 /// What was found in one place.
 struct Place {
     source: Source,
+    mode: Mode,
     files: Vec<Checked>,
     survey: Option<Survey>,
 }
@@ -152,6 +154,7 @@ async fn look(source: Source, mends: bool) -> Result<Place, Problem> {
         }
     }
     Ok(Place {
+        mode: source.mode().await,
         source,
         files,
         survey,
@@ -305,6 +308,9 @@ fn place_text(place: &Place) -> String {
         ]);
     }
     text.push_str(&table.text(Paint::for_stdout()));
+    if place.mode == Mode::Standalone {
+        text.push_str("Written in standalone mode.\n");
+    }
     for (what, count) in place.files.iter().flat_map(unsupported) {
         let what = describe_skipped(&what);
         text.push_str(&format!("Unsupported: {what} ({count}).\n"));
@@ -355,6 +361,7 @@ fn place_json(place: &Place) -> Value {
     };
     json!({
         "path": place.source.path().display().to_string(),
+        "mode": place.mode,
         "files": place.files.iter().map(file).collect::<Value>(),
         "covered": place.survey.as_ref().map(|survey| show::covered_json(&survey.covered())),
     })

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use trilith::command::{Command, Reply};
 use trilith::restore::{Libraries, Sink};
+use trilith::ring::Mode;
 
 use super::live::Live;
 use super::node::{self, Draft, Node};
@@ -18,6 +19,8 @@ pub struct Where {
     pub address: String,
     /// Memory for a directory's store.
     pub memory: u64,
+    /// The mode of a directory's store, if it is not to be that of the source.
+    pub mode: Option<Mode>,
 }
 
 impl Where {
@@ -30,14 +33,14 @@ impl Where {
     }
 
     /// Opens it. What a server holds may be removed only if `may_flush`.
-    pub async fn open(&self, may_flush: bool) -> Result<Destination, Problem> {
+    pub async fn open(&self, of_source: Mode, may_flush: bool) -> Result<Destination, Problem> {
         let Some(into) = &self.into else {
             let live = Live::connect(&self.address, may_flush);
             let live = live.map_err(|error| unreached(&self.address, &error))?;
             return Ok(Destination::Server(live));
         };
         let draft = Draft::of(into)?;
-        let node = node::open(draft.path(), self.memory).await?;
+        let node = node::open(draft.path(), self.memory, self.mode.unwrap_or(of_source)).await?;
         Ok(Destination::Directory { draft, node })
     }
 }
@@ -85,9 +88,23 @@ impl Sink for Destination {
             Self::Server(live) => live.run(batch).await,
         }
     }
+
+    fn mode(&self) -> Mode {
+        match self {
+            Self::Directory { node, .. } => node.mode(),
+            Self::Server(live) => live.mode(),
+        }
+    }
 }
 
 impl Destination {
+    /// Names the mode of a new directory, which cannot be changed later.
+    pub fn remark_on_mode(&self) -> Option<String> {
+        let mode = self.mode();
+        matches!(self, Self::Directory { .. })
+            .then(|| format!("The data directory is in {mode} mode."))
+    }
+
     /// The server's address, if it is one.
     pub fn address(&self) -> Option<&str> {
         match self {

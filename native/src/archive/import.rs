@@ -22,6 +22,7 @@ pub fn import(args: &ImportArgs) -> Result<(), Problem> {
             into: args.into.clone(),
             address: args.address(),
             memory: args.loading.memory,
+            mode: args.loading.mode,
         },
         carried: args.carried,
         may_flush: args.allow_flush,

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use trilith::ring::Quorum;
 use trilith::ring::driver::{DriverOptions, Start};
+use trilith::ring::{Mode, Quorum};
 use trilith::{ErrorKind, Options};
 
 pub use super::alone::Node;
@@ -18,13 +18,18 @@ use crate::sys;
 /// What a node that is restored tells others until it is served: serving it tells its real address.
 const ADDRESS: &str = "127.0.0.1:6379";
 
-/// Opens a directory as a node that is alone, or makes one there.
-pub async fn open(path: &Path, memory: u64) -> Result<Node, Problem> {
-    open_in(FileStorage::new(path), path, memory).await
+/// Opens a directory as a node that is alone, or makes one there in `mode`.
+pub async fn open(path: &Path, memory: u64, mode: Mode) -> Result<Node, Problem> {
+    open_in(FileStorage::new(path), path, memory, mode).await
 }
 
 /// Opens a storage as a node that is alone; `path` is what errors name.
-pub async fn open_in(storage: FileStorage, path: &Path, memory: u64) -> Result<Node, Problem> {
+pub async fn open_in(
+    storage: FileStorage,
+    path: &Path,
+    memory: u64,
+    mode: Mode,
+) -> Result<Node, Problem> {
     let store = to_be_loaded(Options {
         memory_bytes: usize::try_from(memory).unwrap_or(usize::MAX),
         segment_bytes: (memory / 8).clamp(1 << 20, 64 << 20),
@@ -34,6 +39,7 @@ pub async fn open_in(storage: FileStorage, path: &Path, memory: u64) -> Result<N
     let quorum = Quorum::new(3, 2, 2).map_err(of_open)?;
     let options = DriverOptions {
         store,
+        mode,
         shards: processors(),
         ..DriverOptions::new(ADDRESS, Start::Found { quorum })
     };

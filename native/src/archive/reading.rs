@@ -52,12 +52,14 @@ impl Reading {
 
     /// Opens the node.
     pub async fn open(&self, memory: u64) -> Result<Node, Problem> {
+        // The store exists, and keeps its own.
+        let mode = trilith::ring::Mode::default();
         match &self.scratch {
             Some(scratch) => {
                 let storage = FileStorage::over(&self.path, &scratch.path);
-                node::open_in(storage, &self.path, memory).await
+                node::open_in(storage, &self.path, memory, mode).await
             }
-            None => node::open(&self.path, memory).await,
+            None => node::open(&self.path, memory, mode).await,
         }
     }
 }

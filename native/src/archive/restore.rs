@@ -31,6 +31,7 @@ pub fn restore(args: &RestoreArgs) -> Result<(), Problem> {
         into: args.into.clone(),
         address: args.address(),
         memory: args.loading.memory,
+        mode: args.loading.mode,
     };
     let is_part = |directory: &Path| args.partial && Origin::of(directory).nodes() > 1;
     let text = match &cluster::directories(&args.from)[..] {
@@ -59,7 +60,7 @@ async fn restore_cluster(
 ) -> Result<String, Problem> {
     let mut plan = cluster::Plan::of(from, wanted, args.partial).await?;
     let libraries = plan.libraries().await?;
-    let mut destination = to.open(false).await?;
+    let mut destination = to.open(plan.mode, false).await?;
     destination.check_empty()?;
     let loaded = plan.load(&mut destination).await;
     let mut installed = Installed::default();
@@ -68,6 +69,7 @@ async fn restore_cluster(
         (Ok(_), None) => plan.remarks.push(NOT_RECORDED.to_owned()),
         (Err(_), _) => {}
     }
+    plan.remarks.extend(destination.remark_on_mode());
     plan.remarks.append(&mut installed.remarks);
     let (report, keys) = destination.end(loaded).await?;
     let text = match args.loading.json {

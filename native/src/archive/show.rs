@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 use trilith::archive::aof::Covered;
 use trilith::restore::{FileReport, Loaded, Report, describe_skipped};
+use trilith::ring::Mode;
 
 use super::source::Source;
 use super::time;
@@ -115,7 +116,7 @@ fn note(file: &FileReport) -> Cell {
 }
 
 /// What came from where, for programs.
-pub fn report_json(source: &Source, report: &Report, keys: u64) -> Value {
+pub fn report_json(source: &Source, mode: Mode, report: &Report, keys: u64) -> Value {
     let file = |file: &FileReport| {
         json!({
             "file": name(file),
@@ -141,7 +142,7 @@ pub fn report_json(source: &Source, report: &Report, keys: u64) -> Value {
         "skipped": report.skipped(),
         "missing_ranges": match source {
             Source::Backup(_) => Value::Array(Vec::new()),
-            _ => json!(report.missing()),
+            _ => json!(report.missing(mode)),
         },
         "files": report.files.iter().map(file).collect::<Value>(),
     })

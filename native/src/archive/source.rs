@@ -5,8 +5,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use trilith::Object;
+use trilith::restore::{Log, mode_in};
+use trilith::ring::Mode;
 
-use super::backup::is_backup;
+use super::backup::{self, is_backup};
 use super::folder::Folder;
 use crate::operate::Problem;
 
@@ -45,6 +47,23 @@ impl Source {
         let name = path.file_name().and_then(|name| name.to_str());
         let name = name.ok_or_else(|| unreadable(path, "the file name is not valid UTF-8"))?;
         Ok((Folder::new(folder), Object::Archive(name.into())))
+    }
+
+    /// The mode of the cluster that wrote it: cluster mode unless it records another. Faults are reported when it is
+    /// loaded or checked.
+    pub async fn mode(&self) -> Mode {
+        self.recorded_mode().await.unwrap_or_default()
+    }
+
+    async fn recorded_mode(&self) -> Option<Mode> {
+        if let Self::Backup(folder) = self {
+            return backup::mode_of(folder);
+        }
+        let (folder, object) = self.open().ok()?;
+        match self {
+            Self::Log(_) => Log::open(folder, object).await.ok()?.mode().await,
+            _ => mode_in(&folder, vec![object]).await,
+        }
     }
 
     /// What is restored from in a directory, or the file that is named: append-only files rather than a snapshot, as

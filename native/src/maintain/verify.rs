@@ -33,12 +33,12 @@ pub struct VerifyArgs {
 /// The data directory is corrupt, in use or unreadable.
 pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
     let shown = args.data.display();
-    let verified = block_on(async {
+    let (verified, mode) = block_on(async {
         check_directory(&args.data)?;
         let reading = Reading::of(&args.data)?;
         let node = reading.open(MEMORY_BYTES).await?;
         let verified = node.store().db().verify().await;
-        let closed = node.close().await;
+        let (mode, closed) = (node.mode(), node.close().await);
         let fail = |error: trilith::Error| {
             Problem::failed(
                 format!("cannot read {shown}: {error}"),
@@ -47,13 +47,14 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         };
         let verified = verified.map_err(fail)?;
         closed.map_err(fail)?;
-        Ok::<_, Problem>(verified)
+        Ok::<_, Problem>((verified, mode))
     })?;
     let problems: Vec<String> = verified.problems.iter().map(ToString::to_string).collect();
     if args.json {
         put_out(
             serde_json::json!({
                 "sound": verified.is_sound(),
+                "mode": mode,
                 "tables": verified.tables,
                 "values_files": verified.values_files,
                 "segments": verified.segments,
@@ -65,7 +66,7 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
         )?;
     } else {
         put_out(format!(
-            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.",
+            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.\nThe store is in {mode} mode.",
             verified.records,
             verified.tables,
             verified.values_files,

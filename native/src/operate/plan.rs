@@ -22,6 +22,7 @@ pub struct Plan {
     /// It has a store, and may need others like it before it answers.
     pub is_present: bool,
     pub port: u16,
+    pub data: PathBuf,
     pub log: PathBuf,
     /// Its share of the processors, unless an option or a variable says otherwise.
     pub threads: usize,
@@ -97,6 +98,7 @@ pub fn plan(args: &StartArgs, present: &[u16]) -> Result<Vec<Plan>, Problem> {
             number,
             is_present: present.contains(&number),
             port: port(number),
+            data: data(&args.dir, number),
             log: args.dir.join(format!("node-{number}.log")),
             threads: (processors() / usize::from(args.nodes)).max(1),
             arguments,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde_json::{Value, json};
+use trilith::ring::Mode;
 
 use super::clocks;
 use super::id::digits_needed;
@@ -23,6 +24,9 @@ pub fn status(survey: &Survey, paint: Paint) -> String {
         count(status.members.len() as u64, "member"),
         survey.version()
     );
+    if status.mode == Mode::Standalone {
+        text.push_str("standalone mode: every member has all keys and serves every command\n");
+    }
     let _ = match in_effect(status) {
         quorum if quorum == status.quorum => writeln!(text, "replication: {quorum}"),
         quorum => writeln!(
@@ -350,6 +354,7 @@ pub fn status_json(survey: &Survey) -> Value {
     json!({
         "asked": status.me,
         "version": survey.version(),
+        "mode": status.mode,
         "quorum": status.quorum,
         "moving": status.moving,
         "members": members,

@@ -7,13 +7,16 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use trilith::command::Reply;
+use trilith::ring::Mode;
 
 use super::args::StartArgs;
 use super::children::{Process, Stopped};
 use super::client::{Client, Patience};
 use super::plan::{Plan, plan, present};
 use super::problem::Problem;
+use crate::last_map;
 use crate::output::try_println;
+use crate::server::mode::summary;
 use crate::server::signalled;
 
 /// How long a node may take to stop before it is killed.
@@ -99,7 +102,12 @@ impl Nodes {
             }
         }
         let first = plans[0].port;
-        let _ = try_println!("try   redis-cli -c -p {first} set greeting hello");
+        let mode = last_map::read(&plans[0].data)
+            .map(|map| map.mode)
+            .unwrap_or_default();
+        let redirects = if mode == Mode::Cluster { " -c" } else { "" };
+        let _ = try_println!("mode  {}", summary(mode));
+        let _ = try_println!("try   redis-cli{redirects} -p {first} set greeting hello");
         let _ = try_println!("see   trilith cluster status --at 127.0.0.1:{first}");
         let _ = try_println!("stop  Ctrl-C");
         self.watch().await

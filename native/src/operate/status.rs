@@ -3,6 +3,7 @@
 //! Fields that a node of another version leaves out are taken as empty, where nothing is decided by them.
 
 use serde::{Deserialize, Serialize};
+use trilith::ring::Mode;
 
 use super::id::{Id, RangeName};
 
@@ -13,6 +14,9 @@ pub struct Status {
     pub me: Id,
     /// Of the map that it knows.
     pub version: u64,
+    /// The mode of the cluster.
+    #[serde(default)]
+    pub mode: Mode,
     /// N, W and R.
     pub quorum: Triple,
     /// How replicas are moved.

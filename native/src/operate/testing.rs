@@ -58,6 +58,7 @@ pub fn survey() -> Survey {
         Status {
             me: NODES[at],
             version: 7,
+            mode: Default::default(),
             quorum: QUORUM,
             moving: MOVING,
             members: members.clone(),
@@ -305,6 +306,7 @@ impl State {
         Status {
             me: NODES[node],
             version: self.version,
+            mode: Default::default(),
             quorum: QUORUM,
             moving: self.moving,
             members: members.collect(),

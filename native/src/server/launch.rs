@@ -2,9 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use trilith::ring::NodeId;
-
-use super::{Config, Failure, Hint, LogFormat, Server, human, signalled};
+use super::{Config, Failure, Hint, LogFormat, Member, Server, human, mode, signalled};
 use crate::output::try_println;
 
 /// Runs a node in the foreground: prints the startup banner, then serves until a signal or `SHUTDOWN` stops it.
@@ -23,7 +21,7 @@ pub fn serve(config: Config) -> Result<(), Failure> {
                 let _ = try_println!("{}", report.trim_end());
             }
             // A node does not depend on its output being read.
-            let _ = banner(&config, server.port(), member.id());
+            let _ = banner(&config, server.port(), &member);
         }
         LogFormat::Json => {
             if let Some(report) = member.recovered() {
@@ -31,13 +29,13 @@ pub fn serve(config: Config) -> Result<(), Failure> {
             }
             let address = SocketAddr::new(config.bind, server.port());
             let node = format!("{:016x}", member.id().0);
-            tracing::info!(%address, node, data = %config.data.display(), "ready for Redis clients");
+            tracing::info!(%address, node, mode = member.mode().name(), data = %config.data.display(), "ready for Redis clients");
         }
     }
     runtime.block_on(async { server.run(member, signalled()).await })
 }
 
-fn banner(config: &Config, port: u16, node: NodeId) -> Result<(), String> {
+fn banner(config: &Config, port: u16, member: &Member) -> Result<(), String> {
     let ip = config.bind;
     try_println!(
         "Trilith {} is ready for Redis clients on {ip}:{port}.",
@@ -62,7 +60,8 @@ fn banner(config: &Config, port: u16, node: NodeId) -> Result<(), String> {
     let at = SocketAddr::new(reached, port);
     let Hint { redis_cli, status } = Hint::new(config, at);
     try_println!("  try      {redis_cli}")?;
-    try_println!("  cluster  node {:016x}; status: {status}", node.0)?;
+    try_println!("  cluster  node {:016x}; status: {status}", member.id().0)?;
+    try_println!("  mode     {}", mode::summary(member.mode()))?;
     try_println!("  stop     Ctrl-C")?;
     if !ip.is_loopback() && config.access.is_open_to_all() {
         try_println!(

@@ -16,7 +16,7 @@ pub(crate) fn parser() -> impl TypedValueParser<Value = Mode> {
 }
 
 /// What a mode means for clients.
-pub(crate) fn meaning(mode: Mode) -> &'static str {
+fn meaning(mode: Mode) -> &'static str {
     match mode {
         Mode::Cluster => {
             "Keys are sharded over the nodes, as in Redis Cluster. With several nodes, the keys of a transaction or \
@@ -26,6 +26,38 @@ pub(crate) fn meaning(mode: Mode) -> &'static str {
             "Every node holds all keys and acts as one standalone Redis server. Any command may use any keys"
         }
     }
+}
+
+/// The mode and its consequence, in one line.
+pub(crate) fn summary(mode: Mode) -> &'static str {
+    match mode {
+        Mode::Cluster => {
+            "cluster: with several nodes, keys used together must share a slot (see --mode standalone)"
+        }
+        Mode::Standalone => {
+            "standalone: every node acts as the same Redis server, and commands take any keys"
+        }
+    }
+}
+
+/// Tells the operator that a cluster has grown beyond one node, if that restricts its clients.
+pub(super) fn explain_join(mode: Mode) {
+    if mode == Mode::Cluster {
+        tracing::warn!(
+            "this cluster has several nodes and is in cluster mode: transactions, scripts and multi-key commands need \
+             their keys in one hash slot, and KEYS, SCAN and FLUSHDB cover one node; programs written for a \
+             standalone Redis need --mode standalone"
+        );
+    }
+}
+
+/// Tells the operator why clients get CROSSSLOT.
+pub(super) fn explain_crossslot() {
+    tracing::warn!(
+        "a client used keys of several hash slots together, which cluster mode rejects with CROSSSLOT (logged once); \
+         give the keys a common hash tag, or use standalone mode; {}",
+        how_to_change(Mode::Standalone)
+    );
 }
 
 impl Membership {
@@ -71,7 +103,7 @@ pub(super) fn choose(
 }
 
 /// How a cluster's data gets into another mode.
-pub(crate) fn how_to_change(to: Mode) -> String {
+fn how_to_change(to: Mode) -> String {
     format!(
         "to change modes, back the cluster up with `trilith backup`, and load the backup into a new one with \
          `trilith restore --mode {to}`"

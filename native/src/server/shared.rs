@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
@@ -49,6 +49,8 @@ pub struct Shared {
     pub calls: Calls,
     /// Likewise, of each kind of error.
     pub errors: Errors,
+    /// The first CROSSSLOT is explained in the log.
+    crossslot: Once,
     /// Connections that spoke another protocol.
     pub foreign: ForeignConnections,
     /// Another one after each start.
@@ -104,6 +106,7 @@ impl Shared {
             counters: Counters::default(),
             calls: Calls::default(),
             errors: Errors::default(),
+            crossslot: Once::new(),
             foreign: ForeignConnections::default(),
             run_id: run_id(),
             started: Instant::now(),
@@ -117,6 +120,9 @@ impl Shared {
         if let Reply::Error(text) = reply {
             self.counters.errors.fetch_add(1, Relaxed);
             self.errors.note(text);
+            if text.starts_with("CROSSSLOT") || text.contains("non local key") {
+                self.crossslot.call_once(super::mode::explain_crossslot);
+            }
         }
     }
 

@@ -46,10 +46,21 @@ pub fn unfit(view: &View, stats: &Stats) -> Option<String> {
     stats.warning.clone()
 }
 
-/// Says in the log when the node has been removed: it goes on answering, and holds nothing.
+fn is_alone(view: &View) -> bool {
+    let map = view.map.as_ref();
+    map.is_some_and(|map| map.members.keys().eq([&view.me]))
+}
+
+/// Says in the log when a second node has joined, and when this one has been removed: it goes on answering, and holds
+/// nothing.
 pub async fn follow(member: Member, shared: Arc<Shared>) {
     let mut stopping = shared.stopping();
+    let mut was_alone = false;
     while !was_removed(&member.view()) {
+        let is_alone = is_alone(&member.view());
+        if std::mem::replace(&mut was_alone, is_alone) && !is_alone {
+            super::mode::explain_join(member.mode());
+        }
         tokio::select! {
             () = stopped(&mut stopping) => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}

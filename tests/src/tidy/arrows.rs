@@ -6,8 +6,8 @@ use super::code::{code_outside_tests, is_test, test_modules};
 use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
-const GROUND: [&str; 14] = [
-    "codec", "double", "error", "frame", "halt", "prefetch", "random", "record", "runtime",
+const GROUND: [&str; 15] = [
+    "codec", "double", "error", "frame", "halt", "mode", "prefetch", "random", "record", "runtime",
     "signal", "slot", "sorted", "striped", "turns",
 ];
 
@@ -19,7 +19,7 @@ const LAYERED: [&str; 3] = [
 ];
 
 /// Each module and those of its crate that it may use, besides itself, the ground and storage.
-const MAY_USE: [(&str, &[&str]); 15] = [
+const MAY_USE: [(&str, &[&str]); 14] = [
     ("storage", &[]),
     ("memory", &[]),
     ("log", &[]),
@@ -31,7 +31,6 @@ const MAY_USE: [(&str, &[&str]); 15] = [
     ("sim", &[]),
     // Collections write their changes as commands of an AOF.
     ("collection", &["archive"]),
-    ("mode", &["collection"]),
     // DUMP gives a value as an RDB file has it.
     ("command", &["archive", "collection"]),
     ("archiver", &["archive", "collection", "command"]),

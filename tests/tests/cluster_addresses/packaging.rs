@@ -73,3 +73,15 @@ pub fn stateful_set() -> [Setting; 3] {
         within: ["sh", "-c", &script, "sh"].map(String::from).into(),
     })
 }
+
+#[test]
+fn the_kubernetes_files_of_the_two_modes_differ_in_nothing_else() {
+    let settings = |name| {
+        let text = read(name);
+        let lines = text.lines().filter(|line| !line.starts_with('#'));
+        lines.collect::<Vec<_>>().join("\n")
+    };
+    let standalone = settings("kubernetes.standalone.yaml");
+    let (before, after) = standalone.split_once("--mode standalone ").unwrap();
+    assert_eq!([before, after].concat(), settings("kubernetes.yaml"));
+}

@@ -59,6 +59,7 @@ pages! {
     readme: "README.md",
     getting_started: "docs/getting-started.md",
     backups: "docs/backups.md",
+    modes: "docs/modes.md",
     migrating: "docs/migrating.md",
 }
 

@@ -6,6 +6,7 @@ import { bytes } from '../parts/units.js';
 import { Views } from '../parts/views.js';
 import { colourOf } from '../picture/palette.js';
 import { Ring } from '../picture/ring.js';
+import { isStandalone } from '../source/cluster/survey.js';
 import { toggleTheme } from '../state/theme.js';
 import { Ask } from './ask.js';
 import { Explain } from './explain.js';
@@ -40,6 +41,7 @@ const Header = ({ model }: { model: Console }) => (
 /** The node that is chosen, in a line below the picture. */
 const Chosen = ({ model }: { model: Console }) => {
   const node = model.node();
+  if (!node && isStandalone(model.survey.value)) return <p class="small soft">All keys form one range, coloured by its leader. Every node has a replica.</p>;
   if (!node) return <p class="small soft">Each segment is a range, coloured by its leader. Select a node to highlight its replicas.</p>;
   const { number, member, heard, why } = node;
   const info = heard?.info;

@@ -3,6 +3,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { wordsOf } from '../asking/words.js';
 import { count, counted } from '../parts/units.js';
 import { explainedIn, textOfStep, textOfValue, type Explained, type Step } from '../source/explained.js';
+import { isStandalone } from '../source/cluster/survey.js';
 import type { Console } from './model.js';
 
 const LAYERS: Record<Step['layer'], string> = { 'hash-table': 'Memory', memtable: 'Memtable', table: 'SSTable', filter: '', block: '' };
@@ -54,7 +55,7 @@ export const Explain = ({ model }: { model: Console }) => {
     event.preventDefault();
     try {
       const keys = explainedIn(await model.line.ask(['EXPLAIN', 'FIELDS', ...wordsOf(text)], model.path()));
-      model.marked.value = keys[0]?.range;
+      model.marked.value = isStandalone(model.survey.peek()) ? undefined : keys[0]?.range;
       setKeys(keys);
       setWhy(keys.length > 0 ? '' : 'This command has no keys.');
     } catch (error) {

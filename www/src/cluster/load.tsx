@@ -2,6 +2,7 @@
 import { Plot } from '../parts/plot.js';
 import { count } from '../parts/units.js';
 import { colourNumber, colourOf } from '../picture/palette.js';
+import { isStandalone } from '../source/cluster/survey.js';
 import type { Console } from './model.js';
 
 const HOTTEST = 5;
@@ -52,7 +53,7 @@ export const Load = ({ model }: { model: Console }) => {
           <Plot unit=" ms" colours={colours} columns={() => model.history.pings(nodes)} />
         </figure>
       </section>
-      <Heat model={model} />
+      {!isStandalone(model.survey.value) && <Heat model={model} />}
     </>
   );
 };

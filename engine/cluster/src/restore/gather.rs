@@ -4,8 +4,8 @@
 //! advanced one has everything that was committed and applied anywhere by then: a deleted key stays deleted, even if
 //! another archive still has it.
 
-use super::ranges::Ranges;
 use super::standing::Standing;
+use trilith_redis::Mode;
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// See the module.
@@ -21,12 +21,12 @@ pub struct Gathered {
 
 impl Gathered {
     /// Chooses among archives by their standings.
-    pub fn of(all: &[Standing]) -> Self {
+    pub fn of(all: &[Standing], mode: Mode) -> Self {
         let mut this = Self {
             from: vec![SortedSet::new(); all.len()],
             ..Self::default()
         };
-        for range in Ranges::missing_in(&SortedSet::new()) {
+        for range in mode.ranges() {
             let known = all.iter().filter_map(|one| one.reached.get(&range)).max();
             let best = (0..all.len())
                 .filter(|&place| all[place].whole.contains(&range))
@@ -80,7 +80,7 @@ mod tests {
             archive(5, &[(7, 9)], &[], true),
             archive(5, &[(7, 8), (8, 6)], &[], true),
         ];
-        let gathered = Gathered::of(&all);
+        let gathered = Gathered::of(&all, Mode::Cluster);
         assert_eq!(gathered.from[1], SortedSet::from([8]));
         assert_eq!(gathered.from[0].len(), usize::from(RANGE_COUNT) - 1);
         assert!(gathered.missing.is_empty() && gathered.behind.is_empty());
@@ -92,7 +92,7 @@ mod tests {
             archive(5, &[(7, 9)], &[7], true),
             archive(0, &[(7, 8)], &[], true),
         ];
-        let gathered = Gathered::of(&all);
+        let gathered = Gathered::of(&all, Mode::Cluster);
         assert_eq!(gathered.from[1], SortedSet::from([7]));
         assert_eq!(gathered.behind, SortedMap::from([(7, 1)]));
     }
@@ -103,9 +103,18 @@ mod tests {
             archive(5, &[(7, 900)], &[7], true),
             archive(0, &[(7, 8)], &[], false),
         ];
-        assert_eq!(Gathered::of(&all).missing, SortedSet::from([7]));
+        assert_eq!(
+            Gathered::of(&all, Mode::Cluster).missing,
+            SortedSet::from([7])
+        );
         let none = [archive(5, &[(9, 0)], &[], true)];
-        assert_eq!(Gathered::of(&none).missing, SortedSet::from([9]));
-        assert_eq!(Gathered::of(&[]).missing.len(), usize::from(RANGE_COUNT));
+        assert_eq!(
+            Gathered::of(&none, Mode::Cluster).missing,
+            SortedSet::from([9])
+        );
+        assert_eq!(
+            Gathered::of(&[], Mode::Cluster).missing.len(),
+            usize::from(RANGE_COUNT)
+        );
     }
 }

@@ -30,7 +30,7 @@ pub enum Depth {
 /// Append-only files and their manifest, read-only.
 #[derive(Clone, Debug)]
 pub struct Log<S> {
-    storage: S,
+    pub(super) storage: S,
     /// The folder's path before a file's name.
     folder: String,
     manifest: Manifest,
@@ -224,7 +224,8 @@ impl<S: Storage> Log<S> {
 }
 
 impl<S: Storage> Log<S> {
-    /// Loads some ranges of a chain with the given `standing`, into a sink that may have others.
+    /// Loads some ranges of a chain with the given `standing`, into a sink that may have others. Without `only` it
+    /// loads all keys, into an empty sink.
     ///
     /// # Errors
     /// As [`Log::load`].
@@ -232,7 +233,7 @@ impl<S: Storage> Log<S> {
         &self,
         survey: &Survey,
         (chain, standing): (&Chain, &Standing),
-        only: Ranges,
+        only: Option<Ranges>,
         options: Options,
         sink: &mut K,
         progress: impl FnMut(Progress) + MaybeSend,
@@ -241,7 +242,7 @@ impl<S: Storage> Log<S> {
         let of_bytes = chain.files().filter_map(|file| survey.of(&file.name));
         let of_bytes = of_bytes.map(|surveyed| surveyed.bytes).sum();
         let mut loader = Loader::new(options, sink, of_bytes, progress);
-        loader.only = Some(only);
+        loader.only = only;
         for (place, file) in chain.files().enumerate().skip(first) {
             let object = self.object(file);
             let reader = self.storage.open(object.clone()).await?;

@@ -2,6 +2,7 @@
 
 use super::sink::Sink;
 use crate::ring::driver::{Consistency, Driver};
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{Result, Runtime, Storage};
 
@@ -18,5 +19,9 @@ impl<S: Storage, R: Runtime> Sink for Driver<S, R> {
             return Err(cause);
         }
         Ok(replies)
+    }
+
+    fn mode(&self) -> Mode {
+        Driver::mode(self)
     }
 }

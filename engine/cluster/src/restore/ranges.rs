@@ -1,6 +1,7 @@
-//! A subset of a cluster's ranges.
+//! A subset of the ranges of cluster mode.
 
-use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use trilith_redis::Mode;
+use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::SortedSet;
 
 /// See the module.
@@ -22,12 +23,12 @@ impl FromIterator<u32> for Ranges {
 impl Ranges {
     /// Whether a key belongs to one of them.
     pub fn has(&self, key: &[u8]) -> bool {
-        self.0[usize::from(range_of_slot(slot_of(key)))]
+        self.0[Mode::Cluster.range_of(key) as usize]
     }
 
     /// All ranges that are not among `ranges`.
-    pub fn missing_in(ranges: &SortedSet<u32>) -> SortedSet<u32> {
-        let all = 0..u32::from(RANGE_COUNT);
+    pub fn missing_in(ranges: &SortedSet<u32>, mode: Mode) -> SortedSet<u32> {
+        let all = mode.ranges();
         all.filter(|range| !ranges.contains(range)).collect()
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Libraries;
 use super::ranges::Ranges;
+use trilith_redis::Mode;
 use trilith_redis::archive::aof::{Covered, Positions, Tear};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Object;
@@ -93,7 +94,7 @@ impl Report {
 
     /// The ranges that are not included, if the files say which are: a node of a cluster has replicas
     /// of some.
-    pub fn missing(&self) -> SortedSet<u32> {
+    pub fn missing(&self, mode: Mode) -> SortedSet<u32> {
         let held = self.reached.iter().flat_map(Positions::iter);
         let held: SortedSet<u32> = held
             .filter(|(_, index)| *index > 0)
@@ -101,7 +102,7 @@ impl Report {
             .collect();
         match held.is_empty() {
             true => SortedSet::new(),
-            false => Ranges::missing_in(&held),
+            false => Ranges::missing_in(&held, mode),
         }
     }
 

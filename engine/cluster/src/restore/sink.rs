@@ -1,5 +1,6 @@
 //! The destination of what is read.
 
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{MaybeSend, Result};
 
@@ -13,4 +14,9 @@ pub trait Sink: MaybeSend {
     /// # Errors
     /// Any error ends the whole load. A command that cannot be carried out is answered with an error instead.
     fn run(&mut self, batch: Vec<Command>) -> impl Future<Output = Result<Vec<Reply>>> + MaybeSend;
+
+    /// Decides which keys one command may name. The default suits any sink.
+    fn mode(&self) -> Mode {
+        Mode::Cluster
+    }
 }

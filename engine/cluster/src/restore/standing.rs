@@ -5,6 +5,7 @@
 //! other than commands (`#GAP`).
 
 use super::survey::Survey;
+use trilith_redis::Mode;
 use trilith_redis::archive::aof::{Chain, Covered, Positions, Scan};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -152,7 +153,7 @@ fn missing_in(scan: &Scan) -> SortedSet<u32> {
 }
 
 /// The seconds in which every range is complete in one of the surveyed archives.
-pub fn covered_by_all(surveys: &[&Survey]) -> Vec<Covered> {
+pub fn covered_by_all(surveys: &[&Survey], mode: Mode) -> Vec<Covered> {
     let Some(last) = surveys.iter().filter_map(|survey| survey.last()).max() else {
         return Vec::new();
     };
@@ -163,7 +164,7 @@ pub fn covered_by_all(surveys: &[&Survey]) -> Vec<Covered> {
         }
     }
     let mut common = vec![Covered { from: 0, to: last }];
-    for range in 0..u32::from(RANGE_COUNT) {
+    for range in mode.ranges() {
         let covered = Covered::merged(each.remove(&range).unwrap_or_default());
         common = in_both(&common, &covered);
     }

@@ -18,5 +18,8 @@ pub use trilith_store::archive::*;
 /// The field of a snapshot with the entry of each range up to which it has everything, as `range=index,range=index`.
 pub const POSITIONS_FIELD: &str = "trilith-at";
 
+/// The field of a snapshot with the name of its cluster's mode. Absent in cluster mode.
+pub const MODE_FIELD: &str = "trilith-mode";
+
 /// The field of a snapshot that says that it includes the libraries of functions. Older versions left them out.
 pub const LIBRARIES_FIELD: &str = "trilith-functions";

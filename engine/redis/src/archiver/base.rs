@@ -5,9 +5,10 @@ use std::time::Duration;
 use super::Archiver;
 use super::job::Kind;
 use super::{KeyWalk, RdbItems, RdbPart};
+use crate::Mode;
 use crate::archive::aof::names;
 use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written, library_items};
-use crate::archive::{Batch, LIBRARIES_FIELD, POSITIONS_FIELD, draft_of};
+use crate::archive::{Batch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
 use trilith_store::db::{MIN_FREE_BYTES, Pin, Range, closing};
 use trilith_store::ranges::Counts;
 use trilith_store::sorted::SortedMap;
@@ -133,6 +134,9 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
             (POSITIONS_FIELD, at.as_bytes()),
         ];
+        if self.mode() == Mode::Standalone {
+            aux.push((MODE_FIELD, Mode::Standalone.name().as_bytes()));
+        }
         let libraries = self.libraries.lock().codes.clone();
         // Libraries that are not known yet follow a base as commands.
         if libraries.is_some() || kind == Kind::Rewrite {

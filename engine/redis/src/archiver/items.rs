@@ -74,6 +74,15 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
         Ok(!part.bytes.is_empty())
     }
 
+    /// The internal key at which the items continue; `None` within a collection and after the last.
+    pub fn rest(&mut self) -> Option<Bytes> {
+        self.walk.pause();
+        self.walk
+            .rest()
+            .filter(|_| self.collection.is_none())
+            .cloned()
+    }
+
     /// Appends the next string, or begins the next collection. False after the last.
     async fn put_key(&mut self, part: &mut RdbPart) -> Result<bool> {
         let Some(record) = self.walk.next().await? else {

@@ -1,5 +1,7 @@
 //! Walks the clients' keys in a pinned state, and leaps over what lies between them: deadlines and nodes.
 
+use bytes::Bytes;
+
 use crate::collection::Home;
 use crate::command::split_key;
 use trilith_store::db::{Pin, Range, Scan};
@@ -81,6 +83,16 @@ impl<S: Storage, R: Runtime> KeyWalk<S, R> {
         }
         (self.rest, self.scan) = (None, None);
         Ok(())
+    }
+
+    /// The internal key at which a walk that is paused continues; `None` after the last key.
+    pub(super) fn rest(&self) -> Option<&Bytes> {
+        self.rest.as_ref()?.start.as_ref()
+    }
+
+    /// The state that is walked.
+    pub fn pin(&self) -> &Pin<S, R> {
+        &self.pin
     }
 
     /// Lets go of the memtables and files that the walk holds, until the next key is asked for.

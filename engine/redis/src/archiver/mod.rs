@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
+use crate::Mode;
 use crate::archive::{Appender, ArchiveOptions, Feed, SavePoint};
 use crate::command::Commands;
 use crate::slot::RANGE_COUNT;
@@ -178,6 +179,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 drop(db);
             });
         }
+    }
+
+    fn mode(&self) -> Mode {
+        Mode::of_store(self.db.upgrade().is_ok_and(|db| db.has_single_range()))
     }
 
     /// How far each archived range has come.

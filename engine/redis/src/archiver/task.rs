@@ -90,7 +90,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         batch: &mut Batch,
     ) -> Result<()> {
         while self.feed.take(batch) {
-            appender.write(batch).await?;
+            appender.write(batch, self.mode()).await?;
             self.note_files(appender);
             self.status.lock().written_bytes += batch.bytes.len() as u64;
             // Tasks that apply may wait for room.

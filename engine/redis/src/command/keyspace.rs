@@ -15,8 +15,9 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
+use crate::Mode;
 use crate::collection::{Home, NodeKey};
-use crate::slot::RANGE_COUNT;
+use crate::slot::{RANGE_COUNT, range_of_slot};
 use trilith_store::ranges::Span;
 
 /// The number of databases.
@@ -76,6 +77,15 @@ fn prefix(range: u16, kind: u8) -> [u8; PREFIX_BYTES] {
 
 fn bounds(range: u16, kind: u8) -> Bounds {
     (prefix(range, kind), prefix(range, kind + 1))
+}
+
+impl Mode {
+    /// Where a key of a database is stored.
+    #[inline]
+    pub fn home_of(self, database: u8, key: &[u8]) -> Home {
+        let range = range_of_slot(self.slot_of(key));
+        Home { range, database }
+    }
 }
 
 /// The internal key of a key's record.

@@ -152,7 +152,7 @@ const GENERAL: &[Subcommand] = &[
     row("pubsub", "numsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given channel."),
     row("pubsub", "shardchannels", &[Messages, Loading, Stale], -2, "[pattern]", "List the shard channels that have subscribers."),
     row("pubsub", "shardnumsub", &[Messages, Loading, Stale], -2, "[channel ...]", "Count the subscribers of each given shard channel."),
-    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "PIN | OPEN range [PINNED] | RDB | NEXT | CLOSE", "Read a consistent snapshot of a range in chunks; used by `trilith backup`. A connection reads one range at a time. On a single node, PIN takes one point-in-time snapshot of all ranges."),
+    row("ring", "backup", &[Admin, NoScript, Loading, Stale], -3, "PIN | OPEN range [PINNED | KEPT] | RDB | NEXT | SPLIT | SEEK boundary | CLOSE", "Read a consistent snapshot of a range in chunks; used by `trilith backup`. A connection reads one range at a time. On a single node, PIN takes one point-in-time snapshot of all ranges. SPLIT, KEPT and SEEK divide a large range into files, and resume after one of them."),
     row("ring", "drain", &[Admin, NoScript, Loading, Stale], 3, "node", "Move all replicas off a node so that it can be removed."),
     row("ring", "help", &[Loading, Stale], 2, "", "List the subcommands."),
     row("ring", "moving", &[Admin, NoScript, Loading, Stale], -3, "PAUSE | RESUME | RATE bytes-per-second at-once", "Pause or resume rebalancing, or limit its rate and the number of ranges that each node moves at once."),

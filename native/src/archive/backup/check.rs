@@ -54,9 +54,9 @@ fn text_of(
     users: &BTreeMap<String, String>,
 ) -> String {
     let mut text = format!(
-        "{}: backup of {} ranges, {}, {}.\nStarted {}, finished {}.\n",
+        "{}: backup of {}, {}, {}.\nStarted {}, finished {}.\n",
         folder.display(),
-        manifest.ranges.len(),
+        manifest.count_files(manifest.ranges.len() as u64),
         count(manifest.keys(), "key"),
         human(manifest.bytes()),
         time::show(manifest.begun_ms / 1000),
@@ -81,8 +81,8 @@ fn text_of(
         false => text.push_str("All range files are intact; checksums OK.\n"),
     }
     text.push_str(&format!(
-        "Replication: N={}, W={}, R={}.\n",
-        manifest.n, manifest.w, manifest.r
+        "Mode: {}.\nReplication: N={}, W={}, R={}.\n",
+        manifest.mode, manifest.n, manifest.w, manifest.r
     ));
     for (name, value) in &manifest.config {
         text.push_str(&format!("Setting {name}: {value:?}.\n"));
@@ -116,6 +116,7 @@ fn json_of(
     };
     json!({
         "backup": folder.display().to_string(),
+        "mode": manifest.mode,
         "begun_ms": manifest.begun_ms,
         "ended_ms": manifest.ended_ms,
         "keys": manifest.keys(),

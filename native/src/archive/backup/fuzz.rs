@@ -1,7 +1,5 @@
 //! What the fuzz target needs of backups.
 
-use trilith::slot::RANGE_COUNT;
-
 use super::manifest::{Manifest, RangeFile};
 use super::target::read_list;
 use super::transfer::Head;
@@ -14,7 +12,7 @@ pub fn manifest(bytes: &[u8]) -> bool {
         return false;
     };
     if let Some(first) = manifest.ranges.first().cloned() {
-        let missing = manifest.ranges.len() as u32..u32::from(RANGE_COUNT);
+        let missing = manifest.ranges.len() as u32..manifest.mode.range_count().into();
         let copies = missing.map(|range| RangeFile {
             range,
             ..first.clone()

@@ -18,9 +18,9 @@ use crate::archive::progress::Bar;
 use crate::operate::{Client, Patience, Problem, in_words};
 
 /// How long a range is asked for that no node gives: longer than it takes to elect another leader.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub const PATIENCE: Duration = Duration::from_secs(30);
 /// Between two rounds of asking.
-const AGAIN: Duration = Duration::from_millis(500);
+pub const AGAIN: Duration = Duration::from_millis(500);
 /// How long a node is waited for.
 const OF_NODE: Patience = Patience {
     connect: Duration::from_secs(2),
@@ -189,7 +189,7 @@ impl<'a> Job<'a> {
             let taken = taken.map_err(|error| Trouble::Here(cannot_write(folder, &error)))?;
             return Ok((head.of(file), Origin::Before(taken)));
         }
-        Ok((transfer::write(client, &head, folder)?, Origin::Node))
+        Ok((transfer::write(client, &head, folder, None)?, Origin::Node))
     }
 
     fn note(&self, file: RangeFile, origin: Origin) -> Result<(), Problem> {
@@ -217,6 +217,6 @@ impl<'a> Job<'a> {
     }
 }
 
-fn connect(node: &str) -> Result<Client, Trouble> {
+pub fn connect(node: &str) -> Result<Client, Trouble> {
     Client::connect(node, OF_NODE).map_err(|error| Trouble::Node(in_words(&error)))
 }

@@ -6,23 +6,28 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use trilith::slot::RANGE_COUNT;
+use trilith::ring::Mode;
 
-use crate::operate::{Moving, Problem};
+use crate::operate::{Moving, Problem, count};
 
 /// The manifest's name in a backup's folder.
 pub const NAME: &str = "manifest.json";
 /// The folder in a backup's with a file for each range.
 pub const RANGES: &str = "ranges";
 
-/// The form of manifests that is written here. Those of form 1 know of no users and settings.
-const FORMAT: u32 = 2;
+/// The newest form of manifests. Those of form 1 know of no users and settings.
+const FORMAT: u32 = 3;
+/// Backups of cluster mode need nothing newer, so that older versions can restore them.
+const CLUSTER_FORMAT: u32 = 2;
 
 /// A backup that is complete.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
     /// The form of the manifest.
     pub format: u32,
+    /// The mode of the cluster.
+    #[serde(default)]
+    pub mode: Mode,
     /// The version of the program that wrote it.
     pub trilith: String,
     /// When the backup was begun, in milliseconds since 1970: everything that was acknowledged before is in it.
@@ -49,7 +54,7 @@ pub struct Manifest {
     /// The number of libraries of functions, which have a file of their own if there are any.
     #[serde(default)]
     pub libraries: usize,
-    /// The files, each range once, in order.
+    /// The files, in order: one for each range or, in standalone mode, for each span of keys.
     pub ranges: Vec<RangeFile>,
 }
 
@@ -69,6 +74,9 @@ pub struct UsersFile {
 pub struct RangeFile {
     /// The range.
     pub range: u32,
+    /// The part of the range that is in it, in standalone mode.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub span: Option<Span>,
     /// The file, in [`RANGES`].
     pub file: String,
     /// The last entry whose effect is in it: its term.
@@ -88,6 +96,19 @@ pub struct RangeFile {
     pub crc64: String,
 }
 
+/// Consecutive keys of a range, between two boundaries that a node has named.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    /// Its position among the spans, from 0.
+    pub number: u32,
+    /// Where it begins; empty for the first.
+    pub start: String,
+    /// Where the next begins; `None` for the last.
+    pub end: Option<String>,
+    /// When the backup was begun that read the first span, in milliseconds since 1970.
+    pub begun_ms: u64,
+}
+
 /// An entry of a range's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Changed {
@@ -102,9 +123,14 @@ pub struct Changed {
 impl Manifest {
     /// Of a backup of these ranges, which is complete now.
     pub fn new(begun_ms: u64, ended_ms: u64, mut ranges: Vec<RangeFile>) -> Self {
-        ranges.sort_by_key(|file| file.range);
+        ranges.sort_by_key(RangeFile::key);
+        let (format, mode) = match ranges.iter().any(|file| file.span.is_some()) {
+            true => (FORMAT, Mode::Standalone),
+            false => (CLUSTER_FORMAT, Mode::Cluster),
+        };
         Self {
-            format: FORMAT,
+            format,
+            mode,
             trilith: env!("CARGO_PKG_VERSION").to_owned(),
             begun_ms,
             ended_ms,
@@ -161,10 +187,10 @@ impl Manifest {
     fn check(&self) -> Result<(), String> {
         let mut seen = BTreeSet::new();
         for file in &self.ranges {
-            if file.range >= u32::from(RANGE_COUNT) {
+            if !self.mode.ranges().contains(&file.range) {
                 return Err(format!("invalid range {}", file.range));
             }
-            if !seen.insert(file.range) {
+            if !seen.insert(file.range) && self.mode == Mode::Cluster {
                 return Err(format!("range {} is listed twice", file.range));
             }
             if !is_plain(&file.file) {
@@ -182,7 +208,18 @@ impl Manifest {
         if let Some(users) = self.users.as_ref().filter(|users| !is_plain(&users.file)) {
             return Err(format!("invalid users file name {:?}", users.file));
         }
-        match (0..u32::from(RANGE_COUNT)).find(|range| !seen.contains(range)) {
+        let has_all_spans = RangeFile::consecutive(&self.ranges) == self.ranges.len()
+            && self.ranges.last().is_some_and(RangeFile::is_last);
+        match self.mode {
+            Mode::Standalone if !has_all_spans => {
+                return Err("the files do not cover all keys of one state".into());
+            }
+            Mode::Cluster if self.ranges.iter().any(|file| file.span.is_some()) => {
+                return Err("a range of cluster mode is divided into spans".into());
+            }
+            _ => {}
+        }
+        match self.mode.ranges().find(|range| !seen.contains(range)) {
             Some(range) => Err(format!("range {range} is missing")),
             None => Ok(()),
         }
@@ -199,6 +236,14 @@ impl Manifest {
     /// A range's file.
     pub fn file(&self, range: u32) -> Option<&RangeFile> {
         self.ranges.iter().find(|file| file.range == range)
+    }
+
+    /// A number of its files in words: as ranges, where each has one.
+    pub fn count_files(&self, number: u64) -> String {
+        match self.mode {
+            Mode::Cluster => count(number, "range"),
+            Mode::Standalone => count(number, "file"),
+        }
     }
 
     /// Keys of all files.
@@ -219,6 +264,34 @@ pub(super) fn is_plain(name: &str) -> bool {
 }
 
 impl RangeFile {
+    /// Its range, and the number of its span.
+    pub fn key(&self) -> (u32, u32) {
+        (self.range, self.span.as_ref().map_or(0, |span| span.number))
+    }
+
+    /// Whether it is the span with which its range ends.
+    pub fn is_last(&self) -> bool {
+        self.span.as_ref().is_some_and(|span| span.end.is_none())
+    }
+
+    /// How many of `files` are spans of one state that follow each other from the first key on.
+    pub fn consecutive(files: &[Self]) -> usize {
+        let mut next = Some("");
+        let continues = |file: &&Self| file.changed == files[0].changed;
+        let mut count = 0;
+        for span in files
+            .iter()
+            .take_while(continues)
+            .map_while(|file| file.span.as_ref())
+        {
+            if next != Some(&span.start) {
+                break;
+            }
+            (next, count) = (span.end.as_deref(), count + 1);
+        }
+        count
+    }
+
     /// Where it lies in a backup.
     pub fn path(&self, folder: &Path) -> PathBuf {
         folder.join(RANGES).join(&self.file)
@@ -239,6 +312,7 @@ mod tests {
     fn file(range: u32) -> RangeFile {
         RangeFile {
             range,
+            span: None,
             file: format!("{range}-7.rdb"),
             term: 2,
             index: 7,
@@ -255,13 +329,39 @@ mod tests {
     }
 
     fn complete() -> Manifest {
-        Manifest::new(1, 2, (0..u32::from(RANGE_COUNT)).rev().map(file).collect())
+        Manifest::new(1, 2, Mode::Cluster.ranges().rev().map(file).collect())
     }
 
     fn refused(change: impl FnOnce(&mut Manifest)) -> String {
         let mut manifest = complete();
         change(&mut manifest);
         Manifest::decode(&manifest.encode()).expect_err("it is refused")
+    }
+
+    #[test]
+    fn a_standalone_backup_needs_every_span_of_one_state() {
+        let span = |number, start: &str, end: Option<&str>| RangeFile {
+            span: Some(Span {
+                number,
+                start: start.to_owned(),
+                end: end.map(str::to_owned),
+                begun_ms: 1,
+            }),
+            ..file(0)
+        };
+        let spans = vec![
+            span(0, "", Some("01")),
+            span(1, "01", Some("02")),
+            span(2, "02", None),
+        ];
+        let whole = Manifest::new(1, 2, spans);
+        assert_eq!(Manifest::decode(&whole.encode()).as_ref(), Ok(&whole));
+        for number in 0..3 {
+            let (mut lacking, mut mixed) = (whole.clone(), whole.clone());
+            lacking.ranges.remove(number);
+            mixed.ranges[number].changed.index += 1;
+            assert!(lacking.check().is_err() && mixed.check().is_err());
+        }
     }
 
     #[test]

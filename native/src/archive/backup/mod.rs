@@ -3,6 +3,7 @@
 //! ```text
 //! DIR/manifest.json              what is there; written last
 //! DIR/ranges/RANGE-INDEX.rdb     the keys of a range
+//! DIR/ranges/0-INDEX-SPAN.rdb    in standalone mode, a span of them
 //! ```
 //!
 //! A range comes from any node that can show that its replica has everything that was acknowledged (`RING BACKUP`).
@@ -19,6 +20,7 @@ mod load;
 mod manifest;
 mod previous;
 mod settings;
+mod spans;
 mod target;
 mod transfer;
 
@@ -27,6 +29,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use trilith::Runtime;
+use trilith::ring::Mode;
 
 use super::args::BackupArgs;
 use crate::NativeRuntime;
@@ -43,6 +46,7 @@ use job::{Job, Origin};
 use manifest::{Manifest, RangeFile};
 use previous::{Previous, Taken};
 use settings::Settings;
+use spans::Spans;
 use target::Target;
 
 const NOT_ONE_MOMENT: &str = "The backup is NOT a single point-in-time snapshot and may contain part of a \
@@ -64,13 +68,23 @@ pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
     let target = Target::open(&args.to)?;
     let settings = Settings::ask(&address, &status);
     let mut remarks = settings.remarks.clone();
-    let job = Job::new(&holders, &target, previous.as_ref());
-    let is_alone = status.members.len() == 1;
-    if !(is_alone && job.read_at_one_moment(&address)?) {
-        job.read_each_range(args.parallel)?;
-        remarks.extend(is_alone.then(|| NOT_ONE_MOMENT.to_owned()));
-    }
-    let done = job.finish();
+    let done = match status.mode {
+        Mode::Standalone => {
+            Spans::new(&holders, &target, previous.as_ref(), args.file_size).read()?
+        }
+        Mode::Cluster => {
+            let job = Job::new(&holders, &target, previous.as_ref());
+            let is_alone = status.members.len() == 1;
+            if !(is_alone && job.read_at_one_moment(&address)?) {
+                job.read_each_range(args.parallel)?;
+                remarks.extend(is_alone.then(|| NOT_ONE_MOMENT.to_owned()));
+            }
+            job.finish()
+        }
+    };
+    // A backup that was resumed has the state of its first attempt.
+    let first_span = done.first().and_then(|(file, _)| file.span.as_ref());
+    let begun = first_span.map_or(begun, |span| span.begun_ms.min(begun));
     let summary = Summary::of(&done, previous.as_ref().map(|previous| &*previous.folder));
     let files = done.into_iter().map(|(file, _)| file).collect();
     let mut manifest = Manifest {
@@ -92,6 +106,11 @@ pub fn backup(args: &BackupArgs) -> Result<(), Problem> {
         }
         false => summary.text(args, &manifest, began.elapsed()) + &remarks.join("\n"),
     })
+}
+
+/// The mode of the cluster whose backup this is, if its manifest can be read.
+pub fn mode_of(folder: &Path) -> Option<Mode> {
+    Some(Manifest::read(folder).ok()?.mode)
 }
 
 /// How many ranges came from somewhere, and their bytes.
@@ -130,9 +149,9 @@ impl<'a> Summary<'a> {
 
     fn text(&self, args: &BackupArgs, manifest: &Manifest, took: Duration) -> String {
         let mut text = format!(
-            "Backed up {} in {} ranges to {} ({}, {:.1} s).\n",
+            "Backed up {} in {} to {} ({}, {:.1} s).\n",
             count(manifest.keys(), "key"),
-            manifest.ranges.len(),
+            manifest.count_files(manifest.ranges.len() as u64),
             args.to.display(),
             human(manifest.bytes()),
             took.as_secs_f64(),
@@ -149,7 +168,7 @@ impl<'a> Summary<'a> {
             ),
         ] {
             if part.ranges > 0 {
-                let ranges = count(part.ranges, "range");
+                let ranges = manifest.count_files(part.ranges);
                 text.push_str(&format!("{ranges} ({}) {how}.\n", human(part.bytes)));
             }
         }
@@ -167,7 +186,9 @@ impl<'a> Summary<'a> {
         json!({
             "to": args.to.display().to_string(),
             "from_last": self.previous.map(|folder| folder.display().to_string()),
-            "ranges": manifest.ranges.len(),
+            "mode": manifest.mode,
+            "ranges": manifest.mode.range_count(),
+            "files": manifest.ranges.len(),
             "keys": manifest.keys(),
             "bytes": manifest.bytes(),
             "users": manifest.users.as_ref().map(|users| users.users),

@@ -46,9 +46,20 @@ impl Previous {
     /// The file of a range, if nothing has changed since, and if it is there as the manifest says.
     pub fn unchanged(&self, range: u32, changed: Changed) -> Option<&RangeFile> {
         let file = self.manifest.file(range)?;
-        let is_same = file.changed == changed;
+        let is_same = file.changed == changed && file.span.is_none();
         let is_there = || has_ending(&file.path(&self.folder), file).unwrap_or(false);
         (is_same && is_there()).then_some(file)
+    }
+
+    /// The spans of a backup in standalone mode, if nothing has changed since, and if all are there.
+    pub fn unchanged_spans(&self, changed: Changed) -> Option<&[RangeFile]> {
+        let is_unchanged = |file: &RangeFile| {
+            file.span.is_some()
+                && file.changed == changed
+                && has_ending(&file.path(&self.folder), file).unwrap_or(false)
+        };
+        let files = &self.manifest.ranges;
+        files.iter().all(is_unchanged).then_some(files)
     }
 
     /// Takes a file over into another backup.

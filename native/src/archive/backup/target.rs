@@ -24,7 +24,7 @@ pub struct Target {
     folder: PathBuf,
     list: Mutex<File>,
     /// Files that are complete, of this attempt or an earlier one.
-    earlier: Mutex<BTreeMap<u32, RangeFile>>,
+    earlier: Mutex<BTreeMap<(u32, u32), RangeFile>>,
 }
 
 impl Target {
@@ -83,7 +83,22 @@ impl Target {
 
     /// A file that an earlier attempt has completed.
     pub fn earlier(&self, range: u32) -> Option<RangeFile> {
-        self.earlier.lock().get(&range).cloned()
+        self.earlier.lock().get(&(range, 0)).cloned()
+    }
+
+    /// The spans that an earlier attempt has completed, as far as they are intact and follow each other.
+    pub fn earlier_spans(&self) -> Vec<RangeFile> {
+        let is_intact =
+            |file: &RangeFile| has_ending(&file.path(&self.folder), file).unwrap_or(false);
+        let mut spans: Vec<RangeFile> = self
+            .earlier
+            .lock()
+            .values()
+            .cloned()
+            .take_while(is_intact)
+            .collect();
+        spans.truncate(RangeFile::consecutive(&spans));
+        spans
     }
 
     /// Records a file that is complete and synced.
@@ -91,7 +106,7 @@ impl Target {
         // A line of its own, which a reader sees whole or not at all.
         let mut line = serde_json::to_vec(file).unwrap_or_default();
         line.push(b'\n');
-        self.earlier.lock().insert(file.range, file.clone());
+        self.earlier.lock().insert(file.key(), file.clone());
         let written = self.list.lock().write_all(&line);
         written.map_err(|error| cannot_write(&self.folder, &error))
     }
@@ -129,12 +144,12 @@ pub fn is_backup(folder: &Path) -> bool {
     folder.join(NAME).is_file() || folder.join(LIST).is_file()
 }
 
-/// The files that a list names, the newest of each range.
-pub(super) fn read_list(bytes: &[u8]) -> BTreeMap<u32, RangeFile> {
+/// The files that a list names, the newest of each range and span.
+pub(super) fn read_list(bytes: &[u8]) -> BTreeMap<(u32, u32), RangeFile> {
     let lines = bytes.split(|&byte| byte == b'\n');
     let files = lines.filter_map(|line| serde_json::from_slice::<RangeFile>(line).ok());
     let files = files.filter(|file| is_plain(&file.file));
-    files.map(|file| (file.range, file)).collect()
+    files.map(|file| (file.key(), file)).collect()
 }
 
 /// The folder that something lies in.
@@ -176,6 +191,7 @@ mod tests {
     fn file(range: u32) -> RangeFile {
         RangeFile {
             range,
+            span: None,
             file: format!("{range}-1.rdb"),
             term: 1,
             index: 1,

@@ -4,10 +4,12 @@ use std::io;
 use std::path::Path;
 
 use serde::Deserialize;
-use trilith::archive::rdb::{EncodeOptions, Sizes, Writer};
+use trilith::archive::rdb::{EncodeOptions, Sizes, Writer, Written};
+use trilith::archive::{MODE_FIELD, POSITIONS_FIELD};
 use trilith::command::Reply;
+use trilith::ring::Mode;
 
-use super::manifest::{Changed, RANGES, RangeFile};
+use super::manifest::{Changed, RANGES, RangeFile, Span};
 use super::target::{cannot_write, ending};
 use crate::archive::folder::Folder;
 use crate::block_on;
@@ -75,6 +77,8 @@ pub enum State {
     Newest,
     /// The one that [`pin_all`] has pinned on this connection.
     Pinned,
+    /// The one that the node has kept of a backup which was interrupted.
+    Kept,
 }
 
 /// Has a lone node pin all ranges at one moment. False if it has peers, or is of a version that cannot.
@@ -91,7 +95,11 @@ pub fn pin_all(client: &mut Client) -> Result<bool, Trouble> {
 pub fn open(client: &mut Client, range: u32, state: State) -> Result<Head, Trouble> {
     let range = range.to_string();
     let mut request = vec!["RING", "BACKUP", "OPEN", &range];
-    request.extend((state == State::Pinned).then_some("PINNED"));
+    request.extend(match state {
+        State::Newest => None,
+        State::Pinned => Some("PINNED"),
+        State::Kept => Some("KEPT"),
+    });
     let reply = client.ask(&request);
     let reply = reply.map_err(|error| silent(&error))?;
     let head = match &reply {
@@ -103,19 +111,51 @@ pub fn open(client: &mut Client, range: u32, state: State) -> Result<Head, Troub
 
 /// Has a node unpin it.
 pub fn close(client: &mut Client) -> Result<(), Trouble> {
-    match client.ask(&["RING", "BACKUP", "CLOSE"]) {
+    command(client, &["RING", "BACKUP", "CLOSE"])
+}
+
+/// Has a node continue the range that was opened at the start of a span.
+pub fn seek(client: &mut Client, boundary: &str) -> Result<(), Trouble> {
+    command(client, &["RING", "BACKUP", "SEEK", boundary])
+}
+
+fn command(client: &mut Client, words: &[&str]) -> Result<(), Trouble> {
+    match client.ask(words) {
         Ok(Reply::Error(text)) => Err(refused(&Reply::Error(text))),
         Ok(_) => Ok(()),
         Err(error) => Err(silent(&error)),
     }
 }
 
-/// Writes the range that was opened to a file, which is complete and synced when this returns.
-pub fn write(client: &mut Client, head: &Head, folder: &Path) -> Result<RangeFile, Trouble> {
-    let name = format!("{}-{}.rdb", head.range, head.index);
-    let written = block_on(write_file(client, head, folder, &name))?;
+/// Ends a span, if one can end here, and returns its boundary.
+fn split(client: &mut Client) -> Result<Option<String>, Trouble> {
+    match client
+        .ask(&["RING", "BACKUP", "SPLIT"])
+        .map_err(|error| silent(&error))?
+    {
+        Reply::Bulk(boundary) => Ok(Some(String::from_utf8_lossy(&boundary).into_owned())),
+        Reply::Null => Ok(None),
+        reply => Err(refused(&reply)),
+    }
+}
+
+/// Writes the range that was opened to a file, which is complete and synced when this returns. With a `span` and its
+/// size in bytes, the file ends at the first key after that size.
+pub fn write(
+    client: &mut Client,
+    head: &Head,
+    folder: &Path,
+    span: Option<(Span, u64)>,
+) -> Result<RangeFile, Trouble> {
+    let (span, span_bytes) = span.unzip();
+    let name = match &span {
+        Some(span) => format!("{}-{}-{}.rdb", head.range, head.index, span.number),
+        None => format!("{}-{}.rdb", head.range, head.index),
+    };
+    let (written, end) = block_on(write_file(client, head, folder, &name, span_bytes))?;
     let mut file = RangeFile {
         range: head.range,
+        span: span.map(|span| Span { end, ..span }),
         file: name,
         term: head.term,
         index: head.index,
@@ -135,37 +175,50 @@ async fn write_file(
     head: &Head,
     folder: &Path,
     name: &str,
-) -> Result<trilith::archive::rdb::Written, Trouble> {
+    span_bytes: Option<u64>,
+) -> Result<(Written, Option<String>), Trouble> {
     let here = |error: trilith::Error| {
         let error = io::Error::other(error.to_string());
         Trouble::Here(cannot_write(folder, &error))
     };
-    let sizes = Sizes {
-        keys: head.keys,
-        keys_with_deadline: head.keys_with_deadline,
-    };
+    // How many keys a span will have is not known.
+    let sizes = span_bytes.map_or(
+        Sizes {
+            keys: head.keys,
+            keys_with_deadline: head.keys_with_deadline,
+        },
+        |_| Sizes::default(),
+    );
     let time_s = (head.time_ms / 1000).to_string();
     let at = format!("{}={}", head.range, head.index);
-    let aux: [(&str, &[u8]); 3] = [
+    let mut aux: Vec<(&str, &[u8])> = vec![
         ("ctime", time_s.as_bytes()),
         ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
-        ("trilith-at", at.as_bytes()),
+        (POSITIONS_FIELD, at.as_bytes()),
     ];
+    aux.extend(span_bytes.map(|_| (MODE_FIELD, Mode::Standalone.name().as_bytes())));
     let storage = Folder::new(folder.join(RANGES));
     let writer = Writer::create(storage, name, EncodeOptions::default(), &aux, sizes);
     let mut writer = writer.await.map_err(here)?;
     let request = ["RING", "BACKUP", if head.rdb { "RDB" } else { "NEXT" }];
+    let mut bytes = 0;
     loop {
+        if span_bytes.is_some_and(|span_bytes| bytes > span_bytes)
+            && let Some(end) = split(client)?
+        {
+            return Ok((writer.finish().await.map_err(here)?, Some(end)));
+        }
         let reply = client.ask(&request).map_err(|error| silent(&error))?;
         let Reply::Array(words) = &reply else {
             return Err(refused(&reply));
         };
         if words.is_empty() {
-            return writer.finish().await.map_err(here);
+            return Ok((writer.finish().await.map_err(here)?, None));
         }
         for entry in words.chunks(3) {
             let written = match entry {
                 [Reply::Int(keys), Reply::Bulk(items)] => {
+                    bytes += items.len() as u64;
                     writer.items(items, keys.unsigned_abs()).await
                 }
                 [

@@ -13,6 +13,7 @@ use trilith::archive::aof::{Chain, Covered};
 use trilith::restore::{
     Depth, Gathered, Libraries, Log, Options, Report, Sink, Standing, Survey, covered_by_all,
 };
+use trilith::ring::Mode;
 use trilith::{Error, Runtime};
 
 use super::folder::Folder;
@@ -32,6 +33,7 @@ pub struct Archive {
     /// The node's directory.
     directory: PathBuf,
     origin: Origin,
+    mode: Mode,
     source: Source,
     log: Log<Folder>,
     survey: Survey,
@@ -60,6 +62,7 @@ impl Archive {
         Ok(Self {
             directory: directory.to_owned(),
             origin: Origin::of(directory),
+            mode: source.mode().await,
             source,
             log,
             survey,
@@ -78,6 +81,8 @@ impl Archive {
 /// What a cluster is to be restored from.
 pub struct Plan {
     archives: Vec<Archive>,
+    /// The mode of the cluster that wrote them.
+    pub mode: Mode,
     gathered: Gathered,
     wanted: Wanted,
     /// What is not certain, or not there; and what was restored besides keys.
@@ -98,13 +103,6 @@ impl Plan {
         for directory in directories {
             archives.push(Archive::look(directory, wanted.to).await?);
         }
-        let mut maps = archives.iter().flat_map(|archive| &archive.origin.map);
-        if maps.any(|map| map.mode == trilith::ring::Mode::Standalone) {
-            return Err(Problem::failed(
-                "cannot combine the archives of a cluster in standalone mode",
-                "every node has all keys: pass the data directory of one node, without --partial",
-            ));
-        }
         let mut remarks = find::check_cluster(&archives)?;
         let last = archives.iter().filter_map(|archive| archive.survey.last());
         let last = last.max();
@@ -120,7 +118,8 @@ impl Plan {
             Some((_, standing)) => standing.clone(),
             None => Standing::default(),
         });
-        let gathered = Gathered::of(&standings.collect::<Vec<_>>());
+        let mode = mode_of(&archives);
+        let gathered = Gathered::of(&standings.collect::<Vec<_>>(), mode);
         if !gathered.missing.is_empty() {
             let ranges = name_ranges(&gathered.missing);
             if !partial {
@@ -139,6 +138,7 @@ impl Plan {
         }
         Ok(Self {
             archives,
+            mode,
             gathered,
             wanted,
             remarks,
@@ -185,7 +185,7 @@ impl Plan {
                 continue;
             };
             let bar = Bar::new(&format!("Loading {}", archive.directory.display()));
-            let only = ranges.iter().copied().collect();
+            let only = (self.mode == Mode::Cluster).then(|| ranges.iter().copied().collect());
             let loaded = archive.log.load_ranges(
                 &archive.survey,
                 (chain, standing),
@@ -205,10 +205,18 @@ impl Plan {
     }
 }
 
+/// The mode of the cluster. The archive of a node that never had a replica does not record it.
+fn mode_of(archives: &[Archive]) -> Mode {
+    let mut modes = archives.iter().map(|archive| archive.mode);
+    modes
+        .find(|&mode| mode == Mode::Standalone)
+        .unwrap_or_default()
+}
+
 /// The seconds that all ranges are covered in, as a remedy.
 fn covered(archives: &[Archive]) -> (Vec<Covered>, String) {
     let surveys: Vec<&Survey> = archives.iter().map(|archive| &archive.survey).collect();
-    let covered = covered_by_all(&surveys);
+    let covered = covered_by_all(&surveys, mode_of(archives));
     let text = words::covered(&covered);
     (covered, text)
 }

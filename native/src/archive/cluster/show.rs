@@ -2,7 +2,6 @@
 
 use serde_json::{Value, json};
 use trilith::restore::Report;
-use trilith::slot::RANGE_COUNT;
 
 use super::super::time;
 use super::{Archive, Plan};
@@ -60,7 +59,7 @@ pub fn json(plan: &Plan, report: &Report, keys: u64) -> Value {
         "keys": keys,
         "expired": report.expired,
         "last": report.last,
-        "ranges": usize::from(RANGE_COUNT) - plan.gathered.missing.len(),
+        "ranges": usize::from(plan.mode.range_count()) - plan.gathered.missing.len(),
         "missing": plan.gathered.missing,
         "behind": plan.gathered.behind,
         "remarks": plan.remarks,

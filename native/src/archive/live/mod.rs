@@ -9,6 +9,7 @@ use std::ops::ControlFlow;
 use trilith::archive::aof::encode;
 use trilith::command::{Command, DATABASES, Reply};
 use trilith::restore::Sink;
+use trilith::ring::Mode;
 use trilith::{Error, ErrorKind, Result};
 
 use super::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
@@ -23,6 +24,8 @@ pub struct Live {
     may_flush: bool,
     /// How many databases the server lets a client use.
     databases: u8,
+    /// What it says in its reply to HELLO; cluster mode if it does not.
+    mode: Mode,
 }
 
 /// A batch whose replies are yet to be read: runs of so many commands in a database.
@@ -34,6 +37,7 @@ impl Live {
         let mut live = Self::open(address)?;
         // A cluster of which some node cannot be asked is not taken to be empty.
         let may_be_empty = live.own_keys()? == 0;
+        live.mode = live.ask_mode()?;
         live.may_flush = may_flush || may_be_empty && live.keys().is_ok_and(|keys| keys == 0);
         Ok(live)
     }
@@ -44,7 +48,19 @@ impl Live {
             connection: Connection::new(Link::connect(address, CONNECT_LIMIT, ANSWER_LIMIT)?),
             may_flush: false,
             databases: 1,
+            mode: Mode::Cluster,
         })
+    }
+
+    fn ask_mode(&mut self) -> io::Result<Mode> {
+        let Reply::Array(fields) = self.connection.ask(&["HELLO"])? else {
+            return Ok(Mode::Cluster);
+        };
+        let mode = fields.chunks(2).find_map(|field| match field {
+            [Reply::Bulk(name), Reply::Bulk(value)] if *name == "mode" => Mode::named(value),
+            _ => None,
+        });
+        Ok(mode.unwrap_or_default())
     }
 
     /// The server's address.
@@ -192,5 +208,9 @@ impl Sink for Live {
             let why = crate::operate::in_words(&error);
             Error::new(ErrorKind::Failed, DOING, why)
         })
+    }
+
+    fn mode(&self) -> Mode {
+        self.mode
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! A node applies FLUSHALL and DBSIZE to the ranges that it leads. Asking each node once is not enough: a range may have
 //! no leader, or move to a node that has been asked already. So a range counts as done only if a node led it in the same
-//! term before and after the command.
+//! term before and after the command. In standalone mode any node answers for all keys.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde::Deserialize;
 use trilith::command::Reply;
+use trilith::ring::Mode;
 use trilith::slot::RANGE_COUNT;
 
 use super::Live;
@@ -39,6 +40,9 @@ impl Live {
         &mut self,
         mut action: impl FnMut(&mut Self) -> Step,
     ) -> io::Result<Option<Reply>> {
+        if self.mode == Mode::Standalone {
+            return Ok(action(self)?.break_value());
+        }
         let mut missing: BTreeSet<u32> = (0..RANGE_COUNT.into()).collect();
         let began = Instant::now();
         loop {

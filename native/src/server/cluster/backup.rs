@@ -6,6 +6,8 @@
 //!
 //! On a lone node transactions span ranges, so PIN holds all of them at one moment, and OPEN with PINNED reads from that.
 
+mod spans;
+
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +36,11 @@ const WAIT_MOST: Duration = Duration::from_secs(10);
 /// A part's keys and values, about.
 const PART_BYTES: usize = 256 << 10;
 
+const NOT_OPEN: Reply = Reply::error(
+    "ERR no backup is open on this connection; run RING BACKUP OPEN range first (a backup expires after 60 seconds \
+     idle)",
+);
+
 /// The backups that are read on a node. Cloning shares it.
 #[derive(Clone)]
 pub struct Backups {
@@ -41,6 +48,7 @@ pub struct Backups {
     /// When the next part may be read.
     next: Arc<Mutex<Instant>>,
     idle: Duration,
+    kept: spans::Kept,
 }
 
 impl Default for Backups {
@@ -49,6 +57,7 @@ impl Default for Backups {
             open: Arc::new(Semaphore::new(OPEN_MOST)),
             next: Arc::new(Mutex::new(Instant::now())),
             idle: IDLE,
+            kept: spans::Kept::default(),
         }
     }
 }
@@ -257,6 +266,11 @@ pub async fn answer(
         [word, name, from] if is(word, "open") && is(from, "pinned") => {
             open_pinned(name, cluster_session)
         }
+        [word, name, from] if is(word, "open") && is(from, "kept") => {
+            spans::open_kept(name, cluster_session, member)
+        }
+        [word] if is(word, "split") => spans::split(cluster_session, member),
+        [word, boundary] if is(word, "seek") => spans::seek(boundary, cluster_session),
         [word] if is(word, "next") || is(word, "rdb") => {
             next_part(is(word, "rdb"), cluster_session, member).await
         }
@@ -329,15 +343,13 @@ async fn next_part(as_rdb: bool, cluster_session: &mut ClusterSession, member: &
     let moving = view.map.as_ref().map(|map| map.moving);
     let rate = moving.map_or(u64::MAX, |moving| moving.bytes_per_second);
     let Some(open) = &mut cluster_session.backup else {
-        return refused(
-            "no backup is open on this connection; run RING BACKUP OPEN range first (a backup expires after 60 \
-             seconds idle)",
-        );
+        return NOT_OPEN;
     };
     let part = open.part(as_rdb, rate).await;
     match part {
         Ok((reply, false)) => reply,
         Ok((reply, true)) => {
+            member.backups.kept.release(open.backup.position());
             cluster_session.backup = None;
             reply
         }

@@ -75,7 +75,7 @@ const SECTIONS: [Section; 10] = [
     Section {
         title: "Cluster and replication",
         note: "A single node is a cluster of one and also reports these metrics. Keys are divided among 256 data\n\
-               ranges; one more range, the meta range, stores the cluster map.",
+               ranges, or kept in one in standalone mode; one more range, the meta range, stores the cluster map.",
         starts: &[
             "trilith_elections_total",
             "trilith_snapshots_sent_total",

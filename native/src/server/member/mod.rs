@@ -163,9 +163,11 @@ impl Member {
             true => (founding.start.clone(), None),
             false => joining::begin(&bus, &config.membership, &founding.start).await?,
         };
+        let mode = choose(of_cluster)?;
+        of_cluster.into_iter().for_each(mode::explain_join);
         let options = DriverOptions {
             start,
-            mode: choose(of_cluster)?,
+            mode,
             ..founding.clone()
         };
         let driver = Driver::start(store, Arc::new(bus.clone()), options).await;

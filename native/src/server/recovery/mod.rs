@@ -246,6 +246,10 @@ impl Lost<'_> {
         let exchange = Exchange::begin(&self.config.data).map_err(of_begin)?;
         let recovery = self.look().await?;
         let map = last_map::read(&self.config.data);
+        let founding = &DriverOptions {
+            mode: map.as_ref().map_or(recovery.mode().await, |map| map.mode),
+            ..founding.clone()
+        };
         let loaded = load(&recovery, &exchange.draft(), founding, map.as_ref()).await;
         let (loaded, keys) = loaded.map_err(|error| self.hopeless(&error))?;
         let aside = aside_in(&self.config.data);
@@ -282,7 +286,6 @@ async fn load(
 ) -> trilith::Result<(Report, u64)> {
     let founding = DriverOptions {
         store: to_be_loaded(founding.store.clone()),
-        mode: map.map_or(founding.mode, |map| map.mode),
         ..founding.clone()
     };
     let mut node = node::open(draft, founding).await?;

@@ -14,13 +14,19 @@ export const pictureOf = ({ atMs, status, nodes, masters }: Survey): Frame => {
   numbers.set([n, w, r], 11);
   numbers[15] = masters.filter((master) => master === 0).length;
   const arcsAt = HEAD + nodes.length * NODE;
+  // In standalone mode the one range is drawn as the whole ring.
+  const rangeOf = (arc: number): number => Math.floor((arc * masters.length) / ARCS);
+  const holders = masters.map(() => 0);
   nodes.forEach((node, place) => {
     const { number, heard, member } = node;
-    const copies = (heard?.copies ?? []).filter(({ range, role }) => range < ARCS && role !== 'void');
+    const copies = (heard?.copies ?? []).filter(({ range, role }) => range < masters.length && role !== 'void');
     const leads = masters.filter((master) => master === number).length;
     numbers.set([number, STATES.indexOf(stateOf(node)), leads, heard ? copies.length : member.copies], HEAD + place * NODE);
-    for (const { range } of copies) numbers[arcsAt + range * ARC + 2]! += 2 ** (number - 1);
+    for (const { range } of copies) holders[range]! += 2 ** (number - 1);
   });
-  masters.forEach((master, arc) => { numbers[arcsAt + arc * ARC] = master; });
+  for (let arc = 0; arc < ARCS; arc++) {
+    numbers[arcsAt + arc * ARC] = masters[rangeOf(arc)]!;
+    numbers[arcsAt + arc * ARC + 2] = holders[rangeOf(arc)]!;
+  }
   return new Frame(numbers);
 };

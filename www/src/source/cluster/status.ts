@@ -25,6 +25,8 @@ export interface Status {
   me: string;
   /** Of the map that it knows. */
   version: number;
+  /** Absent from older nodes, which are in cluster mode. */
+  mode?: 'cluster' | 'standalone';
   quorum: { n: number; w: number; r: number } | null;
   moving: { paused: boolean; bytes_per_second: number; at_once: number } | null;
   members: Member[];

@@ -29,24 +29,26 @@ export interface Survey {
   /** What the node says that the page came from. */
   status: Status;
   nodes: readonly Seen[];
-  /** Who masters each arc, by number; 0 for nobody. */
+  /** The leader of each data range, by number; 0 for nobody. */
   masters: readonly number[];
   progress: Progress;
 }
 
+export const isStandalone = (survey: Survey | undefined): boolean => survey?.status.mode === 'standalone';
+
 export const surveyOf = (atMs: number, status: Status, nodes: readonly Seen[]): Survey => ({
-  atMs, status, nodes, masters: mastersOf(nodes), progress: progressOf(nodes),
+  atMs, status, nodes, masters: mastersOf(nodes, status.mode === 'standalone' ? 1 : ARCS), progress: progressOf(nodes),
 });
 
 /** Who says that it is the master is, and of several the one of the newest term. Of nodes that cannot be asked, others tell. */
-const mastersOf = (nodes: readonly Seen[]): number[] => {
-  const masters = new Array<number>(ARCS).fill(0);
-  const terms = new Array<number>(ARCS).fill(-1);
+const mastersOf = (nodes: readonly Seen[], ranges: number): number[] => {
+  const masters = new Array<number>(ranges).fill(0);
+  const terms = new Array<number>(ranges).fill(-1);
   const others = new Map(nodes.filter(({ heard, isDown }) => !heard && !isDown).map(({ member, number }) => [member.id, number]));
   for (const { number, heard } of nodes) {
     for (const { range, role, master, term } of heard?.copies ?? []) {
       const by = role === 'master' ? number : others.get(master ?? '');
-      if (range >= ARCS || by === undefined || term <= terms[range]!) continue;
+      if (range >= ranges || by === undefined || term <= terms[range]!) continue;
       masters[range] = by;
       terms[range] = term;
     }
@@ -68,7 +70,12 @@ export interface Move {
   share: number;
 }
 
-export const movesOf = ({ nodes }: Survey): Move[] => {
+/** In standalone mode, a learner that is this close to the leader is there to stay. */
+const CAUGHT_UP = 0.99;
+
+export const movesOf = (survey: Survey): Move[] => learnersOf(survey).filter(({ share }) => !isStandalone(survey) || share < CAUGHT_UP);
+
+const learnersOf = ({ nodes }: Survey): Move[] => {
   const byId = new Map(nodes.map((node) => [node.member.id, node]));
   return nodes.flatMap(({ number: from, heard }) =>
     (heard?.copies ?? []).filter(({ role }) => role === 'master').flatMap(({ range, last, learners }) =>
@@ -86,7 +93,7 @@ export const countsOf = ({ nodes }: Survey): Map<string, number> =>
 
 /** How many requests a second each arc had between two surveys. A node that has started again counts from 0. */
 export const heatBetween = (before: Survey, after: Survey): number[] => {
-  const heat = new Array<number>(ARCS).fill(0);
+  const heat = new Array<number>(after.masters.length).fill(0);
   const [then, seconds] = [countsOf(before), (after.atMs - before.atMs) / 1000];
   for (const [key, count] of countsOf(after)) {
     const known = then.get(key);

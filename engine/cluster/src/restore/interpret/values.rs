@@ -14,7 +14,6 @@ use trilith_redis::command::{
     Command, Condition, Expiry, Parsed, Reply, Restore, SHORT_STRING_BYTES, Set, parse,
     parse_integer,
 };
-use trilith_redis::slot::slot_of;
 use trilith_store::{Error, ErrorKind, Result};
 
 /// A RENAME, a MOVE or a COPY.
@@ -211,7 +210,7 @@ impl<K: Sink> Interpreter<'_, K> {
             self.drop_unknown(&to).await?;
         } else if removes_source
             && from.database == to.database
-            && slot_of(&from.name) == slot_of(&to.name)
+            && self.sink.mode().slot_of(&from.name) == self.sink.mode().slot_of(&to.name)
         {
             self.expiring.extend(expiring.map(|all| (to.clone(), all)));
             return self.rename(from, to).await;

@@ -12,9 +12,11 @@ mod sound;
 use super::interpret::Hold;
 use super::load::{Loader, Options, begins_with_rdb};
 use super::log::Log;
+use super::mode::mode_in;
 use super::report::{Progress, Report};
 use super::sink::Sink;
 use super::survey::{SnapshotFound, look_at_rdb};
+use trilith_redis::Mode;
 use trilith_redis::archive::DUMP;
 use trilith_redis::archive::aof::{File, Positions, names};
 use trilith_store::sorted::SortedMap;
@@ -149,6 +151,12 @@ impl<S: Storage> Recovery<S> {
     /// The files that are loaded, in order.
     pub fn files(&self) -> impl Iterator<Item = &Object> {
         self.choice.steps.iter().map(|step| &step.object)
+    }
+
+    /// The mode of the node that wrote them.
+    pub async fn mode(&self) -> Mode {
+        let mode = mode_in(&self.storage, self.files().cloned().collect());
+        mode.await.unwrap_or_default()
     }
 
     /// What is not loaded: damaged files, and what follows damage, a gap or a torn tail.

@@ -44,7 +44,10 @@ fn gathered(surveys: &[Survey]) -> Gathered {
         let chain = survey.chain_at(None).unwrap();
         survey.standing(chain, newest).unwrap()
     });
-    Gathered::of(&standings.collect::<Vec<Standing>>())
+    Gathered::of(
+        &standings.collect::<Vec<Standing>>(),
+        trilith_redis::Mode::Cluster,
+    )
 }
 
 #[test]

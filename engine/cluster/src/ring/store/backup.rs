@@ -63,7 +63,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let status = ranges.status(range)?;
         let pin = ranges.pin();
         drop(applying);
-        Ok(self.read_pinned(prefix, status, pin))
+        Ok(self.read_pinned(prefix, status, pin, &[]))
     }
 
     /// Pins the keys of all ranges as they are, between two atomic batches.
@@ -82,8 +82,19 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         })
     }
 
-    fn read_pinned(&self, range: u16, status: RangeStatus, pin: Pin<S, R>) -> RangeBackup<S, R> {
-        let walk = KeyWalk::new(pin, Range::prefix(&range.to_be_bytes()));
+    fn read_pinned(
+        &self,
+        range: u16,
+        status: RangeStatus,
+        pin: Pin<S, R>,
+        from: &[u8],
+    ) -> RangeBackup<S, R> {
+        let prefix = range.to_be_bytes();
+        let bounds = Range {
+            start: Some([&prefix, from].concat().into()),
+            ..Range::prefix(&prefix)
+        };
+        let walk = KeyWalk::new(pin, bounds);
         RangeBackup {
             store: self.clone(),
             range: range.into(),
@@ -106,7 +117,7 @@ impl<S: Storage, R: Runtime> StoreBackup<S, R> {
         let status = self.statuses.get(range as usize);
         let status = *status.ok_or_else(|| refused("not a data range"))?;
         let pin = self.pin.clone();
-        Ok(self.store.read_pinned(range as u16, status, pin))
+        Ok(self.store.read_pinned(range as u16, status, pin, &[]))
     }
 
     /// The index of the last entry of each range that it contains, by range.
@@ -132,6 +143,19 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
         let count = |count: i64| u64::try_from(count).unwrap_or(0);
         let counts = self.status.counts;
         (count(counts.keys), count(counts.with_deadline))
+    }
+
+    /// Where the next items begin, for [`Self::starting_at`]; `None` within a collection and after the last.
+    pub fn boundary(&mut self) -> Option<Bytes> {
+        Some(self.items.rest()?.slice(size_of::<u16>()..))
+    }
+
+    /// The same state, to be read from a [boundary](Self::boundary) on, as the items of another file. The empty
+    /// boundary is the beginning.
+    #[must_use]
+    pub fn starting_at(&self, boundary: &[u8]) -> Self {
+        let pin = self.items.walk.pin().clone();
+        (self.store).read_pinned(self.range as u16, self.status, pin, boundary)
     }
 
     /// The next items of an RDB file, of about `bytes`; an empty part after the last. Keys that had expired by the

@@ -167,10 +167,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// How its keys are divided among ranges.
     #[inline]
     pub fn mode(&self) -> Mode {
-        match self.ranges().has_single_range() {
-            true => Mode::Standalone,
-            false => Mode::Cluster,
-        }
+        Mode::of_store(self.ranges().has_single_range())
     }
 
     /// Whether the store has ever had a replica, which fixes its mode.

@@ -65,6 +65,9 @@ pub fn command(out: &mut Vec<u8>, words: &[impl AsRef<[u8]>]) {
 /// The annotation that begins a run of commands, without its line's end.
 pub(super) const BEGIN: &[u8] = b"#BEGIN";
 
+/// The annotation, before the first command of a file, that its node is in standalone mode.
+pub const STANDALONE: &[u8] = b"#MODE:standalone";
+
 /// Appends `#BEGIN`: the commands that follow are complete only if another annotation follows them.
 pub fn begin(out: &mut Vec<u8>) {
     out.extend_from_slice(BEGIN);

@@ -12,6 +12,7 @@ mod open;
 use super::aof::{File, Kind, Manifest, Missing, Positions, checksum, encode, names};
 use super::draft_of;
 use super::feed::Batch;
+use crate::Mode;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Durability, Writer as _};
 use trilith_store::{Error, ErrorKind, Result, Storage};
@@ -46,6 +47,8 @@ pub(crate) struct Appender<S: Storage> {
     sizes: SortedMap<String, u64>,
     /// A buffer for positions.
     lines: Vec<u8>,
+    /// Whether this process has written the mode to the present file.
+    has_mode: bool,
     /// A file that could not be ended yet.
     unended: Option<Unended>,
 }
@@ -108,13 +111,19 @@ impl<S: Storage> Appender<S> {
     ///
     /// # Errors
     /// Those of storage: then [`Self::close`] is all that may be called.
-    pub async fn write(&mut self, batch: &Batch) -> Result<()> {
+    pub async fn write(&mut self, batch: &Batch, mode: Mode) -> Result<()> {
         let Some(current) = &mut self.current else {
             return Err(not_open());
         };
         self.at.extend(batch.at.iter().copied());
         self.time_s = self.time_s.max(batch.time_s);
         self.gap = Missing::joined(self.gap.take(), batch.gap.clone());
+        // Not in the file's header: a new store has a file before it has a mode.
+        if mode == Mode::Standalone && !std::mem::replace(&mut self.has_mode, true) {
+            let line = [encode::STANDALONE, b"\r\n"].concat();
+            current.sum.update(&line);
+            current.bytes = current.writer.append(&line)?;
+        }
         current.sum.update(&batch.bytes);
         // In pieces, so that the storage need not buffer all of it.
         for piece in batch.bytes.chunks(PIECE_BYTES) {
@@ -199,6 +208,7 @@ impl<S: Storage> Appender<S> {
             time: Some(self.time_s),
             ..File::new(names::increment(seq), seq, Kind::Increment)
         };
+        self.has_mode = false;
         self.lines.clear();
         encode::timestamp(&mut self.lines, self.time_s);
         let at: Positions = self

@@ -41,6 +41,7 @@ impl<S: Storage> Appender<S> {
             cut: None,
             sizes: SortedMap::new(),
             lines: Vec::new(),
+            has_mode: false,
             unended: None,
         };
         let there: SortedMap<&str, u64> = objects.iter().filter_map(in_folder).collect();

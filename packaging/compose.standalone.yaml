@@ -1,0 +1,65 @@
+# Three nodes in standalone mode, each of which acts as the same Redis server:
+#   openssl rand -hex 32 > packaging/secret
+#   TRILITH_REQUIREPASS=secret docker compose -f packaging/compose.standalone.yaml up
+#   redis-cli -p 6379 -a secret
+# Clients on this machine use any of the ports 6379, 6389 and 6399. Containers on the same network can use the name
+# `trilith`, which resolves to every running node, with port 6379.
+name: trilith-standalone
+
+x-node: &node
+  build:
+    context: ..
+    dockerfile: packaging/Dockerfile
+  environment: &environment
+    TRILITH_MODE: standalone
+    TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
+    TRILITH_SECRET_FILE: /run/secrets/trilith
+    TRILITH_JOIN: node-1:6379,node-2:6379,node-3:6379
+  networks:
+    default:
+      aliases:
+        - trilith
+  secrets:
+    - trilith
+  stop_grace_period: 60s
+  restart: unless-stopped
+
+services:
+  node-1:
+    <<: *node
+    # Bootstraps the cluster if none of the nodes belongs to one, and otherwise joins it.
+    environment:
+      <<: *environment
+      TRILITH_FOUNDER: "yes"
+      TRILITH_ANNOUNCE: node-1:6379
+    ports:
+      - "127.0.0.1:6379:6379"
+    volumes:
+      - data-1:/data
+  node-2:
+    <<: *node
+    environment:
+      <<: *environment
+      TRILITH_ANNOUNCE: node-2:6379
+    ports:
+      - "127.0.0.1:6389:6379"
+    volumes:
+      - data-2:/data
+  node-3:
+    <<: *node
+    environment:
+      <<: *environment
+      TRILITH_ANNOUNCE: node-3:6379
+    ports:
+      - "127.0.0.1:6399:6379"
+    volumes:
+      - data-3:/data
+
+secrets:
+  trilith:
+    file: ./secret
+
+volumes:
+  data-1:
+  data-2:
+  data-3:
