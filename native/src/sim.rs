@@ -10,7 +10,8 @@ use trilith::ring::Quorum;
 use trilith::ring::replica::Mutation;
 use trilith::sim::live::{Ring, Script, Verdict};
 use trilith::sim::{
-    Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, mutation_named, shrink,
+    Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
+    mutation_named, shrink,
 };
 
 /// Run a deterministic cluster simulation with fault injection and check the results for consistency.
@@ -70,6 +71,15 @@ pub struct SimArgs {
     /// Number of script-based locks, each with its own clients.
     #[arg(long, default_value_t = 1)]
     pub locks: u8,
+
+    /// Number of key groups for multi-key transactions, which clients run by MULTI, with WATCH and as scripts. Each
+    /// group is checked for strict serializability.
+    #[arg(long, default_value_t = 2, value_name = "GROUPS")]
+    pub transactions: u8,
+
+    /// Fail the run if a cluster executes a pipeline's transactions out of order. Otherwise that is only counted.
+    #[arg(long)]
+    pub ordered_pipelines: bool,
 
     /// Enable warm restarts: nodes record their hot keys and reload them after a restart.
     #[arg(long)]
@@ -171,6 +181,8 @@ impl SimArgs {
             think_ms: self.think_ms,
             queues: self.queues,
             locks: self.locks,
+            transactions: self.transactions,
+            ordered_pipelines: self.ordered_pipelines,
             warm: self.warm,
         })
     }
@@ -340,6 +352,9 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
         report.healed_ms,
         report.trace_hash
     )?;
+    if setup.transactions > 0 {
+        print_transactions(&report.transactions)?;
+    }
     let faults: Vec<String> = report
         .faults
         .iter()
@@ -370,6 +385,26 @@ fn print(setup: &Setup, report: &Report) -> Result<(), String> {
         try_println!("  replay: {}", setup.command_line())?;
     }
     Ok(())
+}
+
+fn print_transactions(counts: &TransactionCounts) -> Result<(), String> {
+    let verdict = match counts.anomalies {
+        0 => "strictly serializable",
+        _ => "not strictly serializable",
+    };
+    try_println!(
+        "  transactions: {verdict}; committed {} by MULTI, {} with WATCH, {} by script and {} single commands; {} \
+         aborted, {} rejected, {} unknown; {} audits; {} groups with a reordered pipeline",
+        counts.multi,
+        counts.watched,
+        counts.scripts,
+        counts.plain,
+        counts.aborted,
+        counts.rejected,
+        counts.unknown,
+        counts.audits,
+        counts.reordered
+    )
 }
 
 fn print_smaller(setup: &Setup) -> Result<(), String> {

@@ -99,6 +99,7 @@ fn count(report: &Value, field: &str) -> u64 {
 
 fn assert_promise_holds(row: [&str; 3]) {
     let (mut acknowledged, mut popped, mut locked) = (0, 0, 0);
+    let mut transactions = [("multi", 0), ("watched", 0), ("scripts", 0), ("audits", 0)];
     for (line, report) in run_row(row) {
         let is_clean = report["violations"].as_array().is_some_and(Vec::is_empty);
         assert!(is_clean, "{line}\n{:#}", report["violations"]);
@@ -111,11 +112,16 @@ fn assert_promise_holds(row: [&str; 3]) {
         acknowledged += count(&report, "acknowledged");
         popped += count(&report, "popped");
         locked += count(&report, "locked");
+        for (kind, total) in &mut transactions {
+            *total += count(&report["transactions"], kind);
+        }
     }
     // A cluster that answers nobody keeps every promise.
     assert!(acknowledged > 1_000 * seeds(), "{acknowledged}");
     assert!(popped > 100 * seeds(), "{popped}");
     assert!(locked > 10 * seeds(), "{locked}");
+    let are_enough = transactions.iter().all(|&(_, total)| total > 10 * seeds());
+    assert!(are_enough, "{transactions:?}");
 }
 
 #[test]

@@ -22,6 +22,7 @@ impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
         let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
+        let transactions = self.transactions.judge(&mut self.cluster);
         let history = &self.clients.history;
         let lost = durability::lost_writes(history, &last);
         let mut stale = durability::stale_reads(history);
@@ -55,6 +56,7 @@ impl Simulation {
             acknowledged: self.clients.acknowledged,
             popped: done.popped,
             locked: done.locked,
+            transactions,
             lost: lost.len() as u64,
             unnamed: unnamed.len() as u64,
             stale: stale.len() as u64,

@@ -45,18 +45,20 @@ mod replicas;
 mod report;
 mod requests;
 mod rot;
+mod scripts;
 mod setup;
 mod shrink;
 mod simulation;
 mod steward;
 #[cfg(test)]
 mod tests;
+mod transactions;
 mod wire;
 mod workload;
 
 pub use faults::{Fault, FaultKind};
 pub use growth::Phase;
-pub use report::Report;
+pub use report::{Report, TransactionCounts};
 pub use setup::{Scenario, Setup, mutation_name, mutation_named, sync_named};
 pub use shrink::shrink;
 pub use simulation::{Progress, Simulation};

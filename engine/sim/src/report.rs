@@ -23,6 +23,8 @@ pub struct Report {
     pub popped: u64,
     /// How often a script has taken a lock.
     pub locked: u64,
+    /// The results of the clients that run multi-key transactions.
+    pub transactions: TransactionCounts,
     /// Acknowledged writes that are gone.
     pub lost: u64,
     /// Of these, writes that no lost-writes file lists.
@@ -52,6 +54,32 @@ pub struct Report {
     pub phases: Vec<super::growth::Phase>,
     /// Equal for equal runs.
     pub trace_hash: String,
+}
+
+/// The requests of the clients that run multi-key transactions, by outcome, and the results of their checks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct TransactionCounts {
+    /// Committed transactions with neither watches nor scripts.
+    pub multi: u64,
+    /// Committed transactions with watches.
+    pub watched: u64,
+    /// Committed scripts, and transactions with a script but no watches.
+    pub scripts: u64,
+    /// Successful single commands, including WATCH.
+    pub plain: u64,
+    /// Transactions that WATCH aborted, and scripts that were killed.
+    pub aborted: u64,
+    /// Requests that failed with an error, and wrote nothing.
+    pub rejected: u64,
+    /// Requests with an unknown outcome.
+    pub unknown: u64,
+    /// Checks of a bank's total balance.
+    pub audits: u64,
+    /// Counterexamples to strict serializability, at most one for each kind and group of keys. This includes those that
+    /// the run's quorums or faults allow.
+    pub anomalies: u64,
+    /// Groups of keys in which a pipeline's transactions took effect out of order.
+    pub reordered: u64,
 }
 
 impl Report {

@@ -51,6 +51,11 @@ pub struct Setup {
     pub queues: u8,
     /// Locks that scripts take and release, each with clients of its own.
     pub locks: u8,
+    /// Groups of keys on which clients run multi-key transactions, each with lists and bank accounts.
+    pub transactions: u8,
+    /// A pipeline whose transactions take effect out of order is a violation in a cluster too, as it always is on a
+    /// single node.
+    pub ordered_pipelines: bool,
     /// Stores record which keys are in use, and load them after a restart.
     pub warm: bool,
 }
@@ -73,6 +78,8 @@ impl Default for Setup {
             think_ms: 40,
             queues: 3,
             locks: 1,
+            transactions: 2,
+            ordered_pipelines: false,
             warm: false,
         }
     }
@@ -121,7 +128,7 @@ impl Setup {
     pub fn command_line(&self) -> String {
         let sync = sync_name(self.sync);
         let mut line = format!(
-            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --sync {sync}",
+            "trilith sim --seed {} --seconds {} --nodes {} --n {} --w {} --r {} --ranges {} --clients {} --think-ms {} --queues {} --locks {} --transactions {} --sync {sync}",
             self.seed,
             self.millis as f64 / 1000.0,
             self.nodes,
@@ -133,9 +140,13 @@ impl Setup {
             self.think_ms,
             self.queues,
             self.locks,
+            self.transactions,
         );
         if self.scenario == Scenario::Grow {
             line.push_str(" --scenario grow");
+        }
+        if self.ordered_pipelines {
+            line.push_str(" --ordered-pipelines");
         }
         if self.warm {
             line.push_str(" --warm");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::apps::{Apps, serve_scripts};
+use super::apps::Apps;
 use super::clients::{ClientEvent, Clients};
 use super::clock_steps::ClockSteps;
 use super::cluster::{Cluster, Controller};
@@ -15,6 +15,7 @@ use super::network::Arrival;
 use super::report::Report;
 use super::setup::{Scenario, Setup};
 use super::steward::Steward;
+use super::transactions::Transactions;
 use super::wire::Output;
 use trilith_cluster::ring::driver::{DriverOptions, Start};
 use trilith_cluster::ring::node::Packet;
@@ -58,6 +59,8 @@ pub(super) enum Event {
     Client(usize, u64, ClientEvent),
     /// The clients of applications take their next steps.
     Apps,
+    /// Connections for transactions arrive for a group of keys.
+    Transactions(usize),
     /// A fault begins.
     FaultStart(usize),
     /// A fault ends.
@@ -77,6 +80,7 @@ pub struct Simulation {
     pub(super) moved_bytes: u64,
     pub(super) clients: Clients,
     pub(super) apps: Apps,
+    pub(super) transactions: Transactions,
     pub(super) steward: Steward,
     /// What to undo when a fault is over.
     pub(super) undo: SortedMap<usize, Undo>,
@@ -138,9 +142,9 @@ impl Simulation {
                 ranges.next_power_of_two() as u16,
             )
             .expect("disks have no faults yet, and the ranges divide the ring");
-        cluster.machines.iter().for_each(serve_scripts);
         let clients = Clients::new(&setup, &mut cluster);
         let apps = Apps::new(&setup, clients.workload.keys(), &mut cluster);
+        let transactions = Transactions::new(&setup, clients.workload.keys(), &mut cluster);
         let faults = setup.faults_to_come();
         for (position, fault) in faults.iter().enumerate() {
             cluster.schedule_at(fault.at_ms * 1000, Event::FaultStart(position));
@@ -156,6 +160,7 @@ impl Simulation {
             moved_bytes: 0,
             clients,
             apps,
+            transactions,
             steward: Steward::default(),
             undo: SortedMap::new(),
             inflicted: SortedMap::new(),
@@ -190,6 +195,7 @@ impl Simulation {
 
     fn record_start(&mut self, index: usize, id: NodeId) {
         let cluster = &mut self.cluster;
+        self.transactions.attach(index, cluster);
         cluster.digest.add_all([cluster.now_us, index as u64, id.0]);
         let machine = &cluster.machines[index];
         let has_key = |key| machine.read(&Command::Get(key)) != Some(Reply::Null);
@@ -235,6 +241,7 @@ impl Simulation {
     pub(super) fn conclude(mut self) -> Report {
         self.clients.end();
         self.apps.end();
+        self.transactions.end();
         self.heal();
         let healed_ms = self.await_convergence();
         self.judge(healed_ms)
@@ -292,6 +299,7 @@ impl Simulation {
         }
         let mut ranges = self.ranges().into_iter();
         ranges.try_for_each(|range| self.has_settled(range))?;
+        self.transactions.are_idle()?;
         self.apps.are_idle()
     }
 
@@ -336,6 +344,7 @@ impl Controller for Simulation {
                 self.clients.handle(client, serial, event, cluster)
             }
             Event::Apps => self.apps.step(cluster),
+            Event::Transactions(group) => self.transactions.step(group, cluster),
             Event::FaultStart(fault) => self.start_fault(fault),
             Event::FaultEnd(fault) => self.end_fault(fault),
             Event::Steward => self.check_cluster(),
@@ -367,10 +376,7 @@ impl Controller for Simulation {
                 invariants.applied(node, range, upto, &replies);
             }
             Output::Copied(bytes) => self.moved_bytes += bytes as u64,
-            Output::Started(Ok(_)) => {
-                serve_scripts(&cluster.machines[index]);
-                self.record_start(index, node)
-            }
+            Output::Started(Ok(_)) => self.record_start(index, node),
             Output::Started(Err(error)) => self.handle_failure(index, "starting", &error),
             Output::Answered(id, reply) => self.clients.receive(id, reply, cluster),
             Output::Proposed(id, result) => {

@@ -251,6 +251,15 @@ pub(super) fn parse_command(mut words: Vec<Bytes>) -> Command {
     }
 }
 
+/// The words of a request whose arguments contain no spaces.
+pub(super) fn split_line(line: &str) -> Vec<Bytes> {
+    line.split(' ').map(|word| word.to_owned().into()).collect()
+}
+
+pub(super) fn parse_line(line: &str) -> Command {
+    parse_command(split_line(line))
+}
+
 /// A value as it is stored: some are long, so that tables and segments fill.
 fn padded(value: u64, random: &mut Random) -> Bytes {
     let width = if random.below(4) == 0 {

@@ -2,20 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fmt;
 use std::ops::Range;
-use std::pin::Pin;
-use std::sync::Arc;
-
-use bytes::Bytes;
 
 use super::{App, Done, Read, command, numbers_in};
 use crate::TestRuntime;
 use crate::keys::Slot;
-use crate::machine::poll_now;
-use trilith_redis::command::{Calls, Command, Interrupt, Reply, Script, Task};
+use crate::scripts::{Course, Program, from_words, to_words};
+use trilith_redis::command::{Calls, Command, Interrupt, Reply};
 use trilith_store::random::Random;
-use trilith_store::{Runtime, Work};
 
 const CLIENTS: usize = 4;
 const TORN: Reply = Reply::error("TORN the keys are out of step");
@@ -67,105 +61,42 @@ impl Standing {
     }
 }
 
-/// What a script does between its first write and its second.
-#[derive(Clone, Copy, Debug)]
-enum Course {
-    Quick,
-    Slow,
-    Killed,
-}
-
-/// Takes the lock if it is free, and answers its position in the log. Otherwise releases it, as a lease would end.
-struct Turn {
-    names: Names,
-    /// Only the holder is declared.
-    keys: [Bytes; 1],
-    token: u64,
+/// The script: takes the lock if it is free, and answers its position in the log. Otherwise releases it, as a lease would
+/// end. The arguments are the three keys and a token.
+pub(crate) fn take_turn(
+    arguments: &[String],
     course: Course,
-    process: TestRuntime,
-}
-
-impl fmt::Debug for Turn {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "turn {} ({:?})", self.token, self.course)
-    }
-}
-
-impl Script for Turn {
-    fn keys(&self) -> &[Bytes] {
-        &self.keys
-    }
-
-    fn words(&self) -> Vec<Bytes> {
-        vec![format!("{self:?}").into()]
-    }
-
-    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
-        let Names {
-            holder,
-            log,
-            counts,
-        } = &self.names;
-        let may_take_long = calls.may_take_long();
-        let mut call = |line: String| match calls.call(&command(&line))? {
-            error @ Reply::Error(_) => Err(Interrupt::Abort(error)),
-            reply => Ok(numbers_in(&reply)),
-        };
-        let standing = self.names.standing(&mut call)?;
-        if !standing.is_in_step() {
-            return Ok(TORN);
-        }
-        call(format!(
-            "RPUSH {log} {}",
-            standing.holder.unwrap_or(self.token)
-        ))?;
-        match self.course {
-            Course::Slow if !may_take_long => return Err(Interrupt::Slow),
-            Course::Killed => return Err(Interrupt::Abort(Reply::error("ERR killed"))),
-            Course::Slow | Course::Quick => {}
-        }
-        call(format!("HSET {counts} turns {}", standing.turns + 1))?;
-        if standing.holder.is_some() {
-            call(format!("DEL {holder}"))?;
-            return Ok(Reply::Null);
-        }
-        call(format!("SET {holder} {}", self.token))?;
-        Ok(Reply::Int(standing.turns.cast_signed()))
-    }
-
-    fn spawn(&self, task: Pin<Box<dyn Task>>) {
-        self.process.spawn(Work::Ring, task);
-    }
-
-    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
-        poll_now(scan).unwrap_or(Reply::error("ERR a simulated process cannot block"))
-    }
-
-    fn export(&self, _with_code: bool) -> Bytes {
-        let (names, course) = (&self.names, self.course as usize);
-        let keys = format!("{} {} {}", names.holder, names.log, names.counts);
-        format!("turn {keys} {} {course}", self.token).into()
-    }
-}
-
-/// Rebuilds a script of a lock from what it has exported.
-pub(super) fn import(exported: &[u8], process: &TestRuntime) -> Option<Arc<dyn Script>> {
-    let words: Vec<&str> = str::from_utf8(exported).ok()?.split(' ').collect();
-    let ["turn", holder, log, counts, token, course] = words[..] else {
-        return None;
+    calls: &mut Calls<'_, '_>,
+) -> Result<Reply, Interrupt> {
+    let [holder, log, counts, token] = arguments else {
+        return Ok(Reply::wrong_arity("eval"));
     };
-    let courses = [Course::Quick, Course::Slow, Course::Killed];
-    Some(Arc::new(Turn {
-        names: Names {
-            holder: holder.into(),
-            log: log.into(),
-            counts: counts.into(),
-        },
-        keys: [holder.to_owned().into()],
-        token: token.parse().ok()?,
-        course: *courses.get(course.parse::<usize>().ok()?)?,
-        process: process.clone(),
-    }))
+    let names = Names {
+        holder: holder.clone(),
+        log: log.clone(),
+        counts: counts.clone(),
+    };
+    let may_take_long = calls.may_take_long();
+    let mut call = |line: String| match calls.call(&command(&line))? {
+        error @ Reply::Error(_) => Err(Interrupt::Abort(error)),
+        reply => Ok(numbers_in(&reply)),
+    };
+    let standing = names.standing(&mut call)?;
+    if !standing.is_in_step() {
+        return Ok(TORN);
+    }
+    let logged = standing
+        .holder
+        .map_or(token.clone(), |holder| holder.to_string());
+    call(format!("RPUSH {log} {logged}"))?;
+    course.proceed(may_take_long)?;
+    call(format!("HSET {counts} turns {}", standing.turns + 1))?;
+    if standing.holder.is_some() {
+        call(format!("DEL {holder}"))?;
+        return Ok(Reply::Null);
+    }
+    call(format!("SET {holder} {token}"))?;
+    Ok(Reply::Int(standing.turns.cast_signed()))
 }
 
 /// See the module.
@@ -242,13 +173,15 @@ impl App for Lock {
         };
         self.last_token += 1;
         self.open[client] = Some(self.last_token);
-        Some(Command::script(Arc::new(Turn {
-            names: self.names.clone(),
-            keys: [self.names.holder.clone().into()],
-            token: self.last_token,
-            course,
-            process: process.clone(),
-        })))
+        let Names {
+            holder,
+            log,
+            counts,
+        } = self.names.clone();
+        let arguments = [holder, log, counts, self.last_token.to_string()];
+        // Only the holder is declared.
+        let words = to_words(Program::Turn, &arguments[..1], course, &arguments);
+        from_words(&words, process).map(Command::script)
     }
 
     fn record(&mut self, client: usize, _: Range<u64>, reply: Option<&Reply>) {

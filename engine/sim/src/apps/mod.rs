@@ -3,7 +3,6 @@
 
 mod lock;
 mod queue;
-mod script_host;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -18,7 +17,7 @@ use super::keys::Keys;
 use super::requests::{is_unknown, range_of};
 use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
-use super::workload::parse_command;
+use super::workload::parse_line as command;
 use trilith_cluster::ring::driver::Consistency;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{Command, Reply, parse_integer};
@@ -27,8 +26,8 @@ use trilith_store::signal::Signal;
 use trilith_store::{MaybeSend, MaybeSync};
 
 use lock::Lock;
+pub(super) use lock::take_turn;
 use queue::Queue;
-pub(super) use script_host::serve_scripts;
 
 /// Time between the clients' steps.
 const STEP_US: u64 = 5_000;
@@ -270,12 +269,8 @@ impl Client {
     }
 }
 
-fn command(line: &str) -> Command {
-    parse_command(line.split(' ').map(|word| word.to_owned().into()).collect())
-}
-
 /// The values and elements in a reply: they are numbers, and keys are not.
-fn numbers_in(reply: &Reply) -> Vec<u64> {
+pub(super) fn numbers_in(reply: &Reply) -> Vec<u64> {
     match reply {
         Reply::Array(replies) => replies.iter().flat_map(numbers_in).collect(),
         Reply::Bulk(word) => Vec::from_iter(parse_integer(word).map(i64::cast_unsigned)),

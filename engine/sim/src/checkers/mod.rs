@@ -10,6 +10,7 @@ pub mod linearizable;
 #[cfg(test)]
 mod model;
 pub mod queue;
+pub mod serializable;
 #[cfg(test)]
 mod testing;
 pub mod watch;

@@ -3,6 +3,7 @@ mod clocks;
 mod grow;
 mod regressions;
 mod rows;
+mod transactions;
 
 use super::*;
 use trilith_cluster::ring::Quorum;

@@ -4,11 +4,12 @@ use super::*;
 use trilith_store::Work;
 use trilith_store::storage::faulty::{Fault as DiskFault, OpKind, Plan, When};
 
-/// Without queues and locks, whose clients would change the course of these runs.
+/// Without queues, locks and transactions, whose clients would change the course of these runs.
 fn setup(seed: u64, row: (u8, u8, u8), faults: &[FaultKind]) -> Setup {
     Setup {
         queues: 0,
         locks: 0,
+        transactions: 0,
         ..super::setup(seed, row, faults)
     }
 }

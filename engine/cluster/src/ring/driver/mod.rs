@@ -25,6 +25,7 @@ mod job;
 mod lane;
 mod local;
 mod map;
+mod mutants;
 mod news;
 mod notices;
 mod open;
@@ -61,7 +62,7 @@ use bytes::Bytes;
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::{Map, Proposal};
 use crate::ring::node::Packet;
-use crate::ring::replica::Replica;
+use crate::ring::replica::{Mutation, Replica};
 use crate::ring::store::{RangeBackup, RangeStore, StoreBackup};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Encoder, Reply, Watch, Watcher};
@@ -227,6 +228,11 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
     /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {
+        if let Some(Mutation::SplitTransactions | Mutation::IgnoreWatches) =
+            self.inner.options.ring.mutation
+        {
+            return Box::pin(self.inner.execute_mutated(batch, how)).await;
+        }
         self.inner.execute(batch, how).await
     }
 

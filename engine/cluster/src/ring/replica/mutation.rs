@@ -43,11 +43,15 @@ pub enum Mutation {
     FenceUndrained,
     /// The driver does not wake blocked clients when their keys change.
     SkipWakeUp,
+    /// The driver runs the commands of a transaction one by one.
+    SplitTransactions,
+    /// The driver drops a transaction's watches.
+    IgnoreWatches,
 }
 
 impl Mutation {
     /// Every switch.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::CountUnsynced,
         Self::ElectByMajority,
         Self::CommitOlderTerms,
@@ -68,12 +72,14 @@ impl Mutation {
         Self::MergeSnapshot,
         Self::FenceUndrained,
         Self::SkipWakeUp,
+        Self::SplitTransactions,
+        Self::IgnoreWatches,
     ];
 
     /// The rule of ranges that it breaks; 0 if it is about the driver.
     pub fn rule(self) -> u8 {
         match self {
-            Self::SkipWakeUp => 0,
+            Self::SkipWakeUp | Self::SplitTransactions | Self::IgnoreWatches => 0,
             Self::CountUnsynced => 1,
             Self::ElectByMajority => 2,
             Self::CommitOlderTerms => 3,

@@ -1,0 +1,89 @@
+//! Checks histories of multi-key transactions for strict serializability.
+//!
+//! Every key is a list, and every append adds a unique element. A read therefore shows which transactions wrote the key
+//! before it, and in which order, so no search for a serial order is needed: one exists exactly if the graph of
+//! dependencies between the transactions has no cycle. The method is that of Kingsbury and Alvaro's Elle. It takes
+//! O(n log n) time in the number of elements that were read and written.
+//!
+//! A transaction with an unknown outcome counts as committed only if a committed transaction has read one of its
+//! elements. It may have taken effect at any time after its start.
+
+mod anomaly;
+mod atomicity;
+mod graph;
+mod index;
+mod order;
+#[cfg(test)]
+mod tests;
+
+pub use anomaly::{Anomaly, AnomalyKind};
+
+use super::Key;
+use index::Index;
+
+/// An element of a list. A history appends each to a key at most once.
+pub type Element = u64;
+
+/// A transaction's index in its history.
+pub type TransactionId = usize;
+
+/// One operation of a transaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Appends an element to a list.
+    Append(Key, Element),
+    /// Reads a whole list, with this result. Reads whose result is not known are left out.
+    Read(Key, Vec<Element>),
+}
+
+impl Access {
+    /// The key that it reads or writes.
+    pub fn key(&self) -> Key {
+        let (Self::Append(key, _) | Self::Read(key, _)) = self;
+        *key
+    }
+}
+
+/// What a client knows about its transaction's outcome.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// It was acknowledged.
+    Committed,
+    /// It certainly had no effect.
+    Aborted,
+    /// It may have taken effect, may do so later, or may never.
+    Unknown,
+}
+
+/// A transaction as its client saw it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Transaction {
+    /// How and where it was sent, for counterexamples.
+    pub origin: String,
+    /// When it was sent.
+    pub start_us: u64,
+    /// When its reply arrived. Ignored unless it was acknowledged.
+    pub end_us: u64,
+    /// Its outcome.
+    pub status: Status,
+    /// Its operations, in order.
+    pub accesses: Vec<Access>,
+    /// An acknowledged transaction that precedes it in the same pipeline, and so must take effect first.
+    pub after: Option<TransactionId>,
+}
+
+/// Returns the first anomaly of each kind that was found; none if the history is strictly serializable in an order
+/// that also respects its pipelines.
+///
+/// Anomalies that [break atomicity](AnomalyKind::breaks_atomicity) hide the others, because the dependencies of a
+/// transaction that took effect in part are not defined.
+pub fn check(history: &[Transaction]) -> Vec<Anomaly> {
+    let index = Index::new(history);
+    let mut anomalies = atomicity::check(&index);
+    if anomalies.is_empty() {
+        anomalies = order::check(&index);
+    }
+    anomalies.sort_by_key(|anomaly| anomaly.kind);
+    anomalies.dedup_by_key(|anomaly| anomaly.kind);
+    anomalies
+}

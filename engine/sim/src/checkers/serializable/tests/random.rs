@@ -1,0 +1,151 @@
+//! Compares the checker with an exhaustive search for a serial order, on small random histories.
+
+use std::collections::BTreeSet;
+
+use super::super::*;
+use trilith_store::random::Random;
+
+const KEYS: usize = 3;
+
+type State = [Vec<Element>; KEYS];
+
+/// The state after a transaction, if its reads are those of `state`.
+fn execute(transaction: &Transaction, state: &State) -> Option<State> {
+    let mut state = state.clone();
+    for access in &transaction.accesses {
+        match access {
+            Access::Append(key, element) => state[*key as usize].push(*element),
+            Access::Read(key, list) if state[*key as usize] == *list => {}
+            Access::Read(..) => return None,
+        }
+    }
+    Some(state)
+}
+
+/// Whether the acknowledged transactions among `left`, and any of the others, can follow `state` in some order.
+fn has_serial_order(history: &[Transaction], left: &[TransactionId], state: &State) -> bool {
+    let is_acknowledged = |&id: &TransactionId| history[id].status == Status::Committed;
+    let can_be_next = |&next: &TransactionId| {
+        let transaction = &history[next];
+        let must_precede = |id: &TransactionId| {
+            is_acknowledged(id)
+                && (history[*id].end_us < transaction.start_us || transaction.after == Some(*id))
+        };
+        let others: Vec<TransactionId> = left.iter().copied().filter(|&id| id != next).collect();
+        transaction.status != Status::Aborted
+            && !others.iter().any(must_precede)
+            && execute(transaction, state)
+                .is_some_and(|state| has_serial_order(history, &others, &state))
+    };
+    !left.iter().any(is_acknowledged) || left.iter().any(can_be_next)
+}
+
+/// A store that misbehaves at one decision in `fault_odds`.
+struct Store {
+    random: Random,
+    fault_odds: u64,
+    /// Its states so far.
+    states: Vec<State>,
+    last_element: Element,
+}
+
+impl Store {
+    fn misbehaves(&mut self) -> bool {
+        self.random.below(self.fault_odds) == 0
+    }
+
+    fn draw_access(&mut self, state: &mut State) -> Access {
+        let key = self.random.index(KEYS);
+        if self.random.coin() {
+            self.last_element += 1;
+            let copies = if self.misbehaves() {
+                self.random.index(3)
+            } else {
+                1
+            };
+            state[key].extend(std::iter::repeat_n(self.last_element, copies));
+            return Access::Append(key as Key, self.last_element);
+        }
+        let mut list = state[key].clone();
+        if self.misbehaves() {
+            match self.random.below(4) {
+                0 => list.reverse(),
+                1 => list.push(self.random.below(12)),
+                _ => list.clone_from(&self.states[self.random.index(self.states.len())][key]),
+            }
+        }
+        Access::Read(key as Key, list)
+    }
+
+    fn draw_transaction(&mut self, earlier: &[Transaction]) -> Transaction {
+        let id = earlier.len();
+        let base = if self.misbehaves() {
+            self.random.index(id + 1)
+        } else {
+            id
+        };
+        let mut state = self.states[base].clone();
+        let len = 1 + self.random.below(3);
+        let accesses = (0..len).map(|_| self.draw_access(&mut state)).collect();
+        let (status, applies) = match self.random.below(8) {
+            0 => (Status::Aborted, false),
+            1 | 2 => (Status::Unknown, self.random.coin()),
+            _ => (Status::Committed, true),
+        };
+        if applies == self.misbehaves() {
+            state = self.states[id].clone();
+        }
+        self.states.push(state);
+        let at_us = 10
+            + 2 * if self.misbehaves() {
+                self.random.below(7)
+            } else {
+                id as u64
+            };
+        let previous = self.random.index(2 * id + 1);
+        let is_acknowledged = |previous: &Transaction| previous.status == Status::Committed;
+        Transaction {
+            origin: String::new(),
+            start_us: at_us - self.random.below(5),
+            end_us: at_us + self.random.below(5),
+            status,
+            accesses,
+            after: (earlier.get(previous).is_some_and(is_acknowledged)).then_some(previous),
+        }
+    }
+}
+
+fn draw_history(seed: u64, fault_odds: u64) -> Vec<Transaction> {
+    let mut store = Store {
+        random: Random::new(seed),
+        fault_odds,
+        states: vec![State::default()],
+        last_element: 0,
+    };
+    let mut history = Vec::new();
+    for _ in 0..2 + store.random.below(6) {
+        history.push(store.draw_transaction(&history));
+    }
+    history
+}
+
+#[test]
+fn the_checker_agrees_with_an_exhaustive_search() {
+    const HISTORIES: u64 = 50_000;
+    let (mut kinds, mut accepted) = (BTreeSet::new(), 0);
+    for seed in 0..HISTORIES {
+        let history = draw_history(seed, 4 << (seed % 3));
+        let all: Vec<TransactionId> = (0..history.len()).collect();
+        let anomalies = check(&history);
+        assert_eq!(
+            anomalies.is_empty(),
+            has_serial_order(&history, &all, &State::default()),
+            "seed {seed}: {anomalies:?} in {history:#?}"
+        );
+        accepted += u64::from(anomalies.is_empty());
+        kinds.extend(anomalies.iter().map(|anomaly| anomaly.kind));
+    }
+    assert_eq!(kinds.len(), 11, "{kinds:?}");
+    let balanced = HISTORIES / 5..HISTORIES * 4 / 5;
+    assert!(balanced.contains(&accepted), "{accepted}");
+}

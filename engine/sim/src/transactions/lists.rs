@@ -1,0 +1,210 @@
+//! Transactions that read and append to several lists, recorded for the [checker](serializable).
+
+use std::ops::Range;
+
+use parking_lot::Mutex;
+
+use super::client::Client;
+use super::request::{Method, Outcome, Request};
+use super::{Names, Read};
+use crate::apps::numbers_in;
+use crate::checkers::Key;
+use crate::checkers::serializable::{self, Access, Anomaly, Status, Transaction, TransactionId};
+use trilith_store::random::Random;
+
+/// The number of lists in use at a time: few, so that transactions conflict.
+const LIVE_KEYS: usize = 4;
+/// A list is replaced by a new one after this many appends, which bounds the size of a read.
+const MAX_APPENDS: u32 = 24;
+const MAX_ACCESSES: u64 = 5;
+const MAX_PIPELINE: u64 = 4;
+
+/// Lists that one transaction may combine, and their history.
+pub(super) struct Lists {
+    names: Names,
+    /// The keys in use, each with the number of appends that were drawn for it.
+    live: [(Key, u32); LIVE_KEYS],
+    next_key: Key,
+    last_element: u64,
+    pub(super) history: Vec<Transaction>,
+}
+
+/// A transaction that is about to be sent. Its reads have no results yet.
+struct Draft {
+    method: Method,
+    accesses: Vec<Access>,
+    /// Earlier reads of watched keys, which must still hold when it commits.
+    watched_reads: Vec<Access>,
+}
+
+impl Draft {
+    fn new(method: Method, accesses: Vec<Access>) -> Self {
+        Self {
+            method,
+            accesses,
+            watched_reads: Vec::new(),
+        }
+    }
+}
+
+impl Lists {
+    pub(super) fn new(names: Names) -> Self {
+        Self {
+            names,
+            live: std::array::from_fn(|key| (key as Key, 0)),
+            next_key: LIVE_KEYS as Key,
+            last_element: 0,
+            history: Vec::new(),
+        }
+    }
+
+    fn name(&self, key: Key) -> String {
+        self.names.of("k", key as usize)
+    }
+
+    fn command(&self, access: &Access) -> String {
+        match access {
+            Access::Append(key, element) => format!("RPUSH {} {element}", self.name(*key)),
+            Access::Read(key, _) => format!("LRANGE {} 0 -1", self.name(*key)),
+        }
+    }
+
+    fn draw_access(&mut self, appends: bool, random: &mut Random) -> Access {
+        let (key, count) = &mut self.live[random.index(LIVE_KEYS)];
+        if !appends {
+            return Access::Read(*key, Vec::new());
+        }
+        if *count == MAX_APPENDS {
+            (*key, *count) = (self.next_key, 0);
+            self.next_key += 1;
+        }
+        *count += 1;
+        self.last_element += 1;
+        Access::Append(*key, self.last_element)
+    }
+
+    fn draw(&mut self, method: Method, random: &mut Random) -> Draft {
+        let len = match method {
+            Method::Plain => 1,
+            _ => 2 + random.below(MAX_ACCESSES - 1),
+        };
+        // Transactions that only read are not logged, and so take another path.
+        let may_append = random.below(4) > 0;
+        let accesses = (0..len).map(|_| self.draw_access(may_append && random.coin(), random));
+        Draft::new(method, accesses.collect())
+    }
+
+    fn request(&self, draft: &Draft) -> Request {
+        let accesses = || draft.accesses.iter();
+        Request {
+            method: draft.method,
+            keys: accesses().map(|access| self.name(access.key())).collect(),
+            commands: accesses().map(|access| self.command(access)).collect(),
+        }
+    }
+
+    /// Records transactions before they are sent, as their client may not live to see a reply.
+    fn begin(&mut self, drafts: &[Draft], client: &Client) -> Range<TransactionId> {
+        let first = self.history.len();
+        for draft in drafts {
+            let is_append = |access: &&Access| matches!(access, Access::Append(..));
+            let appends = draft.accesses.iter().filter(is_append);
+            self.history.push(Transaction {
+                origin: client.origin(draft.method),
+                start_us: client.now_us(),
+                end_us: client.now_us(),
+                status: Status::Unknown,
+                accesses: draft.watched_reads.iter().chain(appends).cloned().collect(),
+                after: None,
+            });
+        }
+        first..self.history.len()
+    }
+
+    /// Runs the checker, after adding a read of all lists in the final state.
+    pub(super) fn judge(&mut self, read: Read<'_>, now_us: u64) -> Vec<Anomaly> {
+        let accesses = (0..self.next_key).filter_map(|key| {
+            let reply = read(&self.command(&Access::Read(key, Vec::new())))?;
+            Some(Access::Read(key, numbers_in(&reply)))
+        });
+        let accesses = accesses.collect();
+        self.history.push(Transaction {
+            origin: "the final state".into(),
+            start_us: now_us + 1,
+            end_us: now_us + 1,
+            status: Status::Committed,
+            accesses,
+            after: None,
+        });
+        serializable::check(&self.history)
+    }
+}
+
+/// Runs one connection: a transaction with watches, or a pipeline.
+pub(super) async fn run(lists: &Mutex<Lists>, client: &mut Client) {
+    if client.random.below(3) == 0 {
+        return run_watched(lists, client).await;
+    }
+    let len = 1 + client.random.below(MAX_PIPELINE);
+    let draw = |_| {
+        let is_plain = client.random.below(4) == 0;
+        let method = if is_plain {
+            Method::Plain
+        } else {
+            client.draw_method()
+        };
+        lists.lock().draw(method, &mut client.random)
+    };
+    let drafts = (0..len).map(draw).collect();
+    send(lists, client, drafts).await;
+}
+
+async fn run_watched(lists: &Mutex<Lists>, client: &mut Client) {
+    let len = 1 + client.random.below(2);
+    let draw = |_| lists.lock().draw_access(false, &mut client.random);
+    let reads: Vec<Access> = (0..len).map(draw).collect();
+    let name = |read: &Access| lists.lock().name(read.key());
+    if !client.watch(&Vec::from_iter(reads.iter().map(name))).await {
+        return;
+    }
+    let mut results = Vec::new();
+    for read in reads {
+        client.pause().await;
+        results.extend(send(lists, client, vec![Draft::new(Method::Plain, vec![read])]).await);
+    }
+    client.pause().await;
+    let mut draft = lists.lock().draw(client.draw_method(), &mut client.random);
+    if client.trusts_reads {
+        draft.watched_reads = results;
+    }
+    send(lists, client, vec![draft]).await;
+}
+
+/// Sends transactions as one pipeline, and records them. Returns the operations of the acknowledged ones.
+async fn send(lists: &Mutex<Lists>, client: &mut Client, drafts: Vec<Draft>) -> Vec<Access> {
+    let request = |draft| lists.lock().request(draft);
+    let requests: Vec<Request> = drafts.iter().map(request).collect();
+    let ids = lists.lock().begin(&drafts, client);
+    let outcomes = client.send(&requests).await;
+    let (mut lists, mut previous, mut acknowledged) = (lists.lock(), None, Vec::new());
+    for ((id, mut draft), outcome) in ids.zip(drafts).zip(outcomes) {
+        let transaction = &mut lists.history[id];
+        (transaction.end_us, transaction.after) = (client.now_us(), previous);
+        match outcome {
+            Outcome::Committed(replies) => {
+                for (access, reply) in draft.accesses.iter_mut().zip(&replies) {
+                    if let Access::Read(_, list) = access {
+                        *list = numbers_in(reply);
+                    }
+                }
+                transaction.status = Status::Committed;
+                transaction.accesses = [draft.watched_reads, draft.accesses].concat();
+                acknowledged.extend_from_slice(&transaction.accesses);
+                previous = Some(id);
+            }
+            Outcome::Aborted | Outcome::Rejected(_) => transaction.status = Status::Aborted,
+            Outcome::Unknown => {}
+        }
+    }
+    acknowledged
+}

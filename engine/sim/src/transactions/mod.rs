@@ -1,0 +1,243 @@
+//! Clients that run multi-key transactions through real sessions, at any node: by MULTI, with WATCH, and as scripts.
+//!
+//! The keys form independent groups, each with [`lists`] and a [`bank`]. Connections arrive at random, whether or not
+//! earlier ones have ended, so a node that does not reply holds up no others.
+
+mod bank;
+mod client;
+mod lists;
+mod request;
+mod session;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use parking_lot::Mutex;
+
+use super::checkers::serializable::AnomalyKind;
+use super::cluster::Cluster;
+use super::judge::read_replicas;
+use super::keys::Keys;
+use super::report::TransactionCounts;
+use super::requests::range_of;
+use super::scripts::ScriptHost;
+use super::setup::{Scenario, Setup};
+use super::simulation::{Event, Simulation};
+use super::workload::parse_line;
+use trilith_cluster::ring::RangeId;
+use trilith_redis::command::Reply;
+use trilith_redis::slot::RANGE_COUNT;
+use trilith_session::Hub;
+use trilith_store::random::Random;
+use trilith_store::sorted::SortedMap;
+
+use bank::Bank;
+use client::{Client, Tally};
+use lists::Lists;
+use session::Connection;
+
+/// The time of the first connections.
+const START_US: u64 = 200_000;
+/// The longest pause between two bursts of connections to a group.
+const MAX_PAUSE_US: u64 = 200_000;
+/// The most connections in a burst. They all run the same workload, so that they conflict.
+const MAX_BURST: u64 = 4;
+/// The most open connections of a group.
+const MAX_CONNECTIONS: usize = 48;
+
+/// Runs a command on the final state, if its range has a leader.
+type Read<'a> = &'a mut dyn FnMut(&str) -> Option<Reply>;
+
+/// The names of a group's keys.
+struct Names {
+    group: usize,
+    /// The hash tags, which keys take in turn.
+    tags: Vec<String>,
+}
+
+impl Names {
+    fn new(group: usize, tags: Vec<String>) -> Self {
+        Self { group, tags }
+    }
+
+    fn of(&self, kind: &str, number: usize) -> String {
+        let tag = &self.tags[number % self.tags.len()];
+        format!("{{{tag}}}group-{}:{kind}{number}", self.group)
+    }
+}
+
+/// Each open connection holds a reference to its group.
+struct Group {
+    range: RangeId,
+    lists: Mutex<Lists>,
+    bank: Mutex<Bank>,
+}
+
+/// See the module.
+pub(super) struct Transactions {
+    groups: Vec<Arc<Group>>,
+    /// The hub of each machine's latest process.
+    hubs: SortedMap<usize, Arc<Hub>>,
+    /// The clock of the hubs.
+    now_us: Arc<AtomicU64>,
+    tally: Arc<Mutex<Tally>>,
+    random: Random,
+    promises: bool,
+    ordered_pipelines: bool,
+    has_all_ranges: bool,
+    has_ended: bool,
+}
+
+impl Transactions {
+    pub(super) fn new(setup: &Setup, keys: &Keys, cluster: &mut Cluster<Simulation>) -> Self {
+        let has_all_ranges = keys.slots.len() == usize::from(RANGE_COUNT);
+        // Only a node that is the whole cluster accepts keys of several slots.
+        let is_alone = setup.nodes == 1 && setup.scenario == Scenario::Storm;
+        let slots_per_group = if is_alone && has_all_ranges { 3 } else { 1 };
+        let group = |number: usize| {
+            let slot = |offset: usize| &keys.slots[(number + offset) % keys.slots.len()];
+            let tags = (0..slots_per_group).map(|offset| slot(offset).tag.clone());
+            let names = Names::new(number, tags.collect());
+            cluster.schedule_after(START_US, Event::Transactions(number));
+            Arc::new(Group {
+                range: slot(0).range,
+                bank: Mutex::new(Bank::new(&names)),
+                lists: Mutex::new(Lists::new(names)),
+            })
+        };
+        let mut transactions = Self {
+            groups: (0..usize::from(setup.transactions)).map(group).collect(),
+            hubs: SortedMap::new(),
+            now_us: Arc::default(),
+            tally: Arc::default(),
+            random: Random::new(setup.seed ^ 0x7a5c),
+            promises: setup.promises(),
+            ordered_pipelines: setup.ordered_pipelines || is_alone,
+            has_all_ranges,
+            has_ended: false,
+        };
+        (0..cluster.machines.len()).for_each(|index| transactions.attach(index, cluster));
+        transactions
+    }
+
+    /// Gives a node that has just started its hub, and lets it run the scripts of other nodes.
+    pub(super) fn attach(&mut self, index: usize, cluster: &Cluster<Simulation>) {
+        if let Some(node) = &cluster.machines[index].node {
+            let process = cluster.machines[index].process.clone();
+            node.set_service(Arc::new(ScriptHost(process)));
+            let hub = session::attach(node, Arc::clone(&self.now_us), self.random.fork());
+            self.hubs.insert(index, hub);
+        }
+    }
+
+    /// Stops opening connections.
+    pub(super) fn end(&mut self) {
+        self.has_ended = true;
+    }
+
+    /// Opens a burst of connections for a group, and schedules the next.
+    pub(super) fn step(&mut self, number: usize, cluster: &mut Cluster<Simulation>) {
+        if self.has_ended {
+            return;
+        }
+        self.now_us.store(cluster.now_us, Relaxed);
+        let uses_bank = self.random.below(3) == 0;
+        let leader = cluster.leader_of(self.groups[number].range);
+        for _ in 0..=self.random.below(MAX_BURST) {
+            // Some clients know the leader, as cluster-aware ones do.
+            let index = match &leader {
+                Some(leader) if self.random.below(3) == 0 => leader.machine,
+                _ => self.random.index(cluster.machines.len()),
+            };
+            self.connect(number, index, uses_bank, cluster);
+        }
+        let pause_us = self.random.below(MAX_PAUSE_US);
+        cluster.schedule_after(pause_us, Event::Transactions(number));
+    }
+
+    fn connect(
+        &mut self,
+        number: usize,
+        index: usize,
+        uses_bank: bool,
+        cluster: &Cluster<Simulation>,
+    ) {
+        let (group, machine) = (&self.groups[number], &cluster.machines[index]);
+        let has_room = Arc::strong_count(group) <= MAX_CONNECTIONS;
+        let hub = self.hubs.get(&index);
+        let Some(hub) = hub.filter(|_| has_room && machine.accepts_clients()) else {
+            return;
+        };
+        machine.spawn(|node| {
+            let group = Arc::clone(group);
+            // A node that is the whole cluster runs scripts only if all 256 ranges exist.
+            let members = node.view().map.as_ref().map(|map| map.members.len());
+            let mut client = Client {
+                sends_scripts: self.has_all_ranges || members != Some(1),
+                connection: Connection::new(node, machine.process.clone(), Arc::clone(hub)),
+                process: machine.process.clone(),
+                random: self.random.fork(),
+                tally: Arc::clone(&self.tally),
+                machine: machine.number,
+                trusts_reads: self.promises,
+                is_watching: false,
+            };
+            async move {
+                match uses_bank {
+                    true => bank::run(&group.bank, &mut client).await,
+                    false => lists::run(&group.lists, &mut client).await,
+                }
+            }
+        });
+    }
+
+    /// Whether all connections have ended.
+    pub(super) fn are_idle(&self) -> Result<(), String> {
+        let mut groups = self.groups.iter();
+        match groups.position(|group| Arc::strong_count(group) > 1) {
+            Some(number) => Err(format!(
+                "a transaction of group {number} has received no reply"
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn is_violation(&self, kind: AnomalyKind) -> bool {
+        match kind.is_reordering() {
+            true => self.promises && self.ordered_pipelines,
+            false => self.promises || kind.breaks_atomicity(),
+        }
+    }
+
+    /// Runs the checks, and compares the keys on all replicas.
+    pub(super) fn judge(&self, cluster: &mut Cluster<Simulation>) -> TransactionCounts {
+        let Tally {
+            mut counts,
+            mut violations,
+        } = std::mem::take(&mut *self.tally.lock());
+        let now_us = cluster.now_us;
+        let mut read = |line: &str| {
+            let command = parse_line(line);
+            read_replicas(cluster, range_of(&command)?, &command)
+        };
+        for (number, group) in self.groups.iter().enumerate() {
+            let (mut lists, mut bank) = (group.lists.lock(), group.bank.lock());
+            let mut anomalies = lists.judge(&mut read, now_us);
+            for anomaly in &anomalies {
+                match anomaly.kind.is_reordering() {
+                    true => counts.reordered += 1,
+                    false => counts.anomalies += 1,
+                }
+            }
+            anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
+            let found = anomalies.iter().map(|one| one.describe(&lists.history));
+            let found = found.chain(bank.judge(&mut read, self.promises));
+            violations.extend(found.map(|text| format!("transaction group {number}: {text}")));
+            counts.audits += bank.audits;
+        }
+        for violation in violations {
+            cluster.invariants.violate(violation);
+        }
+        counts
+    }
+}
