@@ -6,8 +6,8 @@ use std::time::Instant;
 use crate::output::try_println;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use trilith::Sync;
-use trilith::ring::Quorum;
 use trilith::ring::replica::Mutation;
+use trilith::ring::{Mode, Quorum};
 use trilith::sim::live::{Ring, Script, Verdict};
 use trilith::sim::{
     Fault, FaultKind, Progress, Report, Scenario, Setup, Simulation, TransactionCounts,
@@ -21,6 +21,10 @@ pub struct SimArgs {
     /// and is designed to start with `--nodes 4` or `--nodes 1`.
     #[arg(long, default_value = "storm", value_parser = parse_scenario)]
     pub scenario: Scenario,
+
+    /// Mode of the cluster. In standalone mode it has one range, and clients combine keys of different hash slots.
+    #[arg(long, default_value = "cluster", value_parser = parse_mode)]
+    pub mode: Mode,
 
     /// Random seed. The same seed and flags reproduce the same run.
     #[arg(long, default_value_t = 1)]
@@ -50,7 +54,7 @@ pub struct SimArgs {
     #[arg(long, default_value_t = 2)]
     pub r: u8,
 
-    /// Number of ranges.
+    /// Number of ranges, in cluster mode.
     #[arg(long = "ranges", alias = "arcs", value_name = "RANGES")]
     #[arg(default_value_t = 8)]
     pub arcs: u32,
@@ -130,6 +134,10 @@ fn parse_scenario(word: &str) -> Result<Scenario, String> {
     }
 }
 
+fn parse_mode(word: &str) -> Result<Mode, String> {
+    Mode::named(word.as_bytes()).ok_or_else(|| "expected cluster or standalone".into())
+}
+
 fn parse_sync(word: &str) -> Result<Sync, String> {
     match word {
         "always" => Ok(Sync::Always),
@@ -167,6 +175,7 @@ impl SimArgs {
         };
         Ok(Setup {
             scenario: self.scenario,
+            mode: self.mode,
             seed,
             millis: (self.seconds * 1000.0) as u64,
             nodes: self.nodes,

@@ -108,7 +108,11 @@ impl Clients {
         };
         Self {
             clients: (0..setup.clients as usize).map(start_client).collect(),
-            workload: Workload::new(Keys::new(setup.arcs), replicas, varies_consistency),
+            workload: Workload::new(
+                Keys::new(setup.ranges(), setup.mode),
+                replicas,
+                varies_consistency,
+            ),
             history: History::new(),
             requests: Requests::new(),
             leaders: SortedMap::new(),

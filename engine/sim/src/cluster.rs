@@ -18,6 +18,7 @@ use trilith_cluster::ring::driver::{Driver, DriverOptions, Opened, Start};
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
 use trilith_cluster::ring::{NodeId, Quorum};
+use trilith_redis::Mode;
 use trilith_store::random::Random;
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{MaybeSend, Result, Runtime, Work};
@@ -122,7 +123,7 @@ impl<C: Controller> Cluster<C> {
             stores.push(store);
             self.machines.push(machine);
         }
-        let map = initial_map(&self.machines, quorum, ranges)?;
+        let map = initial_map(&self.machines, quorum, ranges)?.in_mode(self.mode());
         for (index, store) in stores.into_iter().enumerate() {
             self.machines[index].start = Start::FoundTogether { map: map.clone() };
             let start = Driver::start(store, Arc::new(self.wire(index)), self.node_options(index));
@@ -132,6 +133,10 @@ impl<C: Controller> Cluster<C> {
         }
         self.now_us = self.runtime.monotonic().as_micros() as u64 + 1;
         Ok(map)
+    }
+
+    pub(super) fn mode(&self) -> Mode {
+        self.options.mode
     }
 
     fn wire(&self, index: usize) -> Wire {

@@ -10,7 +10,6 @@ use super::simulation::{Event, Simulation};
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::Table;
 use trilith_cluster::ring::{NodeId, Quorum, RangeId};
-use trilith_redis::Mode;
 use trilith_redis::command::internal_key;
 use trilith_store::Work;
 use trilith_store::db::Sync;
@@ -253,7 +252,7 @@ impl Simulation {
         let value = random.next().to_string();
         let mut applying = poll_now(store.begin_apply())?.ok()?;
         applying.tamper(
-            &internal_key(Mode::Cluster.home_of(0, &key), &key),
+            &internal_key(node.mode().home_of(0, &key), &key),
             value.as_bytes(),
         );
         let rot = &mut self.cluster.invariants.rot;

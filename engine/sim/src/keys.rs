@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::checkers::Key;
 use trilith_cluster::ring::RangeId;
-use trilith_redis::slot::{RANGE_COUNT, range_of_slot, slot_of};
+use trilith_redis::Mode;
+use trilith_redis::slot::{range_of_slot, slot_of};
 
 /// What a key holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,15 +51,16 @@ pub(super) struct Keys {
     pub(super) slots: Vec<Slot>,
     /// Every key so far, by number: the index of its slot, and its type.
     pub(super) all: Vec<(usize, Kind)>,
+    mode: Mode,
 }
 
 impl Keys {
     /// The first ranges, with a slot each.
-    pub(super) fn new(arcs: u32) -> Self {
-        let arcs = arcs.clamp(1, u32::from(RANGE_COUNT));
+    pub(super) fn new(arcs: u32, mode: Mode) -> Self {
         let mut keys = Self {
             slots: Vec::new(),
             all: Vec::new(),
+            mode,
         };
         for range in 0..arcs {
             let tags = (0u32..).map(|number| format!("{number:x}"));
@@ -122,7 +124,11 @@ impl Keys {
             Kind::List => 'l',
             Kind::Fleeting => 'f',
         };
-        let name = format!("{{{}}}{letter}{key}", self.slots[slot].tag);
+        let name = match self.mode {
+            Mode::Cluster => format!("{{{}}}{letter}{key}", self.slots[slot].tag),
+            // Any keys can be used together, so each has a hash tag of its own.
+            Mode::Standalone => format!("{{{key}}}{letter}{key}"),
+        };
         Named {
             key,
             name: name.into(),
@@ -136,7 +142,7 @@ mod tests {
 
     #[test]
     fn every_key_lies_in_its_range() {
-        let mut keys = Keys::new(8);
+        let mut keys = Keys::new(8, Mode::Cluster);
         for slot in 0..8 {
             for place in 0..KINDS.len() {
                 let named = keys.take(slot, place);

@@ -9,8 +9,8 @@ use super::checkers::{Key, Op, Outcome, Reply as Seen, Ttl, Value};
 use super::cluster::{Cluster, Controller};
 use super::wire::{Node, Output};
 use trilith_cluster::ring::RangeId;
+use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
-use trilith_redis::slot::{range_of_slot, slot_of};
 use trilith_store::MaybeSend;
 use trilith_store::sorted::SortedMap;
 
@@ -75,8 +75,8 @@ impl<T> Requests<T> {
 }
 
 /// Returns the range of a command's first key.
-pub(super) fn range_of(command: &Command) -> Option<RangeId> {
-    Some(range_of_slot(slot_of(command.keys().next()?)).into())
+pub(super) fn range_of(command: &Command, mode: Mode) -> Option<RangeId> {
+    Some(mode.range_of(command.keys().next()?))
 }
 
 /// Returns a successful reply, or else whether the request may have taken effect. `None` stands for a request that was

@@ -4,6 +4,7 @@ use super::cluster::is_strong;
 use super::faults::{Fault, FaultKind};
 use trilith_cluster::ring::Quorum;
 use trilith_cluster::ring::replica::Mutation;
+use trilith_redis::Mode;
 use trilith_store::db::Sync;
 
 /// The scenario of a run.
@@ -21,6 +22,8 @@ pub enum Scenario {
 pub struct Setup {
     /// The scenario.
     pub scenario: Scenario,
+    /// The cluster's mode.
+    pub mode: Mode,
     /// The seed of all random choices.
     pub seed: u64,
     /// Simulated milliseconds with clients and faults; healing comes on top.
@@ -29,7 +32,7 @@ pub struct Setup {
     pub nodes: usize,
     /// N, W and R.
     pub quorum: Quorum,
-    /// Ranges.
+    /// Ranges, in cluster mode.
     pub arcs: u32,
     /// Kinds of faults.
     pub faults: Vec<FaultKind>,
@@ -64,6 +67,7 @@ impl Default for Setup {
     fn default() -> Self {
         Self {
             scenario: Scenario::Storm,
+            mode: Mode::Cluster,
             seed: 1,
             millis: 20_000,
             nodes: 5,
@@ -90,6 +94,11 @@ impl Setup {
     /// linearizable.
     pub fn promises(&self) -> bool {
         !self.beyond && is_strong(self.quorum)
+    }
+
+    /// The number of ranges that clients use.
+    pub(super) fn ranges(&self) -> u32 {
+        self.arcs.clamp(1, self.mode.range_count().into())
     }
 
     /// The schedule of faults: as given, or from the seed without faults that the quorums do not cover.
@@ -144,6 +153,9 @@ impl Setup {
         );
         if self.scenario == Scenario::Grow {
             line.push_str(" --scenario grow");
+        }
+        if self.mode == Mode::Standalone {
+            line.push_str(" --mode standalone");
         }
         if self.ordered_pipelines {
             line.push_str(" --ordered-pipelines");

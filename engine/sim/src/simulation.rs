@@ -21,7 +21,6 @@ use trilith_cluster::ring::driver::{DriverOptions, Start};
 use trilith_cluster::ring::node::Packet;
 use trilith_cluster::ring::{META, NodeId, RangeId, replica};
 use trilith_redis::command::{Command, Reply};
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Result, db};
 
@@ -118,6 +117,7 @@ fn driver_options(setup: &Setup) -> DriverOptions {
         scrub_every: Duration::from_millis(500),
         // Small, so that there are several.
         part_bytes: 512,
+        mode: setup.mode,
         ..DriverOptions::new("", Start::Join { contacts })
     }
 }
@@ -134,7 +134,7 @@ impl Simulation {
         let mut cluster = Cluster::new(setup.seed, driver_options(&setup), invariants);
         // Removing this fork would change the run of every seed.
         cluster.random = cluster.random.fork();
-        let ranges = setup.arcs.clamp(1, u32::from(RANGE_COUNT));
+        let ranges = setup.ranges();
         cluster
             .bootstrap(
                 setup.nodes as u32,

@@ -242,7 +242,7 @@ mod tests {
 
     /// The faults of a final state, after tokens 1, 2 and so on were answered these positions.
     fn faults(positions: &[usize], log: &str, turns: u64) -> String {
-        let slot = &Keys::new(1).slots[0];
+        let slot = &Keys::new(1, trilith_redis::Mode::Cluster).slots[0];
         let mut lock = Lock::new(0, slot, slot);
         lock.taken
             .extend((1..).zip(positions.iter().copied().map(Some)));

@@ -202,7 +202,8 @@ impl Apps {
         let mut done = Done::default();
         for app in &mut self.apps {
             let mut read = |command: &Command| {
-                let reply = read_replicas(cluster, range_of(command)?, command)?;
+                let range = range_of(command, cluster.mode())?;
+                let reply = read_replicas(cluster, range, command)?;
                 Some(numbers_in(&reply))
             };
             for fault in app.judge(&mut read, promises) {
@@ -279,6 +280,6 @@ pub(super) fn numbers_in(reply: &Reply) -> Vec<u64> {
 }
 
 fn read_leader(cluster: &Cluster<Simulation>, command: &Command) -> Option<Vec<u64>> {
-    let leader = cluster.leader_of(range_of(command)?)?;
+    let leader = cluster.leader_of(range_of(command, cluster.mode())?)?;
     Some(numbers_in(&cluster.machines[leader.machine].read(command)?))
 }

@@ -171,8 +171,12 @@ impl Ring {
         how: Consistency,
         is_wanted: bool,
     ) -> u64 {
-        let mut request =
-            self.create_request(index, command.is_write(), range_of(&command), is_wanted);
+        let mut request = self.create_request(
+            index,
+            command.is_write(),
+            range_of(&command, self.cluster.mode()),
+            is_wanted,
+        );
         let (id, cluster) = (request.id, &self.cluster);
         let machine = &cluster.machines[index];
         if machine.node.is_none() {

@@ -3,6 +3,7 @@ mod clocks;
 mod grow;
 mod regressions;
 mod rows;
+mod standalone;
 mod transactions;
 
 use super::*;

@@ -25,8 +25,8 @@ use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
 use super::workload::parse_line;
 use trilith_cluster::ring::RangeId;
+use trilith_redis::Mode;
 use trilith_redis::command::Reply;
-use trilith_redis::slot::RANGE_COUNT;
 use trilith_session::Hub;
 use trilith_store::random::Random;
 use trilith_store::sorted::SortedMap;
@@ -90,17 +90,19 @@ pub(super) struct Transactions {
 
 impl Transactions {
     pub(super) fn new(setup: &Setup, keys: &Keys, cluster: &mut Cluster<Simulation>) -> Self {
-        let has_all_ranges = keys.slots.len() == usize::from(RANGE_COUNT);
-        // Only a node that is the whole cluster accepts keys of several slots.
+        let has_all_ranges = setup.ranges() == setup.mode.range_count().into();
         let is_alone = setup.nodes == 1 && setup.scenario == Scenario::Storm;
-        let slots_per_group = if is_alone && has_all_ranges { 3 } else { 1 };
+        let spans_slots = setup.mode == Mode::Standalone || (is_alone && has_all_ranges);
         let group = |number: usize| {
-            let slot = |offset: usize| &keys.slots[(number + offset) % keys.slots.len()];
-            let tags = (0..slots_per_group).map(|offset| slot(offset).tag.clone());
-            let names = Names::new(number, tags.collect());
+            let slot = &keys.slots[number % keys.slots.len()];
+            let tags = match spans_slots {
+                true => ["a", "b", "c"].map(String::from).into(),
+                false => vec![slot.tag.clone()],
+            };
+            let names = Names::new(number, tags);
             cluster.schedule_after(START_US, Event::Transactions(number));
             Arc::new(Group {
-                range: slot(0).range,
+                range: slot.range,
                 bank: Mutex::new(Bank::new(&names)),
                 lists: Mutex::new(Lists::new(names)),
             })
@@ -170,7 +172,7 @@ impl Transactions {
         };
         machine.spawn(|node| {
             let group = Arc::clone(group);
-            // A node that is the whole cluster runs scripts only if all 256 ranges exist.
+            // A node that is the whole cluster runs scripts only if all ranges of its mode exist.
             let members = node.view().map.as_ref().map(|map| map.members.len());
             let mut client = Client {
                 sends_scripts: self.has_all_ranges || members != Some(1),
@@ -218,7 +220,8 @@ impl Transactions {
         let now_us = cluster.now_us;
         let mut read = |line: &str| {
             let command = parse_line(line);
-            read_replicas(cluster, range_of(&command)?, &command)
+            let range = range_of(&command, cluster.mode())?;
+            read_replicas(cluster, range, &command)
         };
         for (number, group) in self.groups.iter().enumerate() {
             let (mut lists, mut bank) = (group.lists.lock(), group.bank.lock());
