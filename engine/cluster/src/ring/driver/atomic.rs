@@ -227,13 +227,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(Logged::Applied)
     }
 
+    /// Scans the keys as they are here. Whatever commits the overlay confirms that they were the newest.
+    pub(super) async fn scan_for_overlay(self: &Arc<Self>, command: &Command) -> Reply {
+        let how = Consistency {
+            weak: true,
+            ..Consistency::default()
+        };
+        self.execute_whole(command, how).await
+    }
+
     /// The replies to those commands of a transaction that scan keys, as they are before it.
     async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
         let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
         if let Command::Exec(transaction) = command {
             for command in transaction.commands() {
                 if command.scans() {
-                    let reply = self.execute_whole(command, Consistency::default()).await;
+                    let reply = self.scan_for_overlay(command).await;
                     quota.charge(&reply)?;
                     replies.push(reply);
                 }

@@ -137,7 +137,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<Ran, Halt> {
         let host = batch.commands().next().and_then(Command::first_script);
         let scan = |command: &Command| {
-            let scan = pin!(self.execute_whole(command, Consistency::default()));
+            let scan = pin!(self.scan_for_overlay(command));
             host.map_or(Reply::Null, |host| host.block_on(scan))
         };
         let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
