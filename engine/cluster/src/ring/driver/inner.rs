@@ -340,8 +340,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     fn begin_long(self: &Arc<Self>, place: usize, job: Job<S, R>) {
         let this = Arc::clone(self);
         self.runtime.spawn(Work::Copies, async move {
-            if let Job::Effect(_, _, Effect::Destroy) = job {
-                // Replicas that leave at about the same time are destroyed in one batch.
+            if matches!(job, Job::Effect(range, _, Effect::Destroy) if range != META) {
+                // Replicas that leave at about the same time are destroyed in one batch. That of the meta range may
+                // have to return at once, while a cluster forms.
                 this.runtime.sleep(DESTROYED_AFTER).await;
             }
             let done = perform(this.store.clone(), job).await;
