@@ -6,6 +6,8 @@ use std::path::Path;
 use trilith::archive::aof::{File, Kind, Manifest, names};
 use trilith::archive::rdb::EncodeOptions;
 use trilith::restore::{Exported, export_rdb};
+use trilith::ring::entry::EntryExt as _;
+use trilith::ring::replica::Replica;
 use trilith::{Durability, Error, Object, Result, Runtime, Storage, Writer};
 
 use super::args::ExportArgs;
@@ -65,6 +67,19 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
     };
     let reading = Reading::of(&args.from)?;
     let node = reading.open(args.memory).await?;
+    if has_unapplied_writes(&node) {
+        if let Err(error) = node.close().await {
+            tracing::debug!(%error, "cannot close the store cleanly");
+        }
+        return Err(Problem::failed(
+            format!(
+                "cannot export {}: it is a member of a cluster, and only a leader can tell which of its latest writes \
+                 are committed",
+                args.from.display()
+            ),
+            "restore a backup or the nodes' archives with trilith restore --into DIR, and export that directory",
+        ));
+    }
     let exported = match &draft {
         None => to_rdb(&node, args, &args.to).await,
         Some(draft) => to_log(&node, args, draft.path()).await,
@@ -82,6 +97,15 @@ async fn run(args: &ExportArgs, to_file: bool) -> Result<Exported, Problem> {
         draft.finish()?;
     }
     Ok(exported)
+}
+
+/// Whether the log of a replicated range has writes that an export would leave out.
+fn has_unapplied_writes(node: &Node) -> bool {
+    let has_some = |replica: &Replica| {
+        let entries = replica.entries_from(replica.applied().index + 1);
+        !replica.votes_alone() && entries.iter().any(|entry| entry.is_command())
+    };
+    (node.mode().ranges()).any(|range| node.inspect(range, has_some) == Some(true))
 }
 
 async fn to_rdb(node: &Node, args: &ExportArgs, to: &Path) -> Result<Exported> {

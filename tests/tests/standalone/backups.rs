@@ -167,11 +167,11 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
         "{commands}"
     );
     assert_eq!(json(root, "check-archive node-0")[0]["mode"], "standalone");
-    assert_eq!(json(root, "export --from node-1 --to keys.rdb")["keys"], 2);
 
     fs::create_dir(root.join("recovered")).unwrap();
     let one = run(root, "restore --from node-0 --into one");
     assert!(!one.contains("MISSING"), "{one}");
+    assert_eq!(json(root, "export --from one --to keys.rdb")["keys"], 2);
     run(
         root,
         "restore --from node-0 --from node-1 --from node-2 --into all",
