@@ -100,7 +100,12 @@ fn stale_reads_are_noticed() {
 
 #[test]
 fn ignored_watches_are_noticed() {
-    let setup = only_transactions(0, (3, 2, 2), &[]);
+    // In a long history some transaction is torn too, which hides its cycles. Many short ones are used instead.
+    let setup = Setup {
+        millis: 1_000,
+        transactions: 24,
+        ..only_transactions(0, (3, 2, 2), &[])
+    };
     let findings = [": dependency cycle: ", ": wrong balance: "];
     assert_noticed("ignore-watches", &setup, &findings);
 }
