@@ -168,6 +168,16 @@ fn the_archives_have_flushes_as_commands_and_restore_in_their_mode() {
     );
     assert_eq!(json(root, "check-archive node-0")[0]["mode"], "standalone");
 
+    // A member cannot apply its log alone, and must not export an older state.
+    let export = tool(root, "export --from node-1 --to stale.rdb")
+        .output()
+        .unwrap();
+    assert!(
+        String::from_utf8_lossy(&export.stderr).contains("restore --into"),
+        "{export:?}"
+    );
+    assert!(!export.status.success() && !root.join("stale.rdb").exists());
+
     fs::create_dir(root.join("recovered")).unwrap();
     let one = run(root, "restore --from node-0 --into one");
     assert!(!one.contains("MISSING"), "{one}");
