@@ -75,4 +75,6 @@ for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...po
 }
 
 console.log(`test result: ${failures.length ? 'FAILED' : 'ok'}. ${passed} passed; ${failures.length} failed; ${skipped} skipped`);
-process.exitCode = failures.length || passed + skipped === 0 ? 1 : 0;
+// A test that has timed out still holds its browser, which would keep this process alive.
+if (failures.length) process.exit(1);
+process.exitCode = passed + skipped === 0 ? 1 : 0;
