@@ -1,5 +1,6 @@
 //! What packets contain, in short for the picture of packets under way, and in full for a packet that is inspected.
 
+use bytes::Bytes;
 use serde::Serialize;
 
 use super::action::Number;
@@ -7,7 +8,7 @@ use trilith_cluster::ring::entry::{Content, Entry, EntryExt as _};
 use trilith_cluster::ring::message::{Body, Message};
 use trilith_cluster::ring::node::{Packet, Said};
 use trilith_cluster::ring::{Index, RangeId, Term};
-use trilith_redis::command::Command;
+use trilith_redis::command::command_in;
 use trilith_store::sorted::SortedMap;
 
 /// Kinds of messages; a kind's code is its index here.
@@ -258,10 +259,7 @@ fn text_of(entry: &Entry) -> String {
 
 /// A payload as the words that a client sent.
 fn command_of(payload: &[u8]) -> String {
-    let command = payload
-        .split_first()
-        .map(|(_, bytes)| Command::decode(bytes));
-    let Some(Ok(command)) = command else {
+    let Some(command) = command_in(&Bytes::copy_from_slice(payload)) else {
         return format!("{} bytes", payload.len());
     };
     let words = command.words();
