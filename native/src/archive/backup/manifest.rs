@@ -408,8 +408,8 @@ mod tests {
 
     #[test]
     fn another_form_is_told_from_damage() {
-        let newer = refused(|manifest| manifest.format = 3);
-        assert!(newer.contains("backup format 3"), "{newer}");
+        let newer = refused(|manifest| manifest.format = 4);
+        assert!(newer.contains("backup format 4"), "{newer}");
         // A later form may have nothing else in common with this one.
         let newer = Manifest::decode(b"{\"format\": 4, \"parts\": []}").unwrap_err();
         assert!(newer.contains("backup format 4"), "{newer}");
