@@ -81,10 +81,6 @@ pub struct SimArgs {
     #[arg(long, default_value_t = 2, value_name = "GROUPS")]
     pub transactions: u8,
 
-    /// Fail the run if a cluster executes a pipeline's transactions out of order. Otherwise that is only counted.
-    #[arg(long)]
-    pub ordered_pipelines: bool,
-
     /// Enable warm restarts: nodes record their hot keys and reload them after a restart.
     #[arg(long)]
     pub warm: bool,
@@ -191,7 +187,6 @@ impl SimArgs {
             queues: self.queues,
             locks: self.locks,
             transactions: self.transactions,
-            ordered_pipelines: self.ordered_pipelines,
             warm: self.warm,
         })
     }
@@ -403,7 +398,7 @@ fn print_transactions(counts: &TransactionCounts) -> Result<(), String> {
     };
     try_println!(
         "  transactions: {verdict}; committed {} by MULTI, {} with WATCH, {} by script and {} single commands; {} \
-         aborted, {} rejected, {} unknown; {} audits; {} groups with a reordered pipeline",
+         aborted, {} rejected, {} unknown; {} audits",
         counts.multi,
         counts.watched,
         counts.scripts,
@@ -411,8 +406,7 @@ fn print_transactions(counts: &TransactionCounts) -> Result<(), String> {
         counts.aborted,
         counts.rejected,
         counts.unknown,
-        counts.audits,
-        counts.reordered
+        counts.audits
     )
 }
 

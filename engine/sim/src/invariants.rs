@@ -48,7 +48,8 @@ struct Facts {
     leaders: SortedMap<Term, NodeId>,
     /// Entries that some log has held: the term of the one before, and a hash.
     entries: BTreeMap<LogKey, (Term, u64)>,
-    /// Entries that were applied: the hash of everything up to there, and of the reply.
+    /// Entries that were applied: the hash of everything up to there, and of the reply. The first is zero while unknown:
+    /// a sole voter replays its log unobserved.
     applied: BTreeMap<LogKey, (u64, u64)>,
     committed: LogId,
     copies: SortedMap<NodeId, Copy>,
@@ -307,20 +308,20 @@ impl Invariants {
                 // Entries that the driver applies on the local path are not seen here.
                 copy.chain = 0;
             }
-            let known_before = copy.chain != 0 || id.index == 1;
-            let mut chain = xxh3_64_with_seed(
-                &hash_of(&entry).to_le_bytes(),
-                copy.chain ^ id.term.rotate_left(32) ^ id.index,
-            ) | 1;
+            let seed = copy.chain ^ id.term.rotate_left(32) ^ id.index;
+            let chain = match copy.chain != 0 || id.index == 1 {
+                true => xxh3_64_with_seed(&hash_of(&entry).to_le_bytes(), seed) | 1,
+                false => 0,
+            };
             let reply = replies.next_if(|(index, _)| *index == id.index);
             // Zero stands for no reply.
-            let seen = (chain, reply.map_or(0, |(_, reply)| hash_reply(reply) | 1));
-            let known = *facts.applied.entry(key(id)).or_insert(seen);
-            if !known_before {
-                chain = known.0;
+            let reply = reply.map_or(0, |(_, reply)| hash_reply(reply) | 1);
+            let known = facts.applied.entry(key(id)).or_insert((chain, reply));
+            if known.0 == 0 {
+                known.0 = chain;
             }
-            (copy.applied, copy.chain) = (id, chain);
-            if known != (chain, seen.1) {
+            (copy.applied, copy.chain) = (id, if chain == 0 { known.0 } else { chain });
+            if *known != (copy.chain, reply) {
                 wrong.push(format!(
                     "range {range}: state or reply of {node} differs from other replicas after applying {id}"
                 ));
@@ -351,8 +352,13 @@ impl Invariants {
                 }
                 Said::Answered { request, outcome } => {
                     let range = self.forwarded.remove(&(packet.to, *request));
-                    if let (Some(range), Outcome::Done { at, .. }) = (range, outcome) {
-                        self.acknowledged(range, *at);
+                    match (range, outcome) {
+                        (Some(range), Outcome::Done { at, .. }) => self.acknowledged(range, *at),
+                        (Some(range), Outcome::Batch { replies, first, .. }) => {
+                            let index = first.index + replies.len() as u64 - 1;
+                            self.acknowledged(range, LogId { index, ..*first });
+                        }
+                        _ => {}
                     }
                 }
                 _ => {}

@@ -78,8 +78,6 @@ pub struct TransactionCounts {
     /// Counterexamples to strict serializability, at most one for each kind and group of keys. This includes those that
     /// the run's quorums or faults allow.
     pub anomalies: u64,
-    /// Groups of keys in which a pipeline's transactions took effect out of order.
-    pub reordered: u64,
 }
 
 impl Report {

@@ -56,9 +56,6 @@ pub struct Setup {
     pub locks: u8,
     /// Groups of keys on which clients run multi-key transactions, each with lists and bank accounts.
     pub transactions: u8,
-    /// A pipeline whose transactions take effect out of order is a violation in a cluster too, as it always is on a
-    /// single node.
-    pub ordered_pipelines: bool,
     /// Stores record which keys are in use, and load them after a restart.
     pub warm: bool,
 }
@@ -83,7 +80,6 @@ impl Default for Setup {
             queues: 3,
             locks: 1,
             transactions: 2,
-            ordered_pipelines: false,
             warm: false,
         }
     }
@@ -156,9 +152,6 @@ impl Setup {
         }
         if self.mode == Mode::Standalone {
             line.push_str(" --mode standalone");
-        }
-        if self.ordered_pipelines {
-            line.push_str(" --ordered-pipelines");
         }
         if self.warm {
             line.push_str(" --warm");

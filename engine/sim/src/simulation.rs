@@ -106,8 +106,10 @@ fn driver_options(setup: &Setup) -> DriverOptions {
             ..db::Options::default()
         },
         ring: replica::Options {
-            // Small, so that replicas that lag need snapshots.
+            // Small, so that replicas that lag need the log on disk, or snapshots.
             keep_bytes: 1 << 10,
+            unapplied_bytes: 8 << 10,
+            scrub_bytes: 64 << 10,
             message_bytes: 4 << 10,
             inflight: 8,
             trace: true,
@@ -115,6 +117,7 @@ fn driver_options(setup: &Setup) -> DriverOptions {
             ..replica::Options::default()
         },
         scrub_every: Duration::from_millis(500),
+        wal_retention: [1 << 30, 0, 0, 64 << 10][(setup.seed % 4) as usize],
         // Small, so that there are several.
         part_bytes: 512,
         mode: setup.mode,

@@ -12,7 +12,7 @@ use super::live::{EncodingSettings, LimitSettings, WatchSettings};
 use super::manual::CompletionsArgs;
 use super::membership::Membership;
 use super::tls::TlsSettings;
-use super::units::{parse_seconds, parse_some_size};
+use super::units::{parse_seconds, parse_size, parse_some_size};
 
 /// A distributed, persistent key-value store compatible with Redis.
 #[derive(Debug, Parser)]
@@ -109,6 +109,17 @@ pub struct Config {
         help_heading = "Storage"
     )]
     pub warm_restart: u64,
+    /// Disk space for old WAL segments in a cluster, from which a node that was away catches up without a snapshot. Less
+    /// is used while the data is small or the disk is nearly full, and more while a snapshot is being sent.
+    #[arg(
+        long,
+        value_name = "SIZE",
+        default_value = "1gb",
+        value_parser = parse_size,
+        env = "TRILITH_WAL_RETENTION",
+        help_heading = "Storage"
+    )]
+    pub wal_retention: u64,
     /// Memory budget for the hash table, memtables and caches, such as 512mb or 4gb. Data that does not fit is read
     /// from disk; no keys are evicted.
     #[arg(
@@ -349,6 +360,7 @@ impl Config {
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
             ("threads", self.thread_count().to_string()),
+            ("wal-retention", self.wal_retention.to_string()),
             ("warm-restart", self.warm_restart.to_string()),
         ];
         settings.extend(self.archive.settings());

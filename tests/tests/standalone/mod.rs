@@ -1,6 +1,7 @@
 //! Standalone mode, with real processes: what clients see at every node, and how data gets into and out of the mode.
 
 mod backups;
+mod catch_up;
 mod choosing;
 mod clients;
 

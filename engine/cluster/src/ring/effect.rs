@@ -3,6 +3,8 @@
 //! The replica does no I/O: a driver carries out the effects, in the order in which one range gave them, and reports
 //! their completion as inputs. It may batch as it likes between `Append` and `Settled`.
 
+mod outcome;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,11 +12,14 @@ use serde::{Deserialize, Serialize};
 
 use super::entry::Entry;
 use super::ids::{Index, LogId, NodeId, RequestId, Term};
-use super::membership::Configuration;
-use super::message::{Message, SnapshotHead};
+use super::message::{Message, ScrubSpan, SnapshotHead};
 use super::quorum::Quorum;
 use super::trace::Event;
 use trilith_redis::command::Reply;
+use trilith_store::ranges::LoggedEntries;
+
+pub(super) use outcome::BatchReplies;
+pub use outcome::{Invalid, Outcome, Refusal};
 
 /// The host's clocks at the time of a step.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -100,13 +105,13 @@ pub enum Input {
     Failed,
     /// The store accepts no writes for now, or does again. Pending records keep their order, and become durable then.
     ReadOnly(bool),
-    /// A client's write.
+    /// A client's writes. All are appended, as consecutive entries, or none.
     Propose {
         /// The client's request.
         request: RequestId,
-        /// The command.
-        payload: Bytes,
-        /// Replicas that must store it; never fewer than W.
+        /// The commands, at least one.
+        payloads: Vec<Bytes>,
+        /// Replicas that must store them; never fewer than W.
         at_least: u8,
     },
     /// Hold back writes until `Commit` or `Unfence`. Answered with the last applied entry, once all before are applied.
@@ -177,6 +182,15 @@ pub enum Input {
         at: Index,
         /// The digest.
         digest: u64,
+        /// Where the next span starts; empty after the last.
+        next: Bytes,
+    },
+    /// The answer to [`Effect::ReadLog`].
+    LogRead {
+        /// What was asked for.
+        request: LogRequest,
+        /// The first of those entries, if the log still has them.
+        found: Option<LoggedEntries>,
     },
     /// The snapshot that was asked for is open.
     SnapshotOpened {
@@ -198,18 +212,35 @@ pub enum Input {
         /// Whether it is the last.
         last: bool,
     },
-    /// A part of a leader's snapshot has been stored, to be installed with the others.
+    /// The answer to [`Effect::ChunkStore`].
     ChunkStored {
         /// The snapshot's number.
         id: u64,
-        /// The part's number.
-        number: u64,
+        /// The part that the store needs next; `None` if it has all.
+        next: Option<u64>,
     },
     /// The range's state has been replaced.
     SnapshotInstalled {
         /// The snapshot's number.
         id: u64,
     },
+}
+
+/// Entries that a follower lacks, and that its leader has applied and no longer holds in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogRequest {
+    /// The follower.
+    pub to: NodeId,
+    /// The leader's term.
+    pub term: Term,
+    /// The first entry.
+    pub from: Index,
+    /// The last that may be read.
+    pub upto: Index,
+    /// About how many bytes to read.
+    pub max_bytes: usize,
+    /// Whether they follow a snapshot. Otherwise a snapshot may be cheaper.
+    pub is_required: bool,
 }
 
 /// A record to log.
@@ -221,67 +252,6 @@ pub enum Record {
     HardState(HardState),
     /// Entries from this index on are void.
     Truncate(Index),
-}
-
-/// The answer to a client's request.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    /// Done: acknowledged by as many replicas as required, and applied.
-    Done {
-        /// The command's reply.
-        reply: Reply,
-        /// Its entry.
-        at: LogId,
-    },
-    /// The client may read now: the applied state is recent enough.
-    Read {
-        /// The index that it was confirmed for, or that is applied.
-        index: Index,
-        /// For a weak read, milliseconds since a leader was last heard.
-        behind_ms: Option<u64>,
-    },
-    /// The members have changed.
-    Changed(Configuration),
-    /// The request takes no effect: ask the leader, if it is known.
-    NotLeader(Option<NodeId>),
-    /// Nothing was appended, and why.
-    Refused(Refusal),
-    /// The request may or may not take effect.
-    Unknown,
-    /// The leader's driver has run a call, with this result. From semantics 4 on.
-    Returned(Bytes),
-}
-
-/// Why nothing was appended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Refusal {
-    /// Fewer replicas are reachable than have to store it.
-    TooFewReplicas,
-    /// Too much waits to be committed.
-    Busy,
-    /// Leadership is being handed over, or members are changing.
-    Changing,
-    /// This replica has to be replaced first.
-    Void,
-    /// The leader's store accepts no writes at present, and no other replica can take over.
-    ReadOnly,
-    /// There is a leader, so there is nothing to recover from.
-    Led,
-    /// The request makes no sense for this range.
-    Invalid(Invalid),
-}
-
-/// What is invalid about a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Invalid {
-    /// It asks for more replicas than the range has.
-    TooManyReplicas,
-    /// There must be as many voters as N says.
-    WrongNumberOfVoters,
-    /// A voter has to be a learner first.
-    NotALearner,
-    /// A node is named twice.
-    NamedTwice,
 }
 
 /// What a range asks its driver to do.
@@ -305,6 +275,17 @@ pub enum Effect {
     Digest {
         /// The last entry applied.
         at: Index,
+        /// The keys to cover.
+        span: ScrubSpan,
+    },
+    /// Read entries from the store's log; answer with `LogRead`.
+    ReadLog(LogRequest),
+    /// A request's writes have become entries.
+    Appended {
+        /// The request.
+        request: RequestId,
+        /// The first entry.
+        first: LogId,
     },
     /// Answer a client.
     Reply {
@@ -330,7 +311,8 @@ pub enum Effect {
         /// The snapshot.
         id: u64,
     },
-    /// Store a part of a leader's snapshot until all are there, and answer with `ChunkStored`. Part 0 begins anew.
+    /// Store a part of a leader's snapshot if it is the next one, and answer with `ChunkStored`. Part 0 of another
+    /// snapshot discards what is stored.
     ChunkStore {
         /// The snapshot's number.
         id: u64,
@@ -338,7 +320,11 @@ pub enum Effect {
         number: u64,
         /// The part.
         bytes: Bytes,
+        /// Whether it is the last.
+        last: bool,
     },
+    /// Remove the stored parts.
+    DiscardChunks,
     /// Replace the range's state by the stored parts, in one atomic commit with `head` and `state`, and answer with
     /// `SnapshotInstalled`. The range's log is empty after that.
     SnapshotInstall {

@@ -51,6 +51,12 @@ pub struct LogId {
 }
 
 impl LogId {
+    /// The entry that lies this many after it, in the same term.
+    pub(super) fn plus(self, entries: u64) -> Self {
+        let index = self.index + entries;
+        Self { index, ..self }
+    }
+
     /// One number in the same order, for code that need not know its parts.
     pub fn to_number(self) -> u128 {
         u128::from(self.term) << 64 | u128::from(self.index)

@@ -131,6 +131,42 @@ pub enum Body {
         /// The index of the leader's last entry at that time.
         last: Index,
     },
+    /// As `Scrub`, for some of the keys. This and the following need semantics 4.
+    ScrubSpan {
+        /// The entry's index.
+        at: Index,
+        /// The keys.
+        span: ScrubSpan,
+    },
+    /// The leader's commit index, where no append is due to carry it. It is not answered.
+    Committed {
+        /// The index.
+        upto: Index,
+    },
+    /// As `AskIndex`, from a replica that counts: the question itself confirms the leader.
+    ConfirmIndex {
+        /// Identifies the question.
+        token: u64,
+        /// Replicas that must confirm; never fewer than the quorums ask for.
+        at_least: u8,
+    },
+}
+
+/// The keys that a scrub compares.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrubSpan {
+    /// The first internal key, without the range.
+    pub from: Bytes,
+    /// The span ends with the record that reaches this size.
+    pub max_bytes: u64,
+}
+
+impl ScrubSpan {
+    /// The whole range.
+    pub const ALL: Self = Self {
+        from: Bytes::new(),
+        max_bytes: u64::MAX,
+    };
 }
 
 /// Entries for a follower.
@@ -224,12 +260,13 @@ impl Body {
             Self::Chunk(_) => "chunk",
             Self::ChunkStored { .. } => "chunk-stored",
             Self::Handover => "handover",
-            Self::AskIndex { .. } => "ask-index",
+            Self::AskIndex { .. } | Self::ConfirmIndex { .. } => "ask-index",
             Self::ReadIndex { .. } => "read-index",
             Self::Probe { .. } => "knock",
             Self::Removed { .. } => "removed",
             Self::Gone => "gone",
-            Self::Scrub { .. } => "scrub",
+            Self::Scrub { .. } | Self::ScrubSpan { .. } => "scrub",
+            Self::Committed { .. } => "committed",
             Self::Digested { .. } => "digested",
             Self::Replace { .. } => "replace",
             Self::Clock { .. } => "clock",

@@ -74,7 +74,7 @@ impl Reported {
                     *before = report.stored;
                     is_more || report.missing.is_some()
                 }
-                Body::Clock { .. } => false,
+                Body::Clock { .. } | Body::Committed { .. } => false,
                 _ => true,
             },
             Said::Greeting | Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => false,
@@ -118,7 +118,10 @@ fn index_of(message: &Message) -> Index {
         Body::Report(report) => report.stored,
         Body::Chunk(chunk) => chunk.head.at.index,
         Body::ReadIndex { index, .. } => index.unwrap_or(0),
-        Body::Scrub { at } | Body::Digested { at, .. } | Body::Replace { at } => *at,
+        Body::Scrub { at }
+        | Body::ScrubSpan { at, .. }
+        | Body::Digested { at, .. }
+        | Body::Replace { at } => *at,
         Body::Removed { at } => at.index,
         _ => 0,
     }
@@ -235,10 +238,15 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
             ("last", chunk.last.to_string()),
         ],
         Body::ChunkStored { next, .. } => vec![("next", next.to_string())],
-        Body::AskIndex { at_least, .. } => vec![("atLeast", at_least.to_string())],
+        Body::Committed { upto } => vec![("commit", upto.to_string())],
+        Body::AskIndex { at_least, .. } | Body::ConfirmIndex { at_least, .. } => {
+            vec![("atLeast", at_least.to_string())]
+        }
         Body::ReadIndex { index, .. } => vec![("index", format!("{index:?}"))],
         Body::Removed { at } => vec![("at", at.to_string())],
-        Body::Scrub { at } | Body::Replace { at } => vec![("at", at.to_string())],
+        Body::Scrub { at } | Body::ScrubSpan { at, .. } | Body::Replace { at } => {
+            vec![("at", at.to_string())]
+        }
         Body::Digested { at, digest } => {
             vec![("at", at.to_string()), ("digest", format!("{digest:016x}"))]
         }

@@ -83,7 +83,6 @@ pub(super) struct Transactions {
     tally: Arc<Mutex<Tally>>,
     random: Random,
     promises: bool,
-    ordered_pipelines: bool,
     has_all_ranges: bool,
     has_ended: bool,
 }
@@ -114,7 +113,6 @@ impl Transactions {
             tally: Arc::default(),
             random: Random::new(setup.seed ^ 0x7a5c),
             promises: setup.promises(),
-            ordered_pipelines: setup.ordered_pipelines || is_alone,
             has_all_ranges,
             has_ended: false,
         };
@@ -205,10 +203,7 @@ impl Transactions {
     }
 
     fn is_violation(&self, kind: AnomalyKind) -> bool {
-        match kind.is_reordering() {
-            true => self.promises && self.ordered_pipelines,
-            false => self.promises || kind.breaks_atomicity(),
-        }
+        self.promises || kind.breaks_atomicity()
     }
 
     /// Runs the checks, and compares the keys on all replicas.
@@ -226,12 +221,7 @@ impl Transactions {
         for (number, group) in self.groups.iter().enumerate() {
             let (mut lists, mut bank) = (group.lists.lock(), group.bank.lock());
             let mut anomalies = lists.judge(&mut read, now_us);
-            for anomaly in &anomalies {
-                match anomaly.kind.is_reordering() {
-                    true => counts.reordered += 1,
-                    false => counts.anomalies += 1,
-                }
-            }
+            counts.anomalies += anomalies.len() as u64;
             anomalies.retain(|anomaly| self.is_violation(anomaly.kind));
             let found = anomalies.iter().map(|one| one.describe(&lists.history));
             let found = found.chain(bank.judge(&mut read, self.promises));

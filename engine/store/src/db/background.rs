@@ -12,7 +12,7 @@ use super::wal::Ticket;
 use crate::lsm::compaction::Choice;
 use crate::lsm::levels::Edit;
 use crate::storage::Durability;
-use crate::{ErrorKind, Object, Result, Runtime, Storage, Work};
+use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 
 /// How long to wait before a failed flush or compaction is tried again.
 const RETRY: Duration = Duration::from_secs(1);
@@ -30,6 +30,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 Err(error) => {
                     tracing::error!(%error, "flush failed; retrying");
                     self.run_short(&error);
+                    self.drop_retained_if_full(&error).await;
                     context.counters.set_background_error(FLUSH, Some(error));
                     context.notify();
                     context.sleep(RETRY).await;
@@ -90,7 +91,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.layer.flushed(newest);
         drop(committed);
         self.tree.retire(memtables).await;
-        Ok(self.wal.drop_segments_before(log_start))
+        let retention = L::log_retention(self).await;
+        Ok(self.wal.drop_segments_before(log_start, retention))
     }
 
     /// Freezes the active memtable and waits until all memtables are in tables. Fails with what prevents that.
@@ -118,7 +120,20 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let mut manifest = self.edit_manifest().await;
         manifest.log_start = manifest.log_start.max(first);
         drop(manifest.commit().await?);
-        self.tree.remove(self.wal.drop_segments_before(first)).await
+        let retention = L::log_retention(self).await;
+        let dropped = self.wal.drop_segments_before(first, retention);
+        self.tree.remove(dropped).await
+    }
+
+    /// Removes the retained segments if `error` reports a full disk. Other nodes can do without them.
+    pub(crate) async fn drop_retained_if_full(&self, error: &Error) {
+        if error.kind() != ErrorKind::Full {
+            return;
+        }
+        let retained = self.wal.drop_segments_before(0, 0);
+        if !retained.is_empty() {
+            self.context.discard(retained).await;
+        }
     }
 
     pub(super) async fn compact_forever(self: Arc<Self>) {
@@ -138,6 +153,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                     if error.kind() == ErrorKind::Corrupt {
                         self.tree.mark_damaged(&choice);
                     }
+                    self.drop_retained_if_full(&error).await;
                     counters.set_background_error(COMPACTION, Some(error));
                     self.context.notify();
                     self.context.sleep(RETRY).await;

@@ -48,6 +48,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Db<S, R, L> {
         }
         // The copy's log ends where this one is durable, in the middle of what may come.
         manifest.clean = false;
+        manifest.staged.clear();
         let copied = core
             .context
             .storage

@@ -95,9 +95,7 @@ pub(super) async fn segments_of<S: Storage>(
 
 /// Objects that neither the manifest nor the log needs: leftovers of work that a crash cut short.
 pub(super) fn orphans(contents: &Contents, manifest: &Manifest, segments: &[u64]) -> Vec<Object> {
-    let tables = manifest.levels.all().map(|(_, meta)| meta.id);
-    let values = manifest.levels.values().keys().copied();
-    let tables = SortedSet::of(tables.chain(values).collect());
+    let tables = SortedSet::of(manifest.file_ids().collect());
     contents
         .objects
         .iter()

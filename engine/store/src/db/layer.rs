@@ -109,6 +109,11 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     /// Called once that manifest is committed, before any other can be.
     fn flushed(&self, _frozen: &Frozen) {}
 
+    /// How many bytes of segments to retain that replay no longer needs.
+    fn log_retention(_core: &Core<S, R, Self>) -> impl Future<Output = u64> + MaybeSend {
+        async { 0 }
+    }
+
     /// Whether the manifest records every applied entry. No memtable is frozen, and nothing is being applied.
     fn is_flushed(core: &Core<S, R, Self>) -> bool;
 

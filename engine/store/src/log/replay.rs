@@ -98,6 +98,7 @@ pub(crate) struct SegmentReader<R> {
     buffer: Bytes,
     offset: u64,
     synced_upto: u64,
+    read_bytes: u64,
     end: Option<SegmentEnd>,
 }
 
@@ -121,6 +122,7 @@ impl<R: Reader> SegmentReader<R> {
             buffer: Bytes::new(),
             offset: HEADER_BYTES as u64,
             synced_upto: expected.synced_upto,
+            read_bytes: READ_BYTES,
             end: None,
         };
         match header {
@@ -161,6 +163,13 @@ impl<R: Reader> SegmentReader<R> {
             cut: None,
         });
         Ok(())
+    }
+
+    /// Continues with the record at a position, and reads `read_bytes` at a time from there.
+    pub(crate) fn seek(&mut self, position: u64, read_bytes: u64) {
+        let offset = position.saturating_sub(self.header.start);
+        self.offset = offset.max(HEADER_BYTES as u64);
+        (self.buffer, self.read_bytes) = (Bytes::new(), read_bytes);
     }
 
     /// The next record; `None` at the end, which [`Self::finish`] then describes.
@@ -225,7 +234,7 @@ impl<R: Reader> SegmentReader<R> {
         if have >= wanted || have >= available {
             return Ok(false);
         }
-        let len = wanted.max(READ_BYTES).min(available);
+        let len = wanted.max(self.read_bytes).min(available);
         self.buffer = self.reader.read_at(self.offset, len as u32).await?;
         Ok(true)
     }

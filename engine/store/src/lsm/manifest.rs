@@ -4,10 +4,10 @@
 //! Decoding must survive any bytes: damage is `Corrupt`, a later format is `Newer`, nothing panics, and
 //! memory is taken only in proportion to the bytes that are there.
 //!
-//! # Format, versions 1 and 2
+//! # Format
 //!
-//! Both have the same fields. Version 2 says that the store's records may have types, which an engine of version 1
-//! would take for damage.
+//! Version 2 says that the store's records may have types, which an engine of version 1 would take for damage.
+//! Version 3 adds staged tables, and a table's sequence numbers here may be higher than those in its file.
 //!
 //! Integers are little-endian; `varint` is LEB128; `bytes` is a varint length and that many bytes.
 //!
@@ -17,7 +17,7 @@
 //!      8  u32       CRC-32 (IEEE) of everything from offset 12 to the end. Here in every version
 //!     12  u32       format version. Here in every version
 //!     16  u128      store id
-//!     32  u8        flags: 1 host epoch known, 2 cleanly shut down; others 0
+//!     32  u8        flags: 1 host epoch known, 2 cleanly shut down, 4 staged tables; others 0
 //!     33  u128      host epoch, if flag 1
 //!         varint    next object id
 //!         varint    last applied sequence number
@@ -59,17 +59,24 @@
 //!                 varint    number of values files referred to, then each:
 //!                     varint    id
 //!                     varint    bytes referred to
+//!         varint    if flag 4: number of ranges with staged tables, then each:
+//!             varint    range
+//!             bytes     progress
+//!             varint    number of values files, then each, as above
+//!             varint    number of tables, then each, as above
 //! ```
 
-use std::ops::Bound;
+mod tables;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::levels::{Deadlines, Edit, LEVELS, Levels, TableMeta, ValuesFile, ValuesRef};
+use super::levels::{Levels, TableMeta, ValuesFile};
 use crate::codec::{Decoder, put_bytes, put_varint};
 use crate::storage::Object;
 use crate::{Error, ErrorKind, Result};
+use tables::{put_levels, put_staged, take_levels, take_staged};
 
 /// The newest format this engine reads, which it writes for stores whose records may have types.
 pub const FORMAT_VERSION: u32 = 3;
@@ -84,6 +91,7 @@ const BODY_AT: usize = 16;
 
 const FLAG_HOST_EPOCH: u8 = 1;
 const FLAG_CLEAN: u8 = 2;
+const FLAG_STAGED: u8 = 4;
 
 const READING: &str = "reading the manifest";
 
@@ -123,6 +131,27 @@ pub struct RangeRecord {
     pub flags: u32,
 }
 
+/// The part of a range's next state that is written so far. Readers do not see it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Staged {
+    /// Which range.
+    pub range: u32,
+    /// Where to continue, as the ranges' layer encodes it; not decoded here.
+    pub progress: Bytes,
+    /// The tables, in key order.
+    pub tables: Vec<Arc<TableMeta>>,
+    /// Their files of large values.
+    pub values: Vec<ValuesFile>,
+}
+
+impl Staged {
+    /// The ids of its files.
+    pub fn ids(&self) -> impl Iterator<Item = u64> + '_ {
+        let tables = self.tables.iter().map(|table| table.id);
+        tables.chain(self.values.iter().map(|file| file.id))
+    }
+}
+
 /// Everything that a store needs when it is opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
@@ -148,6 +177,8 @@ pub struct Manifest {
     pub settings: Bytes,
     /// The tables and files of large values.
     pub levels: Levels,
+    /// Those of snapshots that are being received, at most one for each range.
+    pub staged: Vec<Staged>,
 }
 
 impl Manifest {
@@ -168,6 +199,9 @@ impl Manifest {
             put_range(&mut out, range);
         }
         put_levels(&mut out, &self.levels);
+        if !self.staged.is_empty() {
+            put_staged(&mut out, &self.staged);
+        }
         let crc = crc32fast::hash(&out[VERSION_AT..]);
         out[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
         out.into()
@@ -186,6 +220,13 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// The ids of all tables and files of large values that it names.
+    pub(crate) fn file_ids(&self) -> impl Iterator<Item = u64> + '_ {
+        let tables = self.levels.all().map(|(_, table)| table.id);
+        let live = tables.chain(self.levels.values().keys().copied());
+        live.chain(self.staged.iter().flat_map(Staged::ids))
+    }
+
     fn check(&self) -> Result<()> {
         if self
             .ranges
@@ -194,9 +235,7 @@ impl Manifest {
         {
             return Err(Error::corrupt(READING, "ranges out of order"));
         }
-        let tables = self.levels.all().map(|(_, table)| table.id);
-        let mut ids = tables.chain(self.levels.values().keys().copied());
-        match ids.find(|&id| id >= self.next_object) {
+        match self.file_ids().find(|&id| id >= self.next_object) {
             None => Ok(()),
             Some(id) => {
                 Err(Error::corrupt(READING, "file ID was never allocated").on(Object::Table(id)))
@@ -212,7 +251,12 @@ impl Manifest {
         } else {
             0
         };
-        out.push(clean | epoch);
+        let staged = if self.staged.is_empty() {
+            0
+        } else {
+            FLAG_STAGED
+        };
+        out.push(clean | epoch | staged);
         if let Some(epoch) = self.host_epoch {
             out.extend_from_slice(&epoch.to_le_bytes());
         }
@@ -234,7 +278,7 @@ impl Manifest {
             ..Self::default()
         };
         let flags = need(input.u8(), "flags")?;
-        if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH) != 0 {
+        if flags & !(FLAG_CLEAN | FLAG_HOST_EPOCH | FLAG_STAGED) != 0 {
             return Err(Error::corrupt(READING, "unknown flags"));
         }
         manifest.clean = flags & FLAG_CLEAN != 0;
@@ -252,6 +296,11 @@ impl Manifest {
             manifest.ranges.push(take_range(input)?);
         }
         manifest.levels = take_levels(input)?;
+        if flags & FLAG_STAGED != 0 {
+            for _ in 0..number(input, "number of staged ranges")? {
+                manifest.staged.push(take_staged(input)?);
+            }
+        }
         Ok(manifest)
     }
 }
@@ -354,127 +403,6 @@ fn take_range(input: &mut Decoder<'_>) -> Result<RangeRecord> {
             | u128::from(number(input, "incarnation")?),
         keys: unzigzag(number(input, "number of keys")?),
         flags: small_number(input, "range flags")?,
-    })
-}
-
-fn put_levels(out: &mut Vec<u8>, levels: &Levels) {
-    put_varint(out, levels.values().len() as u64);
-    for (&id, file) in levels.values() {
-        put_varint(out, id);
-        put_varint(out, file.bytes);
-    }
-    put_varint(out, LEVELS as u64);
-    for level in 0..LEVELS {
-        put_varint(out, levels.tables(level).len() as u64);
-        for table in levels.tables(level) {
-            put_table(out, table);
-        }
-    }
-}
-
-fn take_levels(input: &mut Decoder<'_>) -> Result<Levels> {
-    let mut edit = Edit::default();
-    for _ in 0..number(input, "number of values files")? {
-        edit.values.push(ValuesFile {
-            id: number(input, "values file id")?,
-            bytes: number(input, "values file length")?,
-        });
-    }
-    if number(input, "number of levels")? != LEVELS as u64 {
-        let detail = format!("expected {LEVELS} levels");
-        return Err(Error::corrupt(READING, detail));
-    }
-    for level in 0..LEVELS {
-        for _ in 0..number(input, "number of tables")? {
-            edit.add.push((level, Arc::new(take_table(input)?)));
-        }
-    }
-    let applied = Levels::default().apply(&edit)?;
-    match applied.dead_values.first() {
-        None => Ok(applied.levels),
-        Some(&id) => Err(Error::corrupt(READING, "unreferenced values file").on(Object::Table(id))),
-    }
-}
-
-fn put_table(out: &mut Vec<u8>, table: &TableMeta) {
-    put_varint(out, table.id);
-    put_varint(out, table.bytes);
-    put_bytes(out, &table.smallest);
-    match &table.largest {
-        Bound::Included(key) => {
-            out.push(0);
-            put_bytes(out, key);
-        }
-        Bound::Excluded(key) => {
-            out.push(1);
-            put_bytes(out, key);
-        }
-        Bound::Unbounded => out.push(2),
-    }
-    put_varint(out, table.smallest_seq);
-    put_varint(out, table.largest_seq.saturating_sub(table.smallest_seq));
-    put_varint(out, table.entries);
-    put_varint(out, table.deletes);
-    put_varint(out, table.range_deletes);
-    let deadlines = table.deadlines;
-    put_varint(out, deadlines.count);
-    if deadlines.count > 0 {
-        put_varint(out, deadlines.min_ms);
-        put_varint(out, deadlines.max_ms.saturating_sub(deadlines.min_ms));
-    }
-    put_varint(out, table.values.len() as u64);
-    for used in &table.values {
-        put_varint(out, used.id);
-        put_varint(out, used.bytes);
-    }
-}
-
-fn take_table(input: &mut Decoder<'_>) -> Result<TableMeta> {
-    let id = number(input, "table id")?;
-    let bytes = number(input, "table length")?;
-    let smallest = need(input.bytes(), "smallest key")?.into();
-    let largest = match need(input.u8(), "kind of largest key")? {
-        0 => Bound::Included(need(input.bytes(), "largest key")?.into()),
-        1 => Bound::Excluded(need(input.bytes(), "end of keys")?.into()),
-        2 => Bound::Unbounded,
-        _ => return Err(Error::corrupt(READING, "invalid kind of largest key")),
-    };
-    let smallest_seq = number(input, "smallest sequence number")?;
-    let largest_seq = sum(smallest_seq, input, "largest sequence number")?;
-    let entries = number(input, "number of records")?;
-    let deletes = number(input, "number of tombstones")?;
-    let range_deletes = number(input, "number of range deletes")?;
-    let deadlines = match number(input, "number of deadlines")? {
-        0 => Deadlines::default(),
-        count => {
-            let min_ms = number(input, "earliest deadline")?;
-            let max_ms = sum(min_ms, input, "latest deadline")?;
-            Deadlines {
-                count,
-                min_ms,
-                max_ms,
-            }
-        }
-    };
-    let mut values = Vec::new();
-    for _ in 0..number(input, "number of values references")? {
-        values.push(ValuesRef {
-            id: number(input, "values reference")?,
-            bytes: number(input, "values reference")?,
-        });
-    }
-    Ok(TableMeta {
-        id,
-        bytes,
-        smallest,
-        largest,
-        smallest_seq,
-        largest_seq,
-        entries,
-        deletes,
-        range_deletes,
-        deadlines,
-        values,
     })
 }
 

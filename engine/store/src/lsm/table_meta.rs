@@ -94,7 +94,7 @@ impl TableMeta {
     }
 
     /// Whether its fields are consistent.
-    pub(super) fn check(&self) -> Result<()> {
+    pub(crate) fn check(&self) -> Result<()> {
         let complaint = if self.span().is_empty() {
             "invalid key range"
         } else if self.smallest_seq > self.largest_seq || self.largest_seq > SEQ_MAX {

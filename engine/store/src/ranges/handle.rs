@@ -18,9 +18,7 @@ use crate::db::{
     Applying, Context, Meta, Needs, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
 };
 use crate::sorted::SortedMap;
-use crate::{
-    Contents, Db, Durability, Error, MaybeSend, Object, Options, Result, Runtime, Storage, Work,
-};
+use crate::{Contents, Db, Durability, Error, MaybeSend, Options, Result, Runtime, Storage, Work};
 
 /// A handle on a store of ranges. Unlike a [`Db`] it does not keep background work running, so tasks can hold it.
 pub struct RangeDb<S: Storage, R: Runtime, M: Machine> {
@@ -319,11 +317,6 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Brings the records with these hashes of their keys into the processor's cache.
     pub fn prefetch(&self, hashes: &[u64]) {
         self.core.tree.memory().prefetch(hashes);
-    }
-
-    /// Removes files that the manifest does not name.
-    pub async fn remove(&self, objects: Vec<Object>) -> Result<()> {
-        self.core.tree.remove(objects).await
     }
 
     /// The size of all tables and files of large values.

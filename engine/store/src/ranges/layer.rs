@@ -37,6 +37,8 @@ pub struct Ranges<M> {
     pub(super) max_step_entries: AtomicUsize,
     /// A copy of [`Settings::single_range`].
     pub(super) single_range: AtomicBool,
+    /// See [`RangeDb::set_log_retention`](super::RangeDb::set_log_retention).
+    pub(super) log_retention: AtomicU64,
     /// The segment at whose beginning the log was last trimmed.
     trimmed_at: AtomicU64,
 }
@@ -51,6 +53,7 @@ impl<M> Ranges<M> {
             requests: PendingRequests::default(),
             max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
             single_range: AtomicBool::new(false),
+            log_retention: AtomicU64::new(0),
             trimmed_at: AtomicU64::new(0),
         }
     }
@@ -259,6 +262,10 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
 
     fn flushed(&self, frozen: &Frozen) {
         self.table.lock().flushed(frozen.memtable.id);
+    }
+
+    fn log_retention(core: &RangeCore<S, R, M>) -> impl Future<Output = u64> + crate::MaybeSend {
+        super::retained::retention(core)
     }
 
     fn is_flushed(core: &RangeCore<S, R, M>) -> bool {

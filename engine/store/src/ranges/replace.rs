@@ -1,6 +1,6 @@
 //! Replaces the whole state of a range in one commit: founding it, installing a snapshot, destroying it.
 //!
-//! The new state goes to tables of its own, with a range delete over whatever was there; one commit of the manifest
+//! The new state is in [tables of its own](Ingest), with a range delete over whatever was there; one commit of the manifest
 //! names these tables and the range's new record. The range's records in the log so far are void from then on: the new
 //! record says up to which position, and the log is synced up to there before.
 //!
@@ -12,15 +12,11 @@ use parking_lot::Mutex;
 
 use super::layer::sync_hook;
 use super::table::RangeTable;
-use super::{Applied, Counts, Machine, RangeDb, Ranges, Span, StoredHardState};
+use super::{Applied, Counts, Ingest, Machine, RangeDb, Ranges, Span, StoredHardState};
 use crate::db::tree::Outputs;
 use crate::db::{Applying, Ticket};
 use crate::lsm::levels::Edit;
-use crate::record::{Kind, Record, ValueType};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
-
-/// Target SSTable size for snapshots.
-const TABLE_BYTES: u64 = 64 << 20;
 
 /// A range's new record.
 #[derive(Clone, Debug)]
@@ -34,15 +30,6 @@ pub struct Replacement {
     pub configured: (u64, Bytes),
     pub applied: Applied,
     pub counts: Counts,
-}
-
-/// A record of a new state.
-#[derive(Clone, Debug)]
-pub struct Ingested {
-    pub key: Vec<u8>,
-    pub value: Bytes,
-    pub of: ValueType,
-    pub deadline_ms: u64,
 }
 
 /// Reserved sequence numbers, and a position in the log.
@@ -92,15 +79,11 @@ impl Drop for Marked<'_> {
 }
 
 impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
-    /// Replaces a range's keys by what `next` gives, in ascending order, until it gives `None`. Nothing of the
-    /// range may be applied meanwhile.
-    pub async fn replace_range<N: AsyncRecords>(
-        &self,
-        new: Replacement,
-        span: &Span,
-        records: &mut N,
-    ) -> Result<()> {
+    /// Replaces a range's keys by those of a complete ingest. Nothing of the range may be applied meanwhile. After an
+    /// error the ingest is unchanged.
+    pub async fn replace_range(&self, mut new: Replacement, ingest: &Ingest<S, R>) -> Result<()> {
         self.core.context.health.check_writable()?;
+        new.counts = ingest.check_complete()?;
         let has_keys = self.core.layer.table.lock().may_have_keys(new.range)?;
         let below = match has_keys {
             true => None,
@@ -111,12 +94,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             None => self.request_place(new.clone()).await?,
         };
         let _marked = Marked::new(&self.core.layer.table, vec![new.range]);
-        let edit = self.write_range(span, reserved.seq, records).await?;
-        let mut new = new;
-        new.counts = records.counts();
-        self.install_ranges(&[new], reserved, &edit).await?;
+        let edit = ingest.edit_at(reserved.seq);
+        self.commit_ranges(&[new], reserved, &edit).await?;
         if has_keys {
-            self.forget_keys(vec![span.clone()], reserved.seq).await?;
+            let span = ingest.span().clone();
+            self.forget_keys(vec![span], reserved.seq).await?;
         }
         Ok(())
     }
@@ -184,64 +166,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         Err(Error::new(ErrorKind::ReadOnly, "replacing a range", detail))
     }
 
-    async fn write_range<N: AsyncRecords>(
-        &self,
-        span: &Span,
-        seq: u64,
-        records: &mut N,
-    ) -> Result<Edit> {
-        let mut outputs = self.covering(std::slice::from_ref(span), seq);
-        let written = self
-            .write_records(span, seq + 1, records, &mut outputs)
-            .await;
-        outputs.finish(written).await
-    }
-
     /// Outputs whose range deletes cover whatever was in `spans`.
-    pub(super) fn covering(&self, spans: &[Span], seq: u64) -> Outputs<'_, S, R> {
+    pub(super) fn covering(&self, spans: &[Span], seq: u64) -> Outputs<S, R> {
         let spans = spans
             .iter()
             .map(|span| (&span.start[..], span.end.as_deref()));
         self.core.tree.ingest(spans, seq)
-    }
-
-    async fn write_records<N: AsyncRecords>(
-        &self,
-        span: &Span,
-        seq: u64,
-        records: &mut N,
-        outputs: &mut Outputs<'_, S, R>,
-    ) -> Result<()> {
-        let mut last: Option<Vec<u8>> = None;
-        while let Some(Ingested {
-            key,
-            value,
-            of,
-            deadline_ms,
-        }) = records.next().await?
-        {
-            if !span.covers(&key) || last.as_ref().is_some_and(|last| *last >= key) {
-                return Err(crate::Error::corrupt(
-                    "replacing a range",
-                    "keys are out of order or belong to another range",
-                ));
-            }
-            let record = Record {
-                key: &key,
-                seq,
-                kind: Kind::Put(of),
-                deadline_ms,
-                value: &value,
-            };
-            let cut = outputs.table_bytes() >= TABLE_BYTES;
-            if value.len() >= self.core.context.options.large_value_bytes {
-                outputs.add_large(record, value.clone(), cut).await?;
-            } else {
-                outputs.add(record, cut).await?;
-            }
-            last = Some(key);
-        }
-        Ok(())
     }
 
     /// Commits the new states with their tables, which are removed if that surely has failed.
@@ -324,13 +254,4 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
             hard_version: table.begin_replacement(ranges, seq),
         }
     }
-}
-
-/// The records of a new state, one after the other.
-pub trait AsyncRecords: crate::MaybeSend {
-    /// The next one; `None` behind the last.
-    fn next(&mut self) -> impl Future<Output = Result<Option<Ingested>>> + crate::MaybeSend;
-
-    /// The counts of these records.
-    fn counts(&self) -> Counts;
 }

@@ -90,6 +90,7 @@ impl Member {
             weight: membership.weight,
             mode: membership.founding_mode(),
             shards: config.thread_count(),
+            wal_retention: config.wal_retention,
             ..DriverOptions::new(address, Start::Found { quorum })
         };
         let ready = recovery::open(config, &founding).await?;

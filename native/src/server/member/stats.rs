@@ -62,6 +62,8 @@ impl Member {
             counter bus_dropped_messages = self.bus.dropped_messages(),
             /// Range snapshot transfers started to other nodes.
             counter snapshots_sent = driven.snapshots,
+            /// Bytes of old WAL segments that are kept for replicas that lag (`wal-retention`).
+            gauge retained_wal_bytes = driven.retained_wal_bytes,
             /// Replicas of ranges led by this node that diverged from the majority and were rebuilt.
             counter replaced_copies = driven.replaced_copies,
             /// Consistency checks in which replicas diverged with no majority, so none was rebuilt.

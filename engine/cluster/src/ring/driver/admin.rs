@@ -62,6 +62,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return;
         }
         let mut shares: Vec<Vec<Said>> = self.shards.iter().map(|_| Vec::new()).collect();
+        let mut reads = Vec::new();
         for said in packet.said {
             let shard = match &said {
                 Said::Replica(message) => {
@@ -89,13 +90,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Said::Watches { ended, renewed } => self.take_watches(from, &ended, &renewed),
                 Said::AskedHost { request, payload } => self.serve_host(from, request, payload),
                 Said::Waiting(waiters) => self.note_waiters(from, waiters),
-                Said::AskedToRead(asked) => self.serve(from, asked),
+                Said::AskedToRead(asked) => reads.push(asked),
                 Said::AnsweredRead { request, outcome } => {
                     self.take_answered_read(request, outcome);
                 }
                 Said::Map(map) if self.is_foreign(&map) || self.must_keep(&map) => {}
                 said => shares[shard].push(said),
             }
+        }
+        if !reads.is_empty() {
+            self.serve(from, reads);
         }
         let is_news = self.differs(packet.map_version);
         for (shard, said) in shares.into_iter().enumerate() {
@@ -118,7 +122,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     if let Some(asked) = said.forwarded()
                         && let Some(lane) = shard.lanes.get_mut(&asked.range)
                     {
-                        lane.writes += 1;
+                        lane.writes += said.forwarded_count();
                     }
                 }
                 shard.step(now, NodeInput::Packet(share));
@@ -188,12 +192,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if let Some(error) = self.trouble() {
                 return Err(error);
             }
-            let payload = encode_proposal(proposal);
+            let payloads = vec![encode_proposal(proposal)];
             let write = |request| NodeInput::Write {
                 request,
                 range: META,
-                payload,
+                payloads,
                 at_least: 0,
+                has_riders: false,
             };
             match self.ask_one(META, Outcome::Unknown, write).await {
                 Outcome::Done {

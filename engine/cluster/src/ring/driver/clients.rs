@@ -1,13 +1,11 @@
-//! Submits clients' requests to the shards, and waits for their outcomes.
+//! Clients' operations, and single requests to the shards.
 
 use std::sync::Arc;
 
 use super::inner::Inner;
 use super::requests::{Round, Waiter};
-use super::riders::Riders;
-use super::shard::Shard;
 use super::view::Consistency;
-use crate::ring::effect::{Input, Now, Outcome, ReadLevel};
+use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
 use crate::ring::node::NodeInput;
 use trilith_redis::command::Command;
@@ -84,131 +82,7 @@ impl Consistency {
     }
 }
 
-impl<S: Storage, R: Runtime> Shard<S, R> {
-    /// Submits a command. False if another node has to read it.
-    pub(super) fn submit(
-        &mut self,
-        now: Now,
-        op: &Op<'_>,
-        how: Consistency,
-        place: usize,
-        round: &Arc<Round>,
-    ) -> bool {
-        let is_write = op.kind == Kind::Write;
-        let range = op.range;
-        if !is_write && (op.hint.is_some() || self.node.range(range).is_none()) {
-            return false;
-        }
-        if let Some(lane) = self.lanes.get_mut(&range)
-            && op.tries == 0
-        {
-            lane.writes += u64::from(is_write);
-            lane.reads += u64::from(op.kind == Kind::Read);
-        }
-        let request = self.waiting.add(Waiter {
-            round: Arc::clone(round),
-            place,
-            until_ms: now.monotonic_ms + PATIENCE_MS,
-            at_last: if is_write {
-                Outcome::Unknown
-            } else {
-                Outcome::NotLeader(None)
-            },
-        });
-        let input = match op.kind {
-            Kind::Write => NodeInput::Write {
-                request,
-                range,
-                payload: op.payload.clone(),
-                at_least: how.w,
-            },
-            Kind::Read => NodeInput::Read {
-                request,
-                range,
-                level: how.level(),
-            },
-            Kind::Elapse => NodeInput::Range(range, Input::Elapse { request }),
-        };
-        self.step(now, input);
-        true
-    }
-}
-
 impl<S: Storage, R: Runtime> Inner<S, R> {
-    /// Runs commands, and returns the outcome of each. Those of one range take effect in their order.
-    pub(super) async fn ask(
-        self: &Arc<Self>,
-        ops: &mut [Op<'_>],
-        how: Consistency,
-    ) -> Vec<Outcome> {
-        let mut outcomes: Vec<Option<Outcome>> = vec![None; ops.len()];
-        let _passes = if ops.iter().any(|op| op.kind != Kind::Read) {
-            Some(self.pass_gate().await)
-        } else {
-            None
-        };
-        let mut riders = ops.iter().any(|op| op.rides).then(Riders::new);
-        // The local path stores one replica, which is too few if more are asked for. Its writes would overtake riders.
-        let appended = (how.w <= 1 && riders.is_none())
-            .then(|| self.append_local(ops, &mut outcomes))
-            .flatten();
-        let is_appended = |&place: &usize| appended.as_ref().is_some_and(|all| all.has(place));
-        let rest: Vec<usize> = (0..ops.len())
-            .filter(|place| !is_appended(place) && outcomes[*place].is_none())
-            .collect();
-        let round = self.hand_in(ops, &rest, how, riders.as_mut()).await;
-        if let Some(appended) = appended {
-            self.finish_appended(appended, &mut outcomes).await;
-        }
-        for (place, outcome) in rest.into_iter().zip(round.all().await) {
-            outcomes[place] = Some(outcome);
-        }
-        if let Some(riders) = riders {
-            Box::pin(self.finish_riders(riders, ops, &mut outcomes)).await;
-        }
-        let outcomes = outcomes.into_iter();
-        outcomes
-            .map(|outcome| outcome.unwrap_or(Outcome::Unknown))
-            .collect()
-    }
-
-    /// Submits the operations at `places`, to the shards and to other nodes.
-    async fn hand_in(
-        self: &Arc<Self>,
-        ops: &[Op<'_>],
-        places: &[usize],
-        how: Consistency,
-        mut riders: Option<&mut Riders<S, R>>,
-    ) -> Arc<Round> {
-        let round = Round::new(places.len());
-        if places.is_empty() {
-            return round;
-        }
-        let mut elsewhere = Vec::new();
-        for shard in 0..self.shards.len() {
-            let ops = places.iter().map(|&place| &ops[place]).enumerate();
-            let mut its = ops
-                .filter(|(_, op)| self.shard_of(op.range) == shard)
-                .peekable();
-            if its.peek().is_none() {
-                continue;
-            }
-            self.gather(shard, |shard, now| {
-                elsewhere.extend(its.filter(|&(place, op)| match &mut riders {
-                    Some(riders) => {
-                        !riders.submit(shard, now, (places[place], op), how, (place, &round))
-                    }
-                    None => !shard.submit(now, op, how, place, &round),
-                }));
-            });
-        }
-        for (place, op) in elsewhere {
-            self.read_elsewhere(op, how.level(), place, &round);
-        }
-        self.carry_out_gathered().await;
-        round
-    }
-
     /// Sends one request to a range, and waits for its outcome.
     pub(super) async fn ask_one(
         self: &Arc<Self>,

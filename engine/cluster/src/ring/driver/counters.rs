@@ -72,6 +72,8 @@ pub struct DriverStats {
     pub unknown: u64,
     /// Snapshots of ranges that were begun for other nodes.
     pub snapshots: u64,
+    /// Bytes of the WAL that are retained only for replicas that lag.
+    pub retained_wal_bytes: u64,
     /// Replicas of ranges led here whose state was not that of the majority: each is replaced.
     pub replaced_copies: u64,
     /// How often the replicas of a range led here differed, and no state was that of the majority: none was replaced.
@@ -100,6 +102,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             refused: counters.refused.get(),
             unknown: counters.unknown.get(),
             snapshots: counters.snapshots.get(),
+            retained_wal_bytes: self.store.ranges().retained_log_bytes(),
             replaced_copies: counters.replaced_copies.get(),
             undecided_ranges: counters.undecided.get(),
             lost_writes: counters.lost_writes.get(),

@@ -404,11 +404,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     pub(super) fn send(&self, packet: Packet) {
-        let is_asked =
-            |said: &&Said| said.forwarded().is_some() || matches!(said, Said::AskedToRead(_));
-        let asked = packet.said.iter().filter(is_asked).count();
+        let asked = packet.said.iter().map(Said::forwarded_count).sum();
         if asked > 0 {
-            self.counters.forwards.add(asked as u64);
+            self.counters.forwards.add(asked);
         }
         self.transport.send(packet);
     }

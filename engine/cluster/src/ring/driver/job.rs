@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use crate::ring::effect::{Effect, Input};
+use crate::ring::effect::{Effect, Input, LogRequest};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
+use crate::ring::message::ScrubSpan;
 use crate::ring::meta::{Map, apply_entry, decode_map};
-use crate::ring::store::{RangeSnapshot, RangeStore, Rider, Ticket};
+use crate::ring::store::{PlacedRider, RangeSnapshot, RangeStore, Ticket};
 use trilith_redis::command::Reply;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Durability;
@@ -22,12 +23,11 @@ pub(super) struct Batch {
 }
 
 /// What a state is pinned for. It can be read while further entries are applied.
-#[derive(Clone, Copy)]
 pub(super) enum Pinned {
     /// A snapshot of this number.
     Snapshot(u64),
-    /// A checksum of it, as of this entry.
-    Digest(Index),
+    /// A checksum of a span of it, as of this entry.
+    Digest(Index, ScrubSpan),
 }
 
 /// A part of a snapshot.
@@ -45,11 +45,12 @@ pub(super) struct Part {
 pub(super) enum Job<S: Storage, R: Runtime> {
     Settle(Batch),
     Begin(RangeId, Member, Configuration),
-    Apply(RangeId, LogId, Vec<Arc<Entry>>, Vec<Arc<Rider<S, R>>>),
+    Apply(RangeId, LogId, Vec<Arc<Entry>>, Vec<PlacedRider<S, R>>),
     /// Pin the applied state.
     Pin(RangeId, LogId, Pinned),
     SnapshotRead(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Part),
-    Digest(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Index),
+    Digest(RangeId, LogId, Arc<RangeSnapshot<S, R>>, Index, ScrubSpan),
+    ReadLog(RangeId, LogId, LogRequest),
     /// Any other effect that runs alone in its range.
     Effect(RangeId, LogId, Effect),
     /// Read the map.
@@ -65,7 +66,12 @@ impl<S: Storage, R: Runtime> Job<S, R> {
             Self::Begin(..)
                 | Self::SnapshotRead(..)
                 | Self::Digest(..)
-                | Self::Effect(_, _, Effect::SnapshotInstall { .. } | Effect::Destroy)
+                | Self::ReadLog(..)
+                | Self::Effect(
+                    _,
+                    _,
+                    Effect::ChunkStore { .. } | Effect::SnapshotInstall { .. } | Effect::Destroy
+                )
         )
     }
 }
@@ -75,7 +81,7 @@ pub(super) enum Done<S: Storage, R: Runtime> {
     Settled(Batch, Result<()>),
     Applied(RangeId, LogId, LogId, Result<Vec<(Index, Reply)>>),
     Pinned(RangeId, LogId, Pinned, Result<Arc<RangeSnapshot<S, R>>>),
-    /// A pinned state.
+    /// A read of a pinned state, or of the log.
     Read(RangeId, LogId, Result<Input>),
     Effect(RangeId, LogId, Result<Option<Input>>),
     Map(Result<Option<Map>>),
@@ -125,10 +131,14 @@ pub(super) async fn perform<S: Storage, R: Runtime>(
             });
             Done::Read(range, incarnation, input)
         }
-        Job::Digest(range, incarnation, snapshot, at) => {
-            let digest = Box::pin(store.with_room(|| store.digest(&snapshot))).await;
-            let input = digest.map(|digest| Input::Digested { at, digest });
+        Job::Digest(range, incarnation, snapshot, at, span) => {
+            let digest = Box::pin(store.with_room(|| store.digest(&snapshot, &span))).await;
+            let input = digest.map(|(digest, next)| Input::Digested { at, digest, next });
             Done::Read(range, incarnation, input)
+        }
+        Job::ReadLog(range, incarnation, request) => {
+            let found = Box::pin(store.read_log(range, request)).await;
+            Done::Read(range, incarnation, Ok(Input::LogRead { request, found }))
         }
         Job::Effect(range, incarnation, effect) => {
             let input = Box::pin(carry_out(&store, range, effect)).await;
@@ -144,9 +154,18 @@ async fn carry_out<S: Storage, R: Runtime>(
     effect: Effect,
 ) -> Result<Option<Input>> {
     Ok(match effect {
-        Effect::ChunkStore { id, number, bytes } => {
-            store.chunk_store(range, id, number, bytes).await?;
-            Some(Input::ChunkStored { id, number })
+        Effect::ChunkStore {
+            id,
+            number,
+            bytes,
+            last,
+        } => {
+            let next = store.chunk_store(range, (id, number), bytes, last).await?;
+            Some(Input::ChunkStored { id, next })
+        }
+        Effect::DiscardChunks => {
+            store.discard_chunks(range).await?;
+            None
         }
         Effect::SnapshotInstall { head, state } => {
             store.snapshot_install(range, &head, state).await?;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::{Configuration, Member};
-use crate::ring::store::{RangeSnapshot, Rider};
+use crate::ring::store::{PlacedRider, RangeSnapshot};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
@@ -51,7 +51,7 @@ pub(super) struct Lane<S: Storage, R: Runtime> {
     barriers: usize,
     pub(super) snapshots: SortedMap<u64, Arc<RangeSnapshot<S, R>>>,
     /// Reads whose entries are yet to be applied.
-    pub(super) riders: Vec<Arc<Rider<S, R>>>,
+    pub(super) riders: Vec<PlacedRider<S, R>>,
     /// Clients' writes that were taken here.
     pub(super) writes: u64,
     /// Clients' reads that were taken here.
@@ -108,11 +108,11 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
     }
 
     /// Takes the riders of the entries up to an index, in the order of these.
-    pub(super) fn take_riders(&mut self, upto: Index) -> Vec<Arc<Rider<S, R>>> {
-        let is_due = |rider: &mut Arc<Rider<S, R>>| rider.after.index <= upto;
+    pub(super) fn take_riders(&mut self, upto: Index) -> Vec<PlacedRider<S, R>> {
+        let is_due = |(after, _): &mut PlacedRider<S, R>| after.index <= upto;
         let mut due: Vec<_> = self.riders.extract_if(.., is_due).collect();
         // Those of entries that were replaced may be among them.
-        due.sort_by_key(|rider| rider.after.index);
+        due.sort_by_key(|(after, _)| after.index);
         due
     }
 

@@ -45,6 +45,7 @@ mod scatter;
 mod scripts;
 mod service;
 mod shard;
+mod submit;
 mod sweep;
 mod tick;
 mod view;

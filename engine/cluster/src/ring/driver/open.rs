@@ -6,6 +6,7 @@ use super::counters::Counters;
 use super::inner::Inner;
 use super::job::read_map;
 use super::options::{DriverOptions, Exchange, Start, Transport};
+use super::rounds::OPEN_SHARE;
 use super::shard::Shard;
 use super::tick::tick_forever;
 use crate::ring::ids::{LogId, META, NodeId, RangeId};
@@ -13,7 +14,7 @@ use crate::ring::membership::{Configuration, Member};
 use crate::ring::meta::Map;
 use crate::ring::node::Node;
 use crate::ring::quorum::Quorum;
-use crate::ring::replica::{Mutation, Recovered};
+use crate::ring::replica::{self, Mutation, Recovered};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
 use trilith_store::db::{Options as StoreOptions, Verified};
@@ -23,6 +24,8 @@ use trilith_store::{Result, Runtime, Storage, Work};
 const KEPT_SHARE: usize = 8;
 /// Bytes of such entries that each range may keep in any case.
 const KEPT_LEAST: usize = 16 << 10;
+/// Entries that a follower has yet to apply may take one part in this many.
+const UNAPPLIED_SHARE: usize = 32;
 
 /// An open store whose node is yet to be started: it knows the node's id, which a transport may need.
 pub struct Opened<S: Storage, R: Runtime> {
@@ -169,9 +172,7 @@ pub(super) async fn start<S: Storage, R: Runtime>(
     let counters = Arc::<Counters>::default();
     let ranges = usize::from(store.mode().range_count());
     let count = options.shards.clamp(1, ranges);
-    let mut ring = options.ring.clone();
-    let keep_bytes = options.store.memory_bytes / KEPT_SHARE / ranges;
-    ring.keep_bytes = ring.keep_bytes.min(keep_bytes.max(KEPT_LEAST));
+    let ring = ring_options(&options, store.mode());
     let mut shards = Vec::with_capacity(count);
     for place in 0..count {
         let mut node = Node::new(store.node_id(), ring.clone(), runtime.seed());
@@ -194,6 +195,9 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         shard.note(range, Exchange::Restored(&recovered));
         shard.node.restore(recovered);
     }
+    for range in store.receiving() {
+        shards[shard_of(range)].node.note_stored_chunks(range);
+    }
     let held = map.as_ref().map_or(0, |map| map.version);
     shards[0].node.note_held(held);
     begin_cluster(&mut shards[0].node, map.as_ref(), store.mode(), &options);
@@ -212,6 +216,23 @@ pub(super) async fn start<S: Storage, R: Runtime>(
         tick_forever(Arc::downgrade(&inner), inner.runtime.clone()),
     );
     Ok(inner)
+}
+
+/// The options of the replicas, fitted to the memory budget and the mode.
+fn ring_options(options: &DriverOptions, mode: Mode) -> replica::Options {
+    let (ring, memory_bytes) = (&options.ring, options.store.memory_bytes);
+    let keep_bytes = memory_bytes / KEPT_SHARE / usize::from(mode.range_count());
+    let unapplied_bytes = (memory_bytes / UNAPPLIED_SHARE).max(2 * ring.message_bytes);
+    let is_standalone = mode == Mode::Standalone;
+    replica::Options {
+        keep_bytes: ring.keep_bytes.min(keep_bytes.max(KEPT_LEAST)),
+        unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
+        // The one range has the writes of all clients.
+        uncommitted_bytes: (ring.uncommitted_bytes)
+            .max(usize::from(is_standalone) * memory_bytes / OPEN_SHARE),
+        announces_commits: is_standalone,
+        ..ring.clone()
+    }
 }
 
 fn begin_cluster(node: &mut Node, map: Option<&Map>, mode: Mode, options: &DriverOptions) {

@@ -114,6 +114,8 @@ pub struct DriverOptions {
     pub shards: usize,
     /// Time between the scrub of one range that it leads and that of the next.
     pub scrub_every: Duration,
+    /// Bytes of the log that are retained on disk, so that a replica that was away needs no snapshot.
+    pub wal_retention: u64,
     /// About how many bytes a part of a snapshot has.
     pub part_bytes: usize,
     /// Observes its ranges: all events if [`replica::Options::trace`] is set, otherwise those that operators have to know
@@ -135,6 +137,7 @@ impl DriverOptions {
             shards: 1,
             // All 256 ranges in about ten minutes.
             scrub_every: Duration::from_millis(2_500),
+            wal_retention: 1 << 30,
             part_bytes: 256 << 10,
             observer: None,
         }

@@ -59,29 +59,30 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         nodes
     }
 
-    /// Forwards a read to another node: a different one at each try.
-    pub(super) fn read_elsewhere(
+    /// Forwards reads of one range to another node, a different one at each try of the first. They share a packet, so
+    /// that they run in order.
+    pub(super) fn read_elsewhere<'a>(
         &self,
-        op: &Op<'_>,
+        first: &Op<'_>,
+        reads: impl Iterator<Item = &'a Op<'a>>,
         level: ReadLevel,
-        place: usize,
         round: &Arc<Round>,
     ) {
-        let holders = self.holders_elsewhere(op.range);
-        let next = || holders.get(op.tries % holders.len().max(1)).copied();
-        let Some(to) = op.hint.filter(|&node| node != self.id).or_else(next) else {
-            if let Some(waker) = round.put(place, Outcome::NotLeader(None)) {
-                waker.wake();
-            }
-            return;
+        let holders = self.holders_elsewhere(first.range);
+        let next = || holders.get(first.tries % holders.len().max(1)).copied();
+        let Some(to) = first.hint.filter(|&node| node != self.id).or_else(next) else {
+            // The round is not awaited yet, so there is no task to wake.
+            return reads.for_each(|_| drop(round.put(round.add(), Outcome::NotLeader(None))));
         };
-        let asked = ForwardedRead {
-            request: self.await_remote(round, place, PATIENCE_MS),
-            range: op.range,
-            level,
-            payload: op.command.map(command_payload).unwrap_or_default(),
+        let ask = |op: &Op<'_>| {
+            Said::AskedToRead(ForwardedRead {
+                request: self.await_remote(round, round.add(), PATIENCE_MS),
+                range: op.range,
+                level,
+                payload: op.command.map(command_payload).unwrap_or_default(),
+            })
         };
-        self.tell(to, Said::AskedToRead(asked));
+        self.tell_all(to, reads.map(ask).collect());
     }
 
     /// Has another node count or scan the keys that it serves.
@@ -123,11 +124,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Sends one message to another node.
     pub(super) fn tell(&self, to: NodeId, said: Said) {
+        self.tell_all(to, vec![said]);
+    }
+
+    fn tell_all(&self, to: NodeId, said: Vec<Said>) {
         self.send(Packet {
             from: self.id,
             to,
             map_version: self.known.lock().version(),
-            said: vec![said],
+            said,
         });
     }
 
@@ -150,23 +155,32 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         wakers.into_iter().for_each(|waker| waker.wake());
     }
 
-    /// Serves a read for another node.
-    pub(super) fn serve(self: &Arc<Self>, to: NodeId, asked: ForwardedRead) {
-        let request = asked.request;
-        if self.serving.fetch_add(1, SeqCst) >= SERVED_MOST || self.trouble().is_some() {
-            self.serving.fetch_sub(1, SeqCst);
-            let outcome = Outcome::Refused(Refusal::Busy);
-            return self.tell(to, Said::AnsweredRead { request, outcome });
-        }
-        let this = Arc::clone(self);
+    /// Serves the reads of another node's packet, in order.
+    pub(super) fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<ForwardedRead>) {
+        let (this, count) = (Arc::clone(self), reads.len());
+        let is_busy =
+            self.serving.fetch_add(count, SeqCst) >= SERVED_MOST || self.trouble().is_some();
         self.run(async move {
-            let outcome = this.read_here(&asked).await;
-            this.serving.fetch_sub(1, SeqCst);
-            this.tell(to, Said::AnsweredRead { request, outcome });
+            let (mut answers, mut granted) = (Vec::with_capacity(count), None);
+            for asked in &reads {
+                let outcome = match is_busy {
+                    true => Outcome::Refused(Refusal::Busy),
+                    false => this.read_here(asked, &mut granted).await,
+                };
+                let request = asked.request;
+                answers.push(Said::AnsweredRead { request, outcome });
+            }
+            this.serving.fetch_sub(count, SeqCst);
+            this.tell_all(to, answers);
         });
     }
 
-    async fn read_here(self: &Arc<Self>, asked: &ForwardedRead) -> Outcome {
+    /// `granted` is the last request for a read index and its outcome. It holds for all reads that arrived together.
+    async fn read_here(
+        self: &Arc<Self>,
+        asked: &ForwardedRead,
+        granted: &mut Option<(RangeId, ReadLevel, Outcome)>,
+    ) -> Outcome {
         let (range, level) = (asked.range, asked.level);
         let Some(command) = command_in(&asked.payload) else {
             // The command may be of a later version, which another node may know.
@@ -192,13 +206,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let outcome = if has_elapsed {
                 let elapse = |request| NodeInput::Range(range, Input::Elapse { request });
                 self.ask_one(range, nobody, elapse).await
+            } else if let Some((.., outcome)) = granted
+                .as_ref()
+                .filter(|last| (last.0, last.1) == (range, level))
+            {
+                outcome.clone()
             } else {
                 let read = |request| NodeInput::Read {
                     request,
                     range,
                     level,
                 };
-                self.ask_one(range, nobody, read).await
+                let outcome = self.ask_one(range, nobody, read).await;
+                granted.insert((range, level, outcome)).2.clone()
             };
             let Outcome::Read { index, behind_ms } = outcome else {
                 return outcome;

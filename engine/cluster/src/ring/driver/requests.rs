@@ -28,6 +28,14 @@ impl Round {
         })))
     }
 
+    /// Adds a request before the round is awaited, and returns its place.
+    pub(super) fn add(&self) -> usize {
+        let mut answers = self.0.lock();
+        answers.open += 1;
+        answers.outcomes.push(None);
+        answers.outcomes.len() - 1
+    }
+
     /// Stores the outcome of one of them. Returns the waker of the waiting task, if it was the last.
     pub(super) fn put(&self, place: usize, outcome: Outcome) -> Option<Waker> {
         let mut answers = self.0.lock();

@@ -1,21 +1,21 @@
-//! Lets the reads of a pipeline [ride](Rider) with its writes to a replicated range that is led here, so that a pipeline
-//! which alternates between them takes one round.
+//! Lets the reads of a pipeline [ride](Rider) with its writes to a replicated range, so that a pipeline which alternates
+//! between them takes one round.
 //!
-//! A rider takes effect right after the write before it, as if it were logged. That write's commit shows that this node
-//! was still the leader after the read had arrived, so the read needs no confirmation of its own.
+//! A rider takes effect right after the write before it, as if it were logged. That write's commit shows that its leader
+//! still led after the read had arrived, so the read needs no confirmation of its own.
 
 use std::sync::Arc;
 
 use super::clients::{Kind, Op};
 use super::inner::Inner;
-use super::requests::Round;
 use super::shard::Shard;
 use super::view::Consistency;
-use crate::ring::effect::{Now, Outcome, ReadLevel};
-use crate::ring::ids::{LogId, RangeId};
+use crate::ring::effect::{Outcome, ReadLevel};
+use crate::ring::ids::{LogId, RangeId, RequestId};
+use crate::ring::membership::Configuration;
 use crate::ring::store::Rider;
+use trilith_redis::Mode;
 use trilith_redis::command::Reply;
-use trilith_store::sorted::SortedMap;
 use trilith_store::{Runtime, Storage};
 
 const OVERTAKEN: Reply = Reply::error(
@@ -23,89 +23,53 @@ const OVERTAKEN: Reply = Reply::error(
      again",
 );
 
-/// The outcome of an operation that was not submitted.
-const NOT_SUBMITTED: Outcome = Outcome::NotLeader(None);
+/// The riders of a round, each with the index of its operation.
+pub(super) type Riding<S, R> = Vec<(usize, Arc<Rider<S, R>>)>;
 
-/// What a range's next read could ride with.
-#[derive(Clone, Copy)]
-enum Carrier {
-    Entry(LogId),
-    /// The last write has no entry here.
-    None,
-    /// A read was left for a later round, so all operations after it are too.
-    Closed,
-}
+/// The riders of a batch, each with the number of the write before it.
+pub(super) type Unplaced<S, R> = Vec<(u64, Arc<Rider<S, R>>)>;
 
-/// The riders of a round.
-pub(super) struct Riders<S: Storage, R: Runtime> {
-    carriers: SortedMap<RangeId, Carrier>,
-    /// Each with the index of its operation.
-    riding: Vec<(usize, Arc<Rider<S, R>>)>,
+/// Whether a range has several replicas, and a commit proves as much as these reads ask for.
+fn commit_confirms(configuration: &Configuration, how: Consistency) -> bool {
+    let quorum = configuration.voters.quorum;
+    let needed = match how.level() {
+        ReadLevel::Strong { at_least } => quorum.confirm().max(at_least),
+        ReadLevel::Configured if configuration.reads_are_strong() => quorum.confirm(),
+        ReadLevel::Configured | ReadLevel::Weak => 0,
+    };
+    !configuration.has_one_member() && !configuration.is_joint() && quorum.commit() >= needed
 }
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
-    /// Whether a range with several replicas is led here, and a commit proves as much as these reads ask for.
+    /// Whether a range is led here, and a commit confirms these reads.
     pub(super) fn commit_confirms_reads(&self, range: RangeId, how: Consistency) -> bool {
-        let Some(replica) = self.node.range(range).filter(|replica| replica.is_leader()) else {
-            return false;
-        };
-        let configuration = replica.configuration();
-        let quorum = configuration.voters.quorum;
-        let needed = match how.level() {
-            ReadLevel::Strong { at_least } => quorum.confirm().max(at_least),
-            ReadLevel::Configured if configuration.reads_are_strong() => quorum.confirm(),
-            ReadLevel::Configured | ReadLevel::Weak => 0,
-        };
-        !configuration.has_one_member() && !configuration.is_joint() && quorum.commit() >= needed
+        (self.node.range(range)).is_some_and(|replica| {
+            replica.is_leader() && commit_confirms(replica.configuration(), how)
+        })
     }
 
-    fn last_as_leader(&self, range: RangeId) -> Option<LogId> {
-        let replica = self.node.range(range)?;
-        replica.is_leader().then(|| replica.last())
-    }
-}
-
-impl<S: Storage, R: Runtime> Riders<S, R> {
-    pub(super) fn new() -> Self {
-        Self {
-            carriers: SortedMap::new(),
-            riding: Vec::new(),
-        }
-    }
-
-    /// As [`Shard::submit`], for a round with riders. `index` is that of the operation, `place` that of its outcome.
-    pub(super) fn submit(
-        &mut self,
-        shard: &mut Shard<S, R>,
-        now: Now,
-        (index, op): (usize, &Op<'_>),
-        how: Consistency,
-        (place, round): (usize, &Arc<Round>),
-    ) -> bool {
-        let range = op.range;
-        let carrier = self.carriers.entry(range).or_insert(Carrier::None);
-        if !op.rides && !matches!(carrier, Carrier::Closed) {
-            let before = shard.last_as_leader(range);
-            let is_submitted = shard.submit(now, op, how, place, round);
-            *carrier = match before.zip(shard.last_as_leader(range)) {
-                Some((before, last)) if last.index == before.index + 1 => Carrier::Entry(last),
-                _ => Carrier::None,
+    /// Whether reads can ride here. A follower has to learn of commits at once, and find the writes by their receipt.
+    pub(super) fn takes_riders(&self, range: RangeId, how: Consistency) -> bool {
+        self.node.range(range).is_some_and(|replica| {
+            let configuration = replica.configuration();
+            let finds_writes = || {
+                self.store.mode() == Mode::Standalone
+                    && replica.is_current()
+                    && configuration.writes_survive()
+                    && configuration.commit_acknowledges(how.w)
             };
-            return is_submitted;
+            commit_confirms(configuration, how) && (replica.is_leader() || finds_writes())
+        })
+    }
+
+    /// Hands a request's riders to their range, now that its first entry is known.
+    pub(super) fn place_riders(&mut self, request: RequestId, range: RangeId, first: LogId) {
+        if let Some(riders) = self.unplaced.remove(request)
+            && let Some(lane) = self.lanes.get_mut(&range)
+        {
+            let place = |(number, rider)| (first.plus(number), rider);
+            lane.riders.extend(riders.into_iter().map(place));
         }
-        let takes_riders = shard.commit_confirms_reads(range, how);
-        match (*carrier, op.command, shard.lanes.get_mut(&range)) {
-            (Carrier::Entry(after), Some(command), Some(lane)) if takes_riders => {
-                let rider = Arc::new(Rider::new(after, command.clone(), how.streams));
-                lane.riders.push(Arc::clone(&rider));
-                lane.reads += 1;
-                self.riding.push((index, rider));
-            }
-            _ => *carrier = Carrier::Closed,
-        }
-        // The round is not awaited yet, so there is no task to wake.
-        round.put(place, NOT_SUBMITTED);
-        true
     }
 }
 
@@ -113,11 +77,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Sets the outcomes of the riders, once the writes have theirs.
     pub(super) async fn finish_riders(
         &self,
-        riders: Riders<S, R>,
+        riding: Riding<S, R>,
         ops: &[Op<'_>],
         outcomes: &mut [Option<Outcome>],
     ) {
-        for (index, rider) in riders.riding {
+        for (index, rider) in riding {
             let may_be_written = |(op, outcome): (&Op<'_>, &Option<Outcome>)| {
                 (op.range, op.kind) == (ops[index].range, Kind::Write)
                     && matches!(outcome, Some(Outcome::Done { .. } | Outcome::Unknown))
@@ -131,7 +95,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 None if ops.iter().zip(&*outcomes).skip(index).any(may_be_written) => OVERTAKEN,
                 None => continue,
             };
-            let at = rider.after;
+            let at = LogId::default();
             outcomes[index] = Some(Outcome::Done { reply, at });
         }
     }

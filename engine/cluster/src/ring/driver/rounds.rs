@@ -12,7 +12,7 @@ use super::read::Read;
 use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
 use super::view::Consistency;
 use crate::ring::effect::Outcome;
-use crate::ring::ids::{LogId, NodeId, RangeId};
+use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::{Command, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{ErrorKind, Runtime, Storage};
@@ -20,14 +20,10 @@ use trilith_store::{ErrorKind, Runtime, Storage};
 /// Bounds the replies that a round holds: so many reads may ride, and so many may come before any of its writes.
 const MAX_OVERTAKEN_READS: usize = 32;
 /// Commands in progress may take one part in this many of the store's memory.
-const OPEN_SHARE: usize = 4;
+pub(super) const OPEN_SHARE: usize = 4;
 /// About how much memory a command takes besides its payload.
 pub(super) const COMMAND_BYTES: usize = 512;
 
-const OVERTAKEN: Reply = Reply::error(
-    "TRYAGAIN this write was lost on its way to the leader, and a later one of the pipeline may have taken effect: \
-     nothing was written, try again",
-);
 const TOO_BUSY: Reply =
     Reply::error("TRYAGAIN too many commands are in progress: nothing was written, try again");
 
@@ -38,6 +34,15 @@ enum Verdict<'a> {
     Again(Op<'a>),
     /// Try again at once.
     AtOnce(Op<'a>),
+}
+
+/// What is left of a round.
+#[derive(Default)]
+struct Judged<'a> {
+    again: Vec<Op<'a>>,
+    must_wait: bool,
+    /// Whether any operation was carried out.
+    has_progressed: bool,
 }
 
 /// Bytes that a batch takes of the memory for commands, until it is dropped.
@@ -78,7 +83,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if ops.is_empty() {
             return;
         }
-        let began_ms = self.now_ms();
+        let mut began_ms = self.now_ms();
         let bytes: usize = ops.iter().map(|op| op.payload.len() + COMMAND_BYTES).sum();
         let Some(_held) = self.hold(bytes, began_ms).await else {
             return ops.iter().for_each(|op| replies[op.place] = Some(TOO_BUSY));
@@ -95,44 +100,69 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let mut round = self.next_round(&mut ops, how);
             let writes = round.iter().filter(|op| op.kind == Kind::Write);
             writes.for_each(|op| backlog.note_write(op.place));
-            let mut outcomes = self.ask(&mut round, how).await;
-            fail_overtaken(&round, &mut outcomes);
-            let mut again = Vec::new();
-            let mut must_wait = false;
-            for (op, outcome) in round.into_iter().zip(outcomes) {
-                let place = op.place;
-                if let Outcome::Done { reply, .. } = outcome {
-                    replies[place] = Some(if op.rides {
-                        backlog.admit(place, reply, self.store.command_bytes())
-                    } else {
-                        backlog.add(&reply);
-                        reply
-                    });
-                    continue;
-                }
-                if op.kind != Kind::Write && backlog.ends_before(place) {
-                    continue;
-                }
-                match self.judge(op, outcome, how, began_ms).await {
-                    Verdict::Answer(reply) => {
-                        let max_bytes = self.store.command_bytes();
-                        replies[place] = Some(backlog.admit(place, reply, max_bytes));
-                    }
-                    Verdict::Again(op) => {
-                        must_wait = true;
-                        again.push(op);
-                    }
-                    Verdict::AtOnce(op) => again.push(op),
-                }
-            }
+            let outcomes = self.ask(&mut round, how).await;
+            let judged = self.judge_round(
+                round.into_iter().zip(outcomes),
+                how,
+                began_ms,
+                replies,
+                backlog,
+            );
+            let Judged {
+                mut again,
+                must_wait,
+                has_progressed,
+            } = judged.await;
             // Retries go before the later operations of their ranges.
             again.append(&mut ops);
             ops = again;
             ops.retain(|op| !backlog.is_left_out(op.place));
-            if must_wait {
+            if has_progressed && !ops.is_empty() {
+                began_ms = self.now_ms();
+            } else if must_wait {
                 self.back_off(&mut backoff).await;
             }
         }
+    }
+
+    /// Stores the replies of a round, and returns what has to be submitted again.
+    async fn judge_round<'a>(
+        &self,
+        round: impl Iterator<Item = (Op<'a>, Option<Outcome>)>,
+        how: Consistency,
+        began_ms: u64,
+        replies: &mut [Option<Reply>],
+        backlog: &mut Backlog,
+    ) -> Judged<'a> {
+        let mut judged = Judged::default();
+        // A read that is repeated may see a newer state, so the later reads of its range are repeated too.
+        let mut repeated: SortedSet<RangeId> = SortedSet::new();
+        for (op, outcome) in round {
+            let (place, range, is_read) = (op.place, op.range, op.kind != Kind::Write && !op.rides);
+            let is_answered = matches!(outcome, Some(Outcome::Done { .. } | Outcome::Read { .. }));
+            let verdict = match outcome.filter(|_| !is_read || !repeated.contains(&range)) {
+                None => Verdict::AtOnce(op),
+                Some(Outcome::Done { reply, .. }) if !op.rides => {
+                    backlog.add(&reply);
+                    (replies[place], judged.has_progressed) = (Some(reply), true);
+                    continue;
+                }
+                Some(_) if is_read && backlog.ends_before(place) => continue,
+                Some(outcome) => self.judge(op, outcome, how, began_ms).await,
+            };
+            judged.must_wait |= matches!(verdict, Verdict::Again(_));
+            match verdict {
+                Verdict::Answer(reply) => {
+                    replies[place] = Some(backlog.admit(place, reply, self.store.command_bytes()));
+                    judged.has_progressed |= is_answered;
+                }
+                Verdict::Again(op) | Verdict::AtOnce(op) => {
+                    repeated.insert(range);
+                    judged.again.push(op);
+                }
+            }
+        }
+        judged
     }
 
     /// Takes the operations that can run now: the first ones of each range that are of one kind, and reads that can
@@ -150,17 +180,20 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         // For each range, whether its first operation is a write, and whether one of the other kind has come.
         let mut seen: SortedMap<RangeId, (bool, bool)> = SortedMap::new();
-        let mut riders = 0;
+        let (mut riders, mut last_ridden) = (0, None);
         let goes_now = |op: &mut Op<'_>| {
             let (first, is_over) = seen.entry(op.range).or_insert((is_write(op), false));
             let takes_riders = || {
-                self.shards[self.shard_of(op.range)]
-                    .lock()
-                    .commit_confirms_reads(op.range, how)
+                last_ridden == Some(op.range)
+                    || self.shards[self.shard_of(op.range)]
+                        .lock()
+                        .takes_riders(op.range, how)
             };
             let may_ride = op.kind == Kind::Read && riders < MAX_OVERTAKEN_READS;
             op.rides = *first && !*is_over && may_ride && takes_riders();
-            riders += usize::from(op.rides);
+            if op.rides {
+                (riders, last_ridden) = (riders + 1, Some(op.range));
+            }
             *is_over |= is_write(op) != *first && !op.rides;
             !*is_over
         };
@@ -332,27 +365,5 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn is_here(&self, range: RangeId) -> bool {
         let shard = self.shards[self.shard_of(range)].lock();
         shard.node.range(range).is_some()
-    }
-}
-
-/// Fails the writes that had no effect, where a later write to the same range may have had one. That takes a round that
-/// has reached the leader in parts. Another attempt would reorder the pipeline.
-fn fail_overtaken(round: &[Op<'_>], outcomes: &mut [Outcome]) {
-    let is_rejected =
-        |outcome: &Outcome| matches!(outcome, Outcome::NotLeader(_) | Outcome::Refused(_));
-    if !outcomes.iter().any(is_rejected) {
-        return;
-    }
-    let mut written = SortedSet::new();
-    let writes = round.iter().zip(outcomes).rev();
-    for (op, outcome) in writes.filter(|(op, _)| op.kind == Kind::Write && op.command.is_some()) {
-        if !is_rejected(outcome) {
-            written.insert(op.range);
-        } else if written.contains(&op.range) {
-            *outcome = Outcome::Done {
-                reply: OVERTAKEN,
-                at: LogId::default(),
-            };
-        }
     }
 }

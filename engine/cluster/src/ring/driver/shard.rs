@@ -9,6 +9,7 @@ use super::job::{Done, Job, Part, Pinned};
 use super::lane::{Lane, Order};
 use super::options::{DriverOptions, Exchange, Observer};
 use super::requests::Waiting;
+use super::riders::Unplaced;
 use crate::ring::effect::{Effect, Input, Now, Record};
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::Configuration;
@@ -16,7 +17,7 @@ use crate::ring::meta::Map;
 use crate::ring::node::{Call, Node, NodeEffect, NodeInput, Packet};
 use crate::ring::store::RangeStore;
 use crate::ring::trace::Event;
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{Queue, SortedMap};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// The effects of a step, to be carried out without the lock.
@@ -62,6 +63,8 @@ pub(super) struct Shard<S: Storage, R: Runtime> {
     pub(super) node: Node,
     pub(super) lanes: SortedMap<RangeId, Lane<S, R>>,
     pub(super) waiting: Waiting,
+    /// The riders of requests whose entries are not known yet.
+    pub(super) unplaced: Queue<Unplaced<S, R>>,
     pub(super) store: RangeStore<S, R>,
     pub(super) counters: Arc<Counters>,
     pub(super) effects: Vec<NodeEffect>,
@@ -89,6 +92,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
             node,
             lanes: SortedMap::new(),
             waiting: Waiting::new(1),
+            unplaced: Queue::new(),
             store,
             counters,
             effects: Vec::new(),
@@ -173,8 +177,14 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         match effect {
             NodeEffect::Packet(packet) => out.packets.push(packet),
             NodeEffect::Reply { request, outcome } => {
+                self.unplaced.remove(request);
                 out.wakers.extend(self.waiting.answer(request, outcome));
             }
+            NodeEffect::Appended {
+                request,
+                range,
+                first,
+            } => self.place_riders(request, range, first),
             NodeEffect::Call(call) => out.calls.push(call),
             NodeEffect::Reclaim(range) => out.recalls.push(range),
             NodeEffect::Begin { range, me } => {
@@ -219,8 +229,12 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     out.jobs.push(job);
                 }
             }
+            Effect::ReadLog(request) => {
+                out.jobs
+                    .push(Job::ReadLog(range, lane.incarnation, request))
+            }
             Effect::Trace(event) => out.events.push((range, event)),
-            Effect::Send(_) | Effect::Reply { .. } => {}
+            Effect::Send(_) | Effect::Reply { .. } | Effect::Appended { .. } => {}
             effect => {
                 lane.push(Order::Effect(effect));
                 self.touched.push(range);
@@ -279,8 +293,8 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     self.counters.snapshots.add(1);
                     Job::Pin(range, incarnation, Pinned::Snapshot(id))
                 }
-                Order::Effect(Effect::Digest { at }) => {
-                    Job::Pin(range, incarnation, Pinned::Digest(at))
+                Order::Effect(Effect::Digest { at, span }) => {
+                    Job::Pin(range, incarnation, Pinned::Digest(at, span))
                 }
                 Order::Effect(effect) => Job::Effect(range, incarnation, effect),
             };
@@ -324,8 +338,9 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                         let input = Input::SnapshotOpened { id, at, time_ms };
                         self.tell(now, range, incarnation, input);
                     }
-                    Pinned::Digest(at) => {
-                        out.jobs.push(Job::Digest(range, incarnation, pinned, at))
+                    Pinned::Digest(at, span) => {
+                        out.jobs
+                            .push(Job::Digest(range, incarnation, pinned, at, span))
                     }
                 }
             }

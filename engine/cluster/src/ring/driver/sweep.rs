@@ -70,7 +70,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let ops = payloads.into_iter().map(|payload| Op::own(range, payload));
         let mut ops: Vec<Op<'_>> = ops.collect();
         let outcomes = self.ask(&mut ops, Consistency::default()).await;
-        let is_done = |outcome: &Outcome| matches!(outcome, Outcome::Done { .. });
+        let is_done = |outcome: &Option<Outcome>| matches!(outcome, Some(Outcome::Done { .. }));
         outcomes.iter().all(is_done)
     }
 }

@@ -4,9 +4,13 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use parking_lot::Mutex;
+
 use super::inner::Inner;
+use super::shard::Shard;
 use crate::ring::effect::Input;
 use crate::ring::node::NodeInput;
+use crate::ring::replica::Replica;
 use trilith_store::{Runtime, Storage};
 
 /// Time between ticks.
@@ -63,6 +67,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if tick.is_multiple_of(UPKEEP) {
             self.expire_requests();
             self.tell_flushed(flushes_seen);
+            self.retain_log();
             self.sweep();
         }
         if tick.is_multiple_of(if tick < JOIN { LOOK } else { JOIN }) {
@@ -91,6 +96,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         wakers.into_iter().for_each(|waker| waker.wake());
         self.expire_remote();
+    }
+
+    fn retain_log(&self) {
+        let has_others = self.map().is_some_and(|map| map.members.len() > 1);
+        let needs_log =
+            |shard: &Mutex<Shard<S, R>>| shard.lock().node.ranges().any(Replica::needs_log);
+        let max_bytes = u64::from(has_others) * self.options.wal_retention;
+        self.store
+            .retain_log(max_bytes, has_others && self.shards.iter().any(needs_log));
     }
 
     /// Tells the ranges which entries are in tables, and so need not be kept.

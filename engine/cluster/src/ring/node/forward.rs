@@ -1,8 +1,9 @@
 //! Forwards clients' requests to the leaders of their ranges (rule 6).
 //!
-//! A request is forwarded again only if it certainly had no effect. Each attempt has a number of its own, by which the
-//! leader recognizes a duplicate, and by which an answer from before a restart matches nothing. If no answer comes, the
-//! local replica's log may tell the outcome (`receipts`); otherwise it is unknown.
+//! A batch of writes is one request, so that it keeps its order. A request is forwarded again only if it certainly had no
+//! effect. Each attempt has a number of its own, by which the leader recognizes a duplicate, and by which an answer from
+//! before a restart matches nothing. If no answer comes, the local replica's log may tell the outcome (`receipts`);
+//! otherwise it is unknown.
 
 use bytes::Bytes;
 
@@ -40,8 +41,11 @@ pub(super) struct Sent {
     pub(super) request: RequestId,
     pub(super) range: RangeId,
     kind: RequestKind,
-    payload: Bytes,
+    pub(super) payloads: Vec<Bytes>,
     pub(super) at_least: u8,
+    pub(super) has_riders: bool,
+    /// The leader's answer, while the riders wait for the local replica.
+    early_answer: Option<Outcome>,
     since_ms: u64,
     inquired_ms: u64,
     /// The nodes that were asked.
@@ -67,13 +71,21 @@ impl Forwards {
 }
 
 impl Sent {
-    pub(super) fn new(now: Now, kind: RequestKind, asked: Forwarded) -> Self {
+    pub(super) fn new(
+        now: Now,
+        kind: RequestKind,
+        (request, range): (RequestId, RangeId),
+        payloads: Vec<Bytes>,
+        at_least: u8,
+    ) -> Self {
         Self {
-            request: asked.request,
-            range: asked.range,
+            request,
+            range,
             kind,
-            payload: asked.payload,
-            at_least: asked.at_least,
+            payloads,
+            at_least,
+            has_riders: false,
+            early_answer: None,
             since_ms: now.monotonic_ms,
             inquired_ms: now.monotonic_ms,
             asked: Vec::new(),
@@ -84,6 +96,17 @@ impl Sent {
     pub(super) fn answer(&self, outcome: Outcome) -> NodeEffect {
         let request = self.request;
         NodeEffect::Reply { request, outcome }
+    }
+
+    /// Answers with what is known so far. `rest` is the outcome of the writes without a reply.
+    pub(super) fn finish(mut self, rest: Outcome) -> NodeEffect {
+        let replies = self.tracked.take().and_then(|tracked| tracked.replies);
+        let outcome = match (self.early_answer.take(), replies) {
+            (Some(answer), _) if rest == Outcome::Unknown && !answer.has_unknown() => answer,
+            (_, Some(replies)) => replies.finish(rest),
+            (_, None) => rest,
+        };
+        self.answer(outcome)
     }
 }
 
@@ -107,7 +130,7 @@ impl Node {
         }
         let input = Input::Propose {
             request: sent.request,
-            payload: sent.payload,
+            payloads: sent.payloads,
             at_least: sent.at_least,
         };
         self.step_range(now, sent.range, input, out);
@@ -124,9 +147,16 @@ impl Node {
         let Some(next) = next.filter(|_| sent.asked.len() < MAX_ASKED) else {
             return out.push(sent.answer(Outcome::NotLeader(None)));
         };
+        sent.tracked = self.track(sent.range);
+        if sent.has_riders && !self.can_tell_outcome(&sent) {
+            return out.push(sent.answer(Outcome::NotLeader(None)));
+        }
+        if !self.is_upgraded() {
+            // Earlier versions know no batches. The driver submits the rest again.
+            sent.payloads.truncate(1);
+        }
         let number = self.forwards.next_number;
         self.forwards.next_number += self.forwards.stride;
-        sent.tracked = self.track(sent.range);
         self.packets.add(next, self.message_for(&sent, number));
         sent.asked.push(next);
         self.forwards.sent.insert(number, sent);
@@ -135,17 +165,17 @@ impl Node {
     /// Starts to track a request, if there is a replica here whose log can tell its outcome.
     fn track(&self, range: RangeId) -> Option<Tracked> {
         let replica = self.ranges.get(&range)?;
-        let knows_receipts = self.map().is_some_and(|map| map.semantics >= 4);
         // Where writes may be lost, a committed entry may be lost, and one that was replaced may win after all.
         let is_reliable = replica.configuration().writes_survive();
         // A replica that is being removed hears of no new term.
         let claimed = self.others.leaders.get(&range).map_or(0, |&(term, _)| term);
         let term = replica.term().max(claimed);
-        (knows_receipts && is_reliable && range != META && term > 0)
+        (self.is_upgraded() && is_reliable && range != META && term > 0)
             .then(|| Tracked::new(term, replica.applied().index))
     }
 
     fn message_for(&self, sent: &Sent, number: RequestId) -> Said {
+        let (first, more) = (&sent.payloads[0], sent.payloads[1..].to_vec());
         let payload = match (sent.kind, &sent.tracked) {
             (RequestKind::Write, Some(_)) => {
                 let mut receipts = Vec::with_capacity(24);
@@ -155,9 +185,9 @@ impl Node {
                     result: &[],
                 };
                 receipt.encode(&mut receipts);
-                with_receipts(&receipts, &sent.payload)
+                with_receipts(&receipts, first)
             }
-            _ => sent.payload.clone(),
+            _ => first.clone(),
         };
         let asked = Forwarded {
             request: number,
@@ -166,8 +196,13 @@ impl Node {
             at_least: sent.at_least,
         };
         match (sent.kind, sent.tracked.as_ref().map(Tracked::term)) {
-            (RequestKind::Write, None) => Said::Asked(asked),
-            (kind, term) => Said::AskedInTerm { asked, kind, term },
+            (RequestKind::Write, None) if more.is_empty() => Said::Asked(asked),
+            (kind, term) => Said::AskedInTerm {
+                asked,
+                more,
+                kind,
+                term,
+            },
         }
     }
 
@@ -180,8 +215,14 @@ impl Node {
         out: &mut Vec<NodeEffect>,
     ) {
         let can_tell = |sent: &Sent| self.can_tell_outcome(sent);
-        if outcome == Outcome::Unknown && self.forwards.sent.get(number).is_some_and(can_tell) {
-            return;
+        if self.forwards.sent.get(number).is_some_and(can_tell)
+            && let Some(sent) = self.forwards.sent.get_mut(number)
+        {
+            let is_done = matches!(outcome, Outcome::Done { .. } | Outcome::Batch { .. });
+            if outcome.has_unknown() || (is_done && sent.has_riders) {
+                sent.early_answer = Some(outcome);
+                return;
+            }
         }
         let Some(sent) = self.forwards.sent.remove(number) else {
             return;
@@ -218,7 +259,7 @@ impl Node {
         let ended = all.filter_map(|(number, sent)| Some((number, self.ending(now, sent)?)));
         for (number, outcome) in ended.collect::<Vec<_>>() {
             let sent = self.forwards.sent.remove(number);
-            out.extend(sent.map(|sent| sent.answer(outcome)));
+            out.extend(sent.map(|sent| sent.finish(outcome)));
         }
         let mut late: SortedMap<(NodeId, RangeId, Option<Term>), Vec<RequestId>> = SortedMap::new();
         for (number, sent) in self.forwards.sent.iter_mut() {

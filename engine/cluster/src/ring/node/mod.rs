@@ -48,16 +48,18 @@ pub enum NodeInput {
     Range(RangeId, Input),
     /// The store accepts no writes for now, or does again.
     ReadOnly(bool),
-    /// A client's write, whichever node leads the range.
+    /// A client's writes, whichever node leads the range. A prefix of them takes effect, in order.
     Write {
         /// The client's request; no other pending one has this number.
         request: RequestId,
         /// The range that holds its keys.
         range: RangeId,
-        /// The command.
-        payload: Bytes,
-        /// Replicas that must store it; never fewer than W.
+        /// The commands, at least one.
+        payloads: Vec<Bytes>,
+        /// Replicas that must store them; never fewer than W.
         at_least: u8,
+        /// Whether their entries are [reported](NodeEffect::Appended), and applied on this node before the answer.
+        has_riders: bool,
     },
     /// A call for the driver of a range's leader, which is another node.
     Call(Forwarded),
@@ -93,6 +95,15 @@ pub enum NodeEffect {
         range: RangeId,
         /// This replica.
         me: Member,
+    },
+    /// A request's writes are consecutive entries. This precedes the effect that applies them here.
+    Appended {
+        /// The request.
+        request: RequestId,
+        /// Its range.
+        range: RangeId,
+        /// The first entry.
+        first: LogId,
     },
     /// Return the exclusive ownership of a range.
     Reclaim(RangeId),
@@ -203,6 +214,13 @@ impl Node {
         self.ranges.insert(range, replica);
     }
 
+    /// Notes that the store has parts of a range's snapshot from before a restart.
+    pub fn note_stored_chunks(&mut self, range: RangeId) {
+        if let Some(replica) = self.ranges.get_mut(&range) {
+            replica.note_stored_chunks();
+        }
+    }
+
     /// Notes a replica that was destroyed here before a restart.
     pub fn remember_destroyed(&mut self, range: RangeId, incarnation: LogId) {
         let last = self.destroyed.entry(range).or_default();
@@ -223,19 +241,24 @@ impl Node {
             NodeInput::Write {
                 request,
                 range,
-                payload,
+                payloads,
                 at_least,
+                has_riders,
             } => {
-                let asked = Forwarded {
-                    request,
-                    range,
-                    payload,
+                let mut sent = Sent::new(
+                    now,
+                    RequestKind::Write,
+                    (request, range),
+                    payloads,
                     at_least,
-                };
-                self.submit(now, Sent::new(now, RequestKind::Write, asked), out)
+                );
+                sent.has_riders = has_riders;
+                self.submit(now, sent, out)
             }
             NodeInput::Call(asked) => {
-                self.submit(now, Sent::new(now, RequestKind::Call, asked), out)
+                let (key, payloads) = ((asked.request, asked.range), vec![asked.payload]);
+                let sent = Sent::new(now, RequestKind::Call, key, payloads, asked.at_least);
+                self.submit(now, sent, out)
             }
             NodeInput::Answer { request, outcome } => self.answer(request, outcome, out),
             NodeInput::Read {
@@ -319,10 +342,10 @@ impl Node {
             self.throttle.charge(bytes.len());
         }
         let mut effects = std::mem::take(&mut self.effects);
-        let shares_clock = self.map().is_some_and(|map| map.semantics >= 4);
+        let is_upgraded = self.is_upgraded();
         if let Some(replica) = self.ranges.get_mut(&range) {
             let was_leader = replica.is_leader();
-            replica.share_clock(shares_clock);
+            replica.set_upgraded(is_upgraded);
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.touched.push(range);
@@ -340,8 +363,13 @@ impl Node {
                 // Whether a change of the node's own has taken effect shows the next time it looks.
                 Effect::Reply { request, .. } if request & OWN != 0 => {}
                 Effect::Reply { request, outcome } => self.answer(request, outcome, out),
+                Effect::Appended { request, first } => out.push(NodeEffect::Appended {
+                    request,
+                    range,
+                    first,
+                }),
                 Effect::Apply(entries) => {
-                    self.scan_receipts(range, &entries);
+                    self.scan_receipts(range, &entries, out);
                     out.push(NodeEffect::Range(range, Effect::Apply(entries)));
                 }
                 Effect::Destroy => {
@@ -370,12 +398,19 @@ impl Node {
         for said in packet.said {
             match said {
                 Said::Replica(message) => self.hear(now, message, out),
-                Said::Asked(asked) => {
-                    self.take_forwarded(now, packet.from, (asked, RequestKind::Write, None), out)
-                }
-                Said::AskedInTerm { asked, kind, term } => {
-                    self.take_forwarded(now, packet.from, (asked, kind, term), out)
-                }
+                Said::Asked(asked) => self.take_forwarded(
+                    now,
+                    packet.from,
+                    (asked, Vec::new()),
+                    (RequestKind::Write, None),
+                    out,
+                ),
+                Said::AskedInTerm {
+                    asked,
+                    more,
+                    kind,
+                    term,
+                } => self.take_forwarded(now, packet.from, (asked, more), (kind, term), out),
                 Said::Inquiry(inquiry) => self.take_inquiry(now, packet.from, inquiry),
                 Said::Status { request, status } => self.take_status(now, request, status),
                 Said::Map(map) => self.learn(*map),

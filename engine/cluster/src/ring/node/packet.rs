@@ -65,6 +65,8 @@ pub enum Said {
     AskedInTerm {
         /// The request.
         asked: Forwarded,
+        /// Further writes of the same batch.
+        more: Vec<Bytes>,
         /// What its payload is.
         kind: RequestKind,
         /// The only term in which it may take effect, if the sender looks for it in the log.
@@ -96,6 +98,15 @@ pub enum Said {
 }
 
 impl Said {
+    /// The number of clients' commands that it carries.
+    pub fn forwarded_count(&self) -> u64 {
+        match self {
+            Self::AskedInTerm { more, .. } => 1 + more.len() as u64,
+            Self::Asked(_) | Self::AskedToRead(_) => 1,
+            _ => 0,
+        }
+    }
+
     /// The request for a leader that it carries, if any.
     pub fn forwarded(&self) -> Option<&Forwarded> {
         match self {

@@ -1,7 +1,8 @@
 //! Learns the outcome of forwarded requests from the local replica's log, where the leader does not answer (rule 6).
 //!
-//! A tracked request is valid in one term only, and its entry carries a receipt. If the receipt is committed, the request
-//! has taken effect. If the replica applies an entry of a later term without having seen it, the request never will.
+//! A tracked request is valid in one term only, and its first entry carries a receipt. If the receipt is committed, the
+//! request has taken effect, as far as its entries follow in that term. Once the replica applies an entry of a later term,
+//! the rest never will.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 
 use super::forward::Sent;
 use super::{Node, NodeEffect};
-use crate::ring::effect::Outcome;
+use crate::ring::effect::{BatchReplies, Outcome};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, RangeId, RequestId, Term};
 use crate::ring::replica::Mutation;
@@ -25,7 +26,10 @@ pub(super) struct Tracked {
     after: Index,
     /// It is not after this one, as the leader has reported.
     last: Index,
-    is_committed: bool,
+    /// The last of its entries that is known to be committed.
+    committed: Option<LogId>,
+    /// The replies to those that are applied, once the receipt is found.
+    pub(super) replies: Option<BatchReplies>,
 }
 
 /// What was found in the committed entries of each range.
@@ -37,8 +41,10 @@ struct Scanned {
     /// All entries after this index were scanned, up to `last`. A snapshot leaves a gap, and the span starts again.
     after: Index,
     last: Index,
-    /// This node's receipts whose entries are yet to be applied, in order, with their results.
+    /// The entries of this node's requests that are yet to be applied, in order, with the results in their receipts.
     found: VecDeque<(LogId, RequestId, Bytes)>,
+    /// The request whose writes the next entries of this term are, up to this one.
+    batch: Option<(RequestId, LogId)>,
 }
 
 impl Tracked {
@@ -47,7 +53,8 @@ impl Tracked {
             term,
             after,
             last: Index::MAX,
-            is_committed: false,
+            committed: None,
+            replies: None,
         }
     }
 
@@ -62,7 +69,12 @@ impl Tracked {
 
 impl Node {
     /// Looks for this node's receipts in entries that are about to be applied.
-    pub(super) fn scan_receipts(&mut self, range: RangeId, entries: &[Arc<Entry>]) {
+    pub(super) fn scan_receipts(
+        &mut self,
+        range: RangeId,
+        entries: &[Arc<Entry>],
+        out: &mut Vec<NodeEffect>,
+    ) {
         let (Some(first), Some(last)) = (entries.first(), entries.last()) else {
             return;
         };
@@ -70,6 +82,7 @@ impl Node {
         if first.index != scanned.last + 1 {
             scanned.after = first.index - 1;
             scanned.found.clear();
+            scanned.batch = None;
         }
         scanned.last = last.index;
         let ignores = self.options.mutation == Some(Mutation::IgnoreReceipts);
@@ -77,13 +90,33 @@ impl Node {
             return;
         }
         for entry in entries {
-            for receipt in receipts_in(entry.payload()).filter(|one| one.origin == self.id.0) {
-                let sent = self.forwards.sent.get_mut(receipt.request);
-                if let Some(tracked) = sent.and_then(|sent| sent.tracked.as_mut()) {
-                    tracked.is_committed = true;
-                    let result = entry.payload().slice_ref(receipt.result);
-                    (scanned.found).push_back((entry.id(), receipt.request, result));
+            let (at, payload) = (entry.id(), entry.payload());
+            let continued =
+                (scanned.batch).filter(|(_, last)| at.term == last.term && at.index <= last.index);
+            let continued = continued.map(|(number, _)| (number, Bytes::new()));
+            let receipts = receipts_in(payload).filter(|receipt| receipt.origin == self.id.0);
+            let begun =
+                receipts.map(|receipt| (receipt.request, payload.slice_ref(receipt.result)));
+            for (number, result) in continued.into_iter().chain(begun) {
+                let Some(sent) = self.forwards.sent.get_mut(number) else {
+                    continue;
+                };
+                let Some(tracked) = &mut sent.tracked else {
+                    continue;
+                };
+                if tracked.committed.replace(at).is_none() {
+                    let (request, count) = (sent.request, sent.payloads.len());
+                    tracked.replies = Some(BatchReplies::new(at, count));
+                    scanned.batch = Some((number, at.plus(count as u64 - 1)));
+                    if sent.has_riders {
+                        out.push(NodeEffect::Appended {
+                            request,
+                            range,
+                            first: at,
+                        });
+                    }
                 }
+                scanned.found.push_back((at, number, result));
             }
         }
     }
@@ -107,16 +140,22 @@ impl Node {
             if !sent.is_some_and(|sent| self.can_tell_outcome(sent)) {
                 continue;
             }
-            let outcome = match replies.binary_search_by_key(&at.index, |&(index, _)| index) {
+            let position = replies.binary_search_by_key(&at.index, |&(index, _)| index);
+            let sent = self.forwards.sent.get_mut(number);
+            let collected = sent.and_then(|sent| sent.tracked.as_mut()?.replies.as_mut());
+            let rest = match (position, collected) {
                 _ if !result.is_empty() => Outcome::Returned(result),
-                Ok(position) => Outcome::Done {
-                    reply: replies[position].1.clone(),
-                    at,
-                },
-                Err(_) => Outcome::Unknown,
+                (Ok(position), Some(collected)) if collected.next() == at => {
+                    collected.push(replies[position].1.clone());
+                    if !collected.is_complete() {
+                        continue;
+                    }
+                    Outcome::Unknown
+                }
+                _ => Outcome::Unknown,
             };
             let sent = self.forwards.sent.remove(number);
-            out.extend(sent.map(|sent| sent.answer(outcome)));
+            out.extend(sent.map(|sent| sent.finish(rest)));
         }
     }
 
@@ -130,7 +169,8 @@ impl Node {
         })
     }
 
-    /// Whether the replica has applied every entry that could be a request's, and none was.
+    /// Whether the replica has applied every entry that could be a request's, so that its writes without a reply had no
+    /// effect.
     pub(super) fn is_ruled_out(&self, sent: &Sent) -> bool {
         let replica = self.ranges.get(&sent.range);
         let scanned = self.forwards.receipts.0.get(&sent.range);
@@ -141,6 +181,8 @@ impl Node {
         let applied = replica.applied();
         let has_seen_all = scanned.after <= tracked.after && scanned.last >= applied.index;
         let is_past = applied.term > tracked.term || applied.index >= tracked.last;
-        !tracked.is_committed && has_seen_all && is_past && replica.configuration().writes_survive()
+        let next = tracked.replies.as_ref().map(BatchReplies::next);
+        let has_replies = tracked.committed.is_none_or(|last| next > Some(last));
+        has_replies && has_seen_all && is_past && replica.configuration().writes_survive()
     }
 }

@@ -92,7 +92,8 @@ impl Node {
         &mut self,
         now: Now,
         from: NodeId,
-        (asked, kind, term): (Forwarded, RequestKind, Option<Term>),
+        (asked, more): (Forwarded, Vec<Bytes>),
+        (kind, term): (RequestKind, Option<Term>),
         out: &mut Vec<NodeEffect>,
     ) {
         let (number, range) = (asked.request, asked.range);
@@ -116,7 +117,7 @@ impl Node {
             RequestKind::Write => {
                 let input = Input::Propose {
                     request,
-                    payload: asked.payload,
+                    payloads: [asked.payload].into_iter().chain(more).collect(),
                     at_least: asked.at_least,
                 };
                 self.step_range(now, range, input, out);

@@ -64,6 +64,11 @@ impl Node {
         self.map().map_or(0, |map| map.version)
     }
 
+    /// Whether every member knows semantics 4.
+    pub(super) fn is_upgraded(&self) -> bool {
+        self.map().is_some_and(|map| map.semantics >= 4)
+    }
+
     /// Notes a map, if it is newer than the known one.
     pub fn learn(&mut self, map: Map) {
         if map.version > self.map_version() {
@@ -154,7 +159,7 @@ impl Node {
             let request = self.own_request();
             let input = Input::Propose {
                 request,
-                payload,
+                payloads: vec![payload],
                 at_least: 0,
             };
             self.step_range(now, META, input, out);

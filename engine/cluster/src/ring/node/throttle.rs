@@ -11,9 +11,14 @@ use std::collections::VecDeque;
 use super::{Node, NodeEffect};
 use crate::ring::effect::{Effect, Now};
 use crate::ring::ids::RangeId;
+use trilith_redis::Mode;
 
 /// The most tokens that gather while nothing is sent: those of this many milliseconds.
 const BURST_MS: u64 = 100;
+
+/// In standalone mode a snapshot gets at least one part in this many of the bandwidth. It has all the data, and the log
+/// is retained until it ends.
+const STANDALONE_MIN_SHARE: u64 = 4;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -71,9 +76,13 @@ impl Throttle {
 impl Node {
     /// Adds the tokens that are due. Without a map there is no limit.
     pub(super) fn fill_throttle(&mut self, now: Now) {
-        let moving = self.map().map(|map| map.moving);
-        let rate = moving.map_or(u64::MAX, |moving| {
-            self.pace.rate(moving.bytes_per_second / self.share.1)
+        let rate = self.map().map_or(u64::MAX, |map| {
+            let allowed = map.moving.bytes_per_second / self.share.1;
+            let floor = match map.mode {
+                Mode::Standalone => allowed / STANDALONE_MIN_SHARE,
+                Mode::Cluster => 0,
+            };
+            self.pace.rate(allowed).max(floor)
         });
         self.throttle.fill(now.monotonic_ms, rate);
     }

@@ -42,10 +42,14 @@ pub(super) fn is_ahead(time_ms: u64, of_ms: u64) -> bool {
 }
 
 impl Replica {
-    /// Sets whether every member knows the entry that steps the clock back, and the message that reports it.
-    pub fn share_clock(&mut self, is_known: bool) {
-        // The meta range has no keys.
-        self.shares_clock = is_known && self.id != META;
+    /// Sets whether every member knows semantics 4.
+    pub fn set_upgraded(&mut self, is_upgraded: bool) {
+        self.is_upgraded = is_upgraded;
+    }
+
+    /// Whether leaders report the clock, and may step it back. The meta range has no keys.
+    pub(super) fn shares_clock(&self) -> bool {
+        self.is_upgraded && self.id != META
     }
 
     /// The range's time, as far as this replica knows. A leader does not go back behind a time that it has returned,
@@ -53,7 +57,7 @@ impl Replica {
     pub fn read_clock(&mut self, now: Now) -> u64 {
         self.advance_clock(now);
         let time_ms = match self.clock {
-            Some(clock) if self.is_leader() || self.shares_clock => clock.at(now),
+            Some(clock) if self.is_leader() || self.shares_clock() => clock.at(now),
             _ => now.wall_ms,
         };
         time_ms.max(self.log.last_time_ms())
@@ -83,7 +87,7 @@ impl Replica {
         let mut time_ms = clock.at(now);
         // Where it cannot step back, a clock that stood still would keep every key alive.
         if let Some(voters) = self.voters_time(now)
-            && (self.shares_clock || !is_ahead(before_ms, voters.latest_ms))
+            && (self.shares_clock() || !is_ahead(before_ms, voters.latest_ms))
         {
             time_ms = time_ms.min(voters.latest_ms).max(voters.earliest_ms);
         }
@@ -100,7 +104,7 @@ impl Replica {
 
     /// Whether this replica leads, and would give a write a time that it has reason to doubt.
     pub fn doubts_clock(&self, now: Now) -> bool {
-        self.polls_clocks() || (self.shares_clock && self.is_clock_ahead(now))
+        self.polls_clocks() || (self.shares_clock() && self.is_clock_ahead(now))
     }
 
     /// Whether this replica leads a range with keys, and waits for the voters' clocks to agree.
@@ -110,7 +114,7 @@ impl Replica {
 
     /// Where the clock stands, if it waits to step back and all entries are applied.
     pub fn hold(&self) -> Option<Hold> {
-        let waits = self.shares_clock && self.is_clock_ahead(self.now);
+        let waits = self.shares_clock() && self.is_clock_ahead(self.now);
         (waits && self.applied == self.log.last()).then(|| Hold {
             last: self.applied,
             time_ms: self.entry_time_ms(),

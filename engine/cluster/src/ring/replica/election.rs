@@ -4,7 +4,7 @@ use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::ids::{LogId, NodeId, Term};
 use crate::ring::membership::Member;
-use crate::ring::message::{Body, Message};
+use crate::ring::message::{Body, Message, ScrubSpan};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
@@ -303,7 +303,11 @@ impl Replica {
         }
         let asks = matches!(
             message.body,
-            Body::PreVote { .. } | Body::Vote { .. } | Body::Probe { .. } | Body::AskIndex { .. }
+            Body::PreVote { .. }
+                | Body::Vote { .. }
+                | Body::Probe { .. }
+                | Body::AskIndex { .. }
+                | Body::ConfirmIndex { .. }
         );
         if let Some(at) = self.left_out(message.from) {
             // A removed incarnation: its messages do not count, but it may not know that it is removed.
@@ -356,7 +360,7 @@ impl Replica {
             let report = Body::Report(self.report(0, None));
             self.send(message.from, report);
         }
-        if let Body::AskIndex { token, .. } = message.body {
+        if let Body::AskIndex { token, .. } | Body::ConfirmIndex { token, .. } = message.body {
             self.send(message.from, Body::ReadIndex { token, index: None });
         }
     }
@@ -375,9 +379,14 @@ impl Replica {
             Body::Chunk(chunk) => self.take_chunk(from, *chunk),
             Body::ChunkStored { id, next } => self.take_chunk_stored(from, id, next),
             Body::Handover => self.prove_first(message),
-            Body::AskIndex { token, at_least } => self.take_ask_index(from, token, at_least),
+            Body::AskIndex { token, at_least } => self.take_ask_index(from, token, at_least, false),
+            Body::ConfirmIndex { token, at_least } => {
+                self.take_ask_index(from, token, at_least, true)
+            }
+            Body::Committed { upto } => self.take_commit(upto),
             Body::ReadIndex { token, index } => self.take_read_index(token, index),
-            Body::Scrub { at } => self.take_scrub(at),
+            Body::Scrub { at } => self.take_scrub(at, ScrubSpan::ALL),
+            Body::ScrubSpan { at, span } => self.take_scrub(at, span),
             Body::Digested { at, digest } => self.take_digest(from, at, digest),
             Body::Replace { at } => self.take_replace(at),
             Body::Clock { time_ms, last } => self.take_clock(time_ms, last),

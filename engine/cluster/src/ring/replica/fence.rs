@@ -94,7 +94,7 @@ impl Replica {
         let Some(fence) = self.take_fence() else {
             return self.reply(request, Outcome::NotLeader(self.leader()));
         };
-        self.propose(request, payload, at_least);
+        self.propose(request, vec![payload], at_least);
         self.release(fence);
     }
 

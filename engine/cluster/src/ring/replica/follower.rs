@@ -1,15 +1,18 @@
-//! The follower's side: taking the leader's entries and snapshots, and reporting what is stored (rules 1, 8, 9, 10).
+//! The follower's side: taking the leader's entries, and reporting what is stored (rules 1, 8, 9, 10).
 
 use std::sync::Arc;
 
-use super::log::term_by;
-use super::{Mutation, RangeLog, Replica, Role};
-use crate::ring::effect::{Effect, HardState};
+use super::incoming::Incoming;
+use super::{Mutation, Replica, Role};
+use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
-use crate::ring::message::{Append, Body, Chunk, Message, Missing, Report, SnapshotHead};
+use crate::ring::message::{Append, Body, Message, Missing, Report};
 use crate::ring::trace::Event;
+
+/// A follower that lags by fewer entries applies a new one about as soon as its leader.
+const MAX_CURRENT_LAG: Index = 20_000;
 
 /// What a follower knows of its leader.
 pub(super) struct Following {
@@ -18,26 +21,20 @@ pub(super) struct Following {
     known: Option<Member>,
     heard_ms: u64,
     /// The log is known to equal the leader's up to here, in the current term.
-    verified: Index,
+    pub verified: Index,
     /// The round of the last append.
     round: u64,
     /// Whether something was appended and is not reported yet.
-    owes_report: bool,
+    pub owes_report: bool,
+    /// Bytes of the entries that were applied since the last report.
+    unreported_bytes: usize,
+    /// The leader's commit index, as last heard.
+    leader_commit: Index,
     /// A random number that a leader has to answer before this replica counts again.
     nonce: Option<u64>,
     /// The index up to which entries have to be stored, once the leader has answered.
     remembers_at: Option<Index>,
-    incoming: Option<Incoming>,
-}
-
-/// A snapshot that is being received.
-struct Incoming {
-    head: SnapshotHead,
-    /// The part that is wanted next.
-    next: u64,
-    /// Whether the last part was handed out to be stored.
-    last: bool,
-    installing: bool,
+    pub incoming: Option<Incoming>,
 }
 
 impl Following {
@@ -49,6 +46,8 @@ impl Following {
             verified: 0,
             round: 0,
             owes_report: false,
+            unreported_bytes: 0,
+            leader_commit: 0,
             nonce,
             remembers_at: None,
             incoming: None,
@@ -95,13 +94,13 @@ impl Following {
     pub(super) fn is_installing(&self) -> bool {
         self.incoming
             .as_ref()
-            .is_some_and(|incoming| incoming.installing)
+            .is_some_and(|incoming| incoming.is_installing)
     }
 }
 
 impl Replica {
     /// Accepts this member as the term's leader.
-    fn follow(&mut self, leader: Member) {
+    pub(super) fn follow(&mut self, leader: Member) {
         if matches!(self.role, Role::Candidate(_)) {
             self.role = Role::Follower;
         }
@@ -121,6 +120,7 @@ impl Replica {
         }
         self.follow(from);
         self.following.round = self.following.round.max(append.round);
+        self.following.leader_commit = append.commit;
         if self.state.void {
             return self.report_missing(append.before.index, 0, true);
         }
@@ -134,14 +134,18 @@ impl Replica {
         let upto = entries
             .last()
             .map_or(append.before.index, |entry| entry.index);
+        let last = self.log.last();
         if !self.take_entries(entries) {
             return self.report_missing(append.before.index, 0, true);
+        }
+        if self.log.last() != last {
+            self.discard_chunks();
         }
         self.following.verified = self.following.verified.max(upto);
         if self.following.verified >= self.log.last().index {
             self.unsecured_from = Index::MAX;
         }
-        self.commit_upto(append.commit.min(self.following.verified));
+        self.take_commit(append.commit);
         self.take_nonce(append.nonce);
         if self.records.is_empty() {
             self.report_stored_now();
@@ -225,7 +229,7 @@ impl Replica {
 
     /// The applied state is not that of the leader's log (rule 10): names the entries that are lost, and makes this
     /// replica void until a snapshot has replaced the state.
-    fn diverge(&mut self, behind: LogId, from: Index) {
+    pub(super) fn diverge(&mut self, behind: LogId, from: Index) {
         let lost = self.log.slice(from, self.log.last().index, usize::MAX);
         let entries = lost.iter().filter(|entry| entry.is_command()).count() as u64;
         self.trace(|| Event::Diverged { behind, entries });
@@ -255,14 +259,41 @@ impl Replica {
         self.following.verified = 0;
     }
 
-    fn write_lost(&mut self, mut entries: Vec<Arc<Entry>>, behind: LogId) {
+    pub(super) fn write_lost(&mut self, mut entries: Vec<Arc<Entry>>, behind: LogId) {
         entries.retain(|entry| entry.is_command());
         if !entries.is_empty() {
             self.out.push(Effect::WriteLost { entries, behind });
         }
     }
 
-    fn commit_upto(&mut self, upto: Index) {
+    /// Takes the commit index of this term's leader.
+    pub(super) fn take_commit(&mut self, upto: Index) {
+        if !self.is_leader() && !self.state.void {
+            self.commit_upto(upto.min(self.following.verified));
+        }
+    }
+
+    /// Whether this replica follows a leader closely.
+    pub fn is_current(&self) -> bool {
+        let is_near = self.following.leader_commit < self.applied.index + MAX_CURRENT_LAG;
+        self.following.leader.is_some()
+            && self.following.verified > 0
+            && is_near
+            && !self.is_read_only
+    }
+
+    /// Reports the entries after an index as applied, if the leader may be waiting for that to send more.
+    pub(super) fn report_applied(&mut self, after: Index) {
+        if self.following.leader.is_none() {
+            return;
+        }
+        self.following.unreported_bytes += self.log.bytes_between(after, self.applied.index);
+        if self.following.unreported_bytes >= self.options.message_bytes {
+            self.report_stored_now();
+        }
+    }
+
+    pub(super) fn commit_upto(&mut self, upto: Index) {
         if upto > self.commit {
             self.commit = upto;
             if let Some(upto) = self.log.id_at(upto) {
@@ -284,7 +315,7 @@ impl Replica {
         self.remember();
     }
 
-    fn remember(&mut self) {
+    pub(super) fn remember(&mut self) {
         let stored = self.appends.stored().min(self.following.verified);
         if self.following.remembers_at.is_some_and(|at| stored >= at) {
             self.following.nonce = None;
@@ -305,13 +336,14 @@ impl Replica {
         }
     }
 
-    fn report_stored_now(&mut self) {
+    pub(super) fn report_stored_now(&mut self) {
         let stored = if self.breaks(Mutation::CountUnsynced) {
             self.log.last().index
         } else {
             self.appends.stored()
         };
         let report = self.report(stored.min(self.following.verified), None);
+        self.following.unreported_bytes = 0;
         self.send_to_leader(report);
     }
 
@@ -364,156 +396,5 @@ impl Replica {
             wall_ms: self.now.wall_ms,
             is_read_only: self.is_read_only,
         }
-    }
-
-    // Incoming snapshots.
-
-    pub(super) fn take_chunk(&mut self, from: Member, chunk: Chunk) {
-        if self.is_leader() {
-            return;
-        }
-        self.follow(from);
-        if self.is_read_only {
-            let report = self.report(0, None);
-            return self.send_to_leader(report);
-        }
-        if self.was_taken_back(&chunk) {
-            self.diverge(LogId::default(), self.log.before().index + 1);
-        }
-        let at = chunk.head.at;
-        if !self.state.void && self.has(at, &chunk) {
-            self.following.verified = self.following.verified.max(at.index);
-            self.commit_upto(at.index);
-            return self.report_stored_now();
-        }
-        let is_new = (self.following.incoming.as_ref())
-            .is_none_or(|incoming| incoming.head.id != chunk.head.id);
-        if is_new {
-            if chunk.number != 0 {
-                return self.ask_chunk(from, chunk.head.id, 0);
-            }
-            self.following.incoming = Some(Incoming {
-                head: chunk.head.clone(),
-                next: 0,
-                last: false,
-                installing: false,
-            });
-            self.name_what_a_snapshot_loses(&chunk);
-        }
-        let Some(incoming) = &mut self.following.incoming else {
-            return;
-        };
-        if chunk.number == incoming.next && !incoming.last {
-            incoming.last = chunk.last;
-            self.out.push(Effect::ChunkStore {
-                id: chunk.head.id,
-                number: chunk.number,
-                bytes: chunk.bytes,
-            });
-        } else if chunk.number < incoming.next {
-            let next = incoming.next;
-            self.ask_chunk(from, chunk.head.id, next);
-        }
-    }
-
-    /// Whether the leader's log has another entry where this replica has applied a committed one. Only the crash of
-    /// enough machines undoes a commit; after that the leader may have too few entries to show it otherwise.
-    fn was_taken_back(&self, chunk: &Chunk) -> bool {
-        let theirs = term_by(&chunk.terms, self.applied.index);
-        !self.state.void
-            && self.log.configuration().writes_survive()
-            && theirs.is_some_and(|term| term != self.applied.term)
-    }
-
-    /// Whether this replica already has everything in a snapshot.
-    fn has(&self, at: LogId, chunk: &Chunk) -> bool {
-        if self.log.configuration().writes_survive() {
-            // Applied entries are committed, so they are the leader's.
-            return at.index <= self.applied.index || self.log.term_at(at.index) == Some(at.term);
-        }
-        let agrees = self
-            .log
-            .common_with(&chunk.terms, Index::MAX)
-            .is_some_and(|common| common.index >= self.applied.index.min(at.index));
-        agrees && self.log.term_at(at.index) == Some(at.term)
-    }
-
-    /// Names the entries that a snapshot skips, where acknowledged writes may be lost (rule 10).
-    fn name_what_a_snapshot_loses(&mut self, chunk: &Chunk) {
-        if self.log.configuration().writes_survive() || self.state.void {
-            return;
-        }
-        let behind = self
-            .log
-            .common_with(&chunk.terms, Index::MAX)
-            .unwrap_or_default();
-        let lost = self.log.slice(
-            behind.index.max(self.log.before().index) + 1,
-            self.log.last().index,
-            usize::MAX,
-        );
-        self.write_lost(lost, behind);
-    }
-
-    fn ask_chunk(&mut self, to: Member, id: u64, next: u64) {
-        self.send(to, Body::ChunkStored { id, next });
-    }
-
-    pub(super) fn chunk_stored(&mut self, id: u64, number: u64) {
-        let Some(incoming) = &mut self.following.incoming else {
-            return;
-        };
-        if incoming.head.id != id || number != incoming.next {
-            return;
-        }
-        incoming.next += 1;
-        let next = incoming.next;
-        if incoming.last {
-            incoming.installing = true;
-            let head = incoming.head.clone();
-            let state = HardState {
-                void: false,
-                ..self.state
-            };
-            self.emit_records();
-            self.out.push(Effect::SnapshotInstall { head, state });
-        } else if let Some(leader) = self.following.leader {
-            self.ask_chunk(leader, id, next);
-        }
-    }
-
-    pub(super) fn snapshot_installed(&mut self, id: u64) {
-        let Some(incoming) = self
-            .following
-            .incoming
-            .take_if(|incoming| incoming.head.id == id)
-        else {
-            return;
-        };
-        let SnapshotHead {
-            at,
-            time_ms,
-            configuration,
-            configured_at,
-            ..
-        } = incoming.head;
-        self.give_up_undecided();
-        self.log = RangeLog::new(at, time_ms, vec![(configured_at, configuration)]);
-        // The clock may have stepped back in the entries that the snapshot replaces.
-        self.clock = None;
-        self.appends.replace(at.index);
-        self.unsecured_from = Index::MAX;
-        self.state.void = false;
-        self.commit = at.index;
-        self.applying = at.index;
-        self.applied = at;
-        self.applied_time_ms = time_ms;
-        self.flushed = at.index;
-        self.following.verified = at.index;
-        self.following.owes_report = false;
-        self.trace(|| Event::SnapshotInstalled { at });
-        self.configuration_changed();
-        self.remember();
-        self.report_stored_now();
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use super::catch_up::Unapplied;
 use super::fence::Fence;
 use super::reads::Rounds;
 use super::scrub::Findings;
@@ -52,6 +53,11 @@ pub(super) struct Follower {
     pub next: Index,
     /// The last entry of each message that is under way.
     pub inflight: VecDeque<Index>,
+    pub unapplied: Unapplied,
+    /// The entry that is being read from the store's log for it.
+    pub reading: Option<Index>,
+    /// The commit index that it was last sent.
+    pub told_commit: Index,
     /// Heartbeats without progress.
     pub stalled: u32,
     pub pace: Pace,
@@ -113,6 +119,9 @@ impl Follower {
             stored: 0,
             next,
             inflight: VecDeque::new(),
+            unapplied: Unapplied::default(),
+            reading: None,
+            told_commit: 0,
             stalled: 0,
             pace: Pace::Probe { sent: false },
             catches_up: false,
@@ -174,9 +183,10 @@ impl Replica {
             leaving: Vec::new(),
             out_since_ms: None,
         }));
+        self.discard_chunks();
         self.following = super::Following::new(None);
         // Without reports from the leaders since, what this replica knows of the clock is out of date.
-        self.clock = self.clock.filter(|_| self.shares_clock);
+        self.clock = self.clock.filter(|_| self.shares_clock());
         self.adopt_members();
         self.review_clocks();
         self.append(Content::Empty);
@@ -288,7 +298,7 @@ impl Replica {
         // A follower does not campaign in the same term again; what this replica verified was about another leader's
         // log.
         self.following.begin_term();
-        self.leave_undecided(&leadership.writes);
+        self.leave_undecided(leadership.writes);
         if let Some(fence) = leadership.fence {
             self.release(fence);
         }

@@ -158,6 +158,24 @@ impl RangeLog {
         self.configurations.drain(..acting.saturating_sub(1));
     }
 
+    /// Forgets the first entries until at most `max_bytes` are held, but none after `upto`.
+    pub(super) fn shrink(&mut self, max_bytes: usize, upto: Index) {
+        let mut left = self.bytes;
+        let is_excess = |entry: &&Arc<Entry>| {
+            let is_excess = left > max_bytes && entry.index <= upto;
+            left -= entry.bytes();
+            is_excess
+        };
+        let count = self.entries.iter().take_while(is_excess).count();
+        self.forget_before(self.before.index + 1 + count as u64);
+    }
+
+    /// The size of the entries that are held after `after` and up to `upto`.
+    pub(super) fn bytes_between(&self, after: Index, upto: Index) -> usize {
+        let entries = (after + 1..=upto).filter_map(|index| self.entry(index));
+        entries.map(|entry| entry.bytes()).sum()
+    }
+
     /// Forgets all entries, and continues after `last`, which is not held.
     pub(super) fn go_on_after(&mut self, last: LogId, time_ms: u64) {
         self.forget_before(Index::MAX);

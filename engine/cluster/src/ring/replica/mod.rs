@@ -1,20 +1,22 @@
 //! One range: a replicated log and its members, as a replica that is stepped and does no I/O.
 //!
 //! A replica follows, campaigns or is the leader. Each file holds one concern of it: `election`, `follower`,
-//! `leadership` and `replication` (the leader's side), `writes`, `fence`, `reads`, `snapshots`, `change`, `clock` and
-//! `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a range with a single
-//! replica.
+//! `leadership`, `replication` and `catch_up` (the leader's side), `writes`, `fence`, `reads`, `snapshots` and `incoming`,
+//! `change`, `clock` and `voter_clocks`, `scrub`, `recover`, `read_only`; `alone` grants a driver exclusive ownership of a
+//! range with a single replica.
 //!
 //! The replica is stepped with inputs and gathers log records; [`Replica::flush`] hands them out after a batch of inputs,
 //! so that many writes are one append and one message to each follower.
 
 mod alone;
 mod appends;
+mod catch_up;
 mod change;
 mod clock;
 mod election;
 mod fence;
 mod follower;
+mod incoming;
 mod leadership;
 mod log;
 mod mutation;
@@ -34,6 +36,8 @@ mod writes;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use super::effect::{Effect, HardState, Input, Now, Outcome, Record, Refusal};
 use super::entry::{Entry, EntryExt as _};
 use super::ids::{Index, LogId, RangeId, RequestId};
@@ -46,6 +50,7 @@ use appends::Appends;
 use clock::Reading;
 use election::Ballots;
 use follower::Following;
+use incoming::Chunks;
 use leadership::Leadership;
 use log::RangeLog;
 use reads::Reads;
@@ -98,8 +103,8 @@ pub struct Replica {
     now: Now,
     /// The range's clock: as this replica keeps it, or as a leader last reported it.
     clock: Option<Reading>,
-    /// Whether leaders report the clock, and may step it back.
-    shares_clock: bool,
+    /// Whether every member knows semantics 4.
+    is_upgraded: bool,
 
     state: HardState,
     log: RangeLog,
@@ -127,6 +132,7 @@ pub struct Replica {
     /// Writes that were pending when this replica last led.
     undecided: Vec<Undecided>,
     following: Following,
+    chunks: Chunks,
     election_due_ms: u64,
     ticked_ms: u64,
     /// The last tick came late, as the process stood still. Never set at two ticks in a row.
@@ -213,7 +219,7 @@ impl Replica {
             random,
             now: Now::default(),
             clock: None,
-            shares_clock: false,
+            is_upgraded: false,
             state,
             log,
             appends: Appends::new(last),
@@ -229,6 +235,7 @@ impl Replica {
             role: Role::Follower,
             undecided: Vec::new(),
             following,
+            chunks: Chunks::None,
             election_due_ms: 0,
             ticked_ms: 0,
             stood_still: false,
@@ -261,6 +268,7 @@ impl Replica {
         self.within(now, out, |replica| {
             replica.emit_records();
             replica.replicate();
+            replica.ask_for_index();
         });
     }
 
@@ -300,18 +308,18 @@ impl Replica {
             Input::ReadOnly(is_read_only) => self.note_read_only(is_read_only),
             Input::Propose {
                 request,
-                ref payload,
+                ref payloads,
                 ..
             } if self.is_fenced() => {
-                let bytes = payload.len();
+                let bytes = payloads.iter().map(Bytes::len).sum();
                 self.wait_at_fence(request, input, bytes)
             }
             Input::Elapse { request } if self.is_fenced() => self.wait_at_fence(request, input, 0),
             Input::Propose {
                 request,
-                payload,
+                payloads,
                 at_least,
-            } => self.propose(request, payload, at_least),
+            } => self.propose(request, payloads, at_least),
             Input::Fence { request } => self.raise_fence(request),
             Input::Commit {
                 request,
@@ -328,7 +336,8 @@ impl Replica {
             Input::Handover { to } => self.hand_over(to),
             Input::Recover { request } => self.recover(request),
             Input::Scrub => self.scrub(),
-            Input::Digested { at, digest } => self.digested(at, digest),
+            Input::Digested { at, digest, next } => self.digested(at, digest, next),
+            Input::LogRead { request, found } => self.log_read(request, found),
             Input::SnapshotOpened { id, at, time_ms } => self.snapshot_opened(id, at, time_ms),
             Input::SnapshotRead {
                 id,
@@ -336,7 +345,7 @@ impl Replica {
                 bytes,
                 last,
             } => self.snapshot_read(id, number, bytes, last),
-            Input::ChunkStored { id, number } => self.chunk_stored(id, number),
+            Input::ChunkStored { id, next } => self.chunk_stored(id, next),
             Input::SnapshotInstalled { id } => self.snapshot_installed(id),
         }
     }
@@ -419,10 +428,10 @@ impl Replica {
         }
         let mut entries = self.log.slice(self.applying + 1, upto, usize::MAX);
         self.applying = upto;
-        if let Some(at) = self.scrubs_at(upto) {
+        if let Some((at, span)) = self.scrubs_at(upto) {
             let rest = entries.split_off(entries.partition_point(|entry| entry.index <= at));
             self.hand_out(entries);
-            self.out.push(Effect::Digest { at });
+            self.out.push(Effect::Digest { at, span });
             entries = rest;
         }
         self.hand_out(entries);
@@ -436,7 +445,8 @@ impl Replica {
 
     fn note_applied(&mut self, upto: LogId, replies: Vec<(Index, trilith_redis::command::Reply)>) {
         if upto.index > self.applied.index {
-            self.applied = upto;
+            let before = std::mem::replace(&mut self.applied, upto);
+            self.report_applied(before.index);
             if let Some(entry) = self.log.entry(upto.index) {
                 self.applied_time_ms = entry.time_ms;
             }
@@ -462,21 +472,22 @@ impl Replica {
 
     /// Forgets applied entries, beyond what is kept for followers that lag.
     fn trim(&mut self) {
-        let keep_from = self.snapshots_need_from().unwrap_or(Index::MAX);
-        let mut upto = self.applied.index.min(keep_from.saturating_sub(1));
+        if self.log.bytes() <= self.options.keep_bytes {
+            return;
+        }
+        let mut upto = self.applied.index;
         if self.is_leader() {
             // Entries that may still be lost have to be named then (rule 10).
             upto = upto.min(self.secured());
         }
         if self.log.bytes() <= self.options.uncommitted_bytes {
-            let keep_from = self.restored_need_from().unwrap_or(Index::MAX);
-            upto = upto.min(self.unsecured_from.min(keep_from).saturating_sub(1));
+            upto = upto.min(self.unsecured_from.saturating_sub(1));
         }
-        while self.log.bytes() > self.options.keep_bytes && self.log.before().index < upto {
-            // In steps, so that one huge entry does not take all the others with it.
-            let first = self.log.before().index + 2;
-            self.log.forget_before(first.min(upto + 1));
+        // Beyond this, what follows a snapshot is read from the store's log.
+        if self.log.bytes() <= self.options.unapplied_bytes {
+            upto = upto.min(self.restored_upto().unwrap_or(Index::MAX));
         }
+        self.log.shrink(self.options.keep_bytes, upto);
     }
 
     // Shared by all parts.

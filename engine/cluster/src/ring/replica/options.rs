@@ -17,6 +17,13 @@ pub struct Options {
     pub keep_bytes: usize,
     /// Bytes of entries that may wait to be committed.
     pub uncommitted_bytes: usize,
+    /// Bytes of committed entries that a follower may have been sent and not yet applied. As many are kept in memory
+    /// for a follower that receives a snapshot.
+    pub unapplied_bytes: usize,
+    /// Bytes of records that one scrub compares.
+    pub scrub_bytes: u64,
+    /// Whether followers learn of a commit at once, as they serve clients. Every member must know semantics 4.
+    pub announces_commits: bool,
     /// Bytes of entries in one message.
     pub message_bytes: usize,
     /// Messages to one follower that may be under way.
@@ -37,6 +44,9 @@ impl Default for Options {
             read_ms: 2_000,
             keep_bytes: 1 << 20,
             uncommitted_bytes: 16 << 20,
+            unapplied_bytes: 16 << 20,
+            scrub_bytes: 8 << 20,
+            announces_commits: false,
             message_bytes: 256 << 10,
             inflight: 64,
             skew_ms: 500,

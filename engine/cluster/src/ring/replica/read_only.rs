@@ -33,8 +33,8 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        for request in std::mem::take(&mut leadership.writes).requests() {
-            let outcome = Outcome::Unknown;
+        for pending in std::mem::take(&mut leadership.writes).into_pending() {
+            let (request, outcome) = (pending.request, Outcome::Unknown);
             self.out.push(Effect::Reply { request, outcome });
         }
     }

@@ -5,6 +5,7 @@
 
 use std::collections::VecDeque;
 
+use super::leadership::Leadership;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, Invalid, Outcome, ReadLevel, Refusal};
 use crate::ring::entry::Content;
@@ -20,12 +21,14 @@ pub(super) struct Reads {
     waiting: SortedMap<Index, Vec<RequestId>>,
     /// Reads for which the leader has been asked for an index, by token.
     asked: SortedMap<u64, Asked>,
+    /// The token of the question that the next flush sends. Until then further reads join it.
+    unsent: Option<u64>,
     next_token: u64,
 }
 
-/// A read that waits for the leader's answer.
+/// Reads that wait for the leader's answer.
 struct Asked {
-    request: RequestId,
+    requests: Vec<RequestId>,
     at_least: u8,
     since_ms: u64,
 }
@@ -45,6 +48,8 @@ struct Open {
     /// The index to read at; unknown until the leader has committed an entry of its own term.
     index: Option<Index>,
     asker: Asker,
+    /// The replica whose question has confirmed the leader.
+    confirmer: Option<Member>,
     at_least: u8,
     since_ms: u64,
 }
@@ -62,6 +67,7 @@ impl Reads {
         Self {
             waiting: SortedMap::new(),
             asked: SortedMap::new(),
+            unsent: None,
             next_token: first_token,
         }
     }
@@ -86,7 +92,7 @@ impl Reads {
         let expired = self
             .asked
             .extract_if(|_, asked| asked.since_ms + read_ms <= now_ms);
-        for (_, Asked { request, .. }) in expired {
+        for request in expired.into_iter().flat_map(|(_, asked)| asked.requests) {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
@@ -102,7 +108,8 @@ impl Reads {
 
     pub(super) fn drop_all(&mut self, out: &mut Vec<Effect>) {
         self.drop_waiting(out);
-        for Asked { request, .. } in std::mem::take(&mut self.asked).into_values() {
+        let asked = std::mem::take(&mut self.asked).into_values();
+        for request in asked.flat_map(|asked| asked.requests) {
             let outcome = Outcome::NotLeader(None);
             out.push(Effect::Reply { request, outcome });
         }
@@ -183,59 +190,83 @@ impl Replica {
             );
         }
         if self.is_leader() {
-            return self.open_read(Asker::Client(request), at_least);
+            return self.open_read(Asker::Client(request), None, at_least);
         }
-        let Some(leader) = self.following.member() else {
+        if self.following.member().is_none() {
             return self.reply(request, Outcome::NotLeader(None));
-        };
+        }
+        let unsent = (self.reads.unsent).and_then(|token| self.reads.asked.get_mut(&token));
+        if let Some(asked) = unsent.filter(|asked| asked.at_least == at_least) {
+            return asked.requests.push(request);
+        }
+        self.ask_for_index();
         let token = self.reads.next_token;
         self.reads.next_token = token.wrapping_add(1);
         let asked = Asked {
-            request,
+            requests: vec![request],
             at_least,
             since_ms: self.now.monotonic_ms,
         };
         self.reads.asked.insert(token, asked);
-        self.send(leader, Body::AskIndex { token, at_least });
+        self.reads.unsent = Some(token);
+    }
+
+    /// Sends the question of the reads that have gathered.
+    pub(super) fn ask_for_index(&mut self) {
+        if let Some(token) = self.reads.unsent.take() {
+            self.send_question(token);
+        }
+    }
+
+    fn send_question(&mut self, token: u64) {
+        let Some(at_least) = self.reads.asked.get(&token).map(|asked| asked.at_least) else {
+            return;
+        };
+        let confirms = self.is_upgraded && !self.state.amnesiac && !self.is_read_only;
+        self.tell_leader(match confirms {
+            true => Body::ConfirmIndex { token, at_least },
+            false => Body::AskIndex { token, at_least },
+        });
     }
 
     /// Asks a new leader for the indexes that the last one has not sent: that one may be gone, and an index of this one
     /// is as good.
     pub(super) fn ask_again(&mut self) {
-        let Some(leader) = self.following.member() else {
-            return;
-        };
-        let asked = self.reads.asked.iter();
-        let again: Vec<(u64, u8)> = asked
-            .map(|(&token, asked)| (token, asked.at_least))
-            .collect();
-        for (token, at_least) in again {
-            self.send(leader, Body::AskIndex { token, at_least });
+        self.reads.unsent = None;
+        for token in self.reads.asked.keys().copied().collect::<Vec<_>>() {
+            self.send_question(token);
         }
     }
 
     /// Opens the reads that waited for a leader's answer, as this replica is the leader now.
     pub(super) fn answer_own(&mut self) {
         for asked in std::mem::take(&mut self.reads.asked).into_values() {
-            self.open_read(Asker::Client(asked.request), asked.at_least);
+            for request in asked.requests {
+                self.open_read(Asker::Client(request), None, asked.at_least);
+            }
         }
     }
 
-    /// Queues a read for the next round of confirmations.
-    fn open_read(&mut self, asker: Asker, at_least: u8) {
-        let (commit, since_ms) = (self.commit, self.now.monotonic_ms);
-        let Role::Leader(leadership) = &mut self.role else {
+    /// Answers a read if it needs no round of confirmations, and queues it for the next one otherwise.
+    fn open_read(&mut self, asker: Asker, confirmer: Option<Member>, at_least: u8) {
+        let Role::Leader(leadership) = &self.role else {
             return;
         };
-        leadership.rounds.wanted = true;
-        leadership.rounds.open.push_back(Open {
+        let open = Open {
             round: leadership.rounds.newest + 1,
-            index: (commit >= leadership.began_at).then_some(commit),
+            index: (self.commit >= leadership.began_at).then_some(self.commit),
             asker,
+            confirmer,
             at_least,
-            since_ms,
-        });
-        self.confirm_reads();
+            since_ms: self.now.monotonic_ms,
+        };
+        if let Some(index) = self.confirmed_index(leadership, &open) {
+            return self.grant_read(&open, index);
+        }
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.rounds.wanted = true;
+            leadership.rounds.open.push_back(open);
+        }
     }
 
     /// Begins a round for the reads that wait, unless another is still under way: that one began too early for them.
@@ -248,56 +279,50 @@ impl Replica {
         }
     }
 
-    /// Answers the reads for which enough replicas have shown that this is the leader.
+    /// The index to read at, once enough replicas have shown that this is the leader.
+    fn confirmed_index(&self, leadership: &Leadership, open: &Open) -> Option<Index> {
+        let round_of = |member: Member| match leadership.followers.get(&member.node) {
+            _ if member == self.me || Some(member) == open.confirmer => u64::MAX,
+            Some(follower) if follower.member == member && follower.nonce.is_none() => {
+                follower.round
+            }
+            _ => 0,
+        };
+        let upto = self.log.configuration().confirmed(open.at_least, round_of);
+        let current = (self.commit >= leadership.began_at).then_some(self.commit);
+        let is_confirmed = open.round <= upto || self.breaks(Mutation::ReadUnconfirmed);
+        open.index.or(current).filter(|_| is_confirmed)
+    }
+
+    /// Answers the reads that are confirmed, or have waited too long.
     pub(super) fn confirm_reads(&mut self) {
-        let unconfirmed = self.breaks(Mutation::ReadUnconfirmed);
-        let (commit, now_ms, read_ms) = (self.commit, self.now.monotonic_ms, self.options.read_ms);
-        let me = self.me;
-        let configuration = self.log.configuration();
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        if leadership.rounds.open.is_empty() {
-            return;
-        }
-        let followers = &leadership.followers;
-        let round_of = |member: Member| {
-            let follower = followers
-                .get(&member.node)
-                .filter(|follower| follower.member == member);
-            match follower {
-                _ if member == me => u64::MAX,
-                Some(follower) if follower.nonce.is_none() => follower.round,
-                _ => 0,
-            }
-        };
-        let began = commit >= leadership.began_at;
-        let by_quorum = configuration.confirmed(0, round_of);
-        let mut answered = Vec::new();
-        let mut expired = Vec::new();
-        leadership.rounds.open.retain(|open| {
-            let upto = match open.at_least {
-                0 => by_quorum,
-                at_least => configuration.confirmed(at_least, round_of),
+        let mut all = std::mem::take(&mut leadership.rounds.open);
+        all.retain(|open| {
+            let confirmed = match &self.role {
+                Role::Leader(leadership) => self.confirmed_index(leadership, open),
+                _ => None,
             };
-            let index = open.index.or(began.then_some(commit));
-            if let Some(index) = index.filter(|_| open.round <= upto || unconfirmed) {
-                answered.push((open.asker, open.round, index));
-                return false;
+            match confirmed {
+                Some(index) => self.grant_read(open, index),
+                None if open.since_ms + self.options.read_ms <= self.now.monotonic_ms => {
+                    self.answer_read(open.asker, None);
+                }
+                None => return true,
             }
-            if open.since_ms + read_ms <= now_ms {
-                expired.push(open.asker);
-                return false;
-            }
-            true
+            false
         });
-        for (asker, round, index) in answered {
-            self.trace(|| Event::Confirmed { round, index });
-            self.answer_read(asker, Some(index));
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.rounds.open = all;
         }
-        for asker in expired {
-            self.answer_read(asker, None);
-        }
+    }
+
+    fn grant_read(&mut self, open: &Open, index: Index) {
+        let round = open.round;
+        self.trace(|| Event::Confirmed { round, index });
+        self.answer_read(open.asker, Some(index));
     }
 
     fn answer_read(&mut self, asker: Asker, index: Option<Index>) {
@@ -315,26 +340,42 @@ impl Replica {
         if self.lacks(index) {
             return self.reply(request, Outcome::NotLeader(self.following.leader()));
         }
+        if index <= self.applied.index {
+            let behind_ms = None;
+            return self.reply(request, Outcome::Read { index, behind_ms });
+        }
         self.reads.waiting.entry(index).or_default().push(request);
-        self.reads.applied(self.applied.index, &mut self.out);
     }
 
-    pub(super) fn take_ask_index(&mut self, from: Member, token: u64, at_least: u8) {
+    pub(super) fn take_ask_index(
+        &mut self,
+        from: Member,
+        token: u64,
+        at_least: u8,
+        confirms: bool,
+    ) {
         if self.is_leader() {
-            self.open_read(Asker::Replica(from, token), at_least);
+            self.open_read(
+                Asker::Replica(from, token),
+                confirms.then_some(from),
+                at_least,
+            );
         } else {
             self.send(from, Body::ReadIndex { token, index: None });
         }
     }
 
     pub(super) fn take_read_index(&mut self, token: u64, index: Option<Index>) {
-        let Some(Asked { request, .. }) = self.reads.asked.remove(&token) else {
+        let Some(asked) = self.reads.asked.remove(&token) else {
             return;
         };
-        match index {
-            Some(index) => self.read_at(request, index),
-            None => {
-                self.reply(request, Outcome::NotLeader(None));
+        if let Some(index) = index {
+            self.take_commit(index);
+        }
+        for request in asked.requests {
+            match index {
+                Some(index) => self.read_at(request, index),
+                None => self.reply(request, Outcome::NotLeader(None)),
             }
         }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::catch_up::Unapplied;
 use super::leadership::{Follower, Leadership, Pace};
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
@@ -29,8 +30,7 @@ impl Feed {
         }
     }
 
-    fn eat(&mut self, entries: &[Arc<Entry>]) {
-        let bytes = entries.iter().map(|entry| entry.bytes()).sum();
+    fn eat(&mut self, bytes: usize) {
         self.left = self.left.saturating_sub(bytes);
         self.sent = self.sent.saturating_add(bytes);
     }
@@ -52,6 +52,27 @@ impl Replica {
         self.begin_round();
         for node in self.followers() {
             self.send_entries(node);
+            self.announce_commit(node);
+        }
+    }
+
+    /// Tells a follower of a commit that no append has carried, if it waits for that.
+    fn announce_commit(&mut self, node: NodeId) {
+        let (upto, window) = (self.commit, self.options.unapplied_bytes);
+        // While entries are uncommitted, another commit follows soon.
+        let is_due = self.options.announces_commits && upto == self.log.last().index;
+        let is_untold = |follower: &&mut Follower| {
+            follower.told_commit < upto && matches!(follower.pace, Pace::Stream)
+        };
+        let Some(follower) = self.follower_mut(node).filter(is_untold) else {
+            return;
+        };
+        if is_due {
+            follower.told_commit = upto;
+            let member = follower.member;
+            self.send(member, Body::Committed { upto });
+        } else if follower.unapplied.is_full(window, upto) {
+            self.send_heartbeat(node);
         }
     }
 
@@ -88,17 +109,23 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
+        // Reads begin rounds far more often than timeouts are counted in.
+        let is_regular = leadership.next_heartbeat_ms <= self.now.monotonic_ms;
         leadership.next_heartbeat_ms = next_ms;
         leadership.rounds.begin();
         let round = leadership.rounds.newest();
         for node in self.followers() {
             self.exchange_clocks(node, round);
-            self.unstall(node);
+            if is_regular {
+                self.unstall(node);
+            }
             if self.follower(node).is_some_and(&must_hear) {
                 self.send_heartbeat(node);
             }
         }
-        self.drive_snapshots();
+        if is_regular {
+            self.drive_snapshots();
+        }
         self.tell_removed_replicas();
     }
 
@@ -135,8 +162,9 @@ impl Replica {
         let Some(follower) = self.follower(node) else {
             return;
         };
-        let before = self.log.id_at(follower.stored).unwrap_or_default();
-        self.send_append(node, before, Vec::new());
+        let sent = || follower.unapplied.id_at(follower.stored);
+        let before = self.log.id_at(follower.stored).or_else(sent);
+        self.send_append(node, before.unwrap_or_default(), Vec::new());
     }
 
     pub(super) fn follower(&self, node: NodeId) -> Option<&Follower> {
@@ -155,53 +183,56 @@ impl Replica {
 
     /// Sends a follower the entries that it lacks, as many as may be under way.
     fn send_entries(&mut self, node: NodeId) {
-        let last = self.log.last().index;
-        loop {
-            let Some(follower) = self.follower(node) else {
-                return;
-            };
-            let may = match follower.pace {
-                Pace::Probe { sent } => !sent,
-                Pace::Stream => follower.inflight.len() < self.options.inflight,
-                Pace::Snapshot(_) => false,
-            } && !follower.is_read_only;
-            let next = follower.next;
-            let probes = matches!(follower.pace, Pace::Probe { .. });
-            if !may || (next > last && !probes) {
-                return;
-            }
+        while let Some((next, max_bytes)) = self.next_message(node) {
             let Some(before) = self.log.id_at(next - 1) else {
-                return self.begin_snapshot(node);
+                return self.read_log(node, max_bytes);
             };
-            let learns = !self.log.configuration().is_voter(node);
-            if learns && self.feed.left == 0 {
-                // It gets more with the next flush; until then it gets heartbeats.
-                return;
-            }
-            let most = match learns {
-                true => self.options.message_bytes.min(self.feed.left),
-                false => self.options.message_bytes,
-            };
-            let entries = self.log.slice(next, last, most);
-            let upto = entries.last().map_or(before.index, |entry| entry.index);
-            if learns {
-                self.feed.eat(&entries);
-            }
-            self.send_append(node, before, entries);
-            let Some(follower) = self.follower_mut(node) else {
-                return;
-            };
-            match &mut follower.pace {
-                Pace::Probe { sent } => *sent = true,
-                _ => {
-                    if follower.inflight.is_empty() {
-                        follower.stalled = 0;
-                    }
-                    follower.inflight.push_back(upto);
-                    follower.next = upto + 1;
-                }
-            }
+            let entries = self.log.slice(next, self.log.last().index, max_bytes);
+            self.send_next(node, before, entries);
         }
+    }
+
+    /// The first entry and the size of the message that a follower may be sent now.
+    pub(super) fn next_message(&self, node: NodeId) -> Option<(Index, usize)> {
+        let follower = self.follower(node)?;
+        let may = match follower.pace {
+            Pace::Probe { sent } => !sent,
+            Pace::Stream => {
+                follower.next <= self.log.last().index
+                    && follower.inflight.len() < self.options.inflight
+                    && !(follower.unapplied).is_full(self.options.unapplied_bytes, self.commit)
+            }
+            Pace::Snapshot(_) => false,
+        };
+        // A learner without a share gets more with a later flush, and heartbeats until then.
+        let max_bytes = match self.log.configuration().is_voter(node) {
+            true => self.options.message_bytes,
+            false => self.options.message_bytes.min(self.feed.left),
+        };
+        (may && !follower.is_read_only && max_bytes > 0).then_some((follower.next, max_bytes))
+    }
+
+    /// Sends a follower its next entries.
+    pub(super) fn send_next(&mut self, node: NodeId, before: LogId, entries: Vec<Arc<Entry>>) {
+        let last = entries.last().map_or(before, |entry| entry.id());
+        let bytes = entries.iter().map(|entry| entry.bytes()).sum();
+        if !self.log.configuration().is_voter(node) {
+            self.feed.eat(bytes);
+        }
+        self.send_append(node, before, entries);
+        let Some(follower) = self.follower_mut(node) else {
+            return;
+        };
+        if let Pace::Probe { sent } = &mut follower.pace {
+            *sent = true;
+            return;
+        }
+        if follower.inflight.is_empty() {
+            follower.stalled = 0;
+        }
+        follower.inflight.push_back(last.index);
+        follower.unapplied.add(last, bytes);
+        follower.next = last.index + 1;
     }
 
     fn send_append(&mut self, node: NodeId, before: LogId, entries: Vec<Arc<Entry>>) {
@@ -214,6 +245,7 @@ impl Replica {
             return;
         };
         follower.told_ms = self.now.monotonic_ms;
+        follower.told_commit = self.commit;
         // The answer to a nonce is the log's last index at a time after the nonce was drawn.
         let nonce = follower.nonce.map(|nonce| match follower.answered {
             Some((answered, last)) if answered == nonce => (nonce, last),
@@ -255,6 +287,7 @@ impl Replica {
         follower.heard_ms = Some(now_ms);
         follower.round = follower.round.max(report.round);
         follower.applied = report.applied;
+        follower.unapplied.release(report.applied);
         follower.nonce = report.nonce;
         follower.skew_ms = report.wall_ms.wrapping_sub(wall_ms) as i64;
         self.sample_clock(from.node, report);
@@ -294,6 +327,7 @@ impl Replica {
         match &follower.pace {
             Pace::Probe { .. } if stored + 1 >= follower.next => {
                 follower.pace = Pace::Stream;
+                follower.unapplied = Unapplied::default();
                 follower.inflight.clear();
             }
             Pace::Snapshot(outgoing) if outgoing.is_behind(stored) => {

@@ -1,26 +1,31 @@
 //! Comparing the replicas' states at one index (rule 13), and replacing the one that differs.
 //!
 //! The leader appends an empty entry and tells the followers before they can have applied it. Every replica computes a
-//! digest of its state there; one that was told too late does not answer. The state that more than half of them have is
-//! right. Of two replicas that is the leader's; where three or more are to hold the range, two that differ wait for a
-//! third.
+//! digest of a span of its keys there; one that was told too late does not answer. The state that more than half of them
+//! have is right. Of two replicas that is the leader's; where three or more are to hold the range, two that differ wait
+//! for a third. The next scrub continues after the span, or repeats it if it could not be judged.
+
+use bytes::Bytes;
 
 use super::{Replica, Role};
 use crate::ring::entry::Content;
 use crate::ring::ids::{Index, LogId, NodeId};
 use crate::ring::membership::Member;
-use crate::ring::message::Body;
+use crate::ring::message::{Body, ScrubSpan};
 use crate::ring::trace::Event;
 use trilith_store::sorted::SortedMap;
 
-/// Election timeouts after which missing answers are not waited for any more.
-const PATIENCE: u64 = 4;
+/// Election timeouts for which the leader waits for its own digest, and after that for the others.
+const OWN_TIMEOUT: u64 = 150;
+const OTHERS_TIMEOUT: u64 = 4;
 
 /// A replica's part in a comparison.
 #[derive(Default)]
 pub(super) struct Scrubs {
     /// The entry to compute the digest at, once it is applied.
-    wanted: Option<LogId>,
+    wanted: Option<(LogId, ScrubSpan)>,
+    /// Where the next span starts.
+    from: Bytes,
     /// The entry of the digest that is being computed.
     underway: Option<LogId>,
     /// The entry whose digest was sent to the leader.
@@ -32,12 +37,14 @@ pub(super) struct Findings {
     at: Index,
     until_ms: u64,
     digests: SortedMap<NodeId, u64>,
+    /// Where the span ends at the leader.
+    next: Bytes,
 }
 
 impl Replica {
     pub(super) fn scrub(&mut self) {
         let commit = self.commit;
-        let until_ms = self.now.monotonic_ms + PATIENCE * self.options.election_ms;
+        let until_ms = self.now.monotonic_ms + OWN_TIMEOUT * self.options.election_ms;
         match &self.role {
             Role::Leader(leadership)
                 if leadership.findings.is_none()
@@ -50,10 +57,11 @@ impl Replica {
             return;
         }
         let at = self.append(Content::Empty);
-        self.scrubs.wanted = Some(at);
+        let (span, body) = self.next_span(at.index);
+        self.scrubs.wanted = Some((at, span));
         for member in self.log.configuration().members() {
             if member != self.me {
-                self.send(member, Body::Scrub { at: at.index });
+                self.send(member, body.clone());
             }
         }
         if let Role::Leader(leadership) = &mut self.role {
@@ -61,36 +69,54 @@ impl Replica {
                 at: at.index,
                 until_ms,
                 digests: SortedMap::new(),
+                next: Bytes::new(),
             });
         }
     }
 
-    pub(super) fn take_scrub(&mut self, at: Index) {
-        if !self.is_leader() && !self.state.void && at > self.applying {
-            self.scrubs.wanted = Some(LogId {
-                term: self.state.term,
-                index: at,
-            });
+    /// The keys to compare next, and the message that asks for them. Earlier versions compare all.
+    fn next_span(&self, at: Index) -> (ScrubSpan, Body) {
+        if !self.is_upgraded {
+            return (ScrubSpan::ALL, Body::Scrub { at });
+        }
+        let span = ScrubSpan {
+            from: self.scrubs.from.clone(),
+            max_bytes: self.options.scrub_bytes,
+        };
+        (span.clone(), Body::ScrubSpan { at, span })
+    }
+
+    pub(super) fn take_scrub(&mut self, index: Index, span: ScrubSpan) {
+        if !self.is_leader() && !self.state.void && index > self.applying {
+            let term = self.state.term;
+            // The next leader continues from here.
+            self.scrubs.from = span.from.clone();
+            self.scrubs.wanted = Some((LogId { term, index }, span));
         }
     }
 
-    /// The index to compute a digest at, if it is among the entries that are handed out now, up to `upto`.
-    pub(super) fn scrubs_at(&mut self, upto: Index) -> Option<Index> {
-        let wanted = self.scrubs.wanted.take_if(|at| at.index <= upto)?;
+    /// The digest to compute, if its entry is among those that are handed out now, up to `upto`.
+    pub(super) fn scrubs_at(&mut self, upto: Index) -> Option<(Index, ScrubSpan)> {
+        let (wanted, span) = self.scrubs.wanted.take_if(|(at, _)| at.index <= upto)?;
         if self.log.id_at(wanted.index) != Some(wanted) {
             return None;
         }
         self.scrubs.underway = Some(wanted);
-        Some(wanted.index)
+        Some((wanted.index, span))
     }
 
-    pub(super) fn digested(&mut self, at: Index, digest: u64) {
+    pub(super) fn digested(&mut self, at: Index, digest: u64, next: Bytes) {
         let term = self.state.term;
         let underway = self.scrubs.underway.take_if(|id| id.index == at);
         let Some(id) = underway.filter(|id| id.term == term && !self.state.void) else {
             return;
         };
-        if self.is_leader() {
+        if let Role::Leader(leadership) = &mut self.role {
+            if let Some(findings) = &mut leadership.findings {
+                findings.until_ms =
+                    self.now.monotonic_ms + OTHERS_TIMEOUT * self.options.election_ms;
+                findings.next = next;
+            }
             return self.note_digest(self.me.node, at, digest);
         }
         self.scrubs.told = Some(id);
@@ -126,7 +152,10 @@ impl Replica {
             let is_in = |member: &Member| findings.digests.contains_key(&member.node);
             findings.until_ms <= now_ms || members.iter().all(is_in)
         };
-        let Some(Findings { at, digests, .. }) = leadership.findings.take_if(is_over) else {
+        let Some(Findings {
+            at, digests, next, ..
+        }) = leadership.findings.take_if(is_over)
+        else {
             return;
         };
         let Some(&own) = digests.get(&me) else {
@@ -138,9 +167,13 @@ impl Replica {
         let Some(right) = most.or((members.len() < 3).then_some(own)) else {
             if digests.len() == members.len() {
                 self.notice(Event::Undecided { at });
+                self.scrubs.from = next;
             }
             return;
         };
+        if digests.len() > 1 && right == own {
+            self.scrubs.from = next;
+        }
         let differ = digests.iter().filter(|&(_, &digest)| digest != right);
         let differ: Vec<NodeId> = differ.map(|(&node, _)| node).collect();
         for node in differ {

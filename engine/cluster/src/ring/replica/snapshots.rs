@@ -10,23 +10,30 @@ use crate::ring::membership::Member;
 use crate::ring::message::{Body, Chunk, SnapshotHead};
 use crate::ring::trace::Event;
 
-/// Heartbeats after which an unanswered part is sent again; then after twice as many, and so on. Sending it more often
+/// The most parts that are sent and not yet stored.
+pub(super) const WINDOW: u64 = 8;
+
+/// Heartbeats without progress after which the window is sent again, the first time and later. Sending it more often
 /// does not help a follower that is slow to store it.
 const REPEAT_AFTER: u32 = 5;
+const REPEAT_EVERY: u32 = 20;
 
-/// Heartbeats after which the leader gives up on a follower that answers nothing; the snapshot starts over.
-const PATIENCE: u32 = 200;
+/// Heartbeats without progress after which the leader gives up. A follower that is back earlier continues.
+pub(super) const TIMEOUT_HEARTBEATS: u32 = 600;
 
 /// A snapshot that is being sent to a follower.
 pub(super) struct Outgoing {
     pub id: u64,
-    /// Entries after this one are kept for it.
-    from: Index,
+    /// The follower needs the entries after this one.
+    pub from: Index,
     head: Option<SnapshotHead>,
     /// The part that the follower wants.
-    number: u64,
-    /// That part, once it has been read.
-    part: Option<(Bytes, bool)>,
+    wanted: u64,
+    /// The part to send next.
+    next: u64,
+    /// The last part that is known to exist.
+    known: u64,
+    is_reading: bool,
     /// Heartbeats since something moved.
     idle: u32,
 }
@@ -52,29 +59,16 @@ impl Replica {
             id,
             from,
             head: None,
-            number: 0,
-            part: None,
+            wanted: 0,
+            next: 0,
+            known: 0,
+            is_reading: false,
             idle: 0,
         }));
         self.out.push(Effect::SnapshotOpen { id });
     }
 
-    /// The first entry that running snapshots need.
-    pub(super) fn snapshots_need_from(&self) -> Option<Index> {
-        let outgoing = self.followed().filter_map(|follower| match &follower.pace {
-            Pace::Snapshot(outgoing) => Some(outgoing.from + 1),
-            _ => None,
-        });
-        outgoing.min()
-    }
-
-    /// The first entry that followers lack after a snapshot, and without which they would need another.
-    pub(super) fn restored_need_from(&self) -> Option<Index> {
-        let restored = self.followed().filter(|follower| follower.catches_up);
-        restored.map(|follower| follower.stored + 1).min()
-    }
-
-    fn followed(&self) -> impl Iterator<Item = &Follower> {
+    pub(super) fn followed(&self) -> impl Iterator<Item = &Follower> {
         let leadership = match &self.role {
             Role::Leader(leadership) => Some(leadership),
             _ => None,
@@ -112,37 +106,44 @@ impl Replica {
             configuration,
             configured_at,
         });
-        self.out.push(Effect::SnapshotRead { id, number: 0 });
         let to = member.node;
+        self.read_part(id);
         self.trace(|| Event::SnapshotStarted { to, at });
     }
 
-    pub(super) fn snapshot_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
+    /// Asks for the next part, if the window has room. Earlier versions drop parts that arrive early.
+    fn read_part(&mut self, id: u64) {
+        let window = if self.is_upgraded { WINDOW } else { 1 };
         let Some((_, outgoing)) = self.outgoing(id) else {
             return;
         };
-        if outgoing.number == number {
-            outgoing.part = Some((bytes, last));
-            self.send_part(id);
+        let number = outgoing.next;
+        let is_due = number <= outgoing.known && number < outgoing.wanted + window;
+        if is_due && !outgoing.is_reading && outgoing.head.is_some() {
+            outgoing.is_reading = true;
+            self.out.push(Effect::SnapshotRead { id, number });
         }
     }
 
-    fn send_part(&mut self, id: u64) {
+    pub(super) fn snapshot_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
         let terms = self.log.terms().to_vec();
         let Some((member, outgoing)) = self.outgoing(id) else {
             return;
         };
-        let (Some(head), Some((bytes, last))) = (&outgoing.head, &outgoing.part) else {
-            return;
-        };
-        let chunk = Chunk {
-            head: head.clone(),
-            number: outgoing.number,
-            last: *last,
-            bytes: bytes.clone(),
-            terms,
-        };
-        self.send(member, Body::Chunk(Box::new(chunk)));
+        outgoing.is_reading = false;
+        outgoing.known = outgoing.known.max(number + u64::from(!last));
+        if let Some(head) = outgoing.head.clone().filter(|_| number == outgoing.next) {
+            outgoing.next += 1;
+            let chunk = Chunk {
+                head,
+                number,
+                last,
+                bytes,
+                terms,
+            };
+            self.send(member, Body::Chunk(Box::new(chunk)));
+        }
+        self.read_part(id);
     }
 
     pub(super) fn take_chunk_stored(&mut self, from: Member, id: u64, next: u64) {
@@ -150,16 +151,19 @@ impl Replica {
         if let Some(follower) = self.follower_mut(from.node) {
             follower.heard_ms = Some(now_ms);
         }
-        let Some((member, outgoing)) = self.outgoing(id) else {
+        let Some((_, outgoing)) = self.outgoing(id).filter(|(member, _)| *member == from) else {
             return;
         };
-        if member != from || next == outgoing.number {
+        if next > outgoing.wanted && next <= outgoing.known {
+            outgoing.next = outgoing.next.max(next);
+        } else if next < outgoing.wanted && outgoing.idle > 1 {
+            // The follower has lost parts. While others arrive, this would only be a late answer.
+            outgoing.next = next;
+        } else {
             return;
         }
-        outgoing.number = next;
-        outgoing.part = None;
-        outgoing.idle = 0;
-        self.out.push(Effect::SnapshotRead { id, number: next });
+        (outgoing.wanted, outgoing.idle) = (next, 0);
+        self.read_part(id);
     }
 
     /// Sends parts again that may have been lost; gives up on followers that are gone.
@@ -172,22 +176,20 @@ impl Replica {
             let Pace::Snapshot(outgoing) = &mut follower.pace else {
                 continue;
             };
-            if outgoing.part.is_none() {
-                // This node is still reading the part.
+            if outgoing.is_reading || outgoing.head.is_none() {
                 continue;
             }
             outgoing.idle += 1;
-            if outgoing.idle >= PATIENCE {
+            if outgoing.idle >= TIMEOUT_HEARTBEATS {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
                 follower.pace = Pace::Probe { sent: false };
-            } else if outgoing.idle.is_multiple_of(REPEAT_AFTER)
-                && (outgoing.idle / REPEAT_AFTER).is_power_of_two()
-            {
+            } else if outgoing.idle == REPEAT_AFTER || outgoing.idle.is_multiple_of(REPEAT_EVERY) {
+                outgoing.next = outgoing.wanted;
                 repeat.push(outgoing.id);
             }
         }
         for id in repeat {
-            self.send_part(id);
+            self.read_part(id);
         }
     }
 }

@@ -243,7 +243,7 @@ impl Replica {
     }
 
     fn report_clock(&mut self, node: NodeId) {
-        if !self.shares_clock || self.own_clock().is_none() {
+        if !self.shares_clock() || self.own_clock().is_none() {
             return;
         }
         let (time_ms, last) = (self.entry_time_ms(), self.log.last().index);

@@ -1,35 +1,35 @@
 //! Client writes at the leader: refused before the append, or acknowledged once they are stored by W replicas and
 //! applied (rules 2, 4, 6).
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::leadership::Leadership;
 use super::{Mutation, Replica, Role};
-use crate::ring::effect::{Invalid, Outcome, Refusal};
+use crate::ring::effect::{BatchReplies, Effect, Invalid, Outcome, Refusal};
 use crate::ring::entry::{Content, Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, RequestId};
 use crate::ring::membership::Member;
 use crate::ring::trace::Event;
 use trilith_redis::command::{Reply, removes_expired};
-use trilith_store::sorted::Queue;
 
-/// Writes that clients wait for, by the index of their entry.
+/// Batches of writes that clients wait for, in the order of their entries.
 #[derive(Default)]
 pub(super) struct Writes {
-    pending: Queue<Pending>,
+    pending: VecDeque<Pending>,
     /// Bytes of the entries that are pending, about.
     bytes: usize,
 }
 
-struct Pending {
-    request: RequestId,
-    at_least: u8,
+pub(super) struct Pending {
+    pub request: RequestId,
+    pub at_least: u8,
     bytes: usize,
     since_ms: u64,
-    /// The command's reply, once it is applied.
-    reply: Option<Reply>,
+    /// Those of the entries that are applied.
+    pub replies: BatchReplies,
 }
 
 impl Writes {
@@ -39,42 +39,40 @@ impl Writes {
 
     /// Since when the oldest write has waited.
     pub(super) fn oldest_ms(&self) -> Option<u64> {
-        let oldest = self.pending.iter().next();
-        oldest.map(|(_, pending)| pending.since_ms)
+        self.pending.front().map(|pending| pending.since_ms)
     }
 
-    /// The indexes of entries, the requests that wait for them, and how many replicas each asks for.
-    pub(super) fn by_index(&self) -> impl Iterator<Item = (Index, RequestId, u8)> {
-        let pending = self.pending.iter();
-        pending.map(|(index, pending)| (index, pending.request, pending.at_least))
-    }
-
-    pub(super) fn requests(&self) -> impl Iterator<Item = RequestId> + '_ {
-        self.pending.iter().map(|(_, pending)| pending.request)
+    pub(super) fn into_pending(self) -> impl Iterator<Item = Pending> {
+        self.pending.into_iter()
     }
 }
 
 impl Replica {
-    pub(super) fn propose(&mut self, request: RequestId, payload: Bytes, at_least: u8) {
-        if let Err(refusal) = self.may_propose(&payload, at_least) {
+    pub(super) fn propose(&mut self, request: RequestId, payloads: Vec<Bytes>, at_least: u8) {
+        if let Err(refusal) = self.may_propose(&payloads, at_least) {
             return self.reply(request, refusal);
         }
-        let at = self.append(Content::Command(payload));
-        self.trace(|| Event::Appended {
-            at,
-            request: Some(request),
-        });
-        let bytes = self.log.entry(at.index).map_or(0, |entry| entry.bytes());
+        let first = LogId {
+            term: self.state.term,
+            index: self.log.last().index + 1,
+        };
+        self.out.push(Effect::Appended { request, first });
+        let (count, bytes_before) = (payloads.len(), self.log.bytes());
+        for payload in payloads {
+            let at = self.append(Content::Command(payload));
+            let request = Some(request);
+            self.trace(|| Event::Appended { at, request });
+        }
+        let bytes = self.log.bytes() - bytes_before;
         if let Role::Leader(leadership) = &mut self.role {
             leadership.writes.bytes += bytes;
-            let pending = Pending {
+            leadership.writes.pending.push_back(Pending {
                 request,
                 at_least,
                 bytes,
                 since_ms: self.now.monotonic_ms,
-                reply: None,
-            };
-            leadership.writes.pending.insert(at.index, pending);
+                replies: BatchReplies::new(first, count),
+            });
         }
     }
 
@@ -96,7 +94,7 @@ impl Replica {
     }
 
     /// Checks everything for which a write can be refused, before it is appended.
-    fn may_propose(&self, payload: &[u8], at_least: u8) -> Result<(), Outcome> {
+    fn may_propose(&self, payloads: &[Bytes], at_least: u8) -> Result<(), Outcome> {
         let leadership = self.check_leads()?;
         self.check_writable()?;
         if leadership.writes.bytes > self.options.uncommitted_bytes {
@@ -109,7 +107,7 @@ impl Replica {
         if !configuration.can_acknowledge(at_least, |member| self.reaches(leadership, member)) {
             return Err(Outcome::Refused(Refusal::TooFewReplicas));
         }
-        if self.doubts_clock(self.now) && !removes_expired(payload) {
+        if self.doubts_clock(self.now) && !payloads.iter().all(|payload| removes_expired(payload)) {
             return Err(Outcome::Refused(Refusal::Busy));
         }
         Ok(())
@@ -156,62 +154,61 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
+        let mut all = leadership.writes.pending.iter_mut().peekable();
         for (index, reply) in replies {
-            if let Some(pending) = leadership.writes.pending.get_mut(index) {
-                pending.reply = Some(reply);
+            while all
+                .next_if(|pending| pending.replies.last_index() < index)
+                .is_some()
+            {}
+            match all.peek_mut() {
+                Some(pending) if pending.replies.next().index == index => {
+                    pending.replies.push(reply)
+                }
+                Some(_) => {}
+                None => return,
             }
         }
     }
 
     /// Answers writes that are applied, and stored by as many replicas as required.
     pub(super) fn acknowledge(&mut self) {
-        let own = self.own_stored();
-        let applied = self.applied.index;
-        let answers_early = self.breaks(Mutation::ApplyUncommitted);
+        for (removed, position) in self.acknowledged().into_iter().enumerate() {
+            if let Role::Leader(leadership) = &mut self.role
+                && let Some(pending) = leadership.writes.pending.remove(position - removed)
+            {
+                leadership.writes.bytes -= pending.bytes;
+                self.reply(pending.request, pending.replies.finish(Outcome::Unknown));
+            }
+        }
+    }
+
+    /// The positions of the pending writes that can be answered.
+    fn acknowledged(&self) -> Vec<usize> {
         let Role::Leader(leadership) = &self.role else {
-            return;
+            return Vec::new();
         };
-        let is_applied = |&(index, _): &(Index, &Pending)| index <= applied;
-        let mut pending = leadership
+        let is_applied = |pending: &&Pending| pending.replies.last_index() <= self.applied.index;
+        let mut applied = leadership
             .writes
             .pending
             .iter()
             .take_while(is_applied)
             .peekable();
-        if pending.peek().is_none() {
-            return;
+        if applied.peek().is_none() {
+            return Vec::new();
         }
-        let configuration = self.log.configuration();
+        let (own, configuration) = (self.own_stored(), self.log.configuration());
         let stored = |member: Member| self.stored_by(leadership, member, own);
         let by_quorum = configuration.acknowledged(0, stored);
-        let enough = |index: Index, at_least: u8| {
-            let upto = match at_least {
+        let is_done = |(_, pending): &(usize, &Pending)| {
+            let upto = match pending.at_least {
                 0 => by_quorum,
                 at_least => configuration.acknowledged(at_least, stored),
             };
-            index <= upto || answers_early
+            let is_stored = pending.replies.last_index() <= upto;
+            pending.replies.is_complete() && (is_stored || self.breaks(Mutation::ApplyUncommitted))
         };
-        let done: Vec<Index> = pending
-            .filter(|(index, pending)| pending.reply.is_some() && enough(*index, pending.at_least))
-            .map(|(index, _)| index)
-            .collect();
-        for index in done {
-            self.answer_write(index);
-        }
-    }
-
-    fn answer_write(&mut self, index: Index) {
-        let term = self.state.term;
-        let Role::Leader(leadership) = &mut self.role else {
-            return;
-        };
-        let Some(pending) = leadership.writes.pending.remove(index) else {
-            return;
-        };
-        leadership.writes.bytes = leadership.writes.bytes.saturating_sub(pending.bytes);
-        if let Some(reply) = pending.reply {
-            let at = LogId { term, index };
-            self.reply(pending.request, Outcome::Done { reply, at });
-        }
+        let done = applied.enumerate().filter(is_done);
+        done.map(|(position, _)| position).collect()
     }
 }

@@ -15,6 +15,7 @@ mod backup;
 mod due;
 mod encode;
 mod history;
+mod incoming;
 mod keys;
 mod lost;
 mod members;
@@ -22,6 +23,7 @@ mod overlay;
 mod prepare;
 mod read;
 mod recreate;
+mod retention;
 mod riders;
 mod room;
 mod snapshot;
@@ -46,8 +48,8 @@ use trilith_redis::command::{Commands, Reply, is_step_back};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Db, Options};
 use trilith_store::ranges::{
-    Applied, Counts, LogOperation, OpeningRanges, RangeDb, Ranges, Replacement, Span,
-    StoredHardState,
+    Applied, Counts, Ingest, LogOperation, OpeningRanges, RangeDb, Ranges, Replacement, Span,
+    StoredHardState, StoredRange,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_store::turns::Turns;
@@ -60,7 +62,7 @@ pub use members::Named;
 use overlay::Overlay;
 pub use read::Seen;
 pub(super) use recreate::anew_at;
-pub use riders::Rider;
+pub use riders::{PlacedRider, Rider};
 pub use snapshot::RangeSnapshot;
 pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
@@ -87,7 +89,7 @@ struct Inner<S: Storage, R: Runtime> {
     archiver: Arc<Archiver<S, R>>,
     storage: S,
     /// Stored parts of leaders' snapshots that are yet to be installed.
-    aside: Mutex<SortedMap<RangeId, snapshot::Aside<S>>>,
+    incoming: Mutex<SortedMap<RangeId, Ingest<S, R>>>,
     /// Held while the lost-writes file is written.
     lost: Turns,
     /// Operations that wait for room.
@@ -97,6 +99,8 @@ struct Inner<S: Storage, R: Runtime> {
     read_ahead: prepare::ReadAhead,
     /// Counts the steps back of ranges' clocks, each before it is applied.
     steps_back: AtomicU64,
+    /// The most bytes of the log that a follower may lag by and still be served from it.
+    wal_retention: AtomicU64,
     history: history::History,
 }
 
@@ -134,18 +138,20 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let live = found.into_iter().filter(|found| !found.destroyed);
         let recovered: Result<Vec<Recovered>> = live.map(encode::recovered).collect();
         let recovered = recovered?;
+        let incoming = ranges.staged_ingests(span_of).await?;
         let inner = Arc::new(Inner {
             history: history::History::of(&recovered),
             db,
             ranges,
             archiver,
             storage,
-            aside: Mutex::default(),
+            incoming: Mutex::new(incoming.into_iter().collect()),
             lost: Turns::default(),
             waits: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
             steps_back: AtomicU64::new(0),
+            wal_retention: AtomicU64::new(0),
         });
         Ok((Self { inner }, recovered))
     }
@@ -247,7 +253,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         &self,
         range: RangeId,
         entries: &[Arc<Entry>],
-        mut riders: &[Arc<Rider<S, R>>],
+        mut riders: &[PlacedRider<S, R>],
     ) -> Result<Vec<(Index, Reply)>> {
         let ranges = self.ranges();
         let mut replies = Vec::with_capacity(entries.len());
@@ -266,7 +272,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                     self.inner.steps_back.fetch_add(1, SeqCst);
                 }
                 // A step back is counted, and a rider starts, when everything before it is visible.
-                let upto = riders.first().map_or(Index::MAX, |rider| rider.after.index);
+                let upto = riders.first().map_or(Index::MAX, |(after, _)| after.index);
                 let is_history = self.is_history(range, first);
                 let joins = |next: &&Arc<Entry>| {
                     next.index <= upto
@@ -278,10 +284,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 let count = applying.apply(range, step, &mut replies).await?;
                 drop(replaying);
                 let last = &left[count - 1];
-                let due = riders.partition_point(|rider| rider.after.index <= last.index);
-                for rider in riders[..due]
+                let due = riders.partition_point(|(after, _)| after.index <= last.index);
+                for (_, rider) in riders[..due]
                     .iter()
-                    .filter(|rider| rider.after == last.id())
+                    .filter(|(after, _)| *after == last.id())
                 {
                     self.start_rider(rider, last.time_ms);
                 }
@@ -390,14 +396,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     async fn try_to_destroy(&self, range: RangeId) -> Result<()> {
         let span = span_of(range)?;
-        self.discard_aside(range).await?;
-        let ranges = self.ranges();
-        let found = ranges.stored().into_iter();
-        let found = found
-            .filter(|found| !found.destroyed)
-            .find(|found| found.range == range);
-        let found =
-            found.ok_or_else(|| invalid(format!("this node has no replica of range {range}")))?;
+        self.try_to_discard_chunks(range).await?;
+        let found = self.stored(range)?;
         let new = Replacement {
             range,
             node: found.node,
@@ -408,7 +408,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             applied: Applied::default(),
             counts: Counts::default(),
         };
-        ranges.destroy_range(new, span).await
+        self.ranges().destroy_range(new, span).await
+    }
+
+    /// What is stored of a replica.
+    fn stored(&self, range: RangeId) -> Result<StoredRange> {
+        let mut all = self.ranges().stored().into_iter();
+        all.find(|found| found.range == range && !found.destroyed)
+            .ok_or_else(|| invalid(format!("this node has no replica of range {range}")))
     }
 
     /// Closes the store cleanly. Nothing is forgotten then, whatever happens to the machine.

@@ -7,7 +7,7 @@ use crate::ring::effect::HardState;
 use crate::ring::ids::{LogId, META, RangeId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::replica::Recovered;
-use trilith_store::ranges::{Applied, AsyncRecords, Counts, Ingested, Replacement};
+use trilith_store::ranges::{Applied, Counts, Ingest, Ingested, IngestedPart, Replacement};
 use trilith_store::record::ValueType;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -56,10 +56,25 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             },
             counts: Counts::default(),
         };
-        let mut records = First(map.filter(|_| range == META));
-        let span = span_of(range)?;
-        let ranges = self.ranges();
-        ranges.replace_range(new, &span, &mut records).await?;
+        let record = |value| Ingested {
+            key: META_KEY.to_vec(),
+            value,
+            of: ValueType::BYTES,
+            deadline_ms: 0,
+        };
+        let part = IngestedPart {
+            records: map
+                .filter(|_| range == META)
+                .map(record)
+                .into_iter()
+                .collect(),
+            counts: Counts::default(),
+            is_last: true,
+        };
+        self.try_to_discard_chunks(range).await?;
+        let mut ingest = Ingest::new(range, span_of(range)?, 0);
+        self.ranges().ingest_part(&mut ingest, &part).await?;
+        self.ranges().replace_range(new, &ingest).await?;
         Ok(Recovered {
             range,
             me,
@@ -76,24 +91,6 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 fn knows_nobody(copy: &Recovered) -> bool {
     let last = copy.configurations.last();
     last.is_none_or(|(_, configuration)| configuration.members().is_empty())
-}
-
-/// The first state of [`META`].
-struct First(Option<Bytes>);
-
-impl AsyncRecords for First {
-    async fn next(&mut self) -> Result<Option<Ingested>> {
-        Ok(self.0.take().map(|value| Ingested {
-            key: META_KEY.to_vec(),
-            value,
-            of: ValueType::BYTES,
-            deadline_ms: 0,
-        }))
-    }
-
-    fn counts(&self) -> Counts {
-        Counts::default()
-    }
 }
 
 /// The entry at which a range begins that is recreated at this time: later than everything that lost replicas can have

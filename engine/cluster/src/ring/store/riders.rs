@@ -1,4 +1,6 @@
-//! Riders: reads that are not logged, and run at the leader as soon as the write before them is applied.
+//! Riders: reads that are not logged, and run as soon as the write before them is applied on their node.
+
+use std::sync::Arc;
 
 use parking_lot::Mutex;
 
@@ -8,10 +10,11 @@ use trilith_redis::command::{Command, Reads, Reply, Scope, read_now};
 use trilith_store::db::Pin;
 use trilith_store::{Result, Runtime, Storage};
 
+/// A rider, and the entry of the write before it.
+pub type PlacedRider<S, R> = (LogId, Arc<Rider<S, R>>);
+
 /// See the module.
 pub struct Rider<S: Storage, R: Runtime> {
-    /// The entry of the write.
-    pub after: LogId,
     command: Command,
     /// Whether the reply may be a [`Reply::Long`].
     streams: bool,
@@ -25,9 +28,8 @@ enum Progress<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Rider<S, R> {
-    pub fn new(after: LogId, command: Command, streams: bool) -> Self {
+    pub fn new(command: Command, streams: bool) -> Self {
         Self {
-            after,
             command,
             streams,
             progress: Mutex::new(None),

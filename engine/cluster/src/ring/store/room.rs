@@ -82,6 +82,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 Err(error) if self.may_pass(&error) => error,
                 done => return done,
             };
+            self.ranges().drop_retained_if_full(&error).await;
             waits.get_or_insert_with(|| Wait::begin(&self.inner.waits));
             self.inner.waits.lock().error = Some(error);
             self.ranges().context().sleep(AGAIN_AFTER).await;

@@ -37,11 +37,6 @@ impl AnomalyKind {
     pub fn breaks_atomicity(self) -> bool {
         self <= Self::TornTransaction
     }
-
-    /// Whether it concerns the order within a pipeline, which strict serializability leaves open.
-    pub fn is_reordering(self) -> bool {
-        self >= Self::ReorderedPipeline
-    }
 }
 
 impl fmt::Display for AnomalyKind {

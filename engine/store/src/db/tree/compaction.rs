@@ -193,7 +193,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Writes the outputs of a compaction, if it has any, and returns the edit to commit.
-    pub(crate) async fn compact(&self, choice: &Choice) -> Result<Edit> {
+    pub(crate) async fn compact(self: &Arc<Self>, choice: &Choice) -> Result<Edit> {
         let counters = &self.context.counters;
         let mut edit = Edit::default();
         match choice {
@@ -215,7 +215,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         Ok(edit)
     }
 
-    async fn merge(&self, merge: &Merge) -> Result<Edit> {
+    async fn merge(self: &Arc<Self>, merge: &Merge) -> Result<Edit> {
         let view = self.view();
         let own = collect(merge_range_deletes(&view, merge)?.iter());
         let (_, oldest_clock_ms) = self.oldest_reader();
@@ -249,7 +249,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         cursor: &mut MergeCursor<Source<S::Reader>>,
         rules: Rules,
         mut below: Below,
-        outputs: &mut Outputs<'_, S, R>,
+        outputs: &mut Outputs<S, R>,
     ) -> Result<()> {
         let mut retain = Retain::new(rules);
         let mut cutter = Cutter::new(merge, &self.compactions.options);

@@ -84,7 +84,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// Writes the oldest frozen memtables, given oldest first, as tables.
-    pub(crate) async fn write_level0(&self, all: &[Frozen]) -> Result<Edit> {
+    pub(crate) async fn write_level0(self: &Arc<Self>, all: &[Frozen]) -> Result<Edit> {
         let mut deletes = all.iter().map(|frozen| frozen.memtable.range_deletes());
         let mut own: RangeDeletes = deletes.next().as_deref().cloned().unwrap_or_default();
         own.extend(deletes.flat_map(|newer| newer.clip(&[], None)));
@@ -111,7 +111,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self,
         mut cursor: impl Cursor,
         mut retain: Retain,
-        outputs: &mut Outputs<'_, S, R>,
+        outputs: &mut Outputs<S, R>,
     ) -> Result<()> {
         let mut position = cursor.seek(None)?;
         while position == Position::Record {

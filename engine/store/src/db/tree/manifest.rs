@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::view::View;
 use super::{Frozen, Tree};
-use crate::lsm::levels::Edit;
+use crate::lsm::levels::{Edit, TableMeta};
 use crate::lsm::manifest::Manifest;
 use crate::lsm::open_tables::IdMap;
 use crate::lsm::sstable::Table;
@@ -124,21 +124,28 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Opens the files that an edit adds.
     pub(crate) async fn open_added(&self, edit: &Edit) -> Result<Opened<S>> {
         let view = self.view();
-        let tables = edit.add.iter().map(|(_, meta)| meta.id);
-        let tables = tables.filter(|&id| !view.tables.contains(id)).collect();
+        let tables = edit.add.iter().map(|(_, meta)| &**meta);
+        let tables = tables
+            .filter(|meta| !view.tables.contains(meta.id))
+            .collect();
         let values = edit.values.iter().map(|file| file.id).collect();
         self.open_files(tables, values).await
     }
 
-    pub(super) async fn open_files(&self, tables: Vec<u64>, values: Vec<u64>) -> Result<Opened<S>> {
+    pub(super) async fn open_files(
+        &self,
+        tables: Vec<&TableMeta>,
+        values: Vec<u64>,
+    ) -> Result<Opened<S>> {
         let mut opened = Opened {
             tables: Vec::new(),
             values: Vec::new(),
         };
-        for id in tables {
-            let reader = self.context.storage.open(Object::Table(id)).await?;
-            let table = Table::open(reader, id, Arc::clone(&self.cache)).await?;
-            opened.tables.push(table);
+        for meta in tables {
+            let reader = self.context.storage.open(Object::Table(meta.id)).await?;
+            let cache = Arc::clone(&self.cache);
+            let table = Table::open_shifted(reader, meta.id, cache, meta.largest_seq);
+            opened.tables.push(table.await?);
         }
         for id in values {
             opened.values.push(self.open_values(id).await?);

@@ -117,7 +117,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             context,
         };
         let levels = Arc::clone(&tree.view().levels);
-        let tables = levels.all().map(|(_, meta)| meta.id).collect();
+        let tables = levels.all().map(|(_, meta)| &**meta).collect();
         let values = levels.values().keys().copied().collect();
         let opened = tree.open_files(tables, values).await?;
         tree.view.change(|view| opened.add_to(view));

@@ -62,8 +62,8 @@ impl KeptDeletes {
 }
 
 /// See the module. Records come in order; a table ends only between two keys.
-pub(crate) struct Outputs<'a, S: Storage, R: Runtime> {
-    tree: &'a Tree<S, R>,
+pub(crate) struct Outputs<S: Storage, R: Runtime> {
+    tree: Arc<Tree<S, R>>,
     level: usize,
     large: LargeValues<S>,
     deletes: KeptDeletes,
@@ -80,16 +80,16 @@ pub(crate) struct Outputs<'a, S: Storage, R: Runtime> {
     created: Vec<Object>,
 }
 
-impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
+impl<S: Storage, R: Runtime> Outputs<S, R> {
     /// Tables of `level`, with the range deletes that are to be kept.
     pub(super) fn new(
-        tree: &'a Tree<S, R>,
+        tree: &Arc<Tree<S, R>>,
         level: usize,
         large: LargeValues<S>,
         deletes: KeptDeletes,
     ) -> Self {
         Self {
-            tree,
+            tree: Arc::clone(tree),
             level,
             large,
             deletes,
@@ -142,6 +142,11 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
         self.table.as_ref().map_or(0, TableWriter::estimated_bytes)
     }
 
+    /// Bytes of the present file of large values.
+    pub(crate) fn values_bytes(&self) -> u64 {
+        (self.values.as_ref()).map_or(0, |(_, values)| values.appended_bytes())
+    }
+
     /// Adds the next record, to a new table if `cut_before` says so.
     pub(crate) async fn add(&mut self, record: Record<'_>, cut_before: bool) -> Result<()> {
         if cut_before && self.table.is_some() {
@@ -176,9 +181,18 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
 
     /// Ends the last table and returns everything that was made. Removes it instead if that fails, or if adding the
     /// records has failed, as `added` says.
-    pub(crate) async fn finish(mut self, added: Result<()>) -> Result<Edit> {
+    pub(crate) async fn finish(self, added: Result<()>) -> Result<Edit> {
+        self.finish_before(None, added).await
+    }
+
+    /// The same, without the range deletes from `end` on.
+    pub(crate) async fn finish_before(
+        mut self,
+        end: Option<&[u8]>,
+        added: Result<()>,
+    ) -> Result<Edit> {
         let ended = match added {
-            Ok(()) => self.end_last().await,
+            Ok(()) => self.end_last(end).await,
             failed => failed,
         };
         match ended {
@@ -190,12 +204,12 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
         }
     }
 
-    async fn end_last(&mut self) -> Result<()> {
-        let rest = self.deletes.clip(&self.table_start, None);
+    async fn end_last(&mut self, end: Option<&[u8]>) -> Result<()> {
+        let rest = self.deletes.clip(&self.table_start, end);
         if self.table.is_none() && !rest.is_empty() {
             self.table = Some(self.begin_table().await?);
         }
-        self.end_table(None).await?;
+        self.end_table(end).await?;
         if let Some((id, values)) = self.values.take() {
             // The bytes that the references of tables are counted against.
             let bytes = values.stored_bytes();
@@ -340,7 +354,7 @@ impl<'a, S: Storage, R: Runtime> Outputs<'a, S, R> {
 
     /// Removes what was made so far, as the work has failed. What cannot be removed now is removed when the store is
     /// opened next.
-    async fn abandon(self) {
+    pub(crate) async fn abandon(self) {
         let Self {
             tree,
             created,
@@ -392,10 +406,10 @@ fn meta_of(summary: &TableSummary) -> TableMeta {
 impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Tables to be ingested, whose range deletes hide what was in `spans` before `seq`.
     pub(crate) fn ingest<'k>(
-        &self,
+        self: &Arc<Self>,
         spans: impl Iterator<Item = (&'k [u8], Option<&'k [u8]>)>,
         seq: u64,
-    ) -> Outputs<'_, S, R> {
+    ) -> Outputs<S, R> {
         let mut own = RangeDeletes::default();
         for (start, end) in spans {
             own.add(start, end, seq);

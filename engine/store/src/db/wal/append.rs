@@ -1,5 +1,6 @@
 //! Appends records, and queues the entries that are committed as soon as they are durable.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
@@ -136,11 +137,33 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         }
     }
 
-    /// Logs an entry without queueing it. See [`Self::log_record`].
-    #[inline]
-    pub(crate) fn log_entry(&mut self, range: u32, entry: &Entry) -> u64 {
-        self.tail.last_time_ms = entry.time_ms;
-        self.log_record(&entry.record(range))
+    /// Logs entries without queueing them, and returns the position after each. See [`Self::log_record`].
+    pub(crate) fn log_entries(&mut self, range: u32, entries: &[Arc<Entry>]) -> Vec<u64> {
+        let tail = &mut *self.tail;
+        let mut positions = Vec::with_capacity(entries.len());
+        let (mut written, mut written_upto) = (0, tail.log.end());
+        for entry in entries {
+            tail.last_time_ms = entry.time_ms;
+            if !tail.takes_records() {
+                continue;
+            }
+            let position = tail.log.stage(&entry.record(range));
+            positions.push(position);
+            if positions.len() == entries.len()
+                || position - written_upto >= MAX_STAGED_BYTES as u64
+            {
+                match tail.log.write_staged() {
+                    Ok(_) => (written, written_upto) = (positions.len(), position),
+                    Err(error) => tail.append_error = Some(error),
+                }
+            }
+        }
+        if written < entries.len() {
+            positions.truncate(written);
+            positions.resize(entries.len(), NOT_LOGGED);
+            tail.unlogged_ranges.insert(range);
+        }
+        positions
     }
 
     /// Logs a record and returns the position after it, or [`NOT_LOGGED`]. [`Self::finish`] handles the failure.

@@ -69,6 +69,8 @@ struct Tail<S: Storage, T> {
     previous: Option<Log<S::Writer>>,
     /// Oldest first; the last is that of `log`.
     segments: VecDeque<Segment>,
+    /// Those before `segments` that replay does not need, and that are kept for other nodes. Oldest first.
+    retained: VecDeque<Segment>,
     pending: VecDeque<Pending<T>>,
     /// The index that [`WalGuard::next_entry`] assigns.
     next_index: u64,
@@ -135,6 +137,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
             log: Log::unopened(last_segment),
             previous: None,
             segments: VecDeque::new(),
+            retained: VecDeque::new(),
             pending: VecDeque::new(),
             next_index: 1,
             last_time_ms: 0,

@@ -79,8 +79,8 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
     pub(crate) fn switch_to(mut self, log: Log<S::Writer>) -> Vec<Object> {
         let (wal, tail) = (self.wal, &mut *self.tail);
         debug_assert!(tail.is_repairing && !tail.is_rotating);
-        let old = tail.segments.drain(..).map(|old| Object::Segment(old.id));
-        let old = old.collect();
+        let old = tail.retained.drain(..).chain(tail.segments.drain(..));
+        let old = old.map(|old| Object::Segment(old.id)).collect();
         tail.segments.push_back(Segment {
             id: log.segment(),
             start: log.start(),

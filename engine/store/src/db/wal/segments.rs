@@ -74,6 +74,30 @@ impl<S: Storage, R: Runtime, T> WalGuard<'_, S, R, T> {
         self.tail.log.synced_upto()
     }
 
+    /// The position at which the oldest segment begins, retained ones included.
+    pub(crate) fn oldest_position(&self) -> u64 {
+        let oldest = self.tail.retained.front().or(self.tail.segments.front());
+        oldest.map_or(0, |oldest| oldest.start)
+    }
+
+    /// The size of the retained segments.
+    pub(crate) fn retained_bytes(&self) -> u64 {
+        let end = self.tail.segments.front().map_or(0, |first| first.start);
+        end.saturating_sub(self.oldest_position())
+    }
+
+    /// The segment, retained or not, that has the durable record at a position, and where its durable part ends.
+    pub(crate) fn segment_at(&self, position: u64) -> Option<(Segment, u64)> {
+        let mut end = self.tail.durable_upto;
+        for segment in self.tail.retained.iter().chain(&self.tail.segments).rev() {
+            if segment.start <= position {
+                return (position < end).then_some((*segment, end));
+            }
+            end = end.min(segment.start);
+        }
+        None
+    }
+
     /// Each segment with the position at which it ends, but at most `limit`.
     pub(crate) fn segments_upto(&self, limit: u64) -> Vec<(Segment, u64)> {
         let segments = self.tail.segments.iter().copied();
@@ -214,14 +238,17 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         self.context.wait_until(check).await
     }
 
-    /// Forgets the segments before `first`, and returns them for removal.
-    pub(crate) fn drop_segments_before(&self, first: u64) -> Vec<Object> {
-        let mut tail = self.tail.lock();
+    /// Ends the use of the segments before `first`. Retains about `max_bytes` of them, and returns the rest for removal.
+    pub(crate) fn drop_segments_before(&self, first: u64, max_bytes: u64) -> Vec<Object> {
+        let tail = &mut *self.tail.lock();
         let first = first.min(tail.log.segment());
-        let mut dropped = Vec::new();
         while let Some(oldest) = tail.segments.pop_front_if(|oldest| oldest.id < first) {
-            dropped.push(Object::Segment(oldest.id));
+            tail.retained.push_back(oldest);
         }
-        dropped
+        let end = tail.segments.front().map_or(0, |first| first.start);
+        let is_beyond = |oldest: &mut Segment| end.saturating_sub(oldest.start) >= max_bytes;
+        std::iter::from_fn(|| tail.retained.pop_front_if(is_beyond))
+            .map(|oldest| Object::Segment(oldest.id))
+            .collect()
     }
 }

@@ -1,9 +1,24 @@
 //! Encoding and decoding the manifest, and damage to it.
 
+use std::ops::Bound;
+
 use proptest::prelude::*;
 
 use super::super::levels::tests::table;
+use super::super::levels::{Deadlines, Edit, LEVELS, ValuesRef};
 use super::*;
+
+fn staged(number: u64) -> Staged {
+    Staged {
+        range: number as u32,
+        progress: Bytes::from_static(b"progress"),
+        tables: vec![Arc::new(table(900 + number, "a", "b", 1..=2))],
+        values: vec![ValuesFile {
+            id: 950 + number,
+            bytes: 7,
+        }],
+    }
+}
 
 fn range_record(number: u32) -> impl Strategy<Value = RangeRecord> {
     let numbers = proptest::array::uniform6(any::<u64>());
@@ -99,6 +114,7 @@ fn manifest() -> impl Strategy<Value = Manifest> {
             ranges,
             settings: settings.into(),
             levels: levels(tables),
+            staged: (0..n[1] % 3).map(staged).collect(),
         }
     })
 }

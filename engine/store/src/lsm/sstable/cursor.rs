@@ -60,6 +60,7 @@ enum State {
 /// A cursor over the records of one table.
 pub struct TableCursor<R> {
     table: Table<R>,
+    seq_offset: u64,
     fill_cache: bool,
     top: BlockCursor,
     index: BlockCursor,
@@ -82,6 +83,7 @@ impl<R: Reader> TableCursor<R> {
         let mut top = BlockCursor::new(direction);
         top.reset(table.inner().top.clone());
         Self {
+            seq_offset: table.inner().seq_offset,
             table,
             fill_cache: options.fill_cache,
             top,
@@ -358,6 +360,8 @@ impl<R: Reader> Cursor for TableCursor<R> {
 
     #[inline]
     fn record(&self) -> Record<'_> {
-        self.data.record().expect("the cursor stands on a record")
+        let mut record = self.data.record().expect("the cursor stands on a record");
+        record.seq += self.seq_offset;
+        record
     }
 }

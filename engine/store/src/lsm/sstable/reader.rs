@@ -69,6 +69,8 @@ pub(crate) struct Inner<R> {
     pub(crate) properties: Properties,
     pub(crate) ranges: Vec<RangeDelete>,
     pub(crate) pins: Pins,
+    /// Added to the sequence numbers in the file. `ranges` includes it, and `properties` does not.
+    pub(crate) seq_offset: u64,
 }
 
 /// The key that a get looks up.
@@ -95,7 +97,22 @@ enum Next {
 impl<R: Reader> Table<R> {
     /// Opens table `id`: reads and checks its footer, properties, range deletes and top index.
     pub async fn open(reader: R, id: u64, cache: Arc<BlockCache>) -> Result<Self> {
-        let parts = Parts::read(&reader, id).await?;
+        Self::open_shifted(reader, id, cache, 0).await
+    }
+
+    /// The same, with sequence numbers raised so that the largest is `largest_seq`. An ingested table is written before
+    /// its numbers are known.
+    pub(crate) async fn open_shifted(
+        reader: R,
+        id: u64,
+        cache: Arc<BlockCache>,
+        largest_seq: u64,
+    ) -> Result<Self> {
+        let mut parts = Parts::read(&reader, id).await?;
+        let seq_offset = largest_seq.saturating_sub(parts.properties.largest_seq);
+        for range in &mut parts.ranges {
+            range.seq += seq_offset;
+        }
         let offsets = parts.index_offsets();
         let resident = parts.resident_bytes() + size_of::<Inner<R>>() as u64;
         Ok(Self(Arc::new(Inner {
@@ -107,6 +124,7 @@ impl<R: Reader> Table<R> {
             top: parts.top,
             properties: parts.properties,
             ranges: parts.ranges,
+            seq_offset,
         })))
     }
 
@@ -146,7 +164,7 @@ impl<R: Reader> Table<R> {
         trace: &mut T,
     ) -> Result<Option<Found>> {
         let table = &*self.0;
-        let lookup = Lookup { hash, key, seq_max };
+        let lookup = table.lookup(hash, key, seq_max);
         let mut next = table.begin(&lookup, trace)?;
         loop {
             let want = match next {
@@ -170,7 +188,7 @@ impl<R: Reader> Table<R> {
         trace: &mut T,
     ) -> Option<Result<Option<Found>>> {
         let table = &*self.0;
-        let lookup = Lookup { hash, key, seq_max };
+        let lookup = table.lookup(hash, key, seq_max);
         let mut next = table.begin(&lookup, trace);
         loop {
             let want = match next {
@@ -203,6 +221,13 @@ impl<R: Reader> Table<R> {
 }
 
 impl<R: Reader> Inner<R> {
+    /// A table with an offset has no record at 0, so a lookup from before the offset finds nothing.
+    #[inline]
+    fn lookup<'a>(&self, hash: u64, key: &'a [u8], seq_max: u64) -> Lookup<'a> {
+        let seq_max = seq_max.saturating_sub(self.seq_offset);
+        Lookup { hash, key, seq_max }
+    }
+
     #[inline]
     fn begin<T: Trace>(&self, lookup: &Lookup<'_>, trace: &mut T) -> Result<Next> {
         if self.footer.filter.blocks == 0 {
@@ -295,7 +320,7 @@ impl<R: Reader> Inner<R> {
         block.prefetch();
         let hit = block.search(lookup.key, lookup.seq_max)?;
         Ok(hit.filter(|hit| hit.same_key).map(|hit| Found {
-            seq: hit.entry.seq,
+            seq: hit.entry.seq + self.seq_offset,
             kind: hit.entry.kind,
             deadline_ms: hit.entry.deadline_ms,
             value: block.bytes().slice(hit.entry.value()),

@@ -82,12 +82,16 @@ impl<'a, R: Reader> Verifier<'a, R> {
 
     /// Footer, properties, range deletes and top index, as they are on the disk now.
     async fn check_resident(&mut self) {
+        let mut ranges = self.table.ranges.clone();
+        for range in &mut ranges {
+            range.seq -= self.table.seq_offset;
+        }
         match Parts::read(&self.table.reader, self.table.id).await {
             Err(error) => self.problems.push(error),
             Ok(parts) => {
                 let same = parts.footer == self.table.footer
                     && parts.properties == self.table.properties
-                    && parts.ranges == self.table.ranges
+                    && parts.ranges == ranges
                     && parts.top.bytes() == self.table.top.bytes();
                 if !same {
                     let at = self.table.footer.top.offset;
@@ -95,7 +99,7 @@ impl<'a, R: Reader> Verifier<'a, R> {
                 }
             }
         }
-        for range in &self.table.ranges {
+        for range in &ranges {
             self.tally.add_range_delete(range);
         }
     }

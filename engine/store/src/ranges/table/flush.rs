@@ -95,6 +95,7 @@ impl RangeTable {
             .copied()
             .unwrap_or(wal.current_segment());
         for (&range, state) in &mut self.ranges {
+            state.log_index.trim(wal.oldest_position());
             let in_tables = in_tables.get(&range).copied().unwrap_or(u64::MAX);
             for (index, held) in state.held.iter_mut() {
                 if index > in_tables && held.position <= first.start {

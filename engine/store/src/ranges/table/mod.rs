@@ -1,6 +1,7 @@
 //! The range table: what is kept in memory of each range, and what the manifest and the log record of it.
 
 mod flush;
+mod log_index;
 mod record;
 mod replace;
 mod replay;
@@ -18,13 +19,14 @@ use super::{
     no_such_range, out_of_order,
 };
 use crate::db::Entry;
-use crate::db::wal::WalGuard;
+use crate::db::wal::{NOT_LOGGED, WalGuard};
 use crate::lsm::manifest::RangeRecord;
 use crate::sorted::SortedMap;
 use crate::{Result, Runtime, Storage};
 use state::RangeState;
 
 pub use flush::Forwarded;
+pub(super) use log_index::Terms;
 pub(super) use record::Settings;
 pub(super) use replay::Replay;
 
@@ -146,18 +148,24 @@ impl RangeTable {
             ));
         }
         wal.check_not_broken()?;
+        // Consecutive entries are handed to the writer together.
+        let mut run: Vec<Arc<Entry>> = Vec::with_capacity(operations.len());
         for operation in operations {
+            let continues =
+                |entry: &Entry| run.last().is_some_and(|last| last.index + 1 == entry.index);
+            if !matches!(&operation, LogOperation::Append(entry) if continues(entry)) {
+                self.log_entries(range, &mut run, wal)?;
+            }
             match operation {
                 LogOperation::Append(entry) => {
-                    let state = self.live_mut(range)?;
-                    if state.is_replaced_by(&entry) {
+                    if self.live(range)?.is_replaced_by(&entry) {
+                        self.log_entries(range, &mut run, wal)?;
                         // Logged explicitly: once the record of a replaced entry is dropped with its segment, replay
                         // could not tell that the entries after it are void.
                         wal.log_record(&record::truncate(range, entry.index, wal.last_time_ms()));
-                        state.truncate(entry.index);
+                        self.live_mut(range)?.truncate(entry.index);
                     }
-                    let position = wal.log_entry(range, &entry);
-                    state.hold(entry, position);
+                    run.push(entry);
                 }
                 LogOperation::HardState(hard_state) => {
                     let version = self.next_version();
@@ -178,7 +186,32 @@ impl RangeTable {
                 }
             }
         }
+        self.log_entries(range, &mut run, wal)
+    }
+
+    /// Logs and holds consecutive entries, and leaves `entries` empty.
+    fn log_entries<S: Storage, R: Runtime, T>(
+        &mut self,
+        range: u32,
+        entries: &mut Vec<Arc<Entry>>,
+        wal: &mut WalGuard<'_, S, R, T>,
+    ) -> Result<()> {
+        let state = self.live_mut(range)?;
+        let (segment, mut start) = (wal.current_segment().start, wal.end().position);
+        let positions = wal.log_entries(range, entries);
+        for (entry, position) in entries.drain(..).zip(positions) {
+            if position != NOT_LOGGED {
+                state.log_index.add(&entry, start, segment, state.applied);
+            }
+            state.hold(entry, position);
+            start = position;
+        }
         Ok(())
+    }
+
+    /// Where in the log to look for a range's entry.
+    pub(super) fn locate(&self, range: u32, index: u64) -> Option<(u64, Terms)> {
+        self.live(range).ok()?.log_index.locate(index)
     }
 
     /// Keeps an entry that is logged and not applied.

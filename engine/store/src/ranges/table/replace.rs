@@ -30,6 +30,7 @@ impl Replacement {
 
     /// Writes the range's new record into the manifest.
     pub(in crate::ranges) fn record_in(&self, manifest: &mut Manifest, reserved: Reservation) {
+        manifest.staged.retain(|staged| staged.range != self.range);
         manifest.ranges.retain(|other| other.range != self.range);
         let index = manifest
             .ranges

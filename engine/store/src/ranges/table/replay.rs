@@ -121,7 +121,12 @@ impl Replay {
             state.is_alone &= machine.commits_alone(range, node, incarnation, next);
         }
         if !state.is_alone || !state.held.is_empty() {
-            state.hold(Arc::new(entry), replayed.position);
+            let entry = Arc::new(entry);
+            state.hold(Arc::clone(&entry), replayed.position);
+            // The start of the log's first record is not known.
+            if start > 0 {
+                state.log_index.add(&entry, start, 0, state.applied);
+            }
         } else if entry.index > state.committed.index {
             state.committed = Applied::of(&entry);
             self.committed.push_back(Committed {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::log_index::LogIndex;
 use super::record::{DESTROYED, Extra};
 use crate::Result;
 use crate::db::Entry;
@@ -45,6 +46,7 @@ pub(super) struct RangeState {
     /// Entries that the log holds and a flush may have to write again, by index: those that are not applied, and
     /// those that were applied after a memtable had been frozen that is yet to be flushed.
     pub held: Queue<Held>,
+    pub log_index: LogIndex,
 }
 
 /// An entry, and the log position behind its record.
@@ -69,6 +71,7 @@ impl RangeState {
     /// Drops the entries from an index on: they are void.
     pub fn truncate(&mut self, from: u64) {
         self.held.retain(|index, _| index < from);
+        self.log_index.truncate(from);
     }
 
     /// Records that an entry is applied. It stays held if the log up to `frozen_upto`, where it lies, may go before the
@@ -157,6 +160,7 @@ impl RangeState {
             },
             flushed: record.applied_index,
             held: Queue::new(),
+            log_index: LogIndex::default(),
         })
     }
 

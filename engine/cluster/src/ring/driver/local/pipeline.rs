@@ -306,7 +306,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             kind: Kind::Elapse,
             ..Op::own(range, Bytes::new())
         };
-        match self.ask(&mut [elapse], how).await.pop() {
+        match self.ask(&mut [elapse], how).await.pop().flatten() {
             Some(Outcome::Read { .. }) => reply,
             _ => self.store.trouble().map_or(NO_LEADER, Reply::from),
         }

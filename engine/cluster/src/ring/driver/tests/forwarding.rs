@@ -87,3 +87,29 @@ fn a_request_or_its_answer_may_be_lost_or_late() {
         assert!(ran_exactly_once(&cluster, follower, &clients));
     }
 }
+
+#[test]
+fn a_pipeline_of_reads_and_writes_at_a_follower_is_one_request_and_keeps_its_order() {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let pipeline = || {
+        (0..10)
+            .flat_map(|_| [command("INCR n"), command("GET n")])
+            .collect()
+    };
+    for delay_ms in (3..12).chain([100]) {
+        let (leader, follower) = cluster.leader_and_follower();
+        let appends = cluster.node(leader).stats().appends;
+        let replies = cluster.client(follower, (0..5).map(|_| pipeline()).collect());
+        cluster.pass(delay_ms);
+        // A few are those of scrubs and of the map.
+        assert!(cluster.node(leader).stats().appends - appends < 10);
+        assert!(delay_ms < 100 || replies.lock().len() == 100);
+        cluster.kill(leader);
+        cluster.await_that("the client is done", |_| replies.lock().len() == 100);
+        let expected = (1..=50).flat_map(|n| [Reply::Int(n), bulk(&n.to_string())]);
+        assert_eq!(*replies.lock(), Vec::from_iter(expected));
+        assert_eq!(cluster.ask(follower, "DEL n"), Reply::Int(1));
+        cluster.restart(leader);
+        cluster.pass(3_000);
+    }
+}

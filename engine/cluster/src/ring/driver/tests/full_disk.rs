@@ -266,7 +266,9 @@ fn where_two_of_three_disks_are_full_everything_is_read_and_nothing_written() {
 
 #[test]
 fn a_disk_that_is_full_for_long_is_caught_up_with_by_snapshots() {
-    let cluster = Cluster::of(3, BALANCED);
+    let mut cluster = Cluster::of(3, BALANCED);
+    cluster.wal_retention = 0;
+    cluster.break_rule(None);
     write_all(&cluster, 0, "a");
     cluster.fill(2);
     cluster.await_full(2, 0);

@@ -4,6 +4,7 @@ mod alone;
 mod atomic;
 mod backup;
 mod blocking;
+mod catch_up;
 mod clock;
 mod cluster;
 mod explain;
@@ -94,6 +95,7 @@ struct Cluster {
     shards: usize,
     /// The budget of the nodes that are started next.
     memory_bytes: usize,
+    wal_retention: u64,
     /// The rule that they break.
     mutation: Option<Mutation>,
 }
@@ -131,6 +133,7 @@ impl Cluster {
             mode,
             shards,
             memory_bytes: 4 << 20,
+            wal_retention: 1 << 30,
             mutation: None,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
@@ -169,10 +172,12 @@ impl Cluster {
         DriverOptions {
             store: db::Options {
                 memory_bytes: self.memory_bytes,
+                segment_bytes: 256 << 10,
                 ..db::Options::default()
             },
             mode: self.mode,
             shards: self.shards,
+            wal_retention: self.wal_retention,
             ring: replica::Options {
                 mutation: self.mutation,
                 ..replica::Options::default()

@@ -55,6 +55,10 @@ pub(in crate::ring::replica) struct Cluster {
     pub(super) requests: RequestId,
     pub(super) events: Vec<(NodeId, Event)>,
     pub(super) records_events: bool,
+    /// Whether followers are served from the disk's log even where no snapshot has come before.
+    pub(super) retains_log: bool,
+    /// Whether replicas use the messages of semantics 4.
+    pub(super) is_upgraded: bool,
     effects: Vec<Effect>,
     seed: u64,
 }
@@ -101,6 +105,8 @@ impl Cluster {
             requests: 0,
             events: Vec::new(),
             records_events: false,
+            retains_log: false,
+            is_upgraded: false,
             effects: Vec::new(),
             seed,
         };
@@ -175,9 +181,11 @@ impl Cluster {
         self.checks.step += 1;
         let now = self.now_of(id);
         let mut effects = std::mem::take(&mut self.effects);
+        let is_upgraded = self.is_upgraded;
         let Some(range) = &mut self.at(id).range else {
             return;
         };
+        range.set_upgraded(is_upgraded);
         range.step(now, input, &mut effects);
         range.flush(now, &mut effects);
         for effect in effects.drain(..) {
@@ -226,11 +234,19 @@ impl Cluster {
                 disk.append(append, records, synced);
             }
             Effect::Apply(entries) => disk.apply(entries),
-            Effect::Digest { at } => disk.digest(at),
+            Effect::Digest { at, .. } => disk.digest(at),
+            Effect::ReadLog(request) => disk.read_log(request, self.retains_log),
+            Effect::Appended { .. } => {}
+            Effect::DiscardChunks => disk.discard_chunks(),
             Effect::SnapshotOpen { id } => disk.snapshot_open(id),
             Effect::SnapshotRead { id, number } => disk.snapshot_read(id, number),
             Effect::SnapshotClose { id } => disk.snapshot_close(id),
-            Effect::ChunkStore { id, number, bytes } => disk.chunk_store(id, number, bytes),
+            Effect::ChunkStore {
+                id,
+                number,
+                bytes,
+                last,
+            } => disk.chunk_store(id, number, bytes, last),
             Effect::SnapshotInstall { head, state } => {
                 self.checks.recorded(id, &mut node.mirror, state);
                 node.mirror.replace(head.at, state);

@@ -241,7 +241,7 @@ impl Cluster {
         let payload = command.encode(write);
         self.ask(node, Asked::Write(write), |request| Input::Propose {
             request,
-            payload,
+            payloads: vec![payload],
             at_least,
         })
     }

@@ -10,13 +10,14 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::machine::State;
-use crate::ring::effect::{HardState, Input, Record};
+use crate::ring::effect::{HardState, Input, LogRequest, Record};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, Term};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::message::SnapshotHead;
 use crate::ring::replica::Recovered;
 use trilith_redis::command::Reply;
+use trilith_store::ranges::LoggedEntries;
 
 /// When an append is durable, as `appendfsync` has it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,7 +78,12 @@ pub(in crate::ring::replica) struct Disk {
     state: State,
     work: VecDeque<Work>,
     snapshots: BTreeMap<u64, State>,
-    parts: (u64, BTreeMap<u64, Bytes>),
+    /// The id of the incoming snapshot, its parts so far, and whether the last is among them.
+    parts: Option<(u64, Vec<Bytes>, bool)>,
+    /// The entries that were applied since the process started or the state was replaced.
+    retained: BTreeMap<Index, Arc<Entry>>,
+    /// The entry before those.
+    retained_after: LogId,
     answers: VecDeque<Input>,
     /// Misuses of the log or of snapshots that were noticed.
     faults: Vec<String>,
@@ -135,7 +141,9 @@ impl Disk {
             state,
             work: VecDeque::new(),
             snapshots: BTreeMap::new(),
-            parts: (0, BTreeMap::new()),
+            parts: None,
+            retained: BTreeMap::new(),
+            retained_after: LogId::default(),
             answers: VecDeque::new(),
             faults: Vec::new(),
         }
@@ -231,27 +239,46 @@ impl Disk {
         self.snapshots.remove(&id);
     }
 
-    pub(super) fn chunk_store(&mut self, id: u64, number: u64, bytes: Bytes) {
-        if number == 0 {
-            self.parts = (id, BTreeMap::new());
+    pub(super) fn read_log(&mut self, request: LogRequest, retains_log: bool) {
+        let before = match self.retained.get(&(request.from - 1)) {
+            Some(entry) => entry.id(),
+            None => self.retained_after,
+        };
+        let entries = self.retained.range(request.from..=request.upto).take(3);
+        let entries: Vec<_> = entries.map(|(_, entry)| Arc::clone(entry)).collect();
+        let is_there = before.index + 1 == request.from && !entries.is_empty();
+        let found = (is_there && (retains_log || request.is_required)).then_some(LoggedEntries {
+            term_before: before.term,
+            entries,
+        });
+        self.answers.push_back(Input::LogRead { request, found });
+    }
+
+    pub(super) fn chunk_store(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
+        if number == 0 && self.parts.as_ref().is_none_or(|parts| parts.0 != id) {
+            self.parts = Some((id, Vec::new(), false));
         }
-        if self.parts.0 == id {
-            self.parts.1.insert(number, bytes);
-        } else {
-            self.faults
-                .push(format!("part {number} of snapshot {id} follows no part 0"));
+        let mut next = Some(0);
+        if let Some((_, parts, is_complete)) = self.parts.as_mut().filter(|parts| parts.0 == id) {
+            if number == parts.len() as u64 {
+                parts.push(bytes);
+                *is_complete = last;
+            }
+            next = (!*is_complete).then_some(parts.len() as u64);
         }
-        self.answers.push_back(Input::ChunkStored { id, number });
+        self.answers.push_back(Input::ChunkStored { id, next });
+    }
+
+    pub(super) fn discard_chunks(&mut self) {
+        self.parts = None;
     }
 
     pub(super) fn install(&mut self, head: SnapshotHead, state: HardState) {
-        if self.parts.0 != head.id {
-            self.faults.push(format!(
-                "snapshot {} is installed from parts of another",
-                head.id
-            ));
+        let (id, parts, is_complete) = self.parts.take().unwrap_or_default();
+        if id != head.id || !is_complete {
+            let fault = format!("snapshot {} is installed without its parts", head.id);
+            self.faults.push(fault);
         }
-        let parts = std::mem::take(&mut self.parts.1).into_values().collect();
         self.queue.push_back(Item::Install { head, state, parts });
         self.work.push_back(Work::Installing);
     }
@@ -271,7 +298,11 @@ impl Disk {
             Work::Digest(at) => {
                 let (at, digest) = (*at, self.state.digest());
                 self.work.pop_front();
-                return Some(Input::Digested { at, digest });
+                return Some(Input::Digested {
+                    at,
+                    digest,
+                    next: Bytes::new(),
+                });
             }
             Work::Installing => return None,
         };
@@ -283,6 +314,7 @@ impl Disk {
                 self.faults.push(fault);
             }
             let reply = self.state.apply(entry);
+            self.retained.insert(entry.index, Arc::clone(entry));
             applied(entry, &self.state, reply.as_ref());
             replies.extend(reply.map(|reply| (entry.index, reply)));
         }
@@ -368,6 +400,7 @@ impl Disk {
         self.state.at = head.at;
         self.state.time_ms = head.time_ms;
         self.state.configuration = (head.configured_at, head.configuration);
+        (self.retained, self.retained_after) = (BTreeMap::new(), head.at);
         self.flushed = self.state.clone();
         self.synced = Image {
             state,
@@ -428,7 +461,12 @@ impl Disk {
         self.state = self.flushed.clone();
         self.work.clear();
         self.snapshots.clear();
-        self.parts = (0, BTreeMap::new());
+        if let Some((_, parts, is_complete)) = &mut self.parts {
+            // Only full tables survive.
+            parts.truncate(parts.len() / 2);
+            *is_complete = false;
+        }
+        (self.retained, self.retained_after) = (BTreeMap::new(), self.state.at);
         self.answers.clear();
     }
 

@@ -83,6 +83,8 @@ impl Walk {
         let options = Options {
             // Entries that have to be named when they are lost must still be held.
             keep_bytes: if survives { 600 } else { 1 << 20 },
+            unapplied_bytes: 900,
+            announces_commits: self.seed % 4 == 3,
             message_bytes: 300,
             inflight: 3,
             trace: true,
@@ -98,6 +100,8 @@ impl Walk {
             random,
         };
         walker.cluster.records_events = self.traced;
+        walker.cluster.is_upgraded = self.seed % 2 == 1;
+        walker.cluster.retains_log = self.seed % 3 == 1;
         walker.cluster.run(1_000);
         for _ in 0..self.steps {
             walker.go();

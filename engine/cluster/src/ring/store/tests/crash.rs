@@ -140,7 +140,7 @@ impl Workload<'_> {
         let snapshot = self.store.snapshot_open(A).await?;
         for number in 0.. {
             let (part, last) = self.store.snapshot_read(&snapshot, number, 900).await?;
-            self.store.chunk_store(B, 5, number, part).await?;
+            self.store.chunk_store(B, (5, number), part, last).await?;
             if last {
                 break;
             }

@@ -3,6 +3,7 @@
 mod amnesia;
 mod archive;
 mod backup;
+mod catch_up;
 mod crash;
 mod flush;
 mod local;

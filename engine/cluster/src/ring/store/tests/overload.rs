@@ -166,7 +166,9 @@ async fn come_and_go(
         store.found(range, me, &Configuration::unknown()).await?;
         for id in 1..=2 {
             pause(&store, &mut random, 8_000).await;
-            store.chunk_store(range, id, 0, part.clone()).await?;
+            store
+                .chunk_store(range, (id, 0), part.clone(), true)
+                .await?;
             let head = head(id, at);
             store.snapshot_install(range, &head, state(6, None)).await?;
         }

@@ -11,7 +11,7 @@ use trilith_store::{Runtime, Work};
 type Outcome = Arc<Mutex<Option<Result<()>>>>;
 
 impl Process {
-    fn pass(&self, time_ms: u64) {
+    pub(super) fn pass(&self, time_ms: u64) {
         self.do_(self.runtime.sleep(Duration::from_millis(time_ms)));
     }
 
@@ -27,7 +27,7 @@ impl Process {
         })
     }
 
-    fn later(
+    pub(super) fn later(
         &self,
         work: impl Future<Output = Result<()>> + trilith_store::MaybeSend + 'static,
     ) -> Outcome {
@@ -154,8 +154,11 @@ fn what_replaces_a_range_waits_for_room() {
     let store = process.store.clone();
     let destroyed = process.later(async move { store.destroy(6).await });
     let store = process.store.clone();
-    let part = bytes::Bytes::from_static(b"part of a snapshot");
-    let laid_aside = process.later(async move { store.chunk_store(5, 1, 0, part).await });
+    let part = super::replace::parts(&super::replace::source(), 8, 1 << 20)
+        .1
+        .remove(0);
+    let laid_aside =
+        process.later(async move { store.chunk_store(5, (1, 0), part, true).await.map(drop) });
     process.pass(1_000);
     process.store.ranges().destroy_gathered();
     process.pass(4_000);

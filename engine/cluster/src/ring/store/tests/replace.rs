@@ -29,11 +29,26 @@ pub(super) fn parts(process: &Process, range: RangeId, bytes_most: usize) -> (Lo
 
 pub(super) fn lay_aside(process: &Process, range: RangeId, id: u64, parts: &[Bytes]) {
     for (number, part) in parts.iter().enumerate() {
-        let stored = process
-            .store
-            .chunk_store(range, id, number as u64, part.clone());
-        process.do_(stored).unwrap();
+        store_part(
+            process,
+            range,
+            (id, number),
+            part,
+            number + 1 == parts.len(),
+        )
+        .unwrap();
     }
+}
+
+pub(super) fn store_part(
+    process: &Process,
+    range: RangeId,
+    (id, number): (u64, usize),
+    part: &Bytes,
+    is_last: bool,
+) -> Result<Option<u64>> {
+    let store = &process.store;
+    process.do_(store.chunk_store(range, (id, number as u64), part.clone(), is_last))
 }
 
 /// A source with keys of every kind in range 8, in memory and in tables.
@@ -156,53 +171,6 @@ fn an_install_may_go_back() {
     process.commit(8, &[put(8, 3, 2, b"other")]);
     let process = process.kill();
     assert_eq!(process.ids(8), [(3, 2)]);
-}
-
-#[test]
-fn parts_belong_to_one_snapshot_and_come_in_order() {
-    let process = Process::with(&[8]);
-    let store = |id, number, bytes: &'static [u8]| {
-        process.do_(
-            process
-                .store
-                .chunk_store(8, id, number, Bytes::from_static(bytes)),
-        )
-    };
-    assert!(store(1, 1, b"x").is_err());
-    store(1, 0, b"x").unwrap();
-    assert!(store(1, 2, b"x").is_err());
-    assert!(store(2, 1, b"x").is_err());
-    store(1, 1, b"y").unwrap();
-    store(1, 1, b"y").unwrap();
-    store(2, 0, b"z").unwrap();
-    let install = |id| {
-        let head = head(id, LogId::default());
-        process.do_(process.store.snapshot_install(8, &head, state(1, None)))
-    };
-    assert_eq!(install(1).unwrap_err().kind(), ErrorKind::Invalid);
-    // These bytes are no snapshot: nothing changes.
-    assert_eq!(install(2).unwrap_err().kind(), ErrorKind::Corrupt);
-    assert_eq!(process.kill().range(8).state.term, 0);
-}
-
-#[test]
-fn what_a_crash_leaves_of_a_snapshot_is_removed() {
-    let source = source();
-    let (_, parts) = parts(&source, 8, 1000);
-    let target = Process::with(&[8]);
-    lay_aside(&target, 8, 1, &parts[..3]);
-    let tables = |process: &Process| {
-        let objects = process.storage.objects().into_iter();
-        objects
-            .filter(|(object, _)| matches!(object, Object::Table(_)))
-            .count()
-    };
-    assert_eq!(tables(&target), 1);
-    let target = target.kill();
-    assert_eq!(tables(&target), 0);
-    lay_aside(&target, 8, 1, &parts);
-    lay_aside(&target, 8, 2, &parts);
-    assert_eq!(tables(&target), 1);
 }
 
 #[test]

@@ -495,7 +495,7 @@ fn an_installed_range_is_archived_with_the_next_base() {
     store.clear(0);
     let process = &store.process;
     process
-        .do_(process.store.chunk_store(RANGES[1], 5, 0, part))
+        .do_(process.store.chunk_store(RANGES[1], (5, 0), part, true))
         .unwrap();
     let head = SnapshotHead {
         id: 5,

@@ -1,0 +1,61 @@
+//! Decides how much of the log is retained for followers that lag, and when reading it is cheaper than a snapshot.
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use super::RangeStore;
+use crate::ring::effect::LogRequest;
+use crate::ring::ids::RangeId;
+use trilith_store::ranges::{LogRead, LoggedEntries};
+use trilith_store::{Runtime, Storage};
+
+/// Scanning this many bytes of the log costs about as much as one byte of a snapshot.
+const LOG_BYTES_PER_TABLE_BYTE: u64 = 8;
+/// So much of the log is always scanned instead of sending a snapshot.
+const MIN_DISTANCE: u64 = 1 << 20;
+/// While a snapshot is sent, the log may exceed its limit by this many times the size of the tables.
+const SNAPSHOT_HEADROOM: u64 = 2;
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Retains up to `max_bytes` of the log as far as it may be useful, and more if a snapshot needs it.
+    pub(crate) fn retain_log(&self, max_bytes: u64, has_snapshot: bool) {
+        self.inner.wal_retention.store(max_bytes, Relaxed);
+        let ranges = self.ranges();
+        let segment_bytes = ranges.context().options().segment_bytes;
+        ranges.set_log_retention(match has_snapshot {
+            true => max_bytes
+                .saturating_add(SNAPSHOT_HEADROOM * (ranges.stored_bytes() + segment_bytes)),
+            false => self.max_distance(),
+        });
+    }
+
+    /// How far back in the log a range's entries are worth reading. All ranges share it, so each scans the others' too.
+    fn max_distance(&self) -> u64 {
+        let ranges = self.ranges();
+        let segment_bytes = ranges.context().options().segment_bytes;
+        let all = LOG_BYTES_PER_TABLE_BYTE * ranges.stored_bytes() + segment_bytes;
+        let useful = MIN_DISTANCE.max(all / u64::from(self.mode().range_count()));
+        useful.min(self.inner.wal_retention.load(Relaxed))
+    }
+
+    /// Reads a follower's next entries from the log. `None` if it needs a snapshot.
+    pub(crate) async fn read_log(
+        &self,
+        range: RangeId,
+        request: LogRequest,
+    ) -> Option<LoggedEntries> {
+        let read = LogRead {
+            range,
+            from: request.from,
+            upto: request.upto,
+            max_bytes: request.max_bytes,
+            max_distance: match request.is_required {
+                true => u64::MAX,
+                false => self.max_distance(),
+            },
+        };
+        self.ranges().read_log(read).await.unwrap_or_else(|error| {
+            tracing::warn!(%error, range, "cannot read the WAL for a follower; sending a snapshot instead");
+            None
+        })
+    }
+}
