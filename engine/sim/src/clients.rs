@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use super::digest::hash_reply;
 use super::keys::Keys;
 use super::requests::{Requests, classify};
-use super::setup::Setup;
+use super::setup::{Scenario, Setup};
 use super::simulation::{Event, Simulation};
 use super::wire::Node;
 use super::workload::{Ask, Intent, Workload};
@@ -95,7 +95,10 @@ impl Clients {
     pub(super) fn new(setup: &Setup, cluster: &mut Cluster<Simulation>) -> Self {
         let replicas = setup.quorum.replicas();
         // A range rightly rejects a request for more replicas than it has.
-        let varies_consistency = setup.promises() && setup.nodes >= usize::from(replicas);
+        // In a rolling restart it has fewer than N.
+        let restarts = setup.scenario == Scenario::Grow && setup.faults_to_come().is_empty();
+        let varies_consistency =
+            setup.promises() && setup.nodes >= usize::from(replicas) && !restarts;
         let start_client = |number| {
             let client = Client {
                 number,

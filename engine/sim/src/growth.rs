@@ -1,11 +1,12 @@
-//! A cluster that grows and shrinks while clients use it: nodes join, one is drained and removed, one dies and is
-//! replaced. The nodes themselves move the ranges, as the meta range's map says; this module only proposes changes,
+//! A cluster that grows and shrinks while clients use it: nodes join, one is drained and removed, all are restarted,
+//! one dies and is replaced. The nodes themselves move the ranges, as the meta range's map says; this module only proposes changes,
 //! starts machines and observes.
 
 use std::collections::VecDeque;
 
 use serde::Serialize;
 
+use super::rolling::Rolling;
 use super::simulation::Simulation;
 use trilith_cluster::ring::meta::{Map, Proposal};
 use trilith_cluster::ring::placement::{Table, moves};
@@ -63,6 +64,8 @@ pub(super) enum Step {
     Join,
     /// The second node is drained and removed.
     Drain,
+    /// Each node is stopped and started.
+    Restart,
     /// The third node dies, and a new one takes its place.
     Replace,
 }
@@ -73,12 +76,13 @@ struct Current {
     since_ms: u64,
     table: Table,
     nodes: usize,
-    counts: [u64; 4],
+    counts: [u64; 5],
     /// The machine that joins.
     joins: Option<usize>,
     /// The node that leaves.
     goes: Option<NodeId>,
     goes_at_ms: Option<u64>,
+    rolling: Rolling,
 }
 
 /// See the module.
@@ -90,11 +94,14 @@ pub(super) struct Growth {
 
 impl Growth {
     /// The steps for a cluster of this size.
-    pub(super) fn new(quorum: Quorum, nodes: usize) -> Self {
+    pub(super) fn new(quorum: Quorum, nodes: usize, has_faults: bool) -> Self {
         let joins = NODES_BEFORE.saturating_sub(nodes);
         let mut steps = VecDeque::from([Step::Settle]);
         steps.extend(std::iter::repeat_n(Step::Join, joins + 1));
         steps.push_back(Step::Drain);
+        if !has_faults && quorum.acknowledge().max(quorum.elect()) < quorum.replicas() {
+            steps.push_back(Step::Restart);
+        }
         // If all replicas must vote in an election, a range does not survive the loss of its leader's disk.
         if quorum.elect() < quorum.replicas() {
             steps.push_back(Step::Replace);
@@ -144,7 +151,11 @@ impl Simulation {
             }
             Some(mut current) => {
                 if self.is_done(&mut current, &map) {
-                    growth.phases.extend(self.phase(&current, &map));
+                    let phase = self.phase(&current, &map);
+                    phase
+                        .iter()
+                        .for_each(|phase| self.check_planned(current.step, phase));
+                    growth.phases.extend(phase);
                 } else if self.cluster.now_ms() > current.since_ms + MAX_PHASE_MS {
                     let why = self.is_in_place();
                     let what = format!("step {:?} timed out: {why:?}", current.step);
@@ -158,13 +169,28 @@ impl Simulation {
         self.growth = Some(growth);
     }
 
-    fn counts(&self) -> [u64; 4] {
+    /// A planned change fails no request, unless a process has crashed.
+    fn check_planned(&mut self, step: Step, phase: &Phase) {
+        let has_crashed = self
+            .cluster
+            .machines
+            .iter()
+            .any(|machine| machine.life > 1 && !machine.is_gone);
+        let is_planned = step == Step::Restart || (step != Step::Replace && !has_crashed);
+        if is_planned && self.faults.is_empty() && phase.failed > 0 {
+            let what = format!("{}: {} requests have failed", phase.name, phase.failed);
+            self.cluster.invariants.violate(what);
+        }
+    }
+
+    fn counts(&self) -> [u64; 5] {
         let clients = &self.clients;
         [
             self.begun,
             self.moved_bytes,
             clients.failures.len() as u64,
             clients.redirected,
+            self.transactions.failed(),
         ]
     }
 
@@ -172,7 +198,7 @@ impl Simulation {
         let (since_ms, counts) = (self.cluster.now_ms(), self.counts());
         let second = |nth: usize| map.members.keys().copied().nth(nth);
         let (joins, goes) = match step {
-            Step::Settle => (false, None),
+            Step::Settle | Step::Restart => (false, None),
             Step::Join => (true, None),
             Step::Drain => (false, second(1)),
             Step::Replace => (true, second(2)),
@@ -194,6 +220,7 @@ impl Simulation {
             joins: joins.then(|| self.cluster.add_machine()),
             goes,
             goes_at_ms: None,
+            rolling: Rolling::new(self.cluster.indexes(|machine| machine.node.is_some())),
         }
     }
 
@@ -226,6 +253,9 @@ impl Simulation {
         {
             self.drain(node, map);
         }
+        if current.step == Step::Restart && !self.roll(&mut current.rolling) {
+            return false;
+        }
         let is_member =
             |node: Option<NodeId>| node.is_some_and(|node| map.members.contains_key(&node));
         let has_joined = current
@@ -239,7 +269,7 @@ impl Simulation {
         }
         match current.step {
             Step::Settle => now_ms >= SETTLE_MS,
-            Step::Join | Step::Replace => true,
+            Step::Join | Step::Restart | Step::Replace => true,
             Step::Drain => {
                 let Some(index) = current.goes.and_then(|node| self.cluster.index_of(node)) else {
                     return true;
@@ -261,11 +291,12 @@ impl Simulation {
             Step::Settle => return None,
             Step::Join => format!("join: {before} to {after} nodes"),
             Step::Drain => format!("drain: {before} to {after} nodes"),
+            Step::Restart => "restart every node".to_owned(),
             Step::Replace => "replace a dead node".to_owned(),
         };
         let copies = current.table.rows().map(<[NodeId]>::len).sum::<usize>();
         let moved = moves(&current.table, &map.table).added.len();
-        let [begun, bytes, failed, redirected] =
+        let [begun, bytes, failed, redirected, failed_transactions] =
             std::array::from_fn(|at| self.counts()[at] - current.counts[at]);
         let ended_ms = current
             .goes_at_ms
@@ -284,7 +315,7 @@ impl Simulation {
             begun,
             seconds: (ended_ms - current.since_ms) as f64 / 1000.0,
             bytes,
-            failed,
+            failed: failed + failed_transactions,
             redirected,
             failures: self
                 .clients

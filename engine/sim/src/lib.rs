@@ -22,6 +22,8 @@
         reason = "there is one thread, and what is shared need not be Send there (MaybeSend)"
     )
 )]
+// Proving that a client's task is `Send` descends through the futures of a whole node.
+#![recursion_limit = "256"]
 
 mod apps;
 pub mod checkers;
@@ -44,6 +46,7 @@ mod proposals;
 mod replicas;
 mod report;
 mod requests;
+mod rolling;
 mod rot;
 mod scripts;
 mod setup;

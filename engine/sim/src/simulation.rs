@@ -155,7 +155,7 @@ impl Simulation {
         cluster.schedule_at(1_000_000, Event::Steward);
         let grows = setup.scenario == Scenario::Grow;
         Self {
-            growth: grows.then(|| Growth::new(setup.quorum, setup.nodes)),
+            growth: grows.then(|| Growth::new(setup.quorum, setup.nodes, !faults.is_empty())),
             setup,
             cluster,
             faults,

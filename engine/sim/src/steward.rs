@@ -127,13 +127,21 @@ impl Simulation {
             let is_there = machine.node.as_ref().is_some_and(is_healthy);
             machine.is_gone || (is_there && !steward.failing.contains(&index))
         };
+        // A cluster that has had fewer than N members has one voter, whose disk it cannot lose.
+        let replicas = self.setup.quorum.replicas();
+        let lacks_voters = |replica: &ReplicaStatus| {
+            let voters = replica.configuration.voters.members.len();
+            replica.is_leader
+                && voters == 1
+                && self.cluster.nodes().count() >= usize::from(replicas)
+        };
         steward.dead.is_empty()
             && steward.rotten.is_none()
             && self.differing().is_none()
             && self.cluster.machines.iter().enumerate().all(is_sound)
             && !(self.ranges().into_iter())
                 .flat_map(|range| self.cluster.replicas(range))
-                .any(|replica| replica.forgets())
+                .any(|replica| replica.forgets() || (replicas > 1 && lacks_voters(&replica)))
     }
 
     /// Whether a range is where the newest map wants it, and nowhere else.

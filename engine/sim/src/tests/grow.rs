@@ -70,7 +70,7 @@ fn a_cluster_of_one_grows_to_five() {
     });
     assert!(report.is_clean(), "{report:#?}");
     assert_eq!(report.linearizable, Some(true));
-    assert_eq!(report.phases.len(), 6);
+    assert_eq!(report.phases.len(), 7);
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn nothing_moves_while_moving_is_paused() {
     propose(&mut simulation, Proposal::Moving(Moving::default()));
     let report = run_to_end(simulation);
     assert!(report.is_clean(), "{report:#?}");
-    assert_eq!(report.phases.len(), 3);
+    assert_eq!(report.phases.len(), 4);
 }
 
 #[test]
@@ -178,4 +178,15 @@ fn ranges_come_and_go_on_machines_whose_flushes_are_starved() {
     let report = run(growing(1, &[FaultKind::Starve]));
     assert!(report.is_clean(), "{report:#?}");
     assert_eq!(report.linearizable, Some(true));
+}
+
+#[test]
+fn planned_changes_fail_no_request_in_standalone_mode() {
+    let report = run(Setup {
+        mode: trilith_redis::Mode::Standalone,
+        nodes: 3,
+        ..growing(6, &[])
+    });
+    assert!(report.is_clean(), "{report:#?}");
+    assert_eq!(phase(&report, "restart").failed, 0);
 }

@@ -110,3 +110,14 @@ fn a_log_under_repair_counts_as_a_fault() {
     simulation.run_to(5_000);
     assert!(simulation.is_whole());
 }
+
+#[test]
+fn three_nodes_lose_no_second_disk_while_they_have_one_voter() {
+    for seed in 1..=3 {
+        keeps_its_promise(Setup {
+            nodes: 3,
+            millis: 10_000,
+            ..setup(seed, (3, 2, 2), &[FaultKind::DiskSwap, FaultKind::Crash])
+        });
+    }
+}

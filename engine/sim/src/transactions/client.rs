@@ -20,6 +20,8 @@ const MAX_PAUSE_US: u64 = 3_000;
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) counts: TransactionCounts,
+    /// Requests that were answered with an error.
+    pub(super) failed: u64,
     /// Replies that do not fit their requests.
     pub(super) violations: Vec<String>,
 }
@@ -103,6 +105,7 @@ impl Client {
                 tally.violations.push(text);
                 Outcome::Unknown
             });
+            tally.failed += u64::from(matches!(outcome, Outcome::Rejected(_) | Outcome::Unknown));
             self.count(request.method, &outcome, &mut tally.counts);
             outcomes.push(outcome);
         }

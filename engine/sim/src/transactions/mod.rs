@@ -130,6 +130,11 @@ impl Transactions {
         }
     }
 
+    /// How many requests were answered with an error.
+    pub(super) fn failed(&self) -> u64 {
+        self.tally.lock().failed
+    }
+
     /// Stops opening connections.
     pub(super) fn end(&mut self) {
         self.has_ended = true;
@@ -211,6 +216,7 @@ impl Transactions {
         let Tally {
             mut counts,
             mut violations,
+            ..
         } = std::mem::take(&mut *self.tally.lock());
         let now_us = cluster.now_us;
         let mut read = |line: &str| {
