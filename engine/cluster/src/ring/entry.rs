@@ -54,18 +54,18 @@ impl EntryExt for Entry {
 
 /// An entry as nodes send it: a configuration is not encoded twice.
 #[derive(Serialize, Deserialize)]
-struct Sent {
+struct Sent<P> {
     term: Term,
     index: Index,
     time_ms: u64,
     seed: u64,
-    content: SentContent,
+    content: SentContent<P>,
 }
 
 #[derive(Serialize, Deserialize)]
-enum SentContent {
+enum SentContent<P> {
     Empty,
-    Command(Bytes),
+    Command(P),
     Configuration(Configuration),
 }
 
@@ -75,7 +75,7 @@ impl Serialize for Sending<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let content = match &self.0.content {
             Content::Empty => SentContent::Empty,
-            Content::Command(payload) => SentContent::Command(payload.clone()),
+            Content::Command(payload) => SentContent::Command(payload),
             Content::Configuration(encoded) => {
                 let configuration = Configuration::decode(encoded).map_err(S::Error::custom)?;
                 SentContent::Configuration(configuration)
@@ -96,7 +96,7 @@ struct Received(Entry);
 
 impl<'de> Deserialize<'de> for Received {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let sent = Sent::deserialize(deserializer)?;
+        let sent = Sent::<Bytes>::deserialize(deserializer)?;
         let content = match sent.content {
             SentContent::Empty => Content::Empty,
             // In a log record an empty command stands for an empty entry.

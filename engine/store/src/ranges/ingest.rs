@@ -2,7 +2,7 @@
 //!
 //! That can take hours, during which other ranges are written to. The tables therefore get their sequence numbers only
 //! when they are [installed](RangeDb::replace_range). The manifest names each full table as *staged*, so that the
-//! transfer continues from there after a crash or an error.
+//! transfer continues from there after a crash.
 
 use std::sync::Arc;
 

@@ -339,7 +339,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Does a job in the background: neither heartbeats nor the task that has stepped the shard wait for it.
     fn begin_long(self: &Arc<Self>, place: usize, job: Job<S, R>) {
         let this = Arc::clone(self);
-        self.runtime.spawn(Work::Copies, async move {
+        let work = match job {
+            // One range's reads are short, and on a busy machine they have to keep up with the writers.
+            Job::ReadLog(..) if self.mode == Mode::Standalone => Work::Upkeep,
+            _ => Work::Copies,
+        };
+        self.runtime.spawn(work, async move {
             if matches!(job, Job::Effect(range, _, Effect::Destroy) if range != META) {
                 // Replicas that leave at about the same time are destroyed in one batch. That of the meta range may
                 // have to return at once, while a cluster forms.

@@ -22,6 +22,9 @@ const UNBOUNDED_SCAN_MS: u64 = 30_000;
 /// The most reads for other nodes in progress at a time.
 const SERVED_MOST: usize = 4096;
 
+/// Once the replies to a packet take this much memory, its other reads are rejected, and their sender asks again.
+const MAX_ANSWER_BYTES: u64 = 4 << 20;
+
 /// Forwarded reads.
 pub(super) struct Remote(Waiting);
 
@@ -162,11 +165,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.serving.fetch_add(count, SeqCst) >= SERVED_MOST || self.trouble().is_some();
         self.run(async move {
             let (mut answers, mut granted) = (Vec::with_capacity(count), None);
+            let mut bytes = 0;
             for asked in &reads {
-                let outcome = match is_busy {
+                let outcome = match is_busy || bytes > MAX_ANSWER_BYTES {
                     true => Outcome::Refused(Refusal::Busy),
                     false => this.read_here(asked, &mut granted).await,
                 };
+                if let Outcome::Done { reply, .. } = &outcome {
+                    bytes += reply.logical_bytes();
+                }
                 let request = asked.request;
                 answers.push(Said::AnsweredRead { request, outcome });
             }

@@ -16,6 +16,7 @@ use crate::ring::membership::Configuration;
 use crate::ring::store::Rider;
 use trilith_redis::Mode;
 use trilith_redis::command::Reply;
+use trilith_store::sorted::SortedSet;
 use trilith_store::{Runtime, Storage};
 
 const OVERTAKEN: Reply = Reply::error(
@@ -81,12 +82,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         ops: &[Op<'_>],
         outcomes: &mut [Option<Outcome>],
     ) {
+        // The riders after one that has not run may still run, but too early for their turn.
+        let mut interrupted = SortedSet::new();
         for (index, rider) in riding {
+            let range = ops[index].range;
             let may_be_written = |(op, outcome): (&Op<'_>, &Option<Outcome>)| {
-                (op.range, op.kind) == (ops[index].range, Kind::Write)
+                (op.range, op.kind) == (range, Kind::Write)
                     && matches!(outcome, Some(Outcome::Done { .. } | Outcome::Unknown))
             };
-            let reply = match self.store.finish_rider(&rider).await {
+            let finished = match interrupted.contains(&range) {
+                true => None,
+                false => self.store.finish_rider(&rider).await,
+            };
+            if finished.is_none() {
+                interrupted.insert(range);
+            }
+            let reply = match finished {
                 Some(Ok((reply, reads))) => {
                     self.counters.note_reads(reads.hits, reads.misses);
                     reply

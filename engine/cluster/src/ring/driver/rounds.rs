@@ -134,7 +134,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         replies: &mut [Option<Reply>],
         backlog: &mut Backlog,
     ) -> Judged<'a> {
-        let mut judged = Judged::default();
+        let (mut judged, max_bytes) = (Judged::default(), self.store.command_bytes());
         // A read that is repeated may see a newer state, so the later reads of its range are repeated too.
         let mut repeated: SortedSet<RangeId> = SortedSet::new();
         for (op, outcome) in round {
@@ -142,18 +142,21 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let is_answered = matches!(outcome, Some(Outcome::Done { .. } | Outcome::Read { .. }));
             let verdict = match outcome.filter(|_| !is_read || !repeated.contains(&range)) {
                 None => Verdict::AtOnce(op),
+                Some(_) if is_read && backlog.ends_before(place) => continue,
                 Some(Outcome::Done { reply, .. }) if !op.rides => {
                     backlog.add(&reply);
                     (replies[place], judged.has_progressed) = (Some(reply), true);
                     continue;
                 }
-                Some(_) if is_read && backlog.ends_before(place) => continue,
-                Some(outcome) => self.judge(op, outcome, how, began_ms).await,
+                Some(outcome) => match self.get_granted(&op, &outcome) {
+                    Some(reply) => Verdict::Answer(reply),
+                    None => self.judge(op, outcome, how, began_ms).await,
+                },
             };
             judged.must_wait |= matches!(verdict, Verdict::Again(_));
             match verdict {
                 Verdict::Answer(reply) => {
-                    replies[place] = Some(backlog.admit(place, reply, self.store.command_bytes()));
+                    replies[place] = Some(backlog.admit(place, reply, max_bytes));
                     judged.has_progressed |= is_answered;
                 }
                 Verdict::Again(op) | Verdict::AtOnce(op) => {
@@ -163,6 +166,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
         }
         judged
+    }
+
+    /// The reply to a GET that has its read index, if memory has it.
+    #[inline]
+    fn get_granted(&self, op: &Op<'_>, outcome: &Outcome) -> Option<Reply> {
+        let &Outcome::Read { index, .. } = outcome else {
+            return None;
+        };
+        let reply = (self.store).get_in(op.range, op.command?, index, || self.time_of(op.range))?;
+        let is_hit = !matches!(reply, Reply::Null);
+        self.counters.note_reads(is_hit.into(), (!is_hit).into());
+        Some(reply)
     }
 
     /// Takes the operations that can run now: the first ones of each range that are of one kind, and reads that can

@@ -11,11 +11,15 @@ use super::view::Consistency;
 use crate::ring::effect::{Input, Now, Outcome};
 use crate::ring::ids::{RangeId, RequestId};
 use crate::ring::node::NodeInput;
+use crate::ring::replica::Replica;
 use crate::ring::store::Rider;
+use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 /// A batch of a client's writes takes no further one at this size.
 const MAX_BATCH_BYTES: usize = 1 << 20;
+/// The most writes in a forwarded batch that return values: its replies come back in one message.
+const MAX_FORWARDED_VALUES: usize = 8;
 
 /// The requests of a round, in the order of their outcomes.
 struct Requests<'a, S: Storage, R: Runtime> {
@@ -36,7 +40,13 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
     ) -> bool {
         let first = &ops[group[0]];
         let range = first.range;
-        if first.kind != Kind::Write && (first.hint.is_some() || self.node.range(range).is_none()) {
+        // Every other attempt is made here, in case no other node can be reached.
+        let is_slow = |replica: &Replica| {
+            replica.is_far_behind() && !how.weak && first.tries.is_multiple_of(2)
+        };
+        if first.kind != Kind::Write
+            && (first.hint.is_some() || self.node.range(range).is_none_or(is_slow))
+        {
             return false;
         }
         let request = self.waiting.add(Waiter {
@@ -81,8 +91,13 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
         let range = ops[group[0]].range;
         let (mut payloads, mut riders, mut bytes) =
             (Vec::with_capacity(group.len()), Vec::new(), 0);
+        let is_forwarded = !self.node.range(range).is_some_and(Replica::is_leader);
+        let mut values = 0;
         for &index in group {
             let op = &ops[index];
+            let has_values = |command| is_forwarded && Command::writes_and_returns_values(command);
+            values += usize::from(op.kind == Kind::Write && op.command.is_some_and(has_values));
+            let is_full = bytes >= MAX_BATCH_BYTES || values > MAX_FORWARDED_VALUES;
             match op.command.filter(|_| op.rides) {
                 Some(_) if riders.is_empty() && !self.takes_riders(range, how) => break,
                 Some(command) => {
@@ -90,9 +105,7 @@ impl<S: Storage, R: Runtime> Shard<S, R> {
                     riders.push((payloads.len() as u64 - 1, Arc::clone(&rider)));
                     riding.push((index, rider));
                 }
-                None if op.kind != Kind::Write
-                    || (bytes >= MAX_BATCH_BYTES && op.command.is_some()) =>
-                {
+                None if op.kind != Kind::Write || (is_full && op.command.is_some()) => {
                     break;
                 }
                 None => {

@@ -29,7 +29,7 @@ pub(super) struct Following {
     /// Bytes of the entries that were applied since the last report.
     unreported_bytes: usize,
     /// The leader's commit index, as last heard.
-    leader_commit: Index,
+    pub leader_commit: Index,
     /// A random number that a leader has to answer before this replica counts again.
     nonce: Option<u64>,
     /// The index up to which entries have to be stored, once the leader has answered.
@@ -273,13 +273,21 @@ impl Replica {
         }
     }
 
+    /// Whether this replica follows a leader, and has much to receive or apply before it can serve a strong read.
+    pub fn is_far_behind(&self) -> bool {
+        let Following {
+            leader,
+            leader_commit,
+            verified,
+            ..
+        } = self.following;
+        leader.is_some()
+            && (leader_commit > verified || leader_commit >= self.applied.index + MAX_CURRENT_LAG)
+    }
+
     /// Whether this replica follows a leader closely.
     pub fn is_current(&self) -> bool {
-        let is_near = self.following.leader_commit < self.applied.index + MAX_CURRENT_LAG;
-        self.following.leader.is_some()
-            && self.following.verified > 0
-            && is_near
-            && !self.is_read_only
+        self.following.leader.is_some() && !self.is_far_behind() && !self.is_read_only
     }
 
     /// Reports the entries after an index as applied, if the leader may be waiting for that to send more.

@@ -41,8 +41,9 @@ impl Replica {
 
     /// Drops the parts of a snapshot that is no longer needed.
     pub(super) fn discard_chunks(&mut self) {
+        self.following.incoming = None;
         if self.chunks == Chunks::Stored {
-            (self.chunks, self.following.incoming) = (Chunks::None, None);
+            self.chunks = Chunks::None;
             self.out.push(Effect::DiscardChunks);
         }
     }
@@ -52,6 +53,7 @@ impl Replica {
             return;
         }
         self.follow(from);
+        self.following.leader_commit = self.following.leader_commit.max(chunk.head.at.index);
         if self.is_read_only {
             let report = self.report(0, None);
             return self.tell_leader(Body::Report(report));

@@ -5,11 +5,11 @@
 
 use std::collections::VecDeque;
 
-use super::leadership::Leadership;
+use super::leadership::{Follower, Leadership};
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::{Effect, Invalid, Outcome, ReadLevel, Refusal};
 use crate::ring::entry::Content;
-use crate::ring::ids::{Index, RequestId};
+use crate::ring::ids::{Index, NodeId, RequestId};
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
 use crate::ring::trace::Event;
@@ -274,9 +274,48 @@ impl Replica {
         let Role::Leader(leadership) = &mut self.role else {
             return;
         };
-        if leadership.rounds.wanted && !leadership.rounds.is_under_way() {
-            self.heartbeat();
+        if !leadership.rounds.wanted || leadership.rounds.is_under_way() {
+            return;
         }
+        let Some(node) = self.sole_confirmer() else {
+            return self.heartbeat();
+        };
+        if let Role::Leader(leadership) = &mut self.role {
+            leadership.rounds.begin();
+        }
+        self.send_heartbeat(node);
+    }
+
+    /// The follower to ask where one answer confirms all waiting reads: the one that has answered last. If it fails, the
+    /// next regular heartbeat asks all. Only where commits are announced, or the others would learn of them late.
+    fn sole_confirmer(&self) -> Option<NodeId> {
+        let Role::Leader(leadership) = &self.role else {
+            return None;
+        };
+        if !self.options.announces_commits || leadership.next_heartbeat_ms <= self.now.monotonic_ms
+        {
+            return None;
+        }
+        let at_least = leadership
+            .rounds
+            .open
+            .iter()
+            .map(|open| open.at_least)
+            .max()?;
+        let configuration = self.log.configuration();
+        let suffices = |follower: &&Follower| {
+            let answers = |member| member == self.me || member == follower.member;
+            follower.nonce.is_none()
+                && !follower.is_read_only
+                && configuration.confirms(at_least, answers)
+        };
+        let candidates = leadership.followers.values().filter(suffices);
+        Some(
+            candidates
+                .max_by_key(|follower| follower.round)?
+                .member
+                .node,
+        )
     }
 
     /// The index to read at, once enough replicas have shown that this is the leader.

@@ -158,7 +158,7 @@ impl Replica {
         }
     }
 
-    fn send_heartbeat(&mut self, node: NodeId) {
+    pub(super) fn send_heartbeat(&mut self, node: NodeId) {
         let Some(follower) = self.follower(node) else {
             return;
         };

@@ -182,7 +182,8 @@ impl Replica {
             outgoing.idle += 1;
             if outgoing.idle >= TIMEOUT_HEARTBEATS {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
-                follower.pace = Pace::Probe { sent: false };
+                // The next attempt waits until the follower answers a heartbeat.
+                follower.pace = Pace::Probe { sent: true };
             } else if outgoing.idle == REPEAT_AFTER || outgoing.idle.is_multiple_of(REPEAT_EVERY) {
                 outgoing.next = outgoing.wanted;
                 repeat.push(outgoing.id);

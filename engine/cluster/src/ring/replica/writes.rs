@@ -49,6 +49,9 @@ impl Writes {
 
 impl Replica {
     pub(super) fn propose(&mut self, request: RequestId, payloads: Vec<Bytes>, at_least: u8) {
+        if self.holds_too_much() {
+            self.trim();
+        }
         if let Err(refusal) = self.may_propose(&payloads, at_least) {
             return self.reply(request, refusal);
         }
@@ -97,7 +100,7 @@ impl Replica {
     fn may_propose(&self, payloads: &[Bytes], at_least: u8) -> Result<(), Outcome> {
         let leadership = self.check_leads()?;
         self.check_writable()?;
-        if leadership.writes.bytes > self.options.uncommitted_bytes {
+        if leadership.writes.bytes > self.options.uncommitted_bytes || self.holds_too_much() {
             return Err(Outcome::Refused(Refusal::Busy));
         }
         let configuration = self.log.configuration();
@@ -111,6 +114,13 @@ impl Replica {
             return Err(Outcome::Refused(Refusal::Busy));
         }
         Ok(())
+    }
+
+    /// Where writes may be lost, a commit waits for no follower, but entries stay in memory until one has them.
+    fn holds_too_much(&self) -> bool {
+        let options = &self.options;
+        let max_bytes = options.uncommitted_bytes + options.unapplied_bytes + options.keep_bytes;
+        self.log.bytes() > max_bytes && !self.log.configuration().writes_survive()
     }
 
     /// Whether a member has lately been heard, counts, and accepts entries.

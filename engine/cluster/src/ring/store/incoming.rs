@@ -10,7 +10,7 @@ use trilith_redis::command::{InternalKeyKind, internal_key_kind};
 use trilith_store::codec::Decoder;
 use trilith_store::ranges::{Applied, Counts, Ingest, Ingested, IngestedPart, Replacement};
 use trilith_store::record::ValueType;
-use trilith_store::{Error, Result, Runtime, Storage};
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// The ranges of which parts of a snapshot are stored.
@@ -57,6 +57,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         };
         let next = ingest.next_part();
         self.inner.incoming.lock().insert(range, ingest);
+        if stored
+            .as_ref()
+            .is_err_and(|error| error.kind() == ErrorKind::Full)
+        {
+            // The leader gives up a snapshot for a read-only replica, and these tables may be what keeps it so.
+            self.try_to_discard_chunks(range).await?;
+        }
         stored.map(|()| next)
     }
 

@@ -115,6 +115,8 @@ fn span_of(range: RangeId) -> Result<Span> {
 /// Entries of one range that are applied before other ranges have their turn: a range that catches up must not hold up
 /// those that clients wait for.
 const APPLIED_AT_ONCE: usize = 64;
+/// The same in standalone mode, where only the meta range waits. A yield moves the rest to another thread.
+const APPLIED_AT_ONCE_ALONE: usize = 2048;
 
 /// The internal key of the state of [`META`].
 const META_KEY: &[u8] = &[0xff, 0xff, 0];
@@ -258,7 +260,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let ranges = self.ranges();
         let mut replies = Vec::with_capacity(entries.len());
         let steps_back = |entry: &Arc<Entry>| is_step_back(entry.payload());
-        for (slice, entries) in entries.chunks(APPLIED_AT_ONCE).enumerate() {
+        let at_once = match self.mode() {
+            Mode::Cluster => APPLIED_AT_ONCE,
+            Mode::Standalone => APPLIED_AT_ONCE_ALONE,
+        };
+        for (slice, entries) in entries.chunks(at_once).enumerate() {
             if slice > 0 {
                 ranges.yield_apply().await;
             }

@@ -103,7 +103,36 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .ok()?
     }
 
-    /// The same for any read whose reply is short and no error.
+    /// Answers a GET from memory, if the range has applied `at_least`. `None` if [`RangeStore::read_in`] has to be asked.
+    #[inline]
+    pub(crate) fn get_in(
+        &self,
+        range: RangeId,
+        command: &Command,
+        at_least: Index,
+        clock: impl Fn() -> u64,
+    ) -> Option<Reply> {
+        let (database, Command::Get(key)) = command.unwrapped() else {
+            return None;
+        };
+        let steps_back = self.inner.steps_back.load(SeqCst);
+        let applied = self.ranges().status(range).ok()?.applied;
+        // The clock steps back when that entry is appended, and the state only when it is applied.
+        let now_ms = || clock().max(applied.time_ms);
+        let (home, mut value) = (self.mode().home_of(database, key), Vec::new());
+        let is_found = self.get_now(home, key, now_ms, &mut value)?;
+        let is_valid = self.ranges().status(range).ok()?.applied.index >= at_least
+            && self.inner.steps_back.load(SeqCst) == steps_back;
+        is_valid.then(|| {
+            if is_found {
+                Reply::Bulk(value.into())
+            } else {
+                Reply::Null
+            }
+        })
+    }
+
+    /// Answers any read from memory whose reply is short and no error.
     pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, Reads)> {
         let scope = self.scope_of_read(command, now_ms, true);
         read_now(command, self.overlay().records(), scope)

@@ -78,3 +78,21 @@ fn a_new_node_that_is_killed_continues_its_snapshot() {
     assert_eq!(snapshots(&cluster), 1);
     assert!(sent(&cluster) < 26 << 20, "{}", sent(&cluster));
 }
+
+#[test]
+fn a_node_without_its_snapshot_serves_reads_from_others_and_gets_no_second_one_while_it_is_down() {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+    fill(&cluster, 0, 0..5000);
+    let contacts = vec![cluster.node(0).id()];
+    cluster.add(Start::Join { contacts });
+    while cluster.node(0).view().progress.sent_bytes == 0 {
+        cluster.pass(10);
+    }
+    assert_eq!(cluster.ask(1, "STRLEN key4999"), Reply::Int(3840));
+    assert_eq!(cluster.node(1).store().dbsize(), 0);
+    cluster.kill(1);
+    cluster.pass(130_000);
+    assert_eq!(snapshots(&cluster), 1);
+    cluster.restart(1);
+    await_keys(&cluster, 1, 5000);
+}

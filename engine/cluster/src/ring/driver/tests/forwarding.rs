@@ -113,3 +113,18 @@ fn a_pipeline_of_reads_and_writes_at_a_follower_is_one_request_and_keeps_its_ord
         cluster.pass(3_000);
     }
 }
+
+#[test]
+fn large_replies_to_forwarded_reads_come_a_few_at_a_time() {
+    let cluster = Cluster::of(2, (1, 1, 1));
+    let holder = cluster.leader_of(range_of_key("large"));
+    cluster.ask(holder, "SETRANGE large 199999 x");
+    let node = cluster.node(1 - holder);
+    let mut batch: Batch = (0..100).map(|_| command("GET large")).collect();
+    while !batch.is_empty() {
+        let replies =
+            (cluster.runtime).block_on(node.execute_some(&mut batch, Consistency::default()));
+        assert!(replies.len() < 25, "{}", replies.len());
+        assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
+    }
+}
