@@ -5,6 +5,7 @@ mod batch;
 mod blocking;
 mod exec;
 mod own;
+mod pubsub;
 mod scripts;
 mod transaction;
 mod wire;
@@ -21,7 +22,8 @@ use trilith::command::table::find;
 use trilith::command::{Command, Parsed, Reply, parse, restored_key};
 use trilith::ring::driver::{Batch, View};
 use trilith_session::clients::{Entry, Origin, REST_AFTER_S};
-use trilith_session::{Cause, Client, CommandId, Replies, pubsub};
+use trilith_session::pubsub::confirms;
+use trilith_session::{Cause, Client, CommandId, Replies};
 
 use super::Member;
 use super::cluster::{self, ClusterSession, Reached};
@@ -283,7 +285,7 @@ impl Connection {
         if self.client.replies == Replies::SkipNext {
             self.client.replies = Replies::Skip;
         }
-        let is_mute = !pubsub::confirms(words);
+        let is_mute = !confirms(words);
         self.wire.is_mute = is_mute;
         self.take_command(words).await?;
         self.finish_batch().await?;

@@ -1,4 +1,4 @@
-//! Pub/Sub across nodes: connects the subscribers of this node to the bus.
+//! Pub/Sub across nodes in cluster mode: connects the subscribers of this node to the bus.
 
 use std::sync::Arc;
 

@@ -4,6 +4,7 @@
 //! connections, and [`Member`] is the cluster node that executes their commands.
 
 mod access;
+mod announcements;
 mod archive;
 mod clocks;
 mod cluster;
@@ -206,6 +207,7 @@ impl Server {
         let following = tokio::spawn(access::follow(member.clone(), Arc::clone(&shared), users));
         tokio::spawn(standing::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(stale_ranges::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(announcements::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
         let measuring = {
             let shared = Arc::clone(&shared);

@@ -8,10 +8,11 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 use trilith::command::Reply;
 use trilith::ring::driver::{Imported, Served, Service};
+use trilith_session::pubsub::Announcement;
 
-use super::Member;
-use super::scripting::{self, Kind};
+use super::scripting::{self, Kind, SentBy};
 use super::shared::Shared;
+use super::{Member, announcements, live};
 
 const STOPPING: Reply =
     Reply::error("TRYAGAIN the leader is shutting down: nothing was written, try again");
@@ -21,6 +22,29 @@ const STOPPING: Reply =
 pub enum Broadcast {
     /// SCRIPT KILL or FUNCTION KILL. A script runs on the leader of its keys, wherever its client is.
     Kill(Kind),
+    /// SCRIPT LOAD. This and the following are sent in standalone mode only.
+    LoadScript(Bytes),
+    /// SCRIPT FLUSH.
+    FlushScripts,
+    /// CONFIG SET notify-keyspace-events.
+    KeyspaceEvents(i64),
+    /// The subscribers of the sender.
+    Subscribers {
+        node: u64,
+        process: u64,
+        #[serde(with = "AnnouncementFields")]
+        announcement: Announcement,
+    },
+    /// Asks for the key counts of all databases, for a node without a replica.
+    CountKeys,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(remote = "Announcement")]
+struct AnnouncementFields {
+    number: u64,
+    restates: bool,
+    counts: [Vec<(Bytes, usize)>; 3],
 }
 
 impl Broadcast {
@@ -30,10 +54,31 @@ impl Broadcast {
         member.ask_hosts(request.into()).await
     }
 
-    async fn answer(self, shared: &Shared) -> Reply {
-        match self {
-            Self::Kill(kind) => shared.scripts.running.kill(kind),
+    /// Sends it if the nodes act as one server.
+    pub async fn send_if_standalone(&self, member: &Member) {
+        if member.is_standalone_cluster() {
+            self.send(member).await;
         }
+    }
+
+    async fn answer(self, shared: &Shared, member: &Member) -> Reply {
+        match self {
+            Self::Kill(kind) => return shared.scripts.running.kill(kind),
+            Self::LoadScript(body) => {
+                if let Err(reply) = shared.scripts.cache.load(&body, SentBy::Load).await {
+                    return reply;
+                }
+            }
+            Self::FlushScripts => shared.scripts.cache.flush(),
+            Self::KeyspaceEvents(bits) => live::set_keyspace_events(bits, shared, member).await,
+            Self::Subscribers {
+                node,
+                process,
+                announcement,
+            } => return announcements::receive(node, process, announcement, shared),
+            Self::CountKeys => return member.answer_count_keys().await,
+        }
+        Reply::OK
     }
 }
 
@@ -79,8 +124,9 @@ impl Service for Peers {
     fn answer(&self, request: Bytes) -> Pin<Box<dyn Served<Reply>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
-            match (shared, postcard::from_bytes::<Broadcast>(&request)) {
-                (Some(shared), Ok(broadcast)) => broadcast.answer(&shared).await,
+            let node = shared.as_ref().and_then(|it| Some((it, it.member.get()?)));
+            match (node, postcard::from_bytes::<Broadcast>(&request)) {
+                (Some((shared, member)), Ok(broadcast)) => broadcast.answer(shared, member).await,
                 _ => Reply::Null,
             }
         })

@@ -37,6 +37,8 @@ pub struct Shared {
     pub member: OnceLock<Member>,
     /// The ranges whose keys cannot be tracked at present.
     pub stale_ranges: StaleRanges,
+    /// Held while this node announces its subscribers to the others.
+    pub announcing: tokio::sync::Mutex<()>,
     /// Scripts and functions.
     pub scripts: Scripts,
     /// SLOWLOG.
@@ -98,6 +100,7 @@ impl Shared {
             key_events: OnceLock::new(),
             member: OnceLock::new(),
             stale_ranges: StaleRanges::default(),
+            announcing: tokio::sync::Mutex::default(),
             scripts: Scripts::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),

@@ -94,3 +94,24 @@ fn every_node_sends_its_clients_each_event_and_invalidation_once() {
         }
     }
 }
+
+#[test]
+fn loaded_scripts_and_the_choice_of_keyspace_events_reach_every_node() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path(), NODES);
+    let connect = |node| cluster.connect(node).unwrap();
+    let digest = text(connect(1).call(&["SCRIPT", "LOAD", "return 7"]).unwrap());
+    ask(&mut connect(2), "CONFIG SET notify-keyspace-events Ex");
+    let run = format!("EVALSHA {digest} 0");
+    for client in &mut Vec::from_iter((0..NODES).map(connect)) {
+        assert_eq!(ask(client, &run), Reply::Integer(7));
+        let setting = ["notify-keyspace-events", "xE"].map(Reply::bulk);
+        let shown = ask(client, "CONFIG GET notify-keyspace-events");
+        assert_eq!(shown, Reply::Array(setting.into()));
+    }
+    ask(&mut connect(3), "SCRIPT FLUSH");
+    for node in 0..NODES {
+        let reply = ask(&mut connect(node), &run);
+        assert!(matches!(reply, Reply::Error(text) if text.starts_with("NOSCRIPT")));
+    }
+}

@@ -4,6 +4,7 @@ mod backups;
 mod catch_up;
 mod choosing;
 mod clients;
+mod messages;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -61,6 +61,13 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         Command::Expire(expire) => expiry::expire(expire, state),
         Command::Clear => keys::clear(None, state),
         Command::ClearDatabase => keys::clear(Some(state.database()), state),
+        Command::Publish {
+            published,
+            receivers,
+        } => {
+            state.publish(published);
+            Ok(Reply::Int((*receivers).into()))
+        }
         Command::DbSize => Ok(Reply::Int(state.key_count()?)),
         Command::Watch(keys) => transaction::watch(keys, state),
         Command::Exec(_)

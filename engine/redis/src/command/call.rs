@@ -229,8 +229,7 @@ mod tests {
         assert_eq!(command.words(), ["EXCHANGE", "a", "b"]);
         assert_eq!(EXCHANGE.categories(), ["keyspace", "write", "fast"]);
         assert!(EXCHANGE.key_uses()[0].writes);
-        let told: Vec<_> = events::decode(&changes.events)
-            .filter_map(|(_, event)| event)
+        let told: Vec<_> = events::changes(&changes.events)
             .map(|event| (event.class, event.name))
             .collect();
         assert_eq!(told, [('g', "exchanged"); 2]);

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::payload::Quota;
-use super::{Call, KeyRange, Restore, SharedScript, Transaction};
+use super::{Call, KeyRange, Published, Restore, SharedScript, Transaction};
 
 /// A request to the store. Commands about the connection are [`super::Session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -70,6 +70,13 @@ pub enum Command {
     Clear,
     /// FLUSHDB: remove every key of the database.
     ClearDatabase,
+    /// PUBLISH, SPUBLISH in a standalone cluster: every replica passes the message to its watchers.
+    Publish {
+        /// The message.
+        published: Published,
+        /// The reply. Subscriptions are not in the log, so the client's node counts them.
+        receivers: u32,
+    },
     /// WATCH: for each key a mark that changes with the key.
     Watch(Vec<Bytes>),
     /// EXEC: commands that take effect atomically.
@@ -254,6 +261,7 @@ impl Command {
             Self::MSet(pairs) => (pairs, 2),
             Self::Clear
             | Self::ClearDatabase
+            | Self::Publish { .. }
             | Self::In { .. }
             | Self::Scan(_)
             | Self::ScanRange(_)
@@ -279,6 +287,7 @@ impl Command {
             | Self::Expire(_)
             | Self::Clear
             | Self::ClearDatabase
+            | Self::Publish { .. }
             | Self::Script(_) => true,
             Self::Call(call) => call.is_write(),
             Self::Exec(transaction) => transaction.commands().iter().any(Self::is_write),
@@ -387,6 +396,7 @@ impl Command {
             Self::Script(script) => return script.0.argument_bytes(),
             Self::Set(set) => set.value.len(),
             Self::Restore(restore) => restore.value.len(),
+            Self::Publish { published, .. } => published.channel.len() + published.message.len(),
             _ => 0,
         };
         values + self.keys().map(Bytes::len).sum::<usize>()

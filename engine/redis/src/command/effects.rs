@@ -9,6 +9,7 @@
 //!           2 · key bytes · end bytes                                a range delete
 //!           3 · keys zigzag · with a deadline zigzag · commands bytes   the change of the counts, and the AOF's commands
 //!           4 · due varint · events bytes                            in the batch's last entry, for all of them
+//!           5 · count varint                                         the number of messages among those events
 //! ```
 
 use bytes::Bytes;
@@ -26,8 +27,9 @@ const PUT: u8 = 1;
 const DELETE_UPTO: u8 = 2;
 const PART: u8 = 3;
 const END: u8 = 4;
+const MESSAGES: u8 = 5;
 
-/// The payload for each range that a state has written to.
+/// The payload for each range that a state has written to, or published in.
 pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
     let changes = state.changes();
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
@@ -42,6 +44,12 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
             put_signed(out, part.counts.with_deadline);
             put_bytes(out, commands);
         }
+    }
+    if state.tally.messages > 0 {
+        let payload = payloads.entry(state.scope.ranges.start.into());
+        let out = payload.or_insert_with(|| vec![EFFECTS]);
+        out.push(MESSAGES);
+        put_varint(out, state.tally.messages as u64);
     }
     if let Some(out) = payloads.values_mut().next_back() {
         out.push(END);
@@ -112,6 +120,7 @@ pub(super) fn read(
                 tally.note_due(from.varint()?);
                 changes.events.extend_from_slice(from.bytes()?);
             }
+            MESSAGES => tally.messages = from.varint()?.try_into().ok()?,
             _ => return None,
         }
     }

@@ -58,6 +58,7 @@ mod operation {
     pub(super) const EXPLAIN_FIELDS: u8 = 26;
     pub(super) const IN: u8 = 27;
     pub(super) const CLEAR_DATABASE: u8 = 28;
+    pub(super) const PUBLISH: u8 = 29;
 }
 
 impl Command {
@@ -76,26 +77,21 @@ impl Command {
     #[inline]
     pub fn semantics(&self) -> u8 {
         match self {
-            Self::In { .. }
-            | Self::ClearDatabase
+            Self::Publish { .. } => 4,
+            Self::In { command, .. } => command.semantics().max(3),
+            Self::ClearDatabase
             | Self::Copy {
                 database: Some(1..),
                 ..
             } => 3,
             Self::Restore(restore) => restore.semantics(),
-            Self::Exec(transaction)
-                if transaction
-                    .watched()
-                    .iter()
-                    .any(|watched| watched.database != 0) =>
-            {
-                3
-            }
             Self::Call(call) => call.spec().semantics,
             Self::Explain { command, .. } => command.semantics(),
             Self::Exec(transaction) => {
                 let commands = transaction.commands().iter();
-                commands.map(Self::semantics).max().unwrap_or(2)
+                let mut watched = transaction.watched().iter();
+                let least = 2 + u8::from(watched.any(|watched| watched.database != 0));
+                commands.map(Self::semantics).fold(least, u8::max)
             }
             _ => 2,
         }
@@ -140,6 +136,15 @@ impl Command {
             }
             Self::Clear => out.push(operation::CLEAR),
             Self::ClearDatabase => out.push(operation::CLEAR_DATABASE),
+            Self::Publish {
+                published,
+                receivers,
+            } => {
+                let words = [&published.channel, &published.message];
+                put_words(out, operation::PUBLISH, &words);
+                out.push(published.is_shard.into());
+                put_varint(out, (*receivers).into());
+            }
             Self::In { database, command } => {
                 out.extend([operation::IN, *database]);
                 command.encode_operation(out);
@@ -399,7 +404,7 @@ mod tests {
         #[test]
         fn any_bytes_decode_or_fail_and_what_decodes_encodes_again(
             mut bytes in proptest::collection::vec(any::<u8>(), 0..64),
-            operation in 0u8..27,
+            operation in 0u8..30,
         ) {
             if bytes.len() > 1 {
                 bytes[0] = SEMANTICS;

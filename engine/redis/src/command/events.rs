@@ -6,10 +6,12 @@
 //! ```text
 //! event   range u16 · class u8 · database u8 · type u8 (255: none) · name bytes · key bytes
 //!         range u16 · 0                        any key of the range may have changed
+//!         range u16 · 1 · is shard u8 · channel bytes · message bytes      a Pub/Sub message
 //! ```
 
 use std::fmt;
 
+use super::Published;
 use crate::collection::{Home, Type};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::storage::{MaybeSend, MaybeSync};
@@ -24,7 +26,42 @@ pub trait Watcher: fmt::Debug + MaybeSend + MaybeSync {
 
     /// Any key of a range may have changed: all were removed, or this replica was replaced or removed.
     fn saw_all(&self, range: u32);
+
+    /// Whether logged Pub/Sub messages are wanted. This does not depend on [`is_on`](Self::is_on).
+    fn wants_messages(&self) -> bool {
+        false
+    }
+
+    /// Takes a message, in order with the changes of keys.
+    fn saw_message(&self, _range: u32, _message: Message<'_>) {}
+
+    /// Entries were skipped with their messages: this replica was replaced or removed.
+    fn missed_messages(&self) {}
 }
+
+/// A Pub/Sub message of an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Message<'a> {
+    /// The channel's name.
+    pub channel: &'a [u8],
+    /// The message.
+    pub message: &'a [u8],
+    /// Whether the channel is a shard channel.
+    pub is_shard: bool,
+}
+
+/// One of an entry's events.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Recorded<'a> {
+    Change(Event<'a>),
+    /// Any key of the range may have changed.
+    Clear,
+    Message(Message<'a>),
+}
+
+/// The values of the class byte that are no letter.
+const CLEAR: u8 = 0;
+const MESSAGE: u8 = 1;
 
 /// A change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,25 +104,45 @@ pub(super) fn put_change(
 
 pub(super) fn put_clear(out: &mut Vec<u8>, range: u16) {
     out.extend_from_slice(&range.to_le_bytes());
-    out.push(0);
+    out.push(CLEAR);
 }
 
-/// The recorded events with their ranges; `None` stands for all keys of the range.
-pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Option<Event<'_>>)> {
+pub(super) fn put_message(out: &mut Vec<u8>, range: u16, published: &Published) {
+    out.extend_from_slice(&range.to_le_bytes());
+    out.extend_from_slice(&[MESSAGE, published.is_shard.into()]);
+    put_bytes(out, &published.channel);
+    put_bytes(out, &published.message);
+}
+
+/// The recorded events with their ranges.
+pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Recorded<'_>)> {
     let mut from = Decoder::new(events);
     std::iter::from_fn(move || {
         let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
-        let class @ 1.. = from.u8()? else {
-            return Some((range, None));
+        let recorded = match from.u8()? {
+            CLEAR => Recorded::Clear,
+            MESSAGE => Recorded::Message(Message {
+                is_shard: from.u8()? != 0,
+                channel: from.bytes()?,
+                message: from.bytes()?,
+            }),
+            class => Recorded::Change(Event {
+                class: class.into(),
+                database: from.u8()?,
+                of: Type::ALL.get(usize::from(from.u8()?)).copied(),
+                name: str::from_utf8(from.bytes()?).ok()?,
+                key: from.bytes()?,
+            }),
         };
-        let event = Event {
-            class: class.into(),
-            database: from.u8()?,
-            of: Type::ALL.get(usize::from(from.u8()?)).copied(),
-            name: str::from_utf8(from.bytes()?).ok()?,
-            key: from.bytes()?,
-        };
-        Some((range, Some(event)))
+        Some((range, recorded))
+    })
+}
+
+/// The changes of single keys among the recorded events.
+pub(super) fn changes(events: &[u8]) -> impl Iterator<Item = Event<'_>> {
+    decode(events).filter_map(|(_, recorded)| match recorded {
+        Recorded::Change(event) => Some(event),
+        Recorded::Clear | Recorded::Message(_) => None,
     })
 }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
 use super::encoding::likely_key;
-use super::events::{self, Watcher};
+use super::events::{self, Recorded, Watcher};
 use super::keyspace::{DATABASES, census_key, internal_key, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
 use super::{
@@ -34,6 +34,8 @@ pub struct Commands {
     due_ms: AtomicU64,
     /// The receivers of key changes: the driver's for blocked clients and for watches, and the host's.
     watchers: [OnceLock<Arc<dyn Watcher>>; 3],
+    /// Whether the events that the watchers get next include messages. Written under the right to apply.
+    has_messages: AtomicBool,
     /// While the log is replayed: ranges that are known never to have held a large collection.
     plain: Mutex<SortedSet<u16>>,
     /// Tells whether this node, in this incarnation, is the only voter in a configuration.
@@ -50,6 +52,8 @@ pub struct Tally {
     pub(super) expired: u64,
     /// When the first thing that it has left is due to be removed.
     pub(super) due_ms: u64,
+    /// The Pub/Sub messages among its events.
+    pub(super) messages: usize,
 }
 
 impl Default for Tally {
@@ -57,6 +61,7 @@ impl Default for Tally {
         Self {
             expired: 0,
             due_ms: u64::MAX,
+            messages: 0,
         }
     }
 }
@@ -85,10 +90,8 @@ impl Commands {
         }
     }
 
-    /// The receivers that want key changes at present.
     fn watchers(&self) -> impl Iterator<Item = &Arc<dyn Watcher>> {
-        let watchers = self.watchers.iter().filter_map(OnceLock::get);
-        watchers.filter(|watcher| watcher.is_on())
+        self.watchers.iter().filter_map(OnceLock::get)
     }
 
     /// The number of keys, including expired ones that are not removed yet.
@@ -216,25 +219,44 @@ impl Machine for Commands {
         if tally.due_ms != u64::MAX {
             self.note_deadline(tally.due_ms);
         }
+        if tally.messages != 0 {
+            self.has_messages.store(true, Relaxed);
+        }
     }
 
     fn is_watched(&self) -> bool {
-        self.watchers().next().is_some()
+        self.watchers()
+            .any(|watcher| watcher.is_on() || watcher.wants_messages())
     }
 
     fn watched(&self, events: &[u8]) {
+        let has_messages = self.has_messages.load(Relaxed);
+        self.has_messages.store(false, Relaxed);
         for watcher in self.watchers() {
-            for (range, event) in events::decode(events) {
-                match event {
-                    Some(event) => watcher.saw(range, event),
-                    None => watcher.saw_all(range),
+            let (is_on, listens) = (watcher.is_on(), has_messages && watcher.wants_messages());
+            if !is_on && !listens {
+                continue;
+            }
+            for (range, recorded) in events::decode(events) {
+                match recorded {
+                    Recorded::Change(event) if is_on => watcher.saw(range, event),
+                    Recorded::Clear if is_on => watcher.saw_all(range),
+                    Recorded::Message(message) if listens => watcher.saw_message(range, message),
+                    _ => {}
                 }
             }
         }
     }
 
     fn watched_all(&self, range: u32) {
-        self.watchers().for_each(|watcher| watcher.saw_all(range));
+        for watcher in self.watchers() {
+            if watcher.is_on() {
+                watcher.saw_all(range);
+            }
+            if range < u32::from(RANGE_COUNT) && watcher.wants_messages() {
+                watcher.missed_messages();
+            }
+        }
     }
 
     fn commits_alone(

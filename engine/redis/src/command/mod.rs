@@ -45,6 +45,7 @@ pub mod pattern;
 mod payload;
 mod pipeline;
 mod positions;
+mod publish;
 mod random_key;
 mod read_set;
 mod receipts;
@@ -82,7 +83,7 @@ pub use cursors::{Cursors, Position, SCAN_HASHES, SCAN_ISSUERS, issuer_of, scan_
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::{effect_payloads, no_effects_payload};
 pub use encoding::{METERED_SINCE, SEMANTICS};
-pub use events::{Event, EventKind, Watcher};
+pub use events::{Event, EventKind, Message, Watcher};
 pub use introspect::{answer_command, markdown};
 pub use keys::explained;
 pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
@@ -102,6 +103,7 @@ pub use payload::{
     expire_payload, put_payload, sweep_payload,
 };
 pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
+pub use publish::Published;
 pub use random_key::{key_by_seeking, key_of_rank};
 pub use read_set::{ReadSet, read_set_holds};
 pub use receipts::{Receipt, receipts_in, with_receipts};

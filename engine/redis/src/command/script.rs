@@ -167,9 +167,14 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.is_speculative = is_speculative;
     }
 
-    /// A number that grows with each script or transaction that writes.
+    /// A number that grows with each script or transaction that writes or publishes.
     pub fn write_count(&self) -> usize {
-        self.state.changes().writes().len()
+        self.state.changes().writes().len() + self.state.tally.messages
+    }
+
+    /// Whether messages have to be run as [`Command::Publish`], which is so in a standalone cluster.
+    pub fn logs_messages(&self) -> bool {
+        self.mode == Mode::Standalone && !self.is_all
     }
 
     /// The time, in milliseconds since the Unix epoch. It stands still while a script runs.

@@ -154,7 +154,7 @@ impl Store {
 
     /// The events of the last line: `$ set k, g expire k`.
     pub fn events(&self) -> String {
-        let events = events::decode(&self.last.events).filter_map(|(_, event)| event);
+        let events = events::changes(&self.last.events);
         let events = events.map(|event| {
             format!(
                 "{} {} {}",

@@ -47,6 +47,10 @@ impl Command {
             },
             Self::Clear => "FLUSHALL",
             Self::ClearDatabase => "FLUSHDB",
+            Self::Publish { published, .. } => match published.is_shard {
+                true => "SPUBLISH",
+                false => "PUBLISH",
+            },
             Self::Scan(_) => "SCAN",
             Self::Keys(_) => "KEYS",
             Self::Rename { if_absent, .. } => match if_absent {
@@ -104,6 +108,9 @@ impl Command {
                 add_option(out, "MATCH", scan.pattern.clone());
                 add_option(out, "COUNT", Some(scan.count.to_string().into()));
                 add_option(out, "TYPE", scan.of_type.clone());
+            }
+            Self::Publish { published, .. } => {
+                out.extend([published.channel.clone(), published.message.clone()]);
             }
             Self::Rename { keys, .. } => out.extend_from_slice(keys),
             Self::Copy {

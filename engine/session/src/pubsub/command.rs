@@ -5,9 +5,6 @@ use trilith_redis::command::{Encoder, Reply, Session, pattern, subcommand};
 
 use super::{Channels, Subscriptions, Topic};
 
-const TOO_LONG: Reply =
-    Reply::error("ERR message is too long; channel name and message together must be under 16 MiB");
-
 /// The commands that change subscriptions: the name, what they are about, and whether they add one.
 const CHANGES: [(Session, &str, Topic, bool); 6] = [
     (Session::Subscribe, "subscribe", Topic::Channel, true),
@@ -28,6 +25,13 @@ const CHANGES: [(Session, &str, Topic, bool); 6] = [
 pub fn is_allowed_while_subscribed(session: Session) -> bool {
     matches!(session, Session::Ping | Session::Quit | Session::Reset)
         || CHANGES.iter().any(|(known, ..)| *known == session)
+}
+
+/// Whether a command adds subscriptions.
+pub fn subscribes(session: Session) -> bool {
+    CHANGES
+        .iter()
+        .any(|&(known, .., adds)| adds && known == session)
 }
 
 /// Whether a command is confirmed by messages, which a client is sent that wants no replies, too.
@@ -77,35 +81,6 @@ fn number(count: usize) -> Reply {
     Reply::Int(i64::try_from(count).unwrap_or(i64::MAX))
 }
 
-/// What a client has published.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Published {
-    /// The channel's name.
-    pub channel: Bytes,
-    /// The message.
-    pub message: Bytes,
-    /// Whether it was sent by SPUBLISH, whose channels are others than those of PUBLISH.
-    pub is_shard: bool,
-}
-
-impl Published {
-    /// The most bytes that channel and message may have together: it has to fit a frame between nodes.
-    pub const MAX_BYTES: usize = (16 << 20) - size_of::<u32>();
-
-    /// The message in the words of PUBLISH or SPUBLISH, unless it is too long.
-    pub fn parse(session: Session, words: &[Bytes]) -> Result<Self, Reply> {
-        if words[1].len() + words[2].len() > Self::MAX_BYTES {
-            return Err(TOO_LONG);
-        }
-        // What waits for slow clients must not hold on to the whole of what this one has sent.
-        Ok(Self {
-            channel: Bytes::copy_from_slice(&words[1]),
-            message: Bytes::copy_from_slice(&words[2]),
-            is_shard: session == Session::SPublish,
-        })
-    }
-}
-
 /// Answers PUBSUB.
 pub fn introspect(words: &[Bytes], channels: &Channels) -> Reply {
     let row = match subcommand(words) {
@@ -134,7 +109,7 @@ pub fn introspect(words: &[Bytes], channels: &Channels) -> Reply {
             });
             Reply::Array(counts.collect())
         }
-        ("numpat", _) => number(channels.count(Topic::Pattern)),
+        ("numpat", _) => number(channels.count_everywhere(Topic::Pattern)),
         ("help", _) => row.help(),
         _ => Reply::SYNTAX,
     }

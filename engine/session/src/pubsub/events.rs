@@ -1,12 +1,14 @@
-//! Passes the store's key changes on to client tracking and to keyspace notifications.
+//! Passes the store's key changes on to client tracking and to keyspace notifications, and its messages to
+//! subscribers.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use trilith_redis::Mode;
-use trilith_redis::command::{Event, Watcher};
+use trilith_redis::command::{Event, Message, Published, Watcher};
 
 use super::Events;
 use crate::Hub;
@@ -57,6 +59,12 @@ impl fmt::Debug for KeyEvents {
     }
 }
 
+impl Notifier {
+    fn publishes(&self, range: u32) -> bool {
+        (self.publishes.upgrade()).is_some_and(|publishes| publishes(range))
+    }
+}
+
 impl Watcher for Notifier {
     fn is_on(&self) -> bool {
         let hub = &self.hub;
@@ -65,6 +73,29 @@ impl Watcher for Notifier {
 
     fn saw_all(&self, range: u32) {
         self.hub.invalidate_range(self.mode, range);
+    }
+
+    fn wants_messages(&self) -> bool {
+        self.mode == Mode::Standalone
+    }
+
+    fn saw_message(&self, range: u32, message: Message<'_>) {
+        let (channel, is_shard) = (Bytes::copy_from_slice(message.channel), message.is_shard);
+        if self.publishes(range) {
+            self.hub.publish(&Published {
+                channel,
+                message: Bytes::copy_from_slice(message.message),
+                is_shard,
+            });
+        } else {
+            // Only a client that subscribed while there was no leader is here so early. The message may be newer.
+            let lost = BTreeSet::from([(channel, is_shard)]);
+            self.hub.channels.report_gap(Some(&lost));
+        }
+    }
+
+    fn missed_messages(&self) {
+        self.hub.channels.report_gap(None);
     }
 
     fn saw(&self, range: u32, event: Event<'_>) {
@@ -76,12 +107,7 @@ impl Watcher for Notifier {
             return;
         }
         let wanted = Events::of_bits(hub.keyspace_events.load(Relaxed));
-        if !wanted.has(event.class)
-            || !self
-                .publishes
-                .upgrade()
-                .is_some_and(|publishes| publishes(range))
-        {
+        if !wanted.has(event.class) || !self.publishes(range) {
             return;
         }
         let (name, key) = (

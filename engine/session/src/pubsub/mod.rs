@@ -1,13 +1,15 @@
 //! Messages: which clients are subscribed to what, and what is published.
 //!
-//! Subscribers are a node's own. What a client publishes goes to all nodes by the bus, at most once; a subscriber
-//! that misses a message is disconnected. What happens to keys is told on the node that leads their range, or in
-//! standalone mode on every node. Shard
-//! channels go the same way, so a subscription holds on any node, whichever leads the channel's slot.
+//! Subscribers are a node's own. A message reaches all nodes at most once, by the bus in cluster mode and by the log in
+//! standalone mode; a subscriber that misses one is disconnected. Shard channels go the same way, so a subscription
+//! holds on any node, whichever leads the channel's slot. Keyspace events are published on the node that leads their
+//! range, or in standalone mode on every node.
 
+mod announce;
 mod classes;
 mod command;
 mod events;
+mod remote;
 mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,16 +17,18 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::RwLock;
-use trilith_redis::command::pattern;
+use trilith_redis::command::{Command, pattern};
 
 use crate::Hub;
 use crate::clients::{Entry, Loss, Push};
 
+pub use announce::Announcement;
 pub use classes::Events;
-pub use command::{Published, confirms, introspect};
 pub(crate) use command::{change_subscriptions, is_allowed_while_subscribed};
+pub use command::{confirms, introspect, subscribes};
 pub use events::{KeyEvents, Notifier};
 pub(crate) use subscriptions::Subscriptions;
+pub use trilith_redis::command::Published;
 
 /// Subscribers of something, by their numbers.
 type Subscribers = BTreeMap<u64, Arc<Entry>>;
@@ -48,6 +52,8 @@ impl Topic {
 #[derive(Debug, Default)]
 pub struct Channels {
     by_topic: [RwLock<BTreeMap<Bytes, Subscribers>>; Topic::ALL.len()],
+    announcer: announce::Announcer,
+    remote: remote::Remote,
 }
 
 impl Hub {
@@ -108,18 +114,28 @@ impl Channels {
         subscribers.len()
     }
 
-    /// How many subscribers on this node a message would reach.
+    /// The command that publishes a message through the log.
+    pub fn logged(&self, published: Published) -> Command {
+        Command::Publish {
+            receivers: self.receivers(&published).try_into().unwrap_or(u32::MAX),
+            published,
+        }
+    }
+
+    /// How many subscribers a message would reach, here and on the nodes that announce theirs.
     pub fn receivers(&self, published: &Published) -> usize {
         let channel = &published.channel;
         if published.is_shard {
             return self.subscribers(channel, Topic::ShardChannel);
         }
         let by_name = self.subscribers(channel, Topic::Channel);
+        let by_remote_pattern = self.remote.matching(channel);
         let patterns = self.of(Topic::Pattern).read();
         let matching = patterns
             .iter()
             .filter(|(glob, _)| pattern::matches(glob, channel));
         by_name
+            + by_remote_pattern
             + matching
                 .map(|(_, subscribers)| subscribers.len())
                 .sum::<usize>()
@@ -133,6 +149,8 @@ impl Channels {
         let mut all = self.of(topic).write();
         let subscribers = all.entry(name.clone()).or_default();
         subscribers.insert(entry.id, Arc::clone(entry));
+        drop(all);
+        self.announcer.record(name, topic);
     }
 
     fn unsubscribe(&self, name: &Bytes, topic: Topic, entry: &Entry) {
@@ -143,6 +161,8 @@ impl Channels {
                 all.remove(name);
             }
         }
+        drop(all);
+        self.announcer.record(name, topic);
     }
 
     /// Ends the connections whose subscriptions are no longer allowed: `is_revoked` is given a user, a name, and
@@ -173,18 +193,32 @@ impl Channels {
         }
     }
 
-    /// The names that have subscribers.
+    /// The names that have subscribers, here or on other nodes.
     pub fn names(&self, topic: Topic) -> Vec<Bytes> {
-        self.of(topic).read().keys().cloned().collect()
+        let mut names = self.remote.names(topic);
+        names.extend(self.of(topic).read().keys().cloned());
+        names.into_iter().collect()
     }
 
-    /// How many names have subscribers.
+    /// How many names have subscribers on this node.
     pub fn count(&self, topic: Topic) -> usize {
         self.of(topic).read().len()
     }
 
-    /// How many clients are subscribed to this very name.
+    /// How many names have subscribers, here or on other nodes.
+    fn count_everywhere(&self, topic: Topic) -> usize {
+        let remote = self.remote.names(topic);
+        let here = self.of(topic).read();
+        let only_remote = remote.iter().filter(|&name| !here.contains_key(name));
+        here.len() + only_remote.count()
+    }
+
+    /// How many clients are subscribed to this very name, here or on other nodes.
     pub fn subscribers(&self, name: &Bytes, topic: Topic) -> usize {
+        self.subscribers_here(name, topic) + self.remote.subscribers(name, topic)
+    }
+
+    fn subscribers_here(&self, name: &Bytes, topic: Topic) -> usize {
         self.of(topic).read().get(name).map_or(0, BTreeMap::len)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::clients::Loss;
+use crate::pubsub::Topic;
 
 #[test]
 fn messages_reach_channels_patterns_and_shard_channels() {
@@ -106,4 +107,60 @@ fn pending_messages_precede_the_end_of_their_subscription() {
         assert_eq!(b.send("PUBLISH c m"), ":1");
         assert_eq!(a.send(end), expected);
     }
+}
+
+/// Passes the announcements of one server to another. Returns whether that has missed none.
+fn announce(from: &Server, process: u64, to: &Server) -> bool {
+    let mut is_complete = false;
+    for announcement in from.hub.channels.take_announcements() {
+        is_complete = (to.hub.channels).receive_announcement(1, process, announcement);
+    }
+    is_complete
+}
+
+#[test]
+fn announced_subscribers_count_once_with_those_here() {
+    let (here, there) = (Server::new(), Server::new());
+    let (mut near, mut far, mut asker) = (here.connect(), there.connect(), here.connect());
+    near.send("SUBSCRIBE c; PSUBSCRIBE c*");
+    far.send("SUBSCRIBE c d; PSUBSCRIBE c* e*; SSUBSCRIBE s");
+    assert!(announce(&there, 7, &here));
+    assert_eq!(asker.send("PUBSUB CHANNELS"), "*2 c d");
+    assert_eq!(asker.send("PUBSUB NUMSUB c d s"), "*6 c :2 d :1 s :0");
+    assert_eq!(asker.send("PUBSUB NUMPAT"), ":2");
+    assert_eq!(asker.send("PUBSUB SHARDNUMSUB s"), "*2 s :1");
+    drop(far);
+    assert!(announce(&there, 7, &here));
+    assert_eq!(asker.send("PUBSUB NUMSUB c d"), "*4 c :1 d :0");
+    assert_eq!(asker.send("PUBSUB SHARDCHANNELS"), "*0");
+}
+
+#[test]
+fn a_missed_announcement_is_reported_until_all_names_are_restated() {
+    let (here, there) = (Server::new(), Server::new());
+    let (mut far, mut asker) = (there.connect(), here.connect());
+    far.send("SUBSCRIBE old");
+    assert!(announce(&there, 7, &here));
+    far.send("UNSUBSCRIBE old; SUBSCRIBE new");
+    drop(there.hub.channels.take_announcements());
+    assert!(!announce(&there, 7, &here) && !announce(&there, 7, &here));
+    there.hub.channels.reset_announcements();
+    assert!(announce(&there, 7, &here));
+    assert_eq!(asker.send("PUBSUB CHANNELS"), "*1 new");
+
+    // The numbers of a restarted node begin again.
+    assert!(announce(&Server::new(), 8, &here));
+    assert_eq!(asker.send("PUBSUB CHANNELS"), "*0");
+}
+
+#[test]
+fn many_names_are_announced_in_parts() {
+    let (here, there) = (Server::new(), Server::new());
+    let mut far = there.connect();
+    for number in 0..30 {
+        far.send(&format!("SUBSCRIBE {number}{}", "x".repeat(100_000)));
+    }
+    assert!(announce(&there, 7, &here));
+    assert_eq!(there.hub.channels.last_announcement(), 3);
+    assert_eq!(here.hub.channels.names(Topic::Channel).len(), 30);
 }

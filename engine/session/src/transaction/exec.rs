@@ -1,7 +1,8 @@
 //! EXEC: separates the store's commands from the others, and merges their replies.
 //!
 //! A command outside the store, such as PUBLISH or CONFIG SET, is deferred until the store has committed. The few that
-//! decide how the store's commands run are answered first, and undone if it does not commit.
+//! decide how the store's commands run are answered first, and undone if it does not commit. A standalone cluster
+//! makes PUBLISH one of the store's.
 
 use std::vec;
 
@@ -9,6 +10,7 @@ use bytes::Bytes;
 use trilith_redis::command::{Command, Reply, Session, Transaction, Watch, subcommand};
 
 use super::{NO_REPLY, Queued};
+use crate::pubsub::{Channels, Published};
 use crate::tracking::Saved;
 use crate::{Client, CommandId};
 
@@ -64,6 +66,19 @@ pub enum Outcome<S> {
 }
 
 impl Exec {
+    /// Makes its messages part of the store's transaction, so that they travel in its log entry.
+    pub fn log_messages(&mut self, channels: &Channels) {
+        for (_, queued) in &mut self.queue {
+            if let Queued::Session(session @ (Session::Publish | Session::SPublish), words) = queued
+            {
+                *queued = match Published::parse(*session, words) {
+                    Ok(published) => Queued::Store(channels.logged(published)),
+                    Err(reply) => Queued::Known(reply),
+                };
+            }
+        }
+    }
+
     /// Starts to build the store's transaction.
     pub fn plan<S>(self) -> Plan<S> {
         let is_script =

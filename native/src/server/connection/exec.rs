@@ -22,7 +22,10 @@ pub(super) struct Pending {
 
 impl Connection {
     /// Adds a transaction to the batch.
-    pub(super) async fn exec(&mut self, exec: Exec) -> io::Result<()> {
+    pub(super) async fn exec(&mut self, mut exec: Exec) -> io::Result<()> {
+        if self.member.is_standalone_cluster() {
+            exec.log_messages(&self.shared.hub.channels);
+        }
         let consistency = self.cluster_session.consistency;
         let mut plan = exec.plan();
         self.prepare(&mut plan).await?;

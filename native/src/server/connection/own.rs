@@ -20,6 +20,12 @@ impl Connection {
         session: Session,
         words: &mut [Bytes],
     ) -> io::Result<()> {
+        if matches!(session, Session::Publish | Session::SPublish)
+            && self.member.is_standalone_cluster()
+        {
+            self.log_message(session, words);
+            return Ok(());
+        }
         if waits_for_replies(session) {
             self.finish_batch().await?;
             self.round.tell_before(&self.shared.calls);
@@ -43,6 +49,11 @@ impl Connection {
                 return Ok(());
             }
             Answer::Transaction => return self.transact(session, words).await,
+            Answer::Subscriptions if self.member.is_standalone_cluster() => {
+                // Boxed, so that a connection's task is no larger for it.
+                Box::pin(self.change_shared_subscriptions(session, words)).await;
+                return Ok(());
+            }
             Answer::Subscriptions => {
                 self.client
                     .change_subscriptions(session, words, &mut self.wire.out);

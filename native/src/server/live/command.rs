@@ -12,6 +12,7 @@ use crate::server::Member;
 use crate::server::access;
 use crate::server::archive::{self, Asked, SavePoints};
 use crate::server::descriptors::make_room;
+use crate::server::peers::Broadcast;
 use crate::server::shared::Shared;
 
 /// The default user's password: it belongs to the cluster and not to the node.
@@ -171,10 +172,23 @@ async fn set(
             value = i64::try_from(bytes).unwrap_or(i64::MAX);
             member.set_memory(bytes);
         }
+        if setting == Setting::NotifyKeyspaceEvents && member.is_standalone_cluster() {
+            let broadcast = Broadcast::KeyspaceEvents(value);
+            let here = set_keyspace_events(value, shared, member);
+            tokio::join!(here, broadcast.send(member));
+            continue;
+        }
         shared.live.set(setting, value);
     }
     shared.heed_settings();
     Ok(Reply::OK)
+}
+
+/// Changes `notify-keyspace-events` on a node of a standalone cluster. Earlier writes still get the old setting.
+pub async fn set_keyspace_events(bits: i64, shared: &Shared, member: &Member) {
+    member.catch_up_briefly().await;
+    shared.live.set(Setting::NotifyKeyspaceEvents, bits);
+    shared.heed_settings();
 }
 
 impl Shared {

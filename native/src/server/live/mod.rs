@@ -14,7 +14,7 @@ use clap::CommandFactory;
 use parking_lot::Mutex;
 use trilith_session::pubsub::Events;
 
-pub use command::answer;
+pub use command::{answer, set_keyspace_events};
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
 
 use super::access::Password;

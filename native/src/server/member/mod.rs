@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use trilith::Result;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
@@ -27,6 +28,9 @@ use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
 use crate::{FileStorage, NativeRuntime};
+
+/// How long a request that can do without waits for the replica on this node to catch up.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
 #[derive(Clone)]
@@ -219,6 +223,20 @@ impl Member {
     /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
     pub fn holds(&self, range: RangeId) -> bool {
         self.driver.store().holds(range)
+    }
+
+    /// Whether this node acts as one server together with others. A node that is still joining does.
+    #[inline]
+    pub fn is_standalone_cluster(&self) -> bool {
+        self.mode() == Mode::Standalone
+            && (self.view().map.as_ref()).is_none_or(|map| map.members.len() > 1)
+    }
+
+    /// In standalone mode, waits until the replica here has applied all acknowledged writes, unless that takes long.
+    pub async fn catch_up_briefly(&self) {
+        if self.holds(0) {
+            let _current = tokio::time::timeout(CATCH_UP_TIMEOUT, self.await_applied(0)).await;
+        }
     }
 
     /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use trilith::command::{Command, Databases};
-use trilith::ring::driver::{Consistency, DriverStats};
+use trilith::command::{Databases, Reply};
+use trilith::ring::driver::DriverStats;
 use trilith::ring::{Mode, RangeId};
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
+use crate::server::peers::Broadcast;
 use crate::server::stats::figures;
 use crate::server::store::stats_of;
 use crate::server::{Figure, Stats, archive, standing, surroundings};
@@ -75,12 +76,32 @@ impl Member {
 
     /// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
     pub async fn databases(&self) -> Option<Databases> {
-        let ranges: Vec<RangeId> = self.mode().ranges().collect();
         if self.mode() == Mode::Standalone {
-            // A read brings the replica here up to date. Without a leader, its counts are reported as they are.
-            let read = self.execute(vec![Command::DbSize], Consistency::default());
-            let _current = tokio::time::timeout(READ_TIMEOUT, read).await;
+            if !self.holds(0) {
+                let replies = Broadcast::CountKeys.send(self).await;
+                return replies.iter().find_map(databases_in);
+            }
+            // Without a leader, the counts are reported as they are.
+            let _current = tokio::time::timeout(READ_TIMEOUT, self.await_applied(0)).await;
         }
+        self.databases_here().await
+    }
+
+    /// Answers [`Broadcast::CountKeys`] with two numbers for each database, or with nil if they are not known here.
+    pub async fn answer_count_keys(&self) -> Reply {
+        // A replica that is still being filled has only some of the keys.
+        let is_current = tokio::time::timeout(READ_TIMEOUT, self.await_applied(0));
+        if !self.holds(0) || is_current.await != Ok(true) {
+            return Reply::Null;
+        }
+        self.databases_here().await.map_or(Reply::Null, |all| {
+            let numbers = all.iter().flat_map(|it| [it.keys, it.with_deadline]);
+            Reply::Array(numbers.map(Reply::Int).collect())
+        })
+    }
+
+    async fn databases_here(&self) -> Option<Databases> {
+        let ranges: Vec<RangeId> = self.mode().ranges().collect();
         let counted = self.driver.store().databases(&ranges);
         tokio::time::timeout(COUNT_TIMEOUT, counted)
             .await
@@ -106,4 +127,19 @@ impl Member {
         let of_archive = || standing::of_archive(&self.driver.store().archiver().stats());
         self.room.warning().or_else(of_archive)
     }
+}
+
+/// Reads a reply of [`Member::answer_count_keys`].
+fn databases_in(reply: &Reply) -> Option<Databases> {
+    let Reply::Array(numbers) = reply else {
+        return None;
+    };
+    let mut databases = Databases::default();
+    for (counts, pair) in databases.iter_mut().zip(numbers.chunks(2)) {
+        let &[Reply::Int(keys), Reply::Int(with_deadline)] = pair else {
+            return None;
+        };
+        (counts.keys, counts.with_deadline) = (keys, with_deadline);
+    }
+    Some(databases)
 }

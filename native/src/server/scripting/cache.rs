@@ -22,7 +22,7 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 /// The command that has first brought a script, in the order of eviction: programs that build a new text for every EVAL
 /// must not push out what others have loaded.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum SentBy {
+pub enum SentBy {
     Eval,
     Load,
 }
@@ -48,7 +48,7 @@ impl Cache {
     }
 
     /// The script of a text, which is compiled and cached if it is new.
-    pub(super) async fn load(&self, body: &Bytes, by: SentBy) -> Result<Arc<Program>, Reply> {
+    pub async fn load(&self, body: &Bytes, by: SentBy) -> Result<Arc<Program>, Reply> {
         let program = if body.len() > INLINE_BYTES_MAX {
             let body = body.clone();
             off_thread(move || Program::compile(&body)).await?
@@ -60,7 +60,8 @@ impl Cache {
         Ok(self.0.write().insert(program, by, CACHE_BYTES_MAX))
     }
 
-    pub(super) fn flush(&self) {
+    /// Removes all scripts.
+    pub fn flush(&self) {
         *self.0.write() = Programs::default();
         script::flush();
     }

@@ -43,13 +43,19 @@ pub async fn answer_script(
 ) -> Result<Reply, Reply> {
     let row = subcommand(words)?;
     Ok(match (row.name, &words[2..]) {
-        ("load", [body]) => Reply::text(scripts.cache.load(body, SentBy::Load).await?.sha()),
+        ("load", [body]) => {
+            let program = scripts.cache.load(body, SentBy::Load).await?;
+            let load = Broadcast::LoadScript(body.clone());
+            load.send_if_standalone(member).await;
+            Reply::text(program.sha())
+        }
         ("exists", digests) => {
             let exists = |digest: &Bytes| Reply::Int(scripts.cache.get(digest).is_some().into());
             Reply::Array(digests.iter().map(exists).collect())
         }
         ("flush", how) if is_flush_mode(how) => {
             scripts.cache.flush();
+            Broadcast::FlushScripts.send_if_standalone(member).await;
             Reply::OK
         }
         ("flush", _) => failed("SCRIPT FLUSH only support SYNC|ASYNC option"),

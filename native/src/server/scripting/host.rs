@@ -182,6 +182,9 @@ impl ScriptHost<'_, '_, '_> {
                 };
                 // The list of effects doubles when it is full.
                 self.published_bytes += 2 * size_of::<Effect>() + bytes_of(words);
+                if self.calls.logs_messages() {
+                    return self.run(channels.logged(published));
+                }
                 let receivers = channels.receivers(&published);
                 self.deferred
                     .push(Effect::Publish(published), self.memory_bytes)?;

@@ -15,6 +15,7 @@ mod running;
 
 use trilith::command::Reply;
 
+pub use cache::SentBy;
 pub use command::{answer_function, answer_script, stage};
 pub use invocation::{Caller, Invocation};
 pub use libraries::Loaded;

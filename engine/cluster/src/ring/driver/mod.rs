@@ -226,6 +226,12 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.lagging(ranges).await
     }
 
+    /// Waits until the replica of a range on this node has applied every write that was acknowledged before this call.
+    /// Returns false if that cannot be confirmed within five seconds.
+    pub async fn await_applied(&self, range: RangeId) -> bool {
+        self.inner.await_applied(range).await
+    }
+
     /// Runs commands and answers each, wherever its range is led. Commands about one range take effect in their order.
     /// A command that fails is answered with an error; one whose range has no leader waits for one for five seconds.
     pub async fn execute(&self, batch: Vec<Command>, how: Consistency) -> Vec<Reply> {

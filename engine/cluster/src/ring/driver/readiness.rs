@@ -10,7 +10,22 @@ use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
 use trilith_store::{Runtime, Storage};
 
+/// The pause before a replica that is missing, or has no leader, is asked again.
+const RETRY_MS: u64 = 10;
+
 impl<S: Storage, R: Runtime> Inner<S, R> {
+    pub(super) async fn await_applied(self: &Arc<Self>, range: RangeId) -> bool {
+        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        let level = ReadLevel::Strong { at_least: 0 };
+        while !self.is_readable(range, level).await {
+            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
+                return false;
+            }
+            self.sleep_ms(RETRY_MS).await;
+        }
+        true
+    }
+
     /// A strong read is the test: it is granted once the replica has applied the commit index of a confirmed leader.
     pub(super) async fn lagging(self: &Arc<Self>, mut ranges: Vec<RangeId>) -> Vec<RangeId> {
         // A range under exclusive ownership has no other voter, and every acknowledged write is applied.

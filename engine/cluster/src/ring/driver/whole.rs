@@ -114,7 +114,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Whether the replica on this node is as recent as a read requires. Waits for that, if it has a leader.
-    async fn is_readable(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> bool {
+    pub(super) async fn is_readable(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> bool {
         // Under exclusive ownership no other node votes, and every acknowledged write is applied.
         if self.local.has(range) && !matches!(level, ReadLevel::Strong { at_least: 2.. }) {
             return true;

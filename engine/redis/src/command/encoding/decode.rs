@@ -9,7 +9,7 @@ use crate::command::payload::read_database;
 use crate::command::table::{Handler, find};
 use crate::command::{
     Call, Command, Condition, DATABASES, Deadline, Expire, ExpireCondition, Expiry, Parsed,
-    ScanArgs, Set, Transaction, Watched, parse,
+    Published, ScanArgs, Set, Transaction, Watched, parse,
 };
 use trilith_store::codec::Decoder;
 
@@ -110,6 +110,14 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
         }
         operation::CLEAR => Command::Clear,
         operation::CLEAR_DATABASE => Command::ClearDatabase,
+        operation::PUBLISH => Command::Publish {
+            published: Published {
+                channel: word(from)?,
+                message: word(from)?,
+                is_shard: from.u8().filter(|&flag| flag <= 1)? == 1,
+            },
+            receivers: from.varint()?.try_into().ok()?,
+        },
         operation::IN if depth < DEPTH_MAX => {
             let database = read_database(from)?;
             decode_operation(from, depth + 1)?.in_database(database)

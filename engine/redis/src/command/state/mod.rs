@@ -29,7 +29,7 @@ use super::events::{self, EventKind};
 use super::keyspace::internal_key;
 use super::long::Paged;
 use super::payload::{Bounds, Quota};
-use super::{Reply, SEMANTICS, Spec, Tally};
+use super::{Published, Reply, SEMANTICS, Spec, Tally};
 use crate::Mode;
 use crate::collection::node_of;
 use crate::collection::{Home, NodeKey, Nodes, Type};
@@ -272,6 +272,12 @@ impl<'a> State<'a> {
     /// Adds a keyspace event of a key that has a value of this type now, or none.
     pub fn notify(&mut self, key: &[u8], kind: EventKind, of: Option<Type>) {
         self.notify_at(self.home(key), key, kind, of);
+    }
+
+    /// Adds a Pub/Sub message.
+    pub(super) fn publish(&mut self, published: &Published) {
+        events::put_message(&mut self.changes.events, self.scope.ranges.start, published);
+        self.tally.messages += 1;
     }
 
     #[inline]

@@ -14,6 +14,7 @@ pub(in crate::command) struct Mark {
     journal_bytes: u64,
     replies: u64,
     expired: u64,
+    messages: usize,
 }
 
 impl State<'_> {
@@ -54,6 +55,7 @@ impl State<'_> {
             journal_bytes: self.journal_bytes,
             replies: self.meter.replies,
             expired: self.tally.expired,
+            messages: self.tally.messages,
         }
     }
 
@@ -70,6 +72,7 @@ impl State<'_> {
         self.saved_bytes = to.saved_bytes;
         self.journal_bytes = to.journal_bytes;
         self.tally.expired = to.expired;
+        self.tally.messages = to.messages;
         self.meter.replies = to.replies;
         self.release();
     }

@@ -1,0 +1,179 @@
+//! Pub/Sub works as on one server, whichever nodes its clients are connected to.
+
+use std::time::Duration;
+
+use trilith_tests::cluster::await_some;
+
+use super::*;
+
+/// One of them is a learner.
+const NODES: usize = 4;
+const LIMIT: Duration = Duration::from_secs(30);
+
+fn subscribe(cluster: &Cluster, node: usize, line: &str) -> Client {
+    let mut client = cluster.connect(node).unwrap();
+    let confirmation = ask(&mut client, line);
+    assert!(matches!(confirmation, Reply::Array(_)), "{confirmation:?}");
+    client
+}
+
+/// The text of the next message.
+fn hear(subscriber: &mut Client) -> String {
+    match subscriber.receive().unwrap() {
+        Reply::Array(mut parts) => text(parts.pop().unwrap()),
+        other => panic!("{other:?}"),
+    }
+}
+
+fn await_receivers(publisher: &mut Client, count: i64) {
+    let look = || (ask(publisher, "PUBLISH news probe") == Reply::Integer(count)).then_some(());
+    await_some("the number of receivers", LIMIT, look).unwrap();
+}
+
+#[test]
+fn every_node_counts_the_subscribers_of_all() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path(), NODES);
+    let mut subscribers = [
+        subscribe(&cluster, 0, "SUBSCRIBE news"),
+        subscribe(&cluster, 1, "SUBSCRIBE news"),
+        subscribe(&cluster, 2, "PSUBSCRIBE n*"),
+        subscribe(&cluster, 3, "PSUBSCRIBE n*"),
+        subscribe(&cluster, 3, "SSUBSCRIBE part"),
+    ];
+    for node in 0..NODES {
+        let client = &mut cluster.connect(node).unwrap();
+        let pair = |name, count| Reply::Array(vec![Reply::bulk(name), Reply::Integer(count)]);
+        let one = |name| Reply::Array(vec![Reply::bulk(name)]);
+        for (line, expected) in [
+            ("PUBLISH news m", Reply::Integer(4)),
+            ("SPUBLISH part m", Reply::Integer(1)),
+            ("PUBSUB CHANNELS", one("news")),
+            ("PUBSUB NUMSUB news", pair("news", 2)),
+            ("PUBSUB NUMPAT", Reply::Integer(1)),
+            ("PUBSUB SHARDCHANNELS", one("part")),
+            ("PUBSUB SHARDNUMSUB part", pair("part", 1)),
+        ] {
+            assert_eq!(ask(client, line), expected, "{line} at node {node}");
+        }
+        for subscriber in &mut subscribers {
+            assert_eq!(hear(subscriber), "m");
+        }
+    }
+    let publisher = &mut cluster.connect(2).unwrap();
+    ask(&mut subscribers[0], "UNSUBSCRIBE");
+    assert_eq!(ask(publisher, "PUBLISH news m"), Reply::Integer(3));
+    drop(subscribers);
+    await_receivers(publisher, 0);
+}
+
+#[test]
+fn a_subscription_covers_exactly_the_messages_between_its_confirmations() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path(), NODES);
+    let connect = |node| cluster.connect(node).unwrap();
+    for (from, to) in (0..NODES).map(|node| (node, (node + 1) % NODES)) {
+        let (publisher, subscriber) = (&mut connect(from), &mut connect(to));
+        for _ in 0..10 {
+            assert_eq!(ask(publisher, "PUBLISH news before"), Reply::Integer(0));
+            ask(subscriber, "SUBSCRIBE news");
+            assert_eq!(ask(publisher, "PUBLISH news within"), Reply::Integer(1));
+            let first = ask(subscriber, "UNSUBSCRIBE");
+            let message = ["message", "news", "within"].map(Reply::bulk);
+            assert_eq!(first, Reply::Array(message.into()));
+            subscriber.receive().unwrap();
+        }
+    }
+}
+
+#[test]
+fn commands_transactions_and_scripts_publish_in_commit_order_on_every_node() {
+    const ROUNDS: usize = 25;
+    const SCRIPT: &str = "return redis.call('PUBLISH', 'news', 'n' .. redis.call('INCR', 'count'))";
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path(), NODES);
+    let listen = |node| subscribe(&cluster, node, "SUBSCRIBE news");
+    let mut subscribers: Vec<_> = (0..NODES).map(listen).collect();
+    let all = &Reply::Integer(NODES as i64);
+    std::thread::scope(|scope| {
+        for mut client in (0..NODES).map(|node| cluster.connect(node).unwrap()) {
+            scope.spawn(move || {
+                let client = &mut client;
+                for round in 0..ROUNDS {
+                    assert_eq!(&ask(client, &format!("PUBLISH news plain{round}")), all);
+                    assert_eq!(&client.call(&["EVAL", SCRIPT, "0"]).unwrap(), all);
+                    // With a watch it is logged as effects, and otherwise as commands.
+                    ask(client, ["UNWATCH", "WATCH unused"][round % 2]);
+                    for line in ["MULTI", "PUBLISH news begin", "PUBLISH news end"] {
+                        ask(client, line);
+                    }
+                    assert_eq!(ask(client, "EXEC"), Reply::Array(vec![all.clone(); 2]));
+                }
+            });
+        }
+    });
+    let drain =
+        |subscriber: &mut Client| Vec::from_iter((0..4 * ROUNDS * NODES).map(|_| hear(subscriber)));
+    let heard: Vec<_> = subscribers.iter_mut().map(drain).collect();
+    assert!(heard.iter().all(|messages| *messages == heard[0]));
+    let numbers = heard[0].iter().filter_map(|it| it.strip_prefix('n'));
+    assert!(numbers.eq((1..=ROUNDS * NODES).map(|number| number.to_string())));
+    let is_whole = |pair: &[String]| (pair[0] == "begin") == (pair[1] == "end");
+    assert!(heard[0].windows(2).all(is_whole));
+
+    let client = &mut cluster.connect(1).unwrap();
+    for line in ["WATCH count", "INCR count", "MULTI", "PUBLISH news aborted"] {
+        ask(client, line);
+    }
+    ask(client, "EXEC");
+    let only_publishes = "return redis.call('PUBLISH', 'news', 'last')";
+    client.call(&["EVAL", only_publishes, "0"]).unwrap();
+    for subscriber in &mut subscribers {
+        assert_eq!(hear(subscriber), "last");
+    }
+}
+
+#[test]
+fn a_restarted_node_replays_no_message_and_counts_again() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 3);
+    let _stays = subscribe(&cluster, 1, "SUBSCRIBE news");
+    let _lost = subscribe(&cluster, 2, "SUBSCRIBE news");
+    let publisher = &mut cluster.connect(0).unwrap();
+    assert_eq!(ask(publisher, "PUBLISH news old"), Reply::Integer(2));
+    cluster.kill(2).unwrap();
+    await_receivers(publisher, 1);
+    cluster.restart(2).unwrap();
+    let subscriber = &mut subscribe(&cluster, 2, "SUBSCRIBE news");
+    ask(publisher, "PUBLISH news new");
+    assert_eq!(hear(subscriber), "new");
+    await_receivers(publisher, 2);
+    await_receivers(&mut cluster.connect(2).unwrap(), 2);
+}
+
+#[test]
+fn a_drained_node_disconnects_its_subscribers_and_still_publishes_and_counts_keys() {
+    let directory = tempfile::tempdir().unwrap();
+    let cluster = start(directory.path(), NODES);
+    let subscriber = &mut subscribe(&cluster, 3, "SUBSCRIBE news");
+    let other = &mut subscribe(&cluster, 1, "SUBSCRIBE news");
+    let client = &mut cluster.connect(3).unwrap();
+    for line in ["SET a 1", "SELECT 2", "SET b 1 EX 1000", "SET c 1"] {
+        ask(client, line);
+    }
+    let drained = cluster.trilith(0, &["drain", cluster.id(3)]).unwrap();
+    assert!(drained.status.success(), "{drained:?}");
+    subscriber.set_limit(LIMIT).unwrap();
+    let ended = subscriber.receive().unwrap_err();
+    assert_eq!(ended.kind(), std::io::ErrorKind::UnexpectedEof);
+
+    await_receivers(client, 1);
+    assert_eq!(hear(other), "probe");
+    let rejected = ask(client, "SUBSCRIBE news");
+    assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
+    let keyspace = text(ask(client, "INFO keyspace"));
+    assert!(
+        keyspace.contains("db0:keys=1,expires=0,") && keyspace.contains("db2:keys=2,expires=1,"),
+        "{keyspace}"
+    );
+}
