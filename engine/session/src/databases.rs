@@ -1,12 +1,23 @@
-//! SWAPDB, which is refused.
+//! SWAPDB, which the store runs in standalone mode, and which is rejected in cluster mode.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, check_database, parse_integer};
+use trilith_redis::Mode;
+use trilith_redis::command::{Command, Reply, check_database, parse_integer};
 
-const NOT_SUPPORTED: Reply =
-    Reply::error("ERR SWAPDB is not supported: use MOVE or RENAME on the keys instead");
+const NOT_SUPPORTED: Reply = Reply::error(
+    "ERR SWAPDB is not supported in cluster mode: use MOVE or RENAME on the keys instead",
+);
 
-/// The reply to SWAPDB. A database may be swapped with itself, which changes nothing.
+/// The store's command for the words of SWAPDB. `None` if [`swap`] answers it instead.
+pub fn swap_command(words: &[Bytes], mode: Mode) -> Option<Command> {
+    let pair = [
+        check_database(&words[1]).ok()?,
+        check_database(&words[2]).ok()?,
+    ];
+    (mode == Mode::Standalone && pair[0] != pair[1]).then_some(Command::SwapDatabases(pair))
+}
+
+/// The reply to a SWAPDB that does not run. A database may be swapped with itself, which changes nothing.
 pub fn swap(first: &Bytes, second: &Bytes) -> Reply {
     for (word, invalid) in [
         (first, "ERR invalid first DB index"),

@@ -5,6 +5,7 @@ mod catch_up;
 mod choosing;
 mod clients;
 mod messages;
+mod swap;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -75,6 +75,7 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         | Command::ScanRange(_)
         | Command::RandomKey
         | Command::Keys(_)
+        | Command::SwapDatabases(_)
         | Command::In { .. }
         | Command::Script(_)
         | Command::Explain { .. } => {

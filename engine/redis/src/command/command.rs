@@ -70,6 +70,9 @@ pub enum Command {
     Clear,
     /// FLUSHDB: remove every key of the database.
     ClearDatabase,
+    /// SWAPDB in standalone mode: move all keys of two databases to the other one. It scans them, so it runs on an
+    /// overlay, and only its effects are logged.
+    SwapDatabases([u8; 2]),
     /// PUBLISH, SPUBLISH in a standalone cluster: every replica passes the message to its watchers.
     Publish {
         /// The message.
@@ -220,7 +223,12 @@ impl Command {
     #[must_use]
     #[inline]
     pub fn in_database(self, database: u8) -> Self {
-        if database == 0 || matches!(self, Self::Exec(_) | Self::Script(_) | Self::In { .. }) {
+        if database == 0
+            || matches!(
+                self,
+                Self::Exec(_) | Self::Script(_) | Self::In { .. } | Self::SwapDatabases(_)
+            )
+        {
             return self;
         }
         Self::In {
@@ -261,6 +269,7 @@ impl Command {
             Self::MSet(pairs) => (pairs, 2),
             Self::Clear
             | Self::ClearDatabase
+            | Self::SwapDatabases(_)
             | Self::Publish { .. }
             | Self::In { .. }
             | Self::Scan(_)
@@ -287,6 +296,7 @@ impl Command {
             | Self::Expire(_)
             | Self::Clear
             | Self::ClearDatabase
+            | Self::SwapDatabases(_)
             | Self::Publish { .. }
             | Self::Script(_) => true,
             Self::Call(call) => call.is_write(),
@@ -411,6 +421,7 @@ impl Command {
                 | Self::RandomKey
                 | Self::Keys(_)
                 | Self::DbSize
+                | Self::SwapDatabases(_)
                 | Self::Explain { .. }
         )
     }

@@ -59,6 +59,7 @@ mod operation {
     pub(super) const IN: u8 = 27;
     pub(super) const CLEAR_DATABASE: u8 = 28;
     pub(super) const PUBLISH: u8 = 29;
+    pub(super) const SWAP_DATABASES: u8 = 30;
 }
 
 impl Command {
@@ -77,7 +78,7 @@ impl Command {
     #[inline]
     pub fn semantics(&self) -> u8 {
         match self {
-            Self::Publish { .. } => 4,
+            Self::Publish { .. } | Self::SwapDatabases(_) => 4,
             Self::In { command, .. } => command.semantics().max(3),
             Self::ClearDatabase
             | Self::Copy {
@@ -136,6 +137,9 @@ impl Command {
             }
             Self::Clear => out.push(operation::CLEAR),
             Self::ClearDatabase => out.push(operation::CLEAR_DATABASE),
+            Self::SwapDatabases([one, other]) => {
+                out.extend([operation::SWAP_DATABASES, *one, *other])
+            }
             Self::Publish {
                 published,
                 receivers,
@@ -404,7 +408,7 @@ mod tests {
         #[test]
         fn any_bytes_decode_or_fail_and_what_decodes_encodes_again(
             mut bytes in proptest::collection::vec(any::<u8>(), 0..64),
-            operation in 0u8..30,
+            operation in 0u8..31,
         ) {
             if bytes.len() > 1 {
                 bytes[0] = SEMANTICS;

@@ -172,6 +172,11 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.state.changes().writes().len() + self.state.tally.messages
     }
 
+    /// The mode of the cluster.
+    pub fn mode(&self) -> Mode {
+        self.mode
+    }
+
     /// Whether messages have to be run as [`Command::Publish`], which is so in a standalone cluster.
     pub fn logs_messages(&self) -> bool {
         self.mode == Mode::Standalone && !self.is_all

@@ -51,6 +51,7 @@ impl Command {
                 true => "SPUBLISH",
                 false => "PUBLISH",
             },
+            Self::SwapDatabases(_) => "SWAPDB",
             Self::Scan(_) => "SCAN",
             Self::Keys(_) => "KEYS",
             Self::Rename { if_absent, .. } => match if_absent {
@@ -112,6 +113,7 @@ impl Command {
             Self::Publish { published, .. } => {
                 out.extend([published.channel.clone(), published.message.clone()]);
             }
+            Self::SwapDatabases(pair) => out.extend(pair.map(|database| number(database.into()))),
             Self::Rename { keys, .. } => out.extend_from_slice(keys),
             Self::Copy {
                 keys,

@@ -33,7 +33,7 @@ pub struct Client {
     pub(crate) tracking: Option<Tracking>,
     subscriptions: Subscriptions,
     database: u8,
-    mode: Mode,
+    pub(crate) mode: Mode,
 }
 
 /// Which replies a client wants: CLIENT REPLY.

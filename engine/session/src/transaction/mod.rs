@@ -13,6 +13,7 @@ use trilith_redis::command::{Command, Parsed, Reply, Session, Watch, parse, subc
 
 use crate::access::Refusal;
 use crate::clients::PauseClass;
+use crate::databases::swap_command;
 use crate::{Client, CommandId};
 
 pub use exec::{Exec, Outcome, Pending, Plan, Step};
@@ -167,6 +168,9 @@ impl Client {
                 | Session::Quit
                 | Session::Reset
                 | Session::Watch => return Enqueued::Immediate(session),
+                Session::SwapDb if let Some(command) = swap_command(words, self.mode) => {
+                    Ok(Queued::Store(command))
+                }
                 Session::Save | Session::Shutdown => Err(NOT_WITHIN),
                 // It would leave a hole in EXEC's reply.
                 Session::Client if turns_replies_off(words) => Ok(Queued::Known(NOT_WITHIN)),

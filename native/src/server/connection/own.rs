@@ -4,9 +4,9 @@ use std::io;
 
 use bytes::Bytes;
 use trilith::command::{Reply, Session, subcommand};
-use trilith_session::{Answer, waits_for_replies};
+use trilith_session::{Answer, databases, waits_for_replies};
 
-use super::{Connection, Slow};
+use super::{Connection, Slot, Slow};
 use crate::server::archive::{self, Asked};
 use crate::server::cluster::{self, ClusterSession};
 use crate::server::live::{self, Setting};
@@ -38,6 +38,13 @@ impl Connection {
         }
         if let Some(error) = self.client.check_subscribed_mode(Some(session), &words[0]) {
             self.refuse(error);
+            return Ok(());
+        }
+        if session == Session::SwapDb
+            && let Some(command) = databases::swap_command(words, self.member.mode())
+        {
+            self.cluster_session.writes();
+            self.push(command, Slot::Batch(self.last));
             return Ok(());
         }
         let limit = self.shared.slow_from();

@@ -167,7 +167,12 @@ impl ScriptHost<'_, '_, '_> {
             (Session::Time, _) => caller.shared.hub.time(),
             (Session::Command, _) => answer_command(words),
             (Session::PubSub, _) => pubsub::introspect(words, channels),
-            (Session::SwapDb, [first, second]) => databases::swap(first, second),
+            (Session::SwapDb, [first, second]) => {
+                match databases::swap_command(words, self.calls.mode()) {
+                    Some(command) => self.run(command)?,
+                    None => databases::swap(first, second),
+                }
+            }
             (Session::Select, [database]) => match check_database(database) {
                 Ok(database) => {
                     self.database = database;

@@ -233,20 +233,31 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             weak: true,
             ..Consistency::default()
         };
-        self.execute_whole(command, how).await
+        let Command::SwapDatabases(pair) = command else {
+            return self.execute_whole(command, how).await;
+        };
+        let mut keys = Vec::new();
+        for &database in pair {
+            let all = Command::Keys(Bytes::from_static(b"*")).in_database(database);
+            match self.execute_whole(&all, how).await {
+                Reply::Array(more) => keys.extend(more),
+                error => return error,
+            }
+        }
+        Reply::Array(keys)
     }
 
-    /// The replies to those commands of a transaction that scan keys, as they are before it.
+    /// The replies to a command that scans keys, or to those in a transaction, as the keys are before it.
     async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
         let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
-        if let Command::Exec(transaction) = command {
-            for command in transaction.commands() {
-                if command.scans() {
-                    let reply = self.scan_for_overlay(command).await;
-                    quota.charge(&reply)?;
-                    replies.push(reply);
-                }
-            }
+        let commands = match command {
+            Command::Exec(transaction) => transaction.commands(),
+            command => std::slice::from_ref(command),
+        };
+        for command in commands.iter().filter(|command| command.scans()) {
+            let reply = self.scan_for_overlay(command).await;
+            quota.charge(&reply)?;
+            replies.push(reply);
         }
         Ok(replies)
     }
@@ -258,16 +269,16 @@ fn run_with_scans(
     scanned: &[Reply],
     state: &mut State<'_>,
 ) -> Result<Reply, Halt> {
-    let Command::Exec(transaction) = command else {
-        return step(command, state);
-    };
     let mut scanned = scanned.iter();
-    exec(transaction, state, &mut |command, state| match command
-        .scans()
-        .then(|| scanned.next())
-        .flatten()
-    {
-        Some(before) => state.scanned(command, before.clone()),
-        None => step(command, state),
-    })
+    let mut run = |command: &Command, state: &mut State<'_>| {
+        let before = command.scans().then(|| scanned.next()).flatten();
+        match before {
+            Some(before) => state.scanned(command, before.clone()),
+            None => step(command, state),
+        }
+    };
+    match command {
+        Command::Exec(transaction) => exec(transaction, state, &mut run),
+        command => run(command, state),
+    }
 }

@@ -63,6 +63,7 @@ impl Route {
     fn in_standalone_mode(command: &Command) -> Self {
         match command {
             Command::Exec(_) if command.has_scans() || command.has_watches() => Self::Overlay,
+            Command::SwapDatabases(_) => Self::Overlay,
             _ if command.is_for_store() => Self::Whole,
             _ => Self::Range(0),
         }

@@ -110,6 +110,9 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
         }
         operation::CLEAR => Command::Clear,
         operation::CLEAR_DATABASE => Command::ClearDatabase,
+        operation::SWAP_DATABASES => {
+            Command::SwapDatabases([read_database(from)?, read_database(from)?])
+        }
         operation::PUBLISH => Command::Publish {
             published: Published {
                 channel: word(from)?,

@@ -67,12 +67,17 @@ impl State<'_> {
         keys.sum()
     }
 
-    /// The reply of a scan, given its reply before anything was written. Only KEYS has to see the writes.
+    /// The reply of a scan, given its reply before anything was written. Only KEYS and SWAPDB have to see the
+    /// writes.
     pub fn scanned(&mut self, command: &Command, before: Reply) -> Result<Reply, Halt> {
         let reply = match (command.unwrapped(), before) {
             ((database, Command::Keys(glob)), Reply::Array(before)) => {
                 self.select(database);
-                self.matching(glob, &before)?
+                let keys = self.matching(glob, &before)?;
+                Reply::Array(keys.into_iter().map(Reply::Bulk).collect())
+            }
+            ((_, Command::SwapDatabases(pair)), Reply::Array(before)) => {
+                self.swap(command, *pair, &before)?
             }
             (_, reply) => reply,
         };
@@ -80,8 +85,8 @@ impl State<'_> {
         Ok(reply)
     }
 
-    /// The reply of KEYS, if `before` were its keys before anything was written.
-    fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Reply, Halt> {
+    /// The keys that match, if `before` were the reply of KEYS before anything was written.
+    pub(super) fn matching(&mut self, glob: &[u8], before: &[Reply]) -> Result<Vec<Bytes>, Halt> {
         let before = before.iter().filter_map(|key| match key {
             Reply::Bulk(key) => Some(key.clone()),
             _ => None,
@@ -96,10 +101,10 @@ impl State<'_> {
         let mut found = Vec::new();
         for key in written.chain(before).collect::<BTreeSet<_>>() {
             if self.meta(&key)?.is_some() {
-                found.push(Reply::Bulk(key));
+                found.push(key);
             }
         }
-        Ok(Reply::Array(found))
+        Ok(found)
     }
 
     /// Removes every key of one database, or of all.

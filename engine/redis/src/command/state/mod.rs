@@ -10,6 +10,7 @@ mod deadlines;
 mod edits;
 mod meter;
 mod steps;
+mod swap;
 #[cfg(test)]
 mod tests;
 mod upkeep;

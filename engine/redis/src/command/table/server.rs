@@ -1,6 +1,7 @@
 //! The commands about the server.
 
 use super::prelude::*;
+use crate::command::events::UNNAMED;
 use crate::command::keys;
 
 #[rustfmt::skip]
@@ -45,8 +46,8 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "[NOSAVE | SAVE]", summary: "Stop this node. Acknowledged writes are kept with either SAVE or NOSAVE.", ..ROW },
     Spec { name: "slowlog", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "2.2.12", complexity: "O(N) for N entries", handler: ForSession(Session::SlowLog),
         arguments: "subcommand [argument ...]", summary: "Read or clear the log of slow commands. Pipelined commands that run as one batch share an entry.", ..ROW },
-    Spec { name: "swapdb", arity: 3, group: Group::Server, flags: &[Write, Fast, Dangerous, InKeyspace], keys: NO_KEY, since: "4.0.0", complexity: "O(1)", handler: ForSession(Session::SwapDb),
-        arguments: "index1 index2", summary: "Not supported: always returns an error. The database number is part of every stored key, so a swap would have to rewrite them all.", ..ROW },
+    Spec { name: "swapdb", arity: 3, group: Group::Server, flags: &[Write, Fast, Dangerous, InKeyspace], keys: NO_KEY, since: "4.0.0", complexity: "O(N) for N bytes in the two databases", handler: ForSession(Session::SwapDb), event: Some(UNNAMED), removal: UNNAMED,
+        arguments: "index1 index2", summary: "Exchange the keys of two databases, in standalone mode only. It rewrites all of them, within the memory limit of one request.", ..ROW },
     Spec { name: "time", arity: 1, group: Group::Server, flags: &[Loading, Stale, Fast], keys: NO_KEY, since: "2.6.0", complexity: "O(1)", handler: ForSession(Session::Time), tips: &["nondeterministic_output"],
         arguments: "", summary: "Return this node's clock as Unix seconds and microseconds.", ..ROW },
 ];

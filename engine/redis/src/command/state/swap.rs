@@ -1,0 +1,64 @@
+//! SWAPDB. The database number is part of every internal key, so each value is copied to the other database.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{State, Stop};
+use crate::command::keyspace::internal_key;
+use crate::command::{Command, Reply};
+use trilith_store::halt::Halt;
+
+impl State<'_> {
+    /// Swaps two databases. `before` has the keys of both as they were before anything was written.
+    pub(super) fn swap(
+        &mut self,
+        command: &Command,
+        pair: [u8; 2],
+        before: &[Reply],
+    ) -> Result<Reply, Halt> {
+        let mark = self.begin(command.spec());
+        match self.swap_all(pair, before).inspect_err(|_| self.undo(mark)) {
+            Ok(()) => Ok(Reply::OK),
+            Err(Stop::Reply(reply)) => Ok(reply),
+            Err(Stop::Halt(halt)) => Err(halt),
+        }
+    }
+
+    fn swap_all(&mut self, pair: [u8; 2], before: &[Reply]) -> Result<(), Stop> {
+        let mut keys = BTreeSet::new();
+        for database in pair {
+            self.select(database);
+            // A halt for each key would take quadratic time.
+            let mut places = before.iter().filter_map(|key| match key {
+                Reply::Bulk(key) => Some(internal_key(self.home(key), key).to_vec().into()),
+                _ => None,
+            });
+            self.below.prefetch(&mut places, self.meter.limit())?;
+            keys.extend(self.matching(b"*", before)?);
+        }
+        for key in &keys {
+            self.swap_key(pair, key)?;
+            // Checks the quota, long before the copies could exhaust the memory.
+            self.end(&Reply::Null)?;
+        }
+        Ok(())
+    }
+
+    fn swap_key(&mut self, [one, other]: [u8; 2], key: &Bytes) -> Result<(), Stop> {
+        let mut taken = Vec::with_capacity(2);
+        for (from, to) in [(one, other), (other, one)] {
+            self.select(from);
+            if let Some(value) = self.get(key)? {
+                // The nodes of a large collection stay until they are swept.
+                self.delete(key)?;
+                taken.push((self.home(key), value, to));
+            }
+        }
+        for (from, value, to) in taken {
+            self.select(to);
+            self.put_copy((from, key), value, key)?;
+        }
+        Ok(())
+    }
+}
