@@ -43,6 +43,7 @@ FULL=(
 
   "processes/suites   timed  2400 redis                   build/server               suites_except sim cluster_security"
   "redis-suite        timed   900 -                       build/server               tests/redis-suite/run target/debug/trilith"
+  "redis-follower     timed  1200 -                       build/server               tests/redis-suite/run --follower target/debug/trilith"
   "real-input         timed  1200 -                       build/server               tests/real-input target/debug/trilith"
   "examples           timed  1200 -                       build/server               examples"
   "web/node           timed   900 -                       build/package              web_node"
@@ -54,6 +55,7 @@ FULL=(
   "models/native      alone  1800 -                       build/server               built server | of_others | grep -v /processes- | run_programs"
   "processes/security alone   900 -                       build/server               process_tests cluster_security::"
   "clients            alone  1800 redis                   install/clients,build/server tests/clients/run --plain"
+  "clients-follower   alone   900 -                       install/clients,build/server tests/clients/run --follower"
 )
 
 # Samples of steps above, which `--full` therefore leaves out. Tests of processes are named by prefix.

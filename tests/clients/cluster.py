@@ -58,7 +58,7 @@ def await_condition(what, limit_s, look):
 class Cluster:
     """Nodes are numbered from 1. The first `size` belong to `trilith cluster start`, later ones to this process."""
 
-    def __init__(self, binary, directory, size):
+    def __init__(self, binary, directory, size, mode="cluster"):
         self.size = size
         self.binary = binary
         self.directory = directory
@@ -66,8 +66,9 @@ class Cluster:
         self.pids = {}
         self.own = {}
         self.log = open(os.path.join(directory, "start.log"), "w+")
+        options = ["--nodes", str(size), "--mode", mode, "--dir", directory, "--base-port", str(self.base_port)]
         self.starter = subprocess.Popen(
-            [binary, "cluster", "start", "--nodes", str(size), "--dir", directory, "--base-port", str(self.base_port)],
+            [binary, "cluster", "start", *options],
             stdout=self.log,
             stderr=subprocess.STDOUT,
             preexec_fn=tie_to_this_process,
@@ -154,6 +155,11 @@ class Cluster:
         members = self.ask("status")["members"]
         [address] = [member["address"] for member in members if member["id"] == busiest["master"]]
         return int(address.rsplit(":", 1)[1]) - self.base_port + 1
+
+    def follower(self):
+        """The number of a node that does not lead, in standalone mode."""
+        leader = self.master_of_the_busiest_range()
+        return max(number for number in self.pids if number != leader)
 
     def kill(self, number):
         self.end(number, signal.SIGKILL)

@@ -1,6 +1,7 @@
 """taskiq with its brokers on a list and on a stream."""
 
 import asyncio
+import os
 
 from taskiq.receiver import Receiver
 from taskiq_redis import ListQueueBroker, RedisAsyncResultBackend, RedisStreamBroker, RedisStreamClusterBroker
@@ -52,4 +53,8 @@ async def tasks_run_from_a_stream_with_the_cluster_broker():
     return await run_from_stream(RedisStreamClusterBroker(url(), queue_name="cluster-stream"))
 
 
-serve(tasks_run_from_a_list, tasks_run_from_a_stream, tasks_run_from_a_stream_with_the_cluster_broker)
+checks = [tasks_run_from_a_list, tasks_run_from_a_stream]
+# That broker needs CLUSTER SLOTS, which a standalone server rejects.
+if os.environ["SERVER_MODE"] == "cluster":
+    checks.append(tasks_run_from_a_stream_with_the_cluster_broker)
+serve(*checks)
