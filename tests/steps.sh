@@ -43,7 +43,7 @@ FULL=(
 
   "processes/suites   timed  2400 redis                   build/server               suites_except sim cluster_security"
   "redis-suite        timed   900 -                       build/server               tests/redis-suite/run target/debug/trilith"
-  "redis-follower     timed  1200 -                       build/server               tests/redis-suite/run --follower target/debug/trilith"
+  "redis-follower     timed   900 -                       build/server               tests/redis-suite/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"
   "real-input         timed  1200 -                       build/server               tests/real-input target/debug/trilith"
   "examples           timed  1200 -                       build/server               examples"
   "web/node           timed   900 -                       build/package              web_node"
@@ -78,6 +78,7 @@ LONG=(
   "cargo-install      alone  1800 -                       -                          cargo install --locked --path native --root target/installed"
   "failover           alone  1800 redis                   release                    failover"
   "redis-long         alone  7200 -                       release                    tests/redis-suite/run --long target/release/trilith"
+  "redis-follower-all alone  1800 -                       release                    tests/redis-suite/run --follower target/release/trilith"
   "upgrade            alone  3600 -                       -                          long_process_tests released:: --ignored"
   "valgrind           alone  3600 valgrind                -                          sandbox_under_valgrind"
   "fuzz               alone 20000 -                       -                          fuzz 600"
