@@ -124,6 +124,8 @@ pub enum Proposal {
     },
     /// New code for libraries: all of these or none. Nodes of the oldest semantics cannot read this.
     Libraries(Vec<LibraryChange>),
+    /// Makes a holder the preferred leader. Only for standalone mode, which no node of older semantics can join.
+    Prefer(NodeId),
 }
 
 /// New rules for a user.
@@ -195,6 +197,9 @@ pub enum Refused {
     /// A node has joined since the proposal was made.
     #[error("a member may be running an older version")]
     OlderMember,
+    /// In cluster mode placement balances the leaders, and in standalone mode a learner cannot lead.
+    #[error("the node is not a voter of a cluster in standalone mode")]
+    NotVoter,
 }
 
 impl Map {
@@ -272,6 +277,12 @@ impl Map {
             Proposal::Moving(moving) => self.moving = *moving,
             Proposal::Users(changes) => replace(&mut self.users, changes)?,
             Proposal::Libraries(changes) => replace(&mut self.libraries, changes)?,
+            Proposal::Prefer(node) => {
+                if self.mode != Mode::Standalone || !self.holders(0).contains(node) {
+                    return Err(Refused::NotVoter);
+                }
+                self.table = self.table.led_by(*node);
+            }
         }
         self.table = place(
             &self.table,
@@ -412,6 +423,30 @@ mod tests {
         map.apply(&Proposal::Drain(NodeId(7))).unwrap();
         assert_eq!(*map.wanted(0).0, [1, 9, 0, 2, 4].map(NodeId));
         assert!(map.wanted(1).0.is_empty());
+    }
+
+    #[test]
+    fn a_preferred_leader_outlasts_other_changes_whatever_the_weights() {
+        let join = |id, weight| {
+            let mut join = Proposal::join(NodeId(id), format!("{id}:6379"), "a".into());
+            if let Proposal::Join { info, .. } = &mut join {
+                info.weight = weight;
+            }
+            join
+        };
+        let mut standalone = map(1).in_mode(Mode::Standalone);
+        for proposal in [
+            join(2, 100),
+            join(3, 1),
+            Proposal::Prefer(NodeId(3)),
+            join(4, 1),
+        ] {
+            standalone.apply(&proposal).unwrap();
+        }
+        assert_eq!(standalone.holders(0), [3, 1, 2].map(NodeId));
+        let prefer = |map: &mut Map, id| map.apply(&Proposal::Prefer(NodeId(id)));
+        assert_eq!(prefer(&mut standalone, 4), Err(Refused::NotVoter));
+        assert_eq!(prefer(&mut map(3), 2), Err(Refused::NotVoter));
     }
 
     #[test]

@@ -33,6 +33,17 @@ impl Table {
         Self::of_rows(self.rows.iter().take(ranges.into()).cloned().collect())
     }
 
+    /// The table in which `node` is the preferred leader of every range that it holds.
+    pub(crate) fn led_by(&self, node: NodeId) -> Self {
+        let mut rows = self.rows.clone();
+        for row in &mut rows {
+            if let Some(index) = row.iter().position(|&holder| holder == node) {
+                row[..=index].rotate_right(1);
+            }
+        }
+        Self::of_rows(rows)
+    }
+
     pub(super) fn of_rows(rows: Vec<Vec<NodeId>>) -> Self {
         let table = Self { rows };
         debug_assert!(table.check().is_ok(), "{:?}", table.check());
