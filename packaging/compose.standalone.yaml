@@ -3,7 +3,8 @@
 #   TRILITH_REQUIREPASS=secret docker compose -f packaging/compose.standalone.yaml up
 #   redis-cli -p 6379 -a secret
 # Clients on this machine use any of the ports 6379, 6389 and 6399. Containers on the same network can use the name
-# `trilith`, which resolves to every running node, with port 6379.
+# `trilith`, which resolves to every running node, with port 6379, or Sentinel at node-1, node-2 and node-3, with port
+# 26379, the master name `mymaster` and the same password.
 name: trilith-standalone
 
 x-node: &node
@@ -12,6 +13,7 @@ x-node: &node
     dockerfile: packaging/Dockerfile
   environment: &environment
     TRILITH_MODE: standalone
+    TRILITH_SENTINEL_PORT: 26379
     TRILITH_REQUIREPASS: ${TRILITH_REQUIREPASS:?choose a password}
     TRILITH_SECRET_FILE: /run/secrets/trilith
     TRILITH_JOIN: node-1:6379,node-2:6379,node-3:6379

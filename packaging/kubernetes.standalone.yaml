@@ -7,7 +7,9 @@
 #     --from-literal=password="$(openssl rand -hex 32)"
 #   kubectl apply -f packaging/kubernetes.standalone.yaml
 #
-# Clients connect to trilith-clients:6379. To add nodes: kubectl scale statefulset trilith --replicas 5.
+# Clients connect to trilith-clients:6379. Clients in this namespace can instead use Sentinel at trilith-clients:26379, with
+# the master name `mymaster` and the same password.
+# To add nodes: kubectl scale statefulset trilith --replicas 5.
 # Before scaling down, drain and remove the nodes with the highest ordinals (docs/deployment.md#kubernetes).
 
 # The service for clients. It routes to ready nodes only.
@@ -21,6 +23,8 @@ spec:
   ports:
     - name: clients
       port: 6379
+    - name: sentinel
+      port: 26379
 ---
 # The headless service. Nodes use its names for each other.
 apiVersion: v1
@@ -93,7 +97,8 @@ spec:
             - |
               [ "$POD" != trilith-0 ] || founder="--founder yes"
               exec trilith serve --announce "$POD.trilith:6379" --secret-file /secrets/bus $founder \
-                --mode standalone --join trilith-0.trilith:6379,trilith-1.trilith:6379,trilith-2.trilith:6379
+                --mode standalone --sentinel-port 26379 \
+                --join trilith-0.trilith:6379,trilith-1.trilith:6379,trilith-2.trilith:6379
           env:
             - name: POD
               valueFrom:

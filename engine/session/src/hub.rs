@@ -48,6 +48,8 @@ pub struct Hub {
     pub clients: Clients,
     /// Their subscriptions.
     pub channels: Channels,
+    /// The subscriptions of Sentinel's clients, to which no client can publish.
+    pub(crate) sentinel_channels: Channels,
     /// The keys that tracking clients have read.
     pub tracked_keys: Arc<TrackedKeys>,
     pub(crate) pauses: Pauses,
@@ -72,6 +74,7 @@ impl Hub {
             attention: Attention::default(),
             clients: Clients::default(),
             channels: Channels::default(),
+            sentinel_channels: Channels::default(),
             tracked_keys: Arc::new(TrackedKeys::new(secret)),
             pauses: Pauses::default(),
             host,

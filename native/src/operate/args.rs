@@ -138,6 +138,10 @@ pub struct StartArgs {
     #[arg(long)]
     pub http: bool,
 
+    /// Serve Redis Sentinel's protocol on each node's client port plus 200. Requires standalone mode.
+    #[arg(long)]
+    pub sentinel: bool,
+
     /// Extra flags to pass to `trilith serve` on every node.
     #[arg(last = true, value_name = "OPTIONS")]
     pub serve: Vec<String>,

@@ -15,6 +15,9 @@ const BUS_OFFSET: u32 = 10_000;
 /// The metrics' ports are higher by this.
 const HTTP_OFFSET: u16 = 100;
 
+/// The Sentinel ports are higher by this.
+const SENTINEL_OFFSET: u16 = 200;
+
 /// A node that is to be started.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -72,6 +75,12 @@ pub fn plan(args: &StartArgs, present: &[u16]) -> Result<Vec<Plan>, Problem> {
         add("--appendfsync", args.appendfsync.name().to_owned());
         if let Some(mode) = args.mode {
             add("--mode", mode.to_string());
+        }
+        if args.sentinel {
+            add(
+                "--sentinel-port",
+                (port(number) + SENTINEL_OFFSET).to_string(),
+            );
         }
         if !args.zones.is_empty() {
             let zone = usize::from(number - 1) % args.zones.len();

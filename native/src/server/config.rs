@@ -11,6 +11,7 @@ use super::archive::ArchiveSettings;
 use super::live::{EncodingSettings, LimitSettings, WatchSettings};
 use super::manual::CompletionsArgs;
 use super::membership::Membership;
+use super::sentinel::SentinelSettings;
 use super::tls::TlsSettings;
 use super::units::{parse_seconds, parse_size, parse_some_size};
 
@@ -201,6 +202,9 @@ pub struct Config {
     /// Cluster membership and security.
     #[command(flatten)]
     pub membership: Membership,
+    /// Sentinel's protocol.
+    #[command(flatten)]
+    pub sentinel: SentinelSettings,
     /// Authentication and ACLs.
     #[command(flatten)]
     pub access: AccessSettings,

@@ -7,6 +7,7 @@ mod exec;
 mod own;
 mod pubsub;
 mod scripts;
+mod sentinel;
 mod transaction;
 mod wire;
 
@@ -21,12 +22,12 @@ use trilith::Runtime as _;
 use trilith::command::table::find;
 use trilith::command::{Command, Parsed, Reply, parse, restored_key};
 use trilith::ring::driver::{Batch, View};
-use trilith_session::clients::{Entry, Origin, REST_AFTER_S};
+use trilith_session::clients::{Entry, REST_AFTER_S};
 use trilith_session::pubsub::confirms;
 use trilith_session::{Cause, Client, CommandId, Replies};
 
 use super::Member;
-use super::cluster::{self, ClusterSession, Reached};
+use super::cluster::{self, ClusterSession};
 use super::live::Setting;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
@@ -107,11 +108,7 @@ enum Slot {
 impl Connection {
     /// For a client that has just connected.
     pub fn new(stream: Stream, entry: Arc<Entry>, member: Member, shared: Arc<Shared>) -> Self {
-        let to = match &entry.origin {
-            Origin::Network { to, .. } => Some(*to),
-            Origin::Local(_) => None,
-        };
-        let reached = Reached::new(to, shared.config.membership.client_host.as_deref());
+        let reached = shared.reached(&entry.origin);
         Self {
             client: Client::new(&shared.hub, Arc::clone(&entry), member.mode()),
             member,
@@ -306,6 +303,10 @@ impl Connection {
         let which = spec.map(|spec| CommandId::new(spec, words));
         self.last = which;
         self.round.take(which);
+        if self.client.is_sentinel() {
+            // Boxed, so that a connection's task is no larger for it.
+            return Box::pin(self.take_for_sentinel(words)).await;
+        }
         if self.shared.hub.attention.is_needed() && !self.admit(words).await? {
             self.client.abort_multi();
             return Ok(());

@@ -28,7 +28,10 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
     let scripts = joined(scripts(shared, member).await);
     let cluster = &member.figures();
     let all: [(&str, String); 14] = [
-        ("Server", joined(server(shared, member.mode()))),
+        (
+            "Server",
+            joined(server(shared, member.mode().name(), shared.port)),
+        ),
         ("Clients", joined(clients(shared))),
         ("Memory", joined(memory(shared, stats)) + &scripts),
         ("Persistence", joined(persistence(shared, stats))),
@@ -43,6 +46,22 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
         ("Store", joined(store(stats))),
         ("Keyspace", keyspace(&databases.unwrap_or_default())),
     ];
+    wanted(sections, all)
+}
+
+/// INFO's text on the Sentinel port, where `sentinel` is the section of that name.
+pub fn of_sentinel(sections: &[Bytes], shared: &Shared, sentinel: Lines) -> String {
+    let port = shared.config.sentinel.sentinel_port;
+    let all = [
+        ("Server", joined(server(shared, "sentinel", port))),
+        ("Clients", joined(clients(shared))),
+        ("CPU", joined(processor())),
+        ("Sentinel", joined(sentinel)),
+    ];
+    wanted(sections, all)
+}
+
+fn wanted<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -> String {
     let mut text = String::new();
     for (name, lines) in all {
         if !is_wanted(sections, name) {
@@ -82,13 +101,13 @@ fn is_wanted(sections: &[Bytes], name: &str) -> bool {
     }
 }
 
-fn server(shared: &Shared, mode: Mode) -> Lines {
+fn server(shared: &Shared, mode: &str, port: u16) -> Lines {
     let uptime_s = shared.uptime().as_secs();
     vec![
         ("redis_version", REDIS_VERSION.into()),
         ("trilith_version", env!("CARGO_PKG_VERSION").into()),
         ("redis_git_sha1", "00000000".into()),
-        ("redis_mode", mode.name().into()),
+        ("redis_mode", mode.into()),
         (
             "os",
             format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
@@ -97,7 +116,7 @@ fn server(shared: &Shared, mode: Mode) -> Lines {
         ("multiplexing_api", "tokio".into()),
         ("process_id", std::process::id().to_string()),
         ("run_id", format!("{:040x}", shared.run_id)),
-        ("tcp_port", shared.port.to_string()),
+        ("tcp_port", port.to_string()),
         ("server_time_usec", unix_time_us().to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),

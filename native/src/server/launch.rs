@@ -62,6 +62,10 @@ fn banner(config: &Config, port: u16, member: &Member) -> Result<(), String> {
     try_println!("  try      {redis_cli}")?;
     try_println!("  cluster  node {:016x}; status: {status}", member.id().0)?;
     try_println!("  mode     {}", mode::summary(member.mode()))?;
+    if let Some(port) = config.sentinel.port() {
+        let (address, name) = (SocketAddr::new(ip, port), &config.sentinel.sentinel_name);
+        try_println!("  sentinel {address}, master name {name}")?;
+    }
     try_println!("  stop     Ctrl-C")?;
     if !ip.is_loopback() && config.access.is_open_to_all() {
         try_println!(

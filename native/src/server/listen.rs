@@ -148,8 +148,11 @@ impl Arrival {
     }
 }
 
+/// Makes the connection of a client that has come.
+pub type Connect = fn(Stream, Arc<Entry>, Member, Arc<Shared>) -> Connection;
+
 /// Takes clients, for ever.
-pub async fn accept(entrance: Entrance, member: Member, shared: Arc<Shared>) {
+pub async fn accept(entrance: Entrance, connect: Connect, member: Member, shared: Arc<Shared>) {
     loop {
         let (arrival, origin) = match entrance.next().await {
             Ok(accepted) => accepted,
@@ -161,9 +164,12 @@ pub async fn accept(entrance: Entrance, member: Member, shared: Arc<Shared>) {
         };
         let (member, for_client) = (member.clone(), Arc::clone(&shared));
         // A client that is rejected is told here and now: however many come at once, they hold one descriptor.
-        receive(arrival, origin, Arc::clone(&shared), |stream, entry| {
-            Connection::new(stream, entry, member, for_client).run()
-        })
+        receive(
+            arrival,
+            origin,
+            Arc::clone(&shared),
+            move |stream, entry| connect(stream, entry, member, for_client).run(),
+        )
         .await;
     }
 }

@@ -21,6 +21,7 @@ mod http;
 mod info;
 mod joining;
 mod launch;
+mod leaderless;
 mod listen;
 mod live;
 mod lolwut;
@@ -36,6 +37,7 @@ mod recovery;
 mod room;
 mod scripting;
 mod sensible;
+mod sentinel;
 mod shared;
 mod signal;
 mod stale_ranges;
@@ -83,6 +85,7 @@ pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 pub(crate) use units::parse_size;
 
 use access::StartupUsers;
+use connection::Connection;
 use listen::Entrance;
 use notify::{Notice, notify};
 use shared::Shared;
@@ -100,6 +103,7 @@ const DRAIN_STEP: Duration = Duration::from_millis(5);
 /// A server that has bound its ports but is not serving clients yet.
 pub struct Server {
     entrances: Vec<Entrance>,
+    sentinel: Option<Entrance>,
     /// The port that goes with the clients', if that was for the system to choose.
     bus: Option<net::TcpListener>,
     http: Option<Arc<TcpListener>>,
@@ -123,6 +127,7 @@ impl Server {
         let port = listener
             .local_addr()
             .map_or(config.port, |address| address.port());
+        let sentinel = listen_for_sentinel(&config, tls.clone()).await?;
         let mut entrances = Vec::new();
         match (tls, config.tls.tls_port) {
             (Some(tls), Some(tls_port)) if tls_port == config.port => {
@@ -144,6 +149,7 @@ impl Server {
         shared.hub.access.set_startup(Some(Box::new(users.clone())));
         Ok(Self {
             entrances,
+            sentinel,
             bus,
             http,
             shared,
@@ -197,6 +203,7 @@ impl Server {
     pub async fn run(self, member: Member, stop: impl Future<Output = ()>) -> Result<(), Failure> {
         let Self {
             entrances,
+            sentinel,
             http,
             shared,
             users,
@@ -209,6 +216,8 @@ impl Server {
         tokio::spawn(stale_ranges::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(announcements::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(leaderless::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(sentinel::follow(member.clone(), Arc::clone(&shared)));
         let measuring = {
             let shared = Arc::clone(&shared);
             tokio::spawn(async move { shared.measure().await })
@@ -220,12 +229,15 @@ impl Server {
         let serving = async {
             // Clients that come before wait at the port.
             access::await_users(&shared).await;
+            let mut accept = |entrance, connect: listen::Connect| {
+                let (member, shared) = (member.clone(), Arc::clone(&shared));
+                accepting.spawn(listen::accept(entrance, connect, member, shared));
+            };
             for entrance in entrances {
-                accepting.spawn(listen::accept(
-                    entrance,
-                    member.clone(),
-                    Arc::clone(&shared),
-                ));
+                accept(entrance, Connection::new);
+            }
+            if let Some(entrance) = sentinel {
+                accept(entrance, Connection::of_sentinel);
             }
             notify(Notice::Ready);
             std::future::pending::<()>().await;
@@ -298,6 +310,22 @@ async fn listen_for_clients(
     }
     // Opening the bus will say what is wrong.
     Ok((listener, None))
+}
+
+/// Binds the Sentinel port, if there is one. It requires TLS whenever clients can use TLS.
+async fn listen_for_sentinel(
+    config: &Config,
+    tls: Option<Arc<ClientTls>>,
+) -> Result<Option<Entrance>, Failure> {
+    let Some(port) = config.sentinel.port() else {
+        return Ok(None);
+    };
+    let address = SocketAddr::new(config.bind, port);
+    let listener = listen(address, "--sentinel-port", "--bind").await?;
+    Ok(Some(match tls {
+        Some(tls) => Entrance::Private(listener, tls),
+        None => Entrance::Plain(listener),
+    }))
 }
 
 /// The options are those that choose the port and the address.

@@ -12,7 +12,7 @@ use trilith_session::pubsub::Announcement;
 
 use super::scripting::{self, Kind, SentBy};
 use super::shared::Shared;
-use super::{Member, announcements, live};
+use super::{Member, announcements, live, sentinel};
 
 const STOPPING: Reply =
     Reply::error("TRYAGAIN the leader is shutting down: nothing was written, try again");
@@ -37,6 +37,8 @@ pub enum Broadcast {
     },
     /// Asks for the key counts of all databases, for a node without a replica.
     CountKeys,
+    /// A request of another node's Sentinel.
+    Sentinel(sentinel::Request),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -77,6 +79,7 @@ impl Broadcast {
                 announcement,
             } => return announcements::receive(node, process, announcement, shared),
             Self::CountKeys => return member.answer_count_keys().await,
+            Self::Sentinel(request) => return request.answer(shared),
         }
         Reply::OK
     }

@@ -28,6 +28,7 @@ impl Config {
             ));
         }
         self.check_protection()?;
+        self.sentinel.check_tls(self.port, self.tls.tls_port)?;
         let mut notes = Vec::from_iter(memory_note(self.memory, machine_bytes()));
         if self.access.has_empty_password() {
             notes.push("--requirepass is empty and has no effect".to_owned());

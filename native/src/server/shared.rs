@@ -7,15 +7,17 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use tokio::sync::watch;
 use trilith::command::Reply;
-use trilith_session::clients::Loss;
+use trilith_session::clients::{Loss, Origin};
 use trilith_session::pubsub::KeyEvents;
 use trilith_session::{Host, Hub};
 
 use super::Member;
 use super::access::{DENIED, STARTING};
+use super::cluster::Reached;
 use super::config::Config;
 use super::live::{Live, Setting};
 use super::scripting::Scripts;
+use super::sentinel::Sentinel;
 use super::stale_ranges::StaleRanges;
 use super::stats::{Figure, figures};
 use super::watch::{Calls, Errors, ForeignConnections, Latency, SlowLog};
@@ -41,6 +43,8 @@ pub struct Shared {
     pub announcing: tokio::sync::Mutex<()>,
     /// Scripts and functions.
     pub scripts: Scripts,
+    /// What this node knows as a Sentinel.
+    pub sentinel: Sentinel,
     /// SLOWLOG.
     pub slow_log: SlowLog,
     /// LATENCY.
@@ -102,6 +106,7 @@ impl Shared {
             stale_ranges: StaleRanges::default(),
             announcing: tokio::sync::Mutex::default(),
             scripts: Scripts::default(),
+            sentinel: Sentinel::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),
             config,
@@ -147,6 +152,15 @@ impl Shared {
             false => Some(STARTING),
             true => self.hub.access.is_open().then_some(DENIED),
         }
+    }
+
+    /// How a client has reached this node.
+    pub fn reached(&self, origin: &Origin) -> Reached {
+        let to = match origin {
+            Origin::Network { to, .. } => Some(*to),
+            Origin::Local(_) => None,
+        };
+        Reached::new(to, self.config.membership.client_host.as_deref())
     }
 
     /// How many connections were ended because they had missed messages, for INFO and the metrics.

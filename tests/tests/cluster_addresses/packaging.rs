@@ -81,7 +81,13 @@ fn the_kubernetes_files_of_the_two_modes_differ_in_nothing_else() {
         let lines = text.lines().filter(|line| !line.starts_with('#'));
         lines.collect::<Vec<_>>().join("\n")
     };
-    let standalone = settings("kubernetes.standalone.yaml");
-    let (before, after) = standalone.split_once("--mode standalone ").unwrap();
-    assert_eq!([before, after].concat(), settings("kubernetes.yaml"));
+    let mut standalone = settings("kubernetes.standalone.yaml");
+    for own in [
+        "--mode standalone --sentinel-port 26379 \\\n                ",
+        "    - name: sentinel\n      port: 26379\n",
+    ] {
+        let (before, after) = standalone.split_once(own).unwrap();
+        standalone = [before, after].concat();
+    }
+    assert_eq!(standalone, settings("kubernetes.yaml"));
 }

@@ -14,7 +14,7 @@ mod hostile;
 mod memory;
 mod messages;
 mod neighbour;
-mod private;
+pub mod private;
 mod revoked;
 mod scripts;
 mod settings;

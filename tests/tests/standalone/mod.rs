@@ -6,6 +6,8 @@ mod choosing;
 mod clients;
 mod messages;
 mod swap;
+mod sentinel;
+mod sentinel_access;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -78,7 +78,7 @@ pub fn parse_any(words: &mut [Bytes]) -> Result<Parsed, Reply> {
 
 /// The error for an unknown command: its name and first arguments, 128 bytes of each, as in Redis.
 #[cold]
-fn unknown_command(words: &[Bytes]) -> Reply {
+pub fn unknown_command(words: &[Bytes]) -> Reply {
     const SHOWN: usize = 128;
     // Redis cuts words at a zero byte.
     let cut = |word: &[u8], len: usize| {

@@ -77,6 +77,8 @@ pub enum Session {
     Script,
     /// SELECT.
     Select,
+    /// SENTINEL and its subcommands.
+    Sentinel,
     /// SHUTDOWN.
     Shutdown,
     /// SWAPDB.

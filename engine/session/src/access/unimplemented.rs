@@ -14,7 +14,7 @@ const COMMANDS: &str = "
     digest failover hexpire hexpireat hexpiretime hgetdel hgetex hotkeys hotkeys|get hotkeys|help hotkeys|reset
     hotkeys|start hotkeys|stop hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx latency|graph
     migrate module module|help module|list module|load module|loadex module|unload msetex pfdebug pfselftest psync
-    replconf replicaof restore-asking script|show sentinel slaveof sync trimslots vadd vcard vdim vemb
+    replconf replicaof restore-asking script|show slaveof sync trimslots vadd vcard vdim vemb
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex
     xidmprecord xnack";
 

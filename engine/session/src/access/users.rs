@@ -282,10 +282,12 @@ impl Hub {
                 entry.outbox.cut();
             }
         }
-        self.channels.end_where(|user, name, is_pattern| {
-            let user = self.access.user(user);
-            user.is_some_and(|user| !user.may_hear(name, is_pattern))
-        });
+        for channels in [&self.channels, &self.sentinel_channels] {
+            channels.end_where(|user, name, is_pattern| {
+                let user = self.access.user(user);
+                user.is_some_and(|user| !user.may_hear(name, is_pattern))
+            });
+        }
         self.clients.wake_all();
     }
 }

@@ -151,19 +151,20 @@ impl Client {
             }
         });
         let number = if protocol == Protocol::Resp3 { 3 } else { 2 };
-        let pairs = [
+        let mut pairs = vec![
             ("server", Reply::fixed("redis")),
             ("version", Reply::fixed(REDIS_VERSION)),
             ("proto", Reply::Int(number)),
             ("id", self.id()),
-            ("mode", Reply::fixed(self.mode.name())),
-            ("role", Reply::fixed("master")),
-            ("modules", Reply::Array(Vec::new())),
         ];
-        Reply::Map(
-            pairs
-                .map(|(name, value)| (Reply::fixed(name), value))
-                .into(),
-        )
+        if self.is_sentinel() {
+            pairs.push(("mode", Reply::fixed("sentinel")));
+        } else {
+            pairs.push(("mode", Reply::fixed(self.mode.name())));
+            pairs.push(("role", Reply::fixed("master")));
+        }
+        pairs.push(("modules", Reply::Array(Vec::new())));
+        let named = |(name, value)| (Reply::fixed(name), value);
+        Reply::Map(pairs.into_iter().map(named).collect())
     }
 }

@@ -135,6 +135,7 @@ impl Client {
             | Session::Ring
             | Session::Save
             | Session::Script
+            | Session::Sentinel
             | Session::Shutdown
             | Session::SlowLog
             | Session::SPublish

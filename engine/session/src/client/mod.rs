@@ -66,6 +66,17 @@ impl Client {
         }
     }
 
+    /// Makes a new connection one of Sentinel's, whose subscriptions are to Sentinel's events instead of messages.
+    pub fn become_sentinel(&mut self) {
+        self.subscriptions.is_sentinel = true;
+    }
+
+    /// Whether the connection is one of Sentinel's.
+    #[inline]
+    pub fn is_sentinel(&self) -> bool {
+        self.subscriptions.is_sentinel
+    }
+
     /// The selected database.
     #[inline]
     pub fn database(&self) -> u8 {

@@ -210,7 +210,8 @@ impl Entry {
         self.seen_s.store(now_s, Relaxed);
     }
 
-    fn command(&self) -> String {
+    /// The name of its last command, as in CLIENT LIST.
+    pub fn command(&self) -> String {
         let number = self.command.load(Relaxed).checked_sub(1);
         let number = number.and_then(|number| u16::try_from(number).ok());
         let name = number.map(|number| CommandId(number).name());

@@ -10,6 +10,7 @@ mod classes;
 mod command;
 mod events;
 mod remote;
+mod sentinel;
 mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};

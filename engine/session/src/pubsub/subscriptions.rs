@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::Topic;
+use super::{Channels, Topic};
 use crate::Hub;
 use crate::clients::Entry;
 
@@ -14,6 +14,8 @@ pub struct Subscriptions {
     hub: Arc<Hub>,
     entry: Arc<Entry>,
     by_topic: [BTreeSet<Bytes>; Topic::ALL.len()],
+    /// The connection is one of Sentinel's, which has channels of its own.
+    pub is_sentinel: bool,
 }
 
 impl Subscriptions {
@@ -23,6 +25,7 @@ impl Subscriptions {
             hub,
             entry,
             by_topic: Default::default(),
+            is_sentinel: false,
         }
     }
 
@@ -48,7 +51,7 @@ impl Subscriptions {
 
     /// Adds one.
     pub fn add(&mut self, name: Bytes, topic: Topic) {
-        self.hub.channels.subscribe(&name, topic, &self.entry);
+        self.channels().subscribe(&name, topic, &self.entry);
         self.of(topic).insert(name);
         self.tell();
     }
@@ -56,7 +59,7 @@ impl Subscriptions {
     /// Removes one, if it is there.
     pub fn remove(&mut self, name: &Bytes, topic: Topic) {
         if self.of(topic).remove(name) {
-            self.hub.channels.unsubscribe(name, topic, &self.entry);
+            self.channels().unsubscribe(name, topic, &self.entry);
         }
         self.tell();
     }
@@ -67,6 +70,13 @@ impl Subscriptions {
             for name in self.all(topic) {
                 self.remove(&name, topic);
             }
+        }
+    }
+
+    fn channels(&self) -> &Channels {
+        match self.is_sentinel {
+            true => &self.hub.sentinel_channels,
+            false => &self.hub.channels,
         }
     }
 

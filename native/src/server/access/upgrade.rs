@@ -6,6 +6,16 @@ use trilith_session::access::is_unimplemented;
 /// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
 const SINCE_SEMANTICS: u8 = 4;
 
+/// Commands that came with those semantics.
+const NEW_COMMANDS: [&str; 2] = ["role", "sentinel"];
+
+fn is_new(target: &str) -> bool {
+    let command = target
+        .split_once('|')
+        .map_or(target, |(command, _)| command);
+    is_unimplemented(target) || NEW_COMMANDS.contains(&command)
+}
+
 /// A rule among `changes` that some member of the cluster is too old to read.
 pub(super) fn too_new<'a>(changes: &'a [UserChange], map: &Map) -> Option<&'a str> {
     if map.semantics >= SINCE_SEMANTICS {
@@ -15,7 +25,7 @@ pub(super) fn too_new<'a>(changes: &'a [UserChange], map: &Map) -> Option<&'a st
     users
         .flat_map(str::split_ascii_whitespace)
         .map(|rule| rule.trim_end_matches(')'))
-        .find(|rule| rule.strip_prefix(['+', '-']).is_some_and(is_unimplemented))
+        .find(|rule| rule.strip_prefix(['+', '-']).is_some_and(is_new))
 }
 
 #[cfg(test)]
@@ -37,6 +47,8 @@ mod tests {
         let newer = change("on -@all +get (~a -@all +hexpire)");
         map.semantics = SINCE_SEMANTICS - 1;
         assert_eq!(too_new(&newer, &map), Some("+hexpire"));
+        let sentinel = change("on +sentinel|masters");
+        assert_eq!(too_new(&sentinel, &map), Some("+sentinel|masters"));
         assert_eq!(too_new(&change("on ~json.a -@all +get"), &map), None);
         map.semantics = SINCE_SEMANTICS;
         assert_eq!(too_new(&newer, &map), None);

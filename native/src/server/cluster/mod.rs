@@ -29,7 +29,7 @@ pub use backup::{Backups, OpenBackup, PinnedRanges};
 pub use figures::Figures;
 pub use reached::Reached;
 pub use redirect::redirect;
-pub use topology::Topology;
+pub use topology::{Endpoint, Topology};
 
 /// What keeps a node from taking writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -111,7 +111,7 @@ impl ClusterSession {
 }
 
 /// A node's id as CLUSTER has it: 40 hexadecimal digits.
-fn long_id(node: NodeId) -> String {
+pub(super) fn long_id(node: NodeId) -> String {
     format!("{node:040x}")
 }
 

@@ -60,7 +60,7 @@ impl Connection {
         true
     }
 
-    fn is_allowed(&mut self, words: &[Bytes]) -> bool {
+    pub(super) fn is_allowed(&mut self, words: &[Bytes]) -> bool {
         match self.client.authorize(words) {
             Ok(()) => return true,
             Err(Some(reply)) => self.refuse(reply),

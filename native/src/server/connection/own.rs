@@ -3,6 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
+use trilith::command::table::unknown_command;
 use trilith::command::{Reply, Session, subcommand};
 use trilith_session::{Answer, databases, waits_for_replies};
 
@@ -56,7 +57,7 @@ impl Connection {
                 return Ok(());
             }
             Answer::Transaction => return self.transact(session, words).await,
-            Answer::Subscriptions if self.member.is_standalone_cluster() => {
+            Answer::Subscriptions if self.member.is_standalone_cluster() && !self.client.is_sentinel() => {
                 // Boxed, so that a connection's task is no larger for it.
                 Box::pin(self.change_shared_subscriptions(session, words)).await;
                 return Ok(());
@@ -174,6 +175,8 @@ impl Connection {
                 shared.latency.answer(words, threshold_ms)
             }
             Session::SlowLog => shared.slow_log.answer(words),
+            // As in Redis: tools send it to find out whether a port is a Sentinel's.
+            Session::Sentinel => unknown_command(words),
             Session::Lolwut => Reply::Verbatim(lolwut::drawing()),
             _ => return None,
         })

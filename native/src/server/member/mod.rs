@@ -169,6 +169,7 @@ impl Member {
             false => joining::begin(&bus, &config.membership, &founding.start).await?,
         };
         let mode = choose(of_cluster)?;
+        config.sentinel.check_mode(mode)?;
         of_cluster.into_iter().for_each(mode::explain_join);
         let options = DriverOptions {
             start,

@@ -16,4 +16,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "", summary: "Cancel READONLY for this connection.", ..ROW },
     Spec { name: "ring", arity: -2, group: Group::Cluster, flags: &[], keys: NO_KEY, since: "0.1.0", complexity: "O(N) for N nodes or ranges", handler: ForSession(Session::Ring),
         arguments: "subcommand [argument ...]", summary: "Administer the cluster: membership, rebalancing, the replication factor and quorums.", ..ROW },
+    Spec { name: "sentinel", arity: -2, group: Group::Cluster, flags: &[], keys: NO_KEY, since: "2.8.4", complexity: "O(N) for N nodes", handler: ForSession(Session::Sentinel),
+        arguments: "subcommand [argument ...]", summary: "Find or change the leader of a standalone cluster, as with Redis Sentinel. Available only on --sentinel-port.", ..ROW },
 ];

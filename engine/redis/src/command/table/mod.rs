@@ -22,7 +22,7 @@ mod strings;
 mod transactions;
 
 pub use super::lookup::parse_any;
-pub use super::lookup::{Parsed, find, parse};
+pub use super::lookup::{Parsed, find, parse, unknown_command};
 pub use super::positions::{KeyWords, Movable};
 pub use super::session::Session;
 pub use super::spec::{Flag, Group, Handler, Spec};

@@ -1,0 +1,64 @@
+//! Closes the connections of a standalone node that has no leader, so that its clients look for another node.
+//!
+//! A standalone client has no redirects to follow. It stays with a node that is cut off from the others for as long as
+//! the connection lasts.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use trilith::ring::driver::View;
+use trilith::ring::{Mode, NodeId};
+
+use super::Member;
+use super::shared::{Shared, stopped};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Five seconds, which is several elections. Polls are counted instead of time, so that a process that was suspended
+/// first gets to hear from the others.
+const MAX_POLLS: u32 = 20;
+
+/// The leader of a standalone cluster, if this node knows one and hears from it.
+pub fn leader(view: &View) -> Option<NodeId> {
+    let is_led = view.led.first() == Some(&true);
+    view.routes.first().copied().filter(|_| is_led)
+}
+
+/// See the module. Runs until the server stops.
+pub async fn follow(member: Member, shared: Arc<Shared>) {
+    if member.mode() != Mode::Standalone {
+        return;
+    }
+    let mut stopping = shared.stopping();
+    let mut polls = 0_u32;
+    loop {
+        tokio::select! {
+            () = stopped(&mut stopping) => return,
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+        }
+        polls = match leader(&member.view()) {
+            Some(_) => 0,
+            None => polls.wrapping_add(1),
+        };
+        // Repeatedly, because a load balancer may send a client here again.
+        if polls > 0 && polls.is_multiple_of(MAX_POLLS) {
+            close_connections(&shared);
+        }
+    }
+}
+
+/// A command in progress still gets its reply, which says whether it has had an effect.
+fn close_connections(shared: &Shared) {
+    let mut clients = shared.hub.clients.all();
+    // Operators need this very node, to see what is wrong and to recover it.
+    clients.retain(|entry| !entry.command().starts_with("ring|") && !entry.outbox.is_cut());
+    if !clients.is_empty() {
+        tracing::warn!(
+            clients = clients.len(),
+            "no leader is reachable; closing client connections so that clients try another node"
+        );
+    }
+    for entry in clients {
+        entry.outbox.cut();
+    }
+}

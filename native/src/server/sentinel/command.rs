@@ -1,0 +1,204 @@
+//! SENTINEL, and ROLE and INFO as a Sentinel answers them.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use trilith::command::{Reply, Session, subcommand};
+use trilith::ring::NodeId;
+use trilith::ring::driver::View;
+
+use super::{Leadership, failover};
+use crate::server::cluster::{Endpoint, Reached, Topology, long_id};
+use crate::server::leaderless::leader;
+use crate::server::shared::Shared;
+use crate::server::{Member, info};
+
+/// How long after the loss of a leader requests wait for the next one. An election takes less, and a client that is
+/// told of no leader reports an error. Later they are answered at once, so that clients try another Sentinel.
+const ELECTION_WAIT: Duration = Duration::from_secs(2);
+
+const NO_SUCH_MASTER: Reply = Reply::error("ERR No such master with that name");
+
+/// One view of the cluster, as one client is told of it.
+struct Report<'a> {
+    shared: &'a Shared,
+    member: &'a Member,
+    view: &'a View,
+    topology: Topology<'a>,
+    name: &'a str,
+}
+
+/// Answers SENTINEL, ROLE or INFO for a client that has `reached` the Sentinel port.
+pub async fn answer(
+    session: Session,
+    words: &[Bytes],
+    reached: &Reached,
+    shared: &Shared,
+    member: &Member,
+) -> Reply {
+    let name = &*shared.config.sentinel.sentinel_name;
+    let asked = match session {
+        Session::Role => {
+            let names = Reply::Array(vec![Reply::text(name.to_owned())]);
+            return Reply::Array(vec![Reply::fixed("sentinel"), names]);
+        }
+        Session::Info => "info",
+        _ => match subcommand(words) {
+            Ok(row) if row.name == "help" => return row.help(),
+            Ok(row) if words.get(2).is_none_or(|asked| asked == name) => row.name,
+            Ok(row) if row.name == "get-master-addr-by-name" => return Reply::NullArray,
+            Ok(_) => return NO_SUCH_MASTER,
+            Err(reply) => return reply,
+        },
+    };
+    if matches!(asked, "get-master-addr-by-name" | "master" | "masters") {
+        await_election(shared, member).await;
+    }
+    let view = &*member.view();
+    let report = Report {
+        shared,
+        member,
+        view,
+        topology: Topology::new(view, member.address(), reached),
+        name,
+    };
+    match asked {
+        "ckquorum" => report.check_quorum(),
+        "failover" => failover::run(member).await,
+        "get-master-addr-by-name" => report.address(),
+        "info" => Reply::Verbatim(info::of_sentinel(&words[1..], shared, report.info())),
+        "master" => report.master(),
+        "masters" => Reply::Array(vec![report.master()]),
+        "myid" => Reply::text(long_id(view.me)),
+        "replicas" | "slaves" => Reply::Array(Vec::new()),
+        "sentinels" => report.sentinels(),
+        _ => Reply::SYNTAX,
+    }
+}
+
+/// Waits for a leader, if one was lost only a moment ago.
+async fn await_election(shared: &Shared, member: &Member) {
+    let mut changes = shared.sentinel.leadership.subscribe();
+    while leader(&member.view()).is_none() {
+        let Leadership { lost_at, .. } = *changes.borrow_and_update();
+        let waited = lost_at.map_or(Duration::ZERO, |at| at.elapsed());
+        let left = ELECTION_WAIT.saturating_sub(waited);
+        if tokio::time::timeout(left, changes.changed()).await.is_err() {
+            return;
+        }
+    }
+}
+
+impl Report<'_> {
+    /// Null without a leader, where Redis names the failed master: clients then ask the next Sentinel.
+    fn address(&self) -> Reply {
+        let Some(leader) = leader(self.view) else {
+            return Reply::NullArray;
+        };
+        let Endpoint { host, port } = self.topology.endpoint(leader);
+        Reply::Array([host.to_owned(), port.to_string()].map(Reply::text).into())
+    }
+
+    /// The leader, or else the last one, and whether it is down.
+    fn named(&self) -> (NodeId, bool) {
+        let last = self.shared.sentinel.leadership.borrow().last;
+        let leader = leader(self.view);
+        (leader.or(last).unwrap_or(self.view.me), leader.is_none())
+    }
+
+    fn master(&self) -> Reply {
+        let (node, is_down) = self.named();
+        let Endpoint { host, port } = self.topology.endpoint(node);
+        let flags = match is_down {
+            true => "s_down,master,disconnected",
+            false => "master",
+        };
+        let term = self.member.inspect(0, |replica| replica.term());
+        fields([
+            ("name", self.name.to_owned()),
+            ("ip", host.to_owned()),
+            ("port", port.to_string()),
+            ("runid", long_id(node)),
+            ("flags", flags.to_owned()),
+            ("role-reported", "master".to_owned()),
+            ("config-epoch", term.unwrap_or(0).to_string()),
+            ("num-slaves", "0".to_owned()),
+            ("num-other-sentinels", self.others().to_string()),
+            (
+                "quorum",
+                majority(&failover::voters(self.member)).to_string(),
+            ),
+            (
+                "failover-timeout",
+                failover::TIMEOUT.as_millis().to_string(),
+            ),
+        ])
+    }
+
+    fn others(&self) -> usize {
+        self.shared.sentinel.ports.borrow().len()
+    }
+
+    fn sentinels(&self) -> Reply {
+        let describe = |(&node, port): (&NodeId, &u16)| {
+            let host = self.topology.endpoint(node).host;
+            let flags = match self.topology.is_silent(node) {
+                true => "s_down,sentinel,disconnected",
+                false => "sentinel",
+            };
+            fields([
+                // Older versions of go-redis connect to the name.
+                ("name", format!("{host}:{port}")),
+                ("ip", host.to_owned()),
+                ("port", port.to_string()),
+                ("runid", long_id(node)),
+                ("flags", flags.to_owned()),
+            ])
+        };
+        let ports = self.shared.sentinel.ports.borrow();
+        Reply::Array(ports.iter().map(describe).collect())
+    }
+
+    /// Counts voters, with or without a Sentinel port, because they elect the leader.
+    fn check_quorum(&self) -> Reply {
+        let voters = failover::voters(self.member);
+        let is_usable = |node: &&NodeId| !self.topology.is_silent(**node);
+        let usable = voters.iter().filter(is_usable).count();
+        if usable < majority(&voters) {
+            let text = format!(
+                "NOQUORUM {usable} usable Sentinels. A majority of the {} voters must be reachable to elect a leader",
+                voters.len()
+            );
+            return Reply::Error(text.into());
+        }
+        let text = format!(
+            "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
+        );
+        Reply::Simple(text.into())
+    }
+
+    fn info(&self) -> Vec<(&'static str, String)> {
+        let (node, is_down) = self.named();
+        let master = format!(
+            "name={},status={},address={},slaves=0,sentinels={}",
+            self.name,
+            if is_down { "sdown" } else { "ok" },
+            self.topology.endpoint(node),
+            self.others() + 1
+        );
+        vec![
+            ("sentinel_masters", "1".to_owned()),
+            ("sentinel_tilt", "0".to_owned()),
+            ("master0", master),
+        ]
+    }
+}
+
+fn majority(voters: &[NodeId]) -> usize {
+    voters.len() / 2 + 1
+}
+
+fn fields<const N: usize>(fields: [(&'static str, String); N]) -> Reply {
+    let pair = |(name, value)| (Reply::fixed(name), Reply::text(value));
+    Reply::Map(fields.map(pair).into())
+}

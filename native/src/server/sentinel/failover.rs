@@ -1,0 +1,85 @@
+//! SENTINEL FAILOVER. It changes the preferred leader in the cluster map: leadership would return from a mere transfer.
+
+use std::time::{Duration, Instant};
+
+use trilith::command::Reply;
+use trilith::ring::NodeId;
+use trilith::ring::meta::Proposal;
+
+use super::Request;
+use crate::server::Member;
+use crate::server::leaderless::leader;
+use crate::server::peers::Broadcast;
+
+/// How long the new preferred leader may take to lead.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+const NO_CANDIDATE: Reply = Reply::error("NOGOODSLAVE No suitable replica to promote");
+const NO_LEADER: Reply = Reply::error(
+    "ERR cannot fail over: this node knows no leader; check the cluster with `trilith cluster status`",
+);
+const PAUSED: Reply = Reply::error(
+    "ERR cannot change the preferred leader while rebalancing is paused; resume it with RING MOVING RESUME",
+);
+const LATE: Reply = Reply::error(
+    "ERR the preferred leader was changed, but does not lead yet; it takes over once it has caught up",
+);
+
+/// The voters, the preferred leader first. Empty on a node without a replica.
+pub(super) fn voters(member: &Member) -> Vec<NodeId> {
+    let status = member.ranges().into_iter().find(|status| status.range == 0);
+    status.map(|status| status.voters).unwrap_or_default()
+}
+
+/// Answers SENTINEL FAILOVER, once another node leads.
+pub(super) async fn run(member: &Member) -> Reply {
+    let successor = match choose(member) {
+        Ok(successor) => successor,
+        Err(reply) => return reply,
+    };
+    if let Err(error) = member.propose(Proposal::Prefer(successor)).await {
+        return Reply::from(&error);
+    }
+    tracing::info!(
+        node = format!("{successor:016x}"),
+        "preferred leader changed by SENTINEL FAILOVER"
+    );
+    let began = Instant::now();
+    // By itself a leader hands over only to a node that has its whole log, which may be rare under load.
+    while leader(&member.view()) != Some(successor) {
+        if began.elapsed() > TIMEOUT {
+            return LATE;
+        }
+        hand_over(member);
+        Broadcast::Sentinel(Request::HandOver).send(member).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Reply::OK
+}
+
+/// The reachable voter that the map prefers, apart from the leader.
+fn choose(member: &Member) -> Result<NodeId, Reply> {
+    let view = member.view();
+    let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
+        return Err(NO_LEADER);
+    };
+    if map.moving.paused {
+        return Err(PAUSED);
+    }
+    let voters = voters(member);
+    let can_lead =
+        |node: &NodeId| *node != leader && voters.contains(node) && !view.silent.contains(node);
+    let mut holders = map.holders(0).iter().copied();
+    holders.find(can_lead).ok_or(NO_CANDIDATE)
+}
+
+/// Hands over if this node leads and the range's own configuration prefers another. Before that has followed the map,
+/// the new leader would hand back.
+pub(super) fn hand_over(member: &Member) {
+    let preferred = voters(member).first().copied();
+    if member.leads(0) && preferred.is_some_and(|node| node != member.id()) {
+        member.hand_over(0, preferred);
+    }
+}

@@ -1,0 +1,70 @@
+//! What Sentinels ask of other nodes, over the cluster bus.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use trilith::command::Reply;
+use trilith::ring::NodeId;
+
+use super::failover;
+use crate::server::Member;
+use crate::server::peers::Broadcast;
+use crate::server::shared::Shared;
+
+/// How often the other nodes are asked for their Sentinel ports, which may change when they restart.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A request that every node answers, with or without a Sentinel port.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Request {
+    /// Asks for a node's ID and its Sentinel port for this master name, or 0.
+    Port(String),
+    /// Asks the leader to hand over to the preferred leader.
+    HandOver,
+}
+
+impl Request {
+    /// Carries out the request on this node.
+    pub fn answer(self, shared: &Shared) -> Reply {
+        let Some(member) = shared.member.get() else {
+            return Reply::Null;
+        };
+        match self {
+            Self::Port(name) => {
+                let settings = &shared.config.sentinel;
+                let port = settings.port().filter(|_| settings.sentinel_name == name);
+                let fields = [member.id().0.cast_signed(), port.unwrap_or(0).into()];
+                Reply::Array(fields.map(Reply::Int).into())
+            }
+            Self::HandOver => {
+                failover::hand_over(member);
+                Reply::OK
+            }
+        }
+    }
+}
+
+/// Keeps the ports of the other Sentinels current. That of a member which is down is remembered. Never returns.
+pub(super) async fn discover(member: &Member, shared: &Shared) {
+    let request = Broadcast::Sentinel(Request::Port(shared.config.sentinel.sentinel_name.clone()));
+    loop {
+        let replies = request.send(member).await;
+        let view = member.view();
+        let is_member = |node| (view.map.iter()).any(|map| map.members.contains_key(&node));
+        shared.sentinel.ports.send_modify(|ports| {
+            ports.extend(replies.iter().filter_map(node_and_port));
+            ports.retain(|&node, port| *port != 0 && is_member(node));
+        });
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
+    }
+}
+
+fn node_and_port(reply: &Reply) -> Option<(NodeId, u16)> {
+    let Reply::Array(fields) = reply else {
+        return None;
+    };
+    let [Reply::Int(node), Reply::Int(port)] = fields[..] else {
+        return None;
+    };
+    Some((NodeId(node.cast_unsigned()), port.try_into().ok()?))
+}
