@@ -6,6 +6,7 @@ mod choosing;
 mod clients;
 mod messages;
 mod swap;
+mod restarts;
 mod sentinel;
 mod sentinel_access;
 
