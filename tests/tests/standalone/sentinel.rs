@@ -201,6 +201,11 @@ fn a_failover_under_load_fails_no_write_and_lasts() {
     })
     .unwrap();
 
+    for next in [3 - leader, 0] {
+        assert_eq!(nodes.ask(0, "SENTINEL FAILOVER mymaster"), Reply::ok());
+        assert_eq!(nodes.leader(0), Some(next));
+    }
+
     let mut operator = nodes.cluster.connect(0).unwrap();
     assert_eq!(ask(&mut operator, "RING MOVING PAUSE"), Reply::ok());
     let rejected = nodes.ask(0, "SENTINEL FAILOVER mymaster");

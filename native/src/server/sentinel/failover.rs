@@ -59,7 +59,7 @@ pub(super) async fn run(member: &Member) -> Reply {
     Reply::OK
 }
 
-/// The reachable voter that the map prefers, apart from the leader.
+/// The reachable voter that the map prefers least, so that repeated failovers reach every voter in turn.
 fn choose(member: &Member) -> Result<NodeId, Reply> {
     let view = member.view();
     let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
@@ -72,7 +72,7 @@ fn choose(member: &Member) -> Result<NodeId, Reply> {
     let can_lead =
         |node: &NodeId| *node != leader && voters.contains(node) && !view.silent.contains(node);
     let mut holders = map.holders(0).iter().copied();
-    holders.find(can_lead).ok_or(NO_CANDIDATE)
+    holders.rfind(can_lead).ok_or(NO_CANDIDATE)
 }
 
 /// Hands over if this node leads and the range's own configuration prefers another. Before that has followed the map,
