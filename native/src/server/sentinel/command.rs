@@ -51,7 +51,10 @@ pub async fn answer(
             Err(reply) => return reply,
         },
     };
-    if matches!(asked, "get-master-addr-by-name" | "master" | "masters") {
+    if matches!(
+        asked,
+        "failover" | "get-master-addr-by-name" | "master" | "masters"
+    ) {
         await_election(shared, member).await;
     }
     let view = &*member.view();
