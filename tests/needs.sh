@@ -6,6 +6,7 @@ has() {
     node) command -v npm >/dev/null ;;
     chromium) command -v "${CHROMIUM:-chromium}" >/dev/null ;;
     redis) command -v redis-cli >/dev/null && command -v redis-server >/dev/null ;;
+    sidekiq) command -v sidekiq >/dev/null ;;
     valgrind) command -v valgrind >/dev/null ;;
     wasm32-*) [ -d "$(rustc --print target-libdir --target "$1")" ] ;;
     x86_64-*) [ -d "$(rustc --print target-libdir --target "$1")" ] ;;
@@ -17,6 +18,7 @@ obtain() {
   case $1 in
     chromium) install_packages chromium ;;
     redis) install_packages redis-tools redis-server ;;
+    sidekiq) install_packages ruby-sidekiq ;;
     valgrind) install_packages valgrind ;;
     wasm32-* | x86_64-*) add_target "$1" ;;
   esac
@@ -27,6 +29,7 @@ remedy() {
     node) echo "install Node.js 20 or later, with npm" ;;
     chromium) echo "install chromium, or name a browser of its kind: CHROMIUM=/path/to/chrome" ;;
     redis) echo "install redis-tools and redis-server" ;;
+    sidekiq) echo "install ruby-sidekiq" ;;
     valgrind) echo "install valgrind" ;;
     wasm32-* | x86_64-*) echo "rustup target add $1" ;;
   esac

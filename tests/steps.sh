@@ -77,6 +77,7 @@ LONG=(
   "release            alone  1800 -                       -                          cargo build --release -p trilith-server"
   "cargo-install      alone  1800 -                       -                          cargo install --locked --path native --root target/installed"
   "failover           alone  1800 redis                   release                    failover"
+  "queues             alone  3600 node,redis,sidekiq      release                    env TRILITH_BIN=target/release/trilith tests/clients/queues/run"
   "redis-long         alone  7200 -                       release                    tests/redis-suite/run --long target/release/trilith"
   "redis-follower-all alone  1800 -                       release                    tests/redis-suite/run --follower target/release/trilith"
   "upgrade            alone  3600 -                       -                          long_process_tests released:: --ignored"
@@ -342,8 +343,8 @@ web_lints() {
 # The tests that are written in Python and JavaScript.
 test_lints() {
   [ -x target/ruff/bin/ruff ] || python3 -m pip install --quiet --target target/ruff ruff==0.17.8
-  target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/libraries tests/follow-timing tests/redis-suite/run
-  web/node_modules/.bin/oxlint --deny-warnings tests/clients/libraries
+  target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/{libraries,queues,queues/run} tests/follow-timing tests/redis-suite/run
+  web/node_modules/.bin/oxlint --deny-warnings tests/clients/{libraries,queues}
 }
 
 # The console in the native crate is what www builds.
