@@ -5,10 +5,10 @@ mod catch_up;
 mod choosing;
 mod clients;
 mod messages;
-mod swap;
 mod restarts;
 mod sentinel;
 mod sentinel_access;
+mod swap;
 
 use std::path::Path;
 use std::process::{Command, Stdio};

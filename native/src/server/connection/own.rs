@@ -57,7 +57,9 @@ impl Connection {
                 return Ok(());
             }
             Answer::Transaction => return self.transact(session, words).await,
-            Answer::Subscriptions if self.member.is_standalone_cluster() && !self.client.is_sentinel() => {
+            Answer::Subscriptions
+                if self.member.is_standalone_cluster() && !self.client.is_sentinel() =>
+            {
                 // Boxed, so that a connection's task is no larger for it.
                 Box::pin(self.change_shared_subscriptions(session, words)).await;
                 return Ok(());
