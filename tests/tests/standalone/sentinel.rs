@@ -219,6 +219,12 @@ fn a_node_without_a_leader_names_none_and_closes_its_clients_but_not_operators()
     let [mut idle, mut blocked, mut operator] = [(); 3].map(|()| nodes.cluster.connect(0).unwrap());
     assert_eq!(ask(&mut idle, "SET key value"), Reply::ok());
     blocked.send(b"BLPOP jobs 0\r\n").unwrap();
+    // Until then it is a write in progress, which gets a reply.
+    await_some("the client to block", LIMIT, || {
+        let clients = text(ask(&mut operator, "INFO clients"));
+        clients.contains("blocked_clients:1").then_some(())
+    })
+    .unwrap();
     text(ask(&mut operator, "RING STATUS"));
     let began = Instant::now();
     for node in [1, 2] {
@@ -227,7 +233,7 @@ fn a_node_without_a_leader_names_none_and_closes_its_clients_but_not_operators()
 
     for client in [&mut idle, &mut blocked] {
         client.set_limit(LIMIT).unwrap();
-        assert!(client.receive().is_err());
+        client.receive().unwrap_err();
     }
     let took = began.elapsed();
     assert!((4..20).contains(&took.as_secs()), "{took:?}");

@@ -43,7 +43,7 @@ impl Replica {
         };
         // A handover that still waits, perhaps for a write that a lost replica keeps from being acknowledged, gives
         // way: the change may be what replaces that replica.
-        let hands_over = leadership.handover.as_ref().is_some_and(|to| to.asked);
+        let hands_over = self.asked_successor().is_some();
         // A leader that is no longer a member may never hear that a change of its own was committed, and would wait for
         // it.
         let busy = hands_over

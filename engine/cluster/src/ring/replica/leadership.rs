@@ -392,6 +392,16 @@ impl Replica {
         }
     }
 
+    /// The successor that has been asked to campaign. Nothing is appended meanwhile: it would lose the election for
+    /// lack of that entry, after deposing this leader.
+    pub(super) fn asked_successor(&self) -> Option<NodeId> {
+        let Role::Leader(leadership) = &self.role else {
+            return None;
+        };
+        let handover = leadership.handover.as_ref()?;
+        handover.asked.then_some(handover.to)
+    }
+
     fn call_off_handover(&mut self) {
         let now_ms = self.now.monotonic_ms;
         if let Role::Leader(leadership) = &mut self.role {

@@ -425,6 +425,9 @@ impl Replica {
         if !self.is_leader() {
             return self.reply(request, Outcome::NotLeader(self.following.leader()));
         }
+        if let Some(successor) = self.asked_successor() {
+            return self.reply(request, Outcome::NotLeader(Some(successor)));
+        }
         if let Err(refusal) = self.check_writable() {
             return self.reply(request, refusal);
         }

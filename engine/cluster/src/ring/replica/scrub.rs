@@ -49,6 +49,7 @@ impl Replica {
             Role::Leader(leadership)
                 if leadership.findings.is_none()
                     && commit >= leadership.began_at
+                    && self.asked_successor().is_none()
                     && !self.is_read_only => {}
             _ => return,
         }

@@ -84,8 +84,8 @@ impl Replica {
         let Role::Leader(leadership) = &self.role else {
             return Err(Outcome::NotLeader(self.following.leader()));
         };
-        if let Some(handover) = &leadership.handover {
-            return Err(Outcome::NotLeader(handover.asked.then_some(handover.to)));
+        if leadership.handover.is_some() {
+            return Err(Outcome::NotLeader(self.asked_successor()));
         }
         let configuration = self.log.configuration();
         if configuration.member(self.me.node) != Some(self.me) {

@@ -120,7 +120,7 @@ fn large_replies_to_forwarded_reads_come_a_few_at_a_time() {
     let holder = cluster.leader_of(range_of_key("large"));
     cluster.ask(holder, "SETRANGE large 199999 x");
     let node = cluster.node(1 - holder);
-    let mut batch = (0..100).map(|_| command("GET large")).collect();
+    let mut batch: crate::ring::driver::Batch = (0..100).map(|_| command("GET large")).collect();
     while !batch.is_empty() {
         let replies =
             (cluster.runtime).block_on(node.execute_some(&mut batch, Consistency::default()));
