@@ -43,3 +43,16 @@ fn a_cluster_of_one_grows_to_five() {
         ..standalone(1, (3, 2, 2), &[])
     });
 }
+
+/// A pipeline at a learner waited for the replica that a drain had removed, until it timed out.
+#[test]
+fn a_drain_holds_up_no_pipeline() {
+    for seed in [3, 8] {
+        keeps_its_promise(Setup {
+            scenario: Scenario::Grow,
+            nodes: 1,
+            millis: 4_000,
+            ..standalone(seed, (3, 2, 2), &[])
+        });
+    }
+}

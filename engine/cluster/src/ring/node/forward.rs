@@ -286,6 +286,10 @@ impl Node {
         if self.is_ruled_out(sent) {
             return Some(Outcome::NotLeader(None));
         }
+        if sent.early_answer.is_some() && !self.can_tell_outcome(sent) {
+            // The replica that it waited for has been removed.
+            return Some(Outcome::Unknown);
+        }
         let is_silent = |node| self.others.silent.contains(node);
         let timeout_ms = match sent.asked.last().is_some_and(is_silent) {
             true if !self.can_tell_outcome(sent) => SILENT_TIMEOUT_MS,

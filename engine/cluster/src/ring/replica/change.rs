@@ -27,7 +27,7 @@ impl Replica {
                 self.reply(request, Outcome::Changed(configuration));
             }
             Ok(Some(next)) => {
-                let at = self.append(Content::from(&next));
+                let at = self.append_configuration(&next);
                 if let Role::Leader(leadership) = &mut self.role {
                     leadership.handover = None;
                     leadership.change = Some((at.index, request));
@@ -221,24 +221,25 @@ impl Replica {
     }
 
     fn leave_joint(&mut self, joint: &Configuration) {
-        let next = joint.left();
-        let staying = next.members();
-        let gone = joint
-            .members()
-            .into_iter()
-            .filter(|member| !staying.contains(member));
-        let me = self.me;
-        let leaving: Vec<_> = gone
-            .filter(|&member| member != me)
-            .map(|member| (member, TELL_TIMES))
-            .collect();
-        let at = self.append(Content::from(&next));
-        if let Role::Leader(leadership) = &mut self.role {
-            leadership.leaving = leaving;
-            if let Some((index, _)) = &mut leadership.change {
-                *index = at.index;
-            }
+        let at = self.append_configuration(&joint.left());
+        if let Role::Leader(leadership) = &mut self.role
+            && let Some((index, _)) = &mut leadership.change
+        {
+            *index = at.index;
         }
+    }
+
+    /// Members that `next` leaves out are told once it is committed, so that their clients' reads do not wait for entries
+    /// that never come.
+    fn append_configuration(&mut self, next: &Configuration) -> LogId {
+        let (staying, me) = (next.members(), self.me);
+        let mut gone = self.log.configuration().members();
+        gone.retain(|member| *member != me && !staying.contains(member));
+        if let Role::Leader(leadership) = &mut self.role {
+            let told = gone.into_iter().map(|member| (member, TELL_TIMES));
+            leadership.leaving.extend(told);
+        }
+        self.append(Content::from(next))
     }
 
     /// Asks another replica to take over, and destroys this one, which is no longer a member.

@@ -42,6 +42,15 @@ fn voters_are_replaced_and_the_old_copies_destroyed() {
 }
 
 #[test]
+fn a_learner_is_told_of_its_removal_before_it_would_ask() {
+    let mut cluster = with_learners(None);
+    cluster.change(1, learners(&[], &[5]));
+    assert!(cluster.run_until(250, |cluster| !cluster.holds_copy(5)));
+    assert!(cluster.holds_copy(4));
+    assert_sound(&cluster);
+}
+
+#[test]
 fn a_leader_that_leaves_hands_over_first() {
     let mut cluster = with_learners(None);
     cluster.change(1, voters(&[2, 4, 5], (3, 2, 2)));
