@@ -44,10 +44,10 @@ fn a_cluster_of_one_grows_to_five() {
     });
 }
 
-/// A pipeline at a learner waited for the replica that a drain had removed, until it timed out.
+/// With these seeds, a pipeline waits for a replica that is then removed, or gets a snapshot.
 #[test]
-fn a_drain_holds_up_no_pipeline() {
-    for seed in [3, 8] {
+fn a_pipeline_does_not_wait_for_an_entry_that_its_node_will_not_apply() {
+    for seed in [3, 8, 29] {
         keeps_its_promise(Setup {
             scenario: Scenario::Grow,
             nodes: 1,

@@ -286,8 +286,11 @@ impl Node {
         if self.is_ruled_out(sent) {
             return Some(Outcome::NotLeader(None));
         }
-        if sent.early_answer.is_some() && !self.can_tell_outcome(sent) {
-            // The replica that it waited for has been removed.
+        if let Some(answer) = &sent.early_answer
+            && (!self.can_tell_outcome(sent)
+                || (!answer.has_unknown() && self.may_have_skipped(sent)))
+        {
+            // The local replica is gone, or may never apply the entry. The leader's answer stands.
             return Some(Outcome::Unknown);
         }
         let is_silent = |node| self.others.silent.contains(node);

@@ -169,6 +169,17 @@ impl Node {
         })
     }
 
+    /// Whether a snapshot has replaced entries that could be a request's.
+    pub(super) fn may_have_skipped(&self, sent: &Sent) -> bool {
+        let replica = self.ranges.get(&sent.range);
+        let scanned = self.forwards.receipts.0.get(&sent.range);
+        let (Some(tracked), Some(replica), Some(scanned)) = (&sent.tracked, replica, scanned)
+        else {
+            return false;
+        };
+        scanned.after > tracked.after || replica.applied().index > scanned.last.max(tracked.after)
+    }
+
     /// Whether the replica has applied every entry that could be a request's, so that its writes without a reply had no
     /// effect.
     pub(super) fn is_ruled_out(&self, sent: &Sent) -> bool {
