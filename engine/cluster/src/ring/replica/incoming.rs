@@ -211,5 +211,7 @@ impl Replica {
         self.configuration_changed();
         self.remember();
         self.report_stored_now();
+        // Answers that came during the installation were dropped.
+        self.ask_again();
     }
 }

@@ -229,8 +229,7 @@ impl Replica {
         });
     }
 
-    /// Asks a new leader for the indexes that the last one has not sent: that one may be gone, and an index of this one
-    /// is as good.
+    /// Asks again for the indexes that have not come. The leader may have changed: an index of the new one is as good.
     pub(super) fn ask_again(&mut self) {
         self.reads.unsent = None;
         for token in self.reads.asked.keys().copied().collect::<Vec<_>>() {
