@@ -1,7 +1,7 @@
 //! Closes the connections of a standalone node that has no leader, so that its clients look for another node.
 //!
 //! A standalone client has no redirects to follow. It stays with a node that is cut off from the others for as long as
-//! the connection lasts.
+//! the connection lasts. Subscribers are also closed while a full disk keeps their node from applying the log.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,13 +24,18 @@ pub fn leader(view: &View) -> Option<NodeId> {
     view.routes.first().copied().filter(|_| is_led)
 }
 
+/// Whether messages that others publish cannot reach this node's subscribers, because its store accepts no entries.
+pub fn misses_messages(member: &Member) -> bool {
+    member.trouble().is_some() && member.is_standalone_cluster() && !member.leads(0)
+}
+
 /// See the module. Runs until the server stops.
 pub async fn follow(member: Member, shared: Arc<Shared>) {
     if member.mode() != Mode::Standalone {
         return;
     }
     let mut stopping = shared.stopping();
-    let mut polls = 0_u32;
+    let (mut polls, mut unwritable_polls) = (0_u32, 0_u32);
     loop {
         tokio::select! {
             () = stopped(&mut stopping) => return,
@@ -43,6 +48,13 @@ pub async fn follow(member: Member, shared: Arc<Shared>) {
         // Repeatedly, because a load balancer may send a client here again.
         if polls > 0 && polls.is_multiple_of(MAX_POLLS) {
             close_connections(&shared);
+        }
+        unwritable_polls = match misses_messages(&member) {
+            true => unwritable_polls.saturating_add(1),
+            false => 0,
+        };
+        if unwritable_polls >= MAX_POLLS {
+            shared.hub.channels.report_gap(None);
         }
     }
 }

@@ -37,7 +37,9 @@ fn each_database_has_keys_of_its_own() {
         ],
     );
     assert!(say(&mut client, "CLIENT INFO").contains(" db=0 "));
-    assert!(say(&mut client, "SWAPDB 0 1").starts_with("ERR SWAPDB is not supported: "));
+    assert!(
+        say(&mut client, "SWAPDB 0 1").starts_with("ERR SWAPDB is not supported in cluster mode: ")
+    );
 }
 
 #[test]

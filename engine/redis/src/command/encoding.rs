@@ -79,7 +79,8 @@ impl Command {
     pub fn semantics(&self) -> u8 {
         match self {
             Self::Publish { .. } | Self::SwapDatabases(_) => 4,
-            Self::In { command, .. } => command.semantics().max(3),
+            // Without `black_box`, Rust 1.95 miscompiles this recursion: it returns at least 3 for every command.
+            Self::In { command, .. } => std::hint::black_box(command.semantics()).max(3),
             Self::ClearDatabase
             | Self::Copy {
                 database: Some(1..),

@@ -129,20 +129,33 @@ impl Connection {
         Some(changed.unwrap_or_else(|error| error))
     }
 
-    /// Answers a command that the session leaves to its host.
+    /// Answers a command that the session leaves to its host. Large futures are boxed, or every connection's task would
+    /// be as large.
     async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
         let (shared, member) = (&self.shared, &self.member);
         Some(match session {
-            Session::Config => live::answer(words, &mut self.client.identity, shared, member).await,
-            Session::Memory => memory::answer(words, self.client.database(), shared, member).await,
-            Session::Function => scripting::answer_function(words, &shared.scripts, member)
+            Session::Config => {
+                Box::pin(live::answer(
+                    words,
+                    &mut self.client.identity,
+                    shared,
+                    member,
+                ))
                 .await
-                .unwrap_or_else(|refusal| refusal),
-            Session::Script => scripting::answer_script(words, &shared.scripts, member)
+            }
+            Session::Memory => memory::answer(words, self.client.database(), shared, member).await,
+            Session::Function => {
+                Box::pin(scripting::answer_function(words, &shared.scripts, member))
+                    .await
+                    .unwrap_or_else(|refusal| refusal)
+            }
+            Session::Script => Box::pin(scripting::answer_script(words, &shared.scripts, member))
                 .await
                 .unwrap_or_else(|refusal| refusal),
             Session::Debug => debug::answer(words, member).await,
-            Session::Info => Reply::Verbatim(info::text(&words[1..], shared, member).await),
+            Session::Info => {
+                Reply::Verbatim(Box::pin(info::text(&words[1..], shared, member)).await)
+            }
             Session::Save => archive::answer(member.store().archiver(), Asked::Save).await,
             Session::BgSave if has_only(words, &["schedule"]) => {
                 let scheduled = words.len() > 1;
@@ -164,7 +177,13 @@ impl Connection {
             | Session::ReadWrite
             | Session::Ring
             | Session::Wait => {
-                cluster::answer(session, words, &mut self.cluster_session, member).await
+                Box::pin(cluster::answer(
+                    session,
+                    words,
+                    &mut self.cluster_session,
+                    member,
+                ))
+                .await
             }
             Session::Publish | Session::SPublish => {
                 messages::answer_publish(session, words, &shared.hub, member).await

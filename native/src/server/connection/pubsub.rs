@@ -6,9 +6,14 @@ use trilith_session::pubsub::{self, Published};
 
 use super::{Connection, Slot};
 use crate::server::announcements::announce;
+use crate::server::leaderless::misses_messages;
 
 const NO_REPLICA: Reply = Reply::error(
     "TRYAGAIN cannot subscribe: this node is joining or drained, and receives no messages; use another node",
+);
+
+const UNWRITABLE: Reply = Reply::error(
+    "TRYAGAIN cannot subscribe: this node cannot write to its disk, and receives no messages; use another node",
 );
 
 impl Connection {
@@ -30,6 +35,9 @@ impl Connection {
     /// after its confirmation. The publishers of the latter count the change.
     pub(super) async fn change_shared_subscriptions(&mut self, session: Session, words: &[Bytes]) {
         if pubsub::subscribes(session) {
+            if misses_messages(&self.member) {
+                return self.reply(UNWRITABLE);
+            }
             // Few clients repeat a SUBSCRIBE that has failed, so it succeeds without a leader too. The subscriber is
             // disconnected if it then misses a message.
             if !self.member.await_applied(0).await && !self.member.holds(0) {

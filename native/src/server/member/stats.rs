@@ -87,7 +87,7 @@ impl Member {
         self.databases_here().await
     }
 
-    /// Answers [`Broadcast::CountKeys`] with two numbers for each database, or with nil if they are not known here.
+    /// Answers `Broadcast::CountKeys` with two numbers for each database, or with nil if they are not known here.
     pub async fn answer_count_keys(&self) -> Reply {
         // A replica that is still being filled has only some of the keys.
         let is_current = tokio::time::timeout(READ_TIMEOUT, self.await_applied(0));

@@ -88,6 +88,11 @@ impl Events<'_> {
             && let Some(Switch { from, .. }) = switch.take_if(|it| it.due <= Instant::now())
         {
             let name = &self.shared.config.sentinel.sentinel_name;
+            if from == leader {
+                return self.publish("-sdown", |topology| {
+                    format!("master {name} {}", address(topology, leader))
+                });
+            }
             self.publish("+switch-master", |topology| {
                 let (old, new) = (address(topology, from), address(topology, leader));
                 format!("{name} {old} {new}")

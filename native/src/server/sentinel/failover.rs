@@ -35,6 +35,7 @@ pub(super) fn voters(member: &Member) -> Vec<NodeId> {
 
 /// Answers SENTINEL FAILOVER, once another node leads.
 pub(super) async fn run(member: &Member) -> Reply {
+    let former = leader(&member.view());
     let successor = match choose(member) {
         Ok(successor) => successor,
         Err(reply) => return reply,
@@ -48,7 +49,8 @@ pub(super) async fn run(member: &Member) -> Reply {
     );
     let began = Instant::now();
     // By itself a leader hands over only to a node that has its whole log, which may be rare under load.
-    while leader(&member.view()) != Some(successor) {
+    // A concurrent failover may have preferred another successor.
+    while leader(&member.view()).is_none_or(|leader| Some(leader) == former) {
         if began.elapsed() > TIMEOUT {
             return LATE;
         }

@@ -32,7 +32,7 @@ use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::signal::Signal;
 use trilith_store::turns::Turns;
-use trilith_store::{Runtime, Storage};
+use trilith_store::{Runtime, Storage, Work};
 
 pub(super) use remote::ExportedJob;
 
@@ -274,15 +274,21 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     async fn run_slow(self: &Arc<Self>, reach: Reach, job: &Arc<Job>) {
         let jobs = [Arc::clone(job)];
-        let Some(script) = job.commands.first().and_then(Command::first_script) else {
+        let script = job.commands.first().and_then(Command::first_script);
+        if script.is_none() && !matches!(reach, Reach::Range(_)) {
             return self.run_jobs(reach, &jobs, true).await;
-        };
+        }
         let end = Arc::default();
         let (this, ends) = (Arc::clone(self), Ends(Arc::clone(&end)));
-        script.spawn(Box::pin(async move {
+        let task = Box::pin(async move {
             this.run_jobs(reach, &jobs, true).await;
             drop(ends);
-        }));
+        });
+        match script {
+            Some(script) => script.spawn(task),
+            // On this thread it would delay the leader's heartbeats, and cause an election.
+            None => self.runtime.spawn(Work::Copies, task),
+        }
         let (signal, ended) = &*end;
         signal.wait(|| *ended.lock()).await;
     }
