@@ -100,6 +100,24 @@ fn a_full_disk_is_told_while_writes_are_still_taken() {
     await_some("room", NOTICED_WITHIN, ready_again).unwrap();
 }
 
+#[test]
+fn a_standalone_follower_with_a_full_disk_disconnects_its_subscribers() {
+    let server = ServerOptions::default().arguments(["--mode", "standalone"]);
+    let options = ClusterOptions::default().server(server);
+    with_a_small_disk(1, options, |trial, ballast| {
+        let mut subscriber = trial.cluster.connect(1).unwrap();
+        let confirmed = subscriber.call(&["SUBSCRIBE", "news"]).unwrap();
+        assert!(matches!(confirmed, Reply::Array(_)), "{confirmed:?}");
+        fill_the_disk(&trial, 1, ballast);
+        subscriber.set_limit(NOTICED_WITHIN).unwrap();
+        let ended = subscriber.receive().unwrap_err();
+        assert_eq!(ended.kind(), io::ErrorKind::UnexpectedEof);
+        let mut next = trial.cluster.connect(1).unwrap();
+        let rejected = next.call(&["SUBSCRIBE", "news"]).unwrap();
+        assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
+    });
+}
+
 /// Runs a test on a cluster of which one node has a disk of its own, with the path of a file that may fill it.
 fn with_a_small_disk(node: usize, options: ClusterOptions, of: impl FnOnce(Trial, &Path)) {
     let turn = Turn::wait();

@@ -375,7 +375,9 @@ impl Replica {
 
     /// Lets a client read once everything up to `index` is applied here.
     fn read_at(&mut self, request: RequestId, index: Index) {
-        if self.lacks(index) {
+        // A replica without a configuration awaits its first snapshot, which may take hours.
+        let is_empty = self.log.configuration().voters.members.is_empty();
+        if is_empty || self.lacks(index) {
             return self.reply(request, Outcome::NotLeader(self.following.leader()));
         }
         if index <= self.applied.index {
