@@ -23,7 +23,7 @@ use trilith_store::{Result, Runtime, Storage, Work};
 /// Applied entries that are kept for lagging replicas may take one part in this many of the store's memory.
 const KEPT_SHARE: usize = 8;
 /// Bytes of such entries that each range may keep in any case.
-const KEPT_LEAST: usize = 16 << 10;
+const MIN_KEEP_BYTES: usize = 16 << 10;
 /// Entries that a follower has yet to apply may take one part in this many.
 const UNAPPLIED_SHARE: usize = 32;
 
@@ -225,7 +225,7 @@ fn ring_options(options: &DriverOptions, mode: Mode) -> replica::Options {
     let unapplied_bytes = (memory_bytes / UNAPPLIED_SHARE).max(2 * ring.message_bytes);
     let is_standalone = mode == Mode::Standalone;
     replica::Options {
-        keep_bytes: ring.keep_bytes.min(keep_bytes.max(KEPT_LEAST)),
+        keep_bytes: ring.keep_bytes.min(keep_bytes.max(MIN_KEEP_BYTES)),
         unapplied_bytes: ring.unapplied_bytes.min(unapplied_bytes),
         // The one range has the writes of all clients.
         uncommitted_bytes: (ring.uncommitted_bytes)

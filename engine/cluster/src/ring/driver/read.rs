@@ -20,7 +20,7 @@ const PATIENCE_MS: u64 = 1_500;
 const UNBOUNDED_SCAN_MS: u64 = 30_000;
 
 /// The most reads for other nodes in progress at a time.
-const SERVED_MOST: usize = 4096;
+const MAX_SERVED_READS: usize = 4096;
 
 /// Once the replies to a packet take this much memory, its other reads are rejected, and their sender asks again.
 const MAX_ANSWER_BYTES: u64 = 4 << 20;
@@ -162,7 +162,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<ForwardedRead>) {
         let (this, count) = (Arc::clone(self), reads.len());
         let is_busy =
-            self.serving.fetch_add(count, SeqCst) >= SERVED_MOST || self.trouble().is_some();
+            self.serving.fetch_add(count, SeqCst) >= MAX_SERVED_READS || self.trouble().is_some();
         self.run(async move {
             let (mut answers, mut granted) = (Vec::with_capacity(count), None);
             let mut bytes = 0;
