@@ -12,7 +12,9 @@ use crate::figures::{Outcome, median, milliseconds, thousands};
 use crate::load::catalog::{LEADERBOARD, SET_PIPELINED, Workload};
 use crate::load::{Load, MAX_ITEMS};
 use crate::progress::Progress;
-use crate::servers::{Comparison, Process, Program, Selection, Setup, await_idle, turn_order};
+use crate::servers::{
+    Comparison, Process, Program, Selection, Setup, Topology, await_idle, turn_order,
+};
 use crate::table::Table;
 
 /// Restarts of one node, and of other servers.
@@ -73,7 +75,7 @@ pub fn run(options: &Options) -> io::Result<Outcome> {
     let setup = Setup {
         appendfsync: options.selection.appendfsync,
         memory_mib: None,
-        is_replicated: false,
+        topology: Topology::Single,
     };
     let programs = options.selection.find_programs(setup)?;
     let servers: Vec<&str> = programs.iter().map(|program| &program.name[..]).collect();

@@ -15,7 +15,7 @@ use trilith_tests::{Client, Cluster, ClusterOptions, Reply, ServerOptions};
 
 use crate::survey;
 pub use process::Process;
-pub use program::{Kind, Program, Selection, Setup};
+pub use program::{Kind, Program, Role, Selection, Setup, Topology};
 
 /// A process is idle if it uses less than `MAX_IDLE_WORK` in this time. Redis checks for AOF rewrites every 100 ms.
 const IDLE_WINDOW: Duration = Duration::from_millis(200);
@@ -30,6 +30,8 @@ pub enum Server {
     Processes(Vec<Process>),
     Cluster {
         cluster: Box<Cluster>,
+        /// Where clients connect.
+        addresses: Vec<SocketAddr>,
         /// Dropped after the cluster.
         _directory: TempDir,
     },
@@ -37,11 +39,11 @@ pub enum Server {
 
 impl Server {
     pub fn start(program: &Program, setup: Setup) -> io::Result<Self> {
-        if setup.is_replicated && matches!(program.kind, Kind::Trilith | Kind::Baseline) {
+        if setup.is_replicated() && matches!(program.kind, Kind::Trilith | Kind::Baseline) {
             return Self::start_cluster(program, setup);
         }
         let mut processes = vec![Process::start(program, setup, None)?];
-        if setup.is_replicated {
+        if setup.is_replicated() {
             let primary = processes[0].address;
             for _ in 0..2 {
                 let replica = Process::start(program, setup, Some(primary))?;
@@ -54,9 +56,12 @@ impl Server {
 
     fn start_cluster(program: &Program, setup: Setup) -> io::Result<Self> {
         let directory = tempfile::tempdir()?;
-        let server = ServerOptions::default()
+        let mut server = ServerOptions::default()
             .program(&program.path)
             .appendfsync(setup.appendfsync.name());
+        if let Topology::Standalone(_) = setup.topology {
+            server = server.arguments(["--mode", "standalone"]);
+        }
         let cluster = ClusterOptions::default()
             .nodes(3)
             .quorum(3, 2, 2)
@@ -64,18 +69,23 @@ impl Server {
             .server(server)
             .start(directory.path())?;
         survey::run(&cluster, &["status", "--watch"])?;
+        let addresses = match setup.topology {
+            Topology::Standalone(role) => vec![find_node(&cluster, role)?],
+            // With one node, the result for a single key would depend on whether that node happens to lead it.
+            _ => cluster.addresses(),
+        };
         Ok(Self::Cluster {
+            addresses,
             cluster: Box::new(cluster),
             _directory: directory,
         })
     }
 
-    /// Where clients connect. They use all nodes of a cluster: with one node, the result for a single key would depend
-    /// on whether that node happens to lead it.
+    /// Where clients connect.
     pub fn addresses(&self) -> Vec<SocketAddr> {
         match self {
             Self::Processes(processes) => vec![processes[0].address],
-            Self::Cluster { cluster, .. } => cluster.addresses(),
+            Self::Cluster { addresses, .. } => addresses.clone(),
         }
     }
 
@@ -88,6 +98,17 @@ impl Server {
             }
         }
     }
+}
+
+/// A node with this role in a standalone cluster.
+fn find_node(cluster: &Cluster, role: Role) -> io::Result<SocketAddr> {
+    for node in cluster.running() {
+        let leads = cluster.ranges(node)?[0]["role"] == "master";
+        if leads == (role == Role::Leader) {
+            return Ok(cluster.address(node));
+        }
+    }
+    Err(io::Error::other("the cluster has no leader"))
 }
 
 /// Waits until a Redis replica has synchronized with its primary.

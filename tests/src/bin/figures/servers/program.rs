@@ -59,20 +59,38 @@ pub struct Setup {
     pub appendfsync: Appendfsync,
     /// The budget of Trilith and Kvrocks, instead of their defaults.
     pub memory_mib: Option<u64>,
-    /// Three nodes instead of one.
-    pub is_replicated: bool,
+    pub topology: Topology,
+}
+
+/// How Trilith runs. Beside three nodes, Redis and Valkey have two asynchronous replicas.
+#[derive(Clone, Copy, PartialEq)]
+pub enum Topology {
+    Single,
+    Cluster,
+    /// Three nodes in standalone mode, and the one that clients connect to.
+    Standalone(Role),
+}
+
+#[derive(Clone, Copy, PartialEq, ValueEnum)]
+pub enum Role {
+    Leader,
+    Follower,
 }
 
 impl Setup {
+    pub(super) fn is_replicated(self) -> bool {
+        self.topology != Topology::Single
+    }
+
     fn supports(self, peer: Peer) -> bool {
         match peer {
             Peer::Redis | Peer::Valkey => self.memory_mib.is_none(),
-            Peer::Kvrocks => !self.is_replicated,
+            Peer::Kvrocks => !self.is_replicated(),
         }
     }
 
     fn default_peers(self) -> &'static [Peer] {
-        match (self.memory_mib, self.is_replicated) {
+        match (self.memory_mib, self.is_replicated()) {
             (Some(_), _) => &[Peer::Kvrocks],
             (None, true) => &[Peer::Redis],
             (None, false) => &[Peer::Redis, Peer::Valkey],
@@ -89,7 +107,7 @@ impl Selection {
         };
         if let Some(peer) = peers.iter().find(|peer| !setup.supports(**peer)) {
             return Err(io::Error::other(format!(
-                "cannot compare with {peer:?}: --memory-mib needs Kvrocks, and --cluster needs Redis or Valkey"
+                "cannot compare with {peer:?}: --memory-mib needs Kvrocks, and three nodes need Redis or Valkey"
             )));
         }
         let build = |kind, name: &str, path: &Path| Program {

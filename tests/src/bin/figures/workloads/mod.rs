@@ -20,7 +20,8 @@ use crate::load::catalog::{STRING_BYTES, WORKLOADS, Workload};
 use crate::load::{CONNECTIONS, Load, MAX_ITEMS};
 use crate::progress::Progress;
 use crate::servers::{
-    Comparison, Program, Selection, Server, Setup, await_idle, total_processor_time, turn_order,
+    Comparison, Program, Role, Selection, Server, Setup, Topology, await_idle,
+    total_processor_time, turn_order,
 };
 use report::{Report, Row, Turn};
 
@@ -56,6 +57,10 @@ pub struct Options {
     #[arg(long, conflicts_with = "memory_mib")]
     cluster: bool,
 
+    /// As --cluster, but in standalone mode, with all workloads, and with all clients at one node
+    #[arg(long, value_name = "NODE", conflicts_with_all = ["memory_mib", "cluster"])]
+    standalone: Option<Role>,
+
     /// Write a chart of the throughput ratios to this SVG file
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
@@ -76,7 +81,11 @@ impl Options {
         Setup {
             appendfsync: self.selection.appendfsync,
             memory_mib: self.memory_mib,
-            is_replicated: self.cluster,
+            topology: match (self.standalone, self.cluster) {
+                (Some(role), _) => Topology::Standalone(role),
+                (None, true) => Topology::Cluster,
+                (None, false) => Topology::Single,
+            },
         }
     }
 
@@ -105,12 +114,15 @@ impl Options {
     }
 
     fn describe(&self) -> String {
-        let nodes = match (self.cluster, self.memory_mib) {
-            (true, _) => {
-                "Three nodes (N W R 3 2 2), or a primary with two asynchronous replicas".into()
-            }
-            (false, Some(mib)) => format!("One node with a memory budget of {mib} MiB"),
-            (false, None) => "One node".into(),
+        let three = |how: &str| {
+            format!("Three nodes (N W R 3 2 2) {how}, or a primary with two asynchronous replicas")
+        };
+        let nodes = match (self.setup().topology, self.memory_mib) {
+            (Topology::Single, Some(mib)) => format!("One node with a memory budget of {mib} MiB"),
+            (Topology::Single, None) => "One node".into(),
+            (Topology::Cluster, _) => three("in cluster mode"),
+            (Topology::Standalone(Role::Leader), _) => three("in standalone mode, at the leader"),
+            (Topology::Standalone(Role::Follower), _) => three("in standalone mode, at a follower"),
         };
         format!(
             "{nodes}; {} keys or elements, {CONNECTIONS} connections, `appendfsync {}`; {} rounds of {} ms.",
