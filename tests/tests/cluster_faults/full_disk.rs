@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use trilith_tests::cluster::await_some;
 use trilith_tests::namespaces::{Place, enter, run};
-use trilith_tests::{ClusterOptions, Reply, ServerOptions, skip};
+use trilith_tests::server::cluster_port;
+use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions, skip};
 
 use crate::cluster_faults::trial::{Trial, all_keys};
 use crate::cluster_faults::turn::Turn;
@@ -115,6 +116,26 @@ fn a_standalone_follower_with_a_full_disk_disconnects_its_subscribers() {
         let mut next = trial.cluster.connect(1).unwrap();
         let rejected = next.call(&["SUBSCRIBE", "news"]).unwrap();
         assert!(matches!(rejected, Reply::Error(text) if text.starts_with("TRYAGAIN")));
+    });
+}
+
+#[test]
+fn a_sentinel_failover_passes_over_a_node_whose_disk_is_full() {
+    let server = ServerOptions::default().arguments(["--mode", "standalone"]);
+    let options = ClusterOptions::default().server(server.clone());
+    with_a_small_disk(1, options, |mut trial, ballast| {
+        let port = cluster_port().unwrap();
+        let server = server.arguments(["--sentinel-port", &port.to_string()]);
+        trial.cluster.stop(2).unwrap();
+        trial.cluster.set_server(server);
+        trial.cluster.restart(2).unwrap();
+        fill_the_disk(&trial, 1, ballast);
+        let mut sentinel = Client::connect(([127, 0, 0, 1], port).into()).unwrap();
+        // Otherwise one of these would be its turn.
+        for _ in 0..3 {
+            let reply = sentinel.call(&["SENTINEL", "FAILOVER", "mymaster"]);
+            assert_eq!(reply.unwrap(), Reply::ok());
+        }
     });
 }
 

@@ -213,6 +213,33 @@ fn a_failover_under_load_fails_no_write_and_lasts() {
 }
 
 #[test]
+fn concurrent_failovers_all_succeed_and_no_event_names_one_node_twice() {
+    let directory = tempfile::tempdir().unwrap();
+    let nodes = Sentinels::start(directory.path());
+    let mut switches = nodes.subscribe(0, "SUBSCRIBE +switch-master");
+    // Leadership passes through all nodes, faster than its changes are published.
+    for _ in 0..3 {
+        assert_eq!(nodes.ask(0, "SENTINEL FAILOVER mymaster"), Reply::ok());
+    }
+    std::thread::sleep(Duration::from_secs(1));
+    std::thread::scope(|scope| {
+        for port in nodes.ports {
+            scope.spawn(move || {
+                let reply = ask(&mut connect(port), "SENTINEL FAILOVER mymaster");
+                assert_eq!(reply, Reply::ok());
+            });
+        }
+    });
+    nodes.cluster.await_settled(LIMIT).unwrap();
+    switches.set_limit(Duration::from_secs(1)).unwrap();
+    while let Ok(message) = switches.receive() {
+        let switch = text(list(message).remove(2));
+        let words: Vec<&str> = switch.split(' ').collect();
+        assert_ne!(words[1..3], words[3..5]);
+    }
+}
+
+#[test]
 fn a_node_without_a_leader_names_none_and_closes_its_clients_but_not_operators() {
     let directory = tempfile::tempdir().unwrap();
     let mut nodes = Sentinels::start(directory.path());

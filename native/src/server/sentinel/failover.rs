@@ -23,6 +23,8 @@ const NO_LEADER: Reply = Reply::error(
 const PAUSED: Reply = Reply::error(
     "ERR cannot change the preferred leader while rebalancing is paused; resume it with RING MOVING RESUME",
 );
+const UNWRITABLE: Reply =
+    Reply::error("ERR cannot fail over: this node cannot write to its disk; ask another Sentinel");
 const LATE: Reply = Reply::error(
     "ERR the preferred leader was changed, but does not lead yet; it takes over once it has caught up",
 );
@@ -35,8 +37,11 @@ pub(super) fn voters(member: &Member) -> Vec<NodeId> {
 
 /// Answers SENTINEL FAILOVER, once another node leads.
 pub(super) async fn run(member: &Member) -> Reply {
+    if member.trouble().is_some() {
+        return UNWRITABLE;
+    }
     let former = leader(&member.view());
-    let successor = match choose(member) {
+    let successor = match choose(member, &candidates(member).await) {
         Ok(successor) => successor,
         Err(reply) => return reply,
     };
@@ -61,8 +66,18 @@ pub(super) async fn run(member: &Member) -> Reply {
     Reply::OK
 }
 
-/// The reachable voter that the map prefers least, so that repeated failovers reach every voter in turn.
-fn choose(member: &Member) -> Result<NodeId, Reply> {
+/// This node, and the others that are reachable and can write to their disks.
+async fn candidates(member: &Member) -> Vec<NodeId> {
+    let replies = Broadcast::Sentinel(Request::Candidate).send(member).await;
+    let others = replies.into_iter().filter_map(|reply| match reply {
+        Reply::Int(node) => Some(NodeId(node.cast_unsigned())),
+        _ => None,
+    });
+    others.chain([member.id()]).collect()
+}
+
+/// The voter among the candidates that the map prefers least, so that repeated failovers reach every voter in turn.
+fn choose(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Reply> {
     let view = member.view();
     let (Some(map), Some(leader)) = (&view.map, leader(&view)) else {
         return Err(NO_LEADER);
@@ -72,7 +87,7 @@ fn choose(member: &Member) -> Result<NodeId, Reply> {
     }
     let voters = voters(member);
     let can_lead =
-        |node: &NodeId| *node != leader && voters.contains(node) && !view.silent.contains(node);
+        |node: &NodeId| *node != leader && voters.contains(node) && candidates.contains(node);
     let mut holders = map.holders(0).iter().copied();
     holders.rfind(can_lead).ok_or(NO_CANDIDATE)
 }

@@ -21,6 +21,8 @@ pub enum Request {
     Port(String),
     /// Asks the leader to hand over to the preferred leader.
     HandOver,
+    /// Asks for a node's ID, or null if it cannot write to its disk, and so cannot lead.
+    Candidate,
 }
 
 impl Request {
@@ -40,6 +42,8 @@ impl Request {
                 failover::hand_over(member);
                 Reply::OK
             }
+            Self::Candidate if member.trouble().is_some() => Reply::Null,
+            Self::Candidate => Reply::Int(member.id().0.cast_signed()),
         }
     }
 }
