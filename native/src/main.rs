@@ -1,5 +1,6 @@
 //! The program `trilith`.
 
+use std::ffi::c_long;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
@@ -16,7 +17,16 @@ use trilith_server::server::{
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// mimalloc's `mi_option_purge_delay`, which the bindings do not name.
+const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
+
+/// How long freed memory is kept for reuse. With mimalloc's default of a second, the buffers that steady writes free
+/// added 60 MiB to the resident size. `MIMALLOC_PURGE_DELAY` overrides it.
+const PURGE_DELAY_MS: c_long = 25;
+
 fn main() -> ExitCode {
+    // SAFETY: options may be set while no other thread runs.
+    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY_OPTION, PURGE_DELAY_MS) };
     let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(failure) => {

@@ -10,7 +10,7 @@ use super::*;
 
 const VALUE_BYTES: u64 = 1000;
 const BATCH: u64 = 50;
-/// What a node takes besides its budget: its code, stacks, and the buffers of connections and of the archive.
+/// What docs/configuration.md allows a process besides its budget: code, stacks, and the buffers of the bus and archive.
 const OVERHEAD_MIB: u64 = 64;
 
 struct Scale {
@@ -82,7 +82,9 @@ fn await_current(cluster: &Cluster, node: usize, next: &AtomicU64, limit: Durati
 fn check_memory(cluster: &Cluster, scale: &Scale) {
     for node in cluster.running() {
         let peak_mib = most_resident_bytes(cluster.pid(node).unwrap()).unwrap() >> 20;
-        println!("node {node} peaked at {peak_mib} MiB");
+        let used_mib = field(cluster, node, "used_memory").div_ceil(1 << 20);
+        println!("node {node} uses {used_mib} MiB, and its process peaked at {peak_mib} MiB");
+        assert!(used_mib <= scale.memory_mib, "node {node}: {used_mib} MiB");
         assert!(
             peak_mib <= scale.memory_mib + OVERHEAD_MIB,
             "node {node}: {peak_mib} MiB"
@@ -121,8 +123,6 @@ fn catch_up(scale: &Scale) {
     // A new node must not find the whole log.
     let retention = format!("{}mb", scale.data_mib / 2);
     let server = standalone().arguments(["--memory", &memory, "--wal-retention", &retention]);
-    // Otherwise the peak includes what the allocator has not returned yet.
-    let server = server.variable("MIMALLOC_PURGE_DELAY", "0");
     let mut cluster = ClusterOptions::default()
         .server(server)
         .start(directory.path())
