@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use postcard::de_flavors::Flavor;
+use postcard::ser_flavors::Size;
 use trilith::ring::NodeId;
 use trilith::ring::node::Packet;
 
@@ -9,7 +10,7 @@ use super::frame::{Frame, Kind, PAYLOAD_BYTES_MAX};
 use super::refusal::{Broken, Refusal};
 
 /// A packet that says several things and is longer than this is sent as several, which can be lost one by one.
-const SPLIT_BYTES: usize = 1 << 20;
+pub(super) const SPLIT_BYTES: usize = 1 << 20;
 
 /// Payload of a frame that is sent. Short enough that a sign of life does not wait long behind it.
 pub(super) const PART_BYTES: usize = 1 << 20;
@@ -22,24 +23,23 @@ const STRUCTURE_BYTES_MAX: usize = 16 << 20;
 
 /// Writes a packet, as several where it is long and says several things; `out` takes each.
 pub(super) fn encode(mut packet: Packet, out: &mut impl FnMut(Vec<u8>)) {
-    let bytes = match postcard::to_allocvec(&packet) {
-        Ok(bytes) => bytes,
+    // Measuring copies nothing, so a large entry is written once however often its packet is split.
+    let size = postcard::serialize_with_flavor(&packet, Size::default()).unwrap_or(0);
+    if size > SPLIT_BYTES && packet.said.len() > 1 {
+        let rest = Packet {
+            said: packet.said.split_off(packet.said.len() / 2),
+            ..packet
+        };
+        encode(packet, out);
+        return encode(rest, out);
+    }
+    match postcard::to_extend(&packet, Vec::with_capacity(size)) {
+        Ok(bytes) => out(bytes),
         Err(error) => {
             let to = format_args!("{:016x}", packet.to);
             tracing::error!(%error, %to, "cannot encode packet; dropping it");
-            return;
         }
-    };
-    if bytes.len() <= SPLIT_BYTES || packet.said.len() < 2 {
-        return out(bytes);
     }
-    let rest = Packet {
-        said: packet.said.split_off(packet.said.len() / 2),
-        ..packet
-    };
-    drop(bytes);
-    encode(packet, out);
-    encode(rest, out);
 }
 
 /// The frames' payloads of a packet's bytes.

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use super::packets::SPLIT_BYTES;
+
 /// Packets that have waited for a connection for longer are not worth sending: what they say has been said again
 /// since, or is answered as unknown.
 const STALE: Duration = Duration::from_secs(2);
@@ -23,15 +25,33 @@ pub(super) struct Queue {
 #[derive(Debug, Default)]
 struct Waiting {
     packets: VecDeque<(Instant, Vec<u8>)>,
-    bytes: usize,
+    /// The bytes of ordinary packets, and of large ones.
+    bytes: [usize; 2],
     dropped: u64,
+}
+
+/// Large packets have room of their own. Otherwise the next heartbeat would push out an entry that fills the queue.
+fn class(packet: &[u8]) -> usize {
+    usize::from(packet.len() > SPLIT_BYTES)
 }
 
 impl Waiting {
     fn pop(&mut self) -> Option<Vec<u8>> {
         let (_, packet) = self.packets.pop_front()?;
-        self.bytes -= packet.len();
+        self.bytes[class(&packet)] -= packet.len();
         Some(packet)
+    }
+
+    /// Drops the oldest packet of a class.
+    fn make_room(&mut self, of: usize) {
+        let oldest = self
+            .packets
+            .iter()
+            .position(|(_, packet)| class(packet) == of);
+        if let Some((_, packet)) = oldest.and_then(|place| self.packets.remove(place)) {
+            self.bytes[of] -= packet.len();
+            self.dropped += 1;
+        }
     }
 
     fn drop_oldest(&mut self) {
@@ -42,7 +62,7 @@ impl Waiting {
 }
 
 impl Queue {
-    /// A queue that holds so many bytes, or a single packet.
+    /// A queue that holds so many bytes of each class, or a single packet.
     pub(super) fn new(bytes_most: usize) -> Self {
         Self {
             bytes_most,
@@ -54,10 +74,11 @@ impl Queue {
     /// Adds a packet, for which the oldest have to go if there is no room.
     pub(super) fn push(&self, packet: Vec<u8>) {
         let mut waiting = self.waiting.lock();
-        while !waiting.packets.is_empty() && waiting.bytes + packet.len() > self.bytes_most {
-            waiting.drop_oldest();
+        let class = class(&packet);
+        while waiting.bytes[class] > 0 && waiting.bytes[class] + packet.len() > self.bytes_most {
+            waiting.make_room(class);
         }
-        waiting.bytes += packet.len();
+        waiting.bytes[class] += packet.len();
         waiting.packets.push_back((Instant::now(), packet));
         drop(waiting);
         self.filled.notify_one();
@@ -103,7 +124,7 @@ impl Queue {
 
     /// Bytes that wait.
     pub(super) fn bytes(&self) -> u64 {
-        self.waiting.lock().bytes as u64
+        self.waiting.lock().bytes.iter().sum::<usize>() as u64
     }
 
     /// Packets that were dropped.
@@ -135,6 +156,16 @@ mod tests {
         assert_eq!((queue.bytes(), queue.dropped()), (100, 1));
         queue.push(vec![3; 4]);
         assert_eq!(queue.take(1), [vec![3; 4]]);
+    }
+
+    #[test]
+    fn only_a_large_packet_pushes_out_a_large_one() {
+        let (queue, large) = (Queue::new(10), |byte| vec![byte; SPLIT_BYTES + 1]);
+        for packet in [vec![1; 4], large(2), vec![3; 4], large(4), vec![5; 4]] {
+            queue.push(packet);
+        }
+        assert!(queue.take(usize::MAX) == [vec![3; 4], large(4), vec![5; 4]]);
+        assert_eq!((queue.bytes(), queue.dropped()), (0, 2));
     }
 
     #[test]

@@ -37,7 +37,8 @@ pub struct Limits {
     pub backoff_least: Duration,
     /// The maximum reconnect backoff.
     pub backoff_most: Duration,
-    /// The size limit of the send queue for each peer. The oldest packets are dropped to stay within it.
+    /// The size limit of the send queue for each peer, which large packets have once more for themselves. The oldest
+    /// packets are dropped to stay within it.
     pub queue_bytes: usize,
     /// How long publishers wait for a peer that acknowledges no Pub/Sub messages.
     pub stall_timeout: Duration,
