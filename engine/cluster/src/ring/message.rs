@@ -150,6 +150,8 @@ pub enum Body {
         /// Replicas that must confirm; never fewer than the quorums ask for.
         at_least: u8,
     },
+    /// The answer to `Handover` from a node that is shutting down.
+    HandoverDeclined,
 }
 
 /// The keys that a scrub compares.
@@ -260,6 +262,7 @@ impl Body {
             Self::Chunk(_) => "chunk",
             Self::ChunkStored { .. } => "chunk-stored",
             Self::Handover => "handover",
+            Self::HandoverDeclined => "handover-declined",
             Self::AskIndex { .. } | Self::ConfirmIndex { .. } => "ask-index",
             Self::ReadIndex { .. } => "read-index",
             Self::Probe { .. } => "knock",

@@ -252,7 +252,7 @@ fn fields_of(message: &Message) -> Vec<(&'static str, String)> {
         }
         Body::Probe { passed_on } => vec![("passedOn", passed_on.to_string())],
         Body::Clock { time_ms, .. } => vec![("timeMs", time_ms.to_string())],
-        Body::Handover | Body::Gone => Vec::new(),
+        Body::Handover | Body::HandoverDeclined | Body::Gone => Vec::new(),
     }
 }
 

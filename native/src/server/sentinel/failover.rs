@@ -66,7 +66,7 @@ pub(super) async fn run(member: &Member) -> Reply {
     Reply::OK
 }
 
-/// This node, and the others that are reachable and can write to their disks.
+/// This node, and the others that are reachable and can lead.
 async fn candidates(member: &Member) -> Vec<NodeId> {
     let replies = Broadcast::Sentinel(Request::Candidate).send(member).await;
     let others = replies.into_iter().filter_map(|reply| match reply {

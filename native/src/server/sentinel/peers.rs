@@ -21,7 +21,7 @@ pub enum Request {
     Port(String),
     /// Asks the leader to hand over to the preferred leader.
     HandOver,
-    /// Asks for a node's ID, or null if it cannot write to its disk, and so cannot lead.
+    /// Asks for a node's ID, or null if it cannot lead: it cannot write to its disk, or is shutting down.
     Candidate,
 }
 
@@ -42,7 +42,7 @@ impl Request {
                 failover::hand_over(member);
                 Reply::OK
             }
-            Self::Candidate if member.trouble().is_some() => Reply::Null,
+            Self::Candidate if member.trouble().is_some() || shared.is_leaving() => Reply::Null,
             Self::Candidate => Reply::Int(member.id().0.cast_signed()),
         }
     }

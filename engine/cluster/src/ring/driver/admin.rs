@@ -256,9 +256,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let began_ms = self.now_ms();
         let is_late = || self.now_ms() >= began_ms + LEAVING_MS;
         let mut ranges = self.to_hand_over();
-        if ranges.is_empty() {
-            return;
-        }
+        let has_led = !ranges.is_empty();
         while !ranges.is_empty() && !is_late() && self.trouble().is_none() {
             for range in ranges {
                 self.hand_over(range, None);
@@ -266,9 +264,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.sleep_ms(LOOK_MS).await;
             ranges = self.to_hand_over();
         }
+        // Not earlier, or nodes that all stop at once would wait for each other to take over.
+        for place in 0..self.shards.len() {
+            self.step(place, |shard, now| shard.step(now, NodeInput::Stopping));
+        }
         // Requests already on their way are answered with the new leader; if they were dropped, their outcome would be
         // unknown.
-        self.sleep_ms(LINGERING_MS).await;
+        if has_led {
+            self.sleep_ms(LINGERING_MS).await;
+        }
     }
 
     pub(super) async fn recover(self: &Arc<Self>, range: RangeId) -> Result<()> {

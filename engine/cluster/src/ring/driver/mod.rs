@@ -311,8 +311,8 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.hand_over(range, to);
     }
 
-    /// Hands over all ranges led here that have another voter. Returns when that is done and other nodes know of it, or
-    /// after three seconds.
+    /// Hands over all ranges led here that have another voter, and declines handovers from then on. Returns when that
+    /// is done and other nodes know of it, or after three seconds.
     pub async fn step_down(&self) {
         self.inner.step_down().await;
     }

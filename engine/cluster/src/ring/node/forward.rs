@@ -283,7 +283,7 @@ impl Node {
 
     /// The outcome of a request whose answer is no longer awaited.
     fn ending(&self, now: Now, sent: &Sent) -> Option<Outcome> {
-        if self.is_ruled_out(sent) {
+        if self.is_ruled_out(sent) || self.is_misdirected(sent) {
             return Some(Outcome::NotLeader(None));
         }
         if let Some(answer) = &sent.early_answer
@@ -299,6 +299,18 @@ impl Node {
             _ => TIMEOUT_MS,
         };
         (sent.since_ms + timeout_ms <= now.monotonic_ms).then_some(Outcome::Unknown)
+    }
+
+    /// Whether another node has turned out to lead the only term in which a request is valid. The node that was asked
+    /// during the election cannot accept it then, and may be gone without saying so.
+    fn is_misdirected(&self, sent: &Sent) -> bool {
+        let (Some(tracked), Some(replica)) = (&sent.tracked, self.ranges.get(&sent.range)) else {
+            return false;
+        };
+        let is_other = |leader| sent.asked.last() != Some(&leader);
+        replica.term() == tracked.term()
+            && replica.leader().is_some_and(is_other)
+            && replica.configuration().writes_survive()
     }
 
     /// A node that may know about a range that is not here.

@@ -48,6 +48,8 @@ pub enum NodeInput {
     Range(RangeId, Input),
     /// The store accepts no writes for now, or does again.
     ReadOnly(bool),
+    /// The node is shutting down, and is to be handed no leadership.
+    Stopping,
     /// A client's writes, whichever node leads the range. A prefix of them takes effect, in order.
     Write {
         /// The client's request; no other pending one has this number.
@@ -238,6 +240,7 @@ impl Node {
                 self.is_read_only = is_read_only;
                 self.step_all(now, &Input::ReadOnly(is_read_only), out);
             }
+            NodeInput::Stopping => self.ranges.values_mut().for_each(Replica::set_stopping),
             NodeInput::Write {
                 request,
                 range,

@@ -14,7 +14,7 @@ use super::{Node, NodeEffect};
 use crate::ring::effect::{BatchReplies, Outcome};
 use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::{Index, LogId, RangeId, RequestId, Term};
-use crate::ring::replica::Mutation;
+use crate::ring::replica::{Mutation, Replica};
 use trilith_redis::command::{Reply, receipts_in};
 use trilith_store::sorted::SortedMap;
 
@@ -169,12 +169,19 @@ impl Node {
         })
     }
 
+    /// What is known here of a tracked request and its range's log.
+    fn evidence<'a>(&'a self, sent: &'a Sent) -> Option<(&'a Tracked, &'a Replica, &'a Scanned)> {
+        let scanned = self.forwards.receipts.0.get(&sent.range)?;
+        Some((
+            sent.tracked.as_ref()?,
+            self.ranges.get(&sent.range)?,
+            scanned,
+        ))
+    }
+
     /// Whether a snapshot has replaced entries that could be a request's.
     pub(super) fn may_have_skipped(&self, sent: &Sent) -> bool {
-        let replica = self.ranges.get(&sent.range);
-        let scanned = self.forwards.receipts.0.get(&sent.range);
-        let (Some(tracked), Some(replica), Some(scanned)) = (&sent.tracked, replica, scanned)
-        else {
+        let Some((tracked, replica, scanned)) = self.evidence(sent) else {
             return false;
         };
         scanned.after > tracked.after || replica.applied().index > scanned.last.max(tracked.after)
@@ -183,10 +190,7 @@ impl Node {
     /// Whether the replica has applied every entry that could be a request's, so that its writes without a reply had no
     /// effect.
     pub(super) fn is_ruled_out(&self, sent: &Sent) -> bool {
-        let replica = self.ranges.get(&sent.range);
-        let scanned = self.forwards.receipts.0.get(&sent.range);
-        let (Some(tracked), Some(replica), Some(scanned)) = (&sent.tracked, replica, scanned)
-        else {
+        let Some((tracked, replica, scanned)) = self.evidence(sent) else {
             return false;
         };
         let applied = replica.applied();

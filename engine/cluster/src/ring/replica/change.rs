@@ -156,7 +156,11 @@ impl Replica {
         }
         let configuration = self.log.configuration().clone();
         if configuration.is_joint() {
-            return self.leave_joint(&configuration);
+            // Otherwise the successor does it.
+            if self.asked_successor().is_none() {
+                self.leave_joint(&configuration);
+            }
+            return;
         }
         let change = match &mut self.role {
             Role::Leader(leadership) => leadership.change.take_if(|(index, _)| *index <= at),

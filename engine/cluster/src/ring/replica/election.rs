@@ -54,7 +54,7 @@ impl Replica {
 
     /// Whether this replica votes, or does by the committed configuration: until the one that leaves it out is
     /// committed, its log may be the only one that the other replicas can follow.
-    fn may_campaign(&self) -> bool {
+    pub(super) fn may_campaign(&self) -> bool {
         let (_, committed) = self.log.configuration_at(self.commit);
         self.log.configuration().is_voter(self.me.node) || committed.is_voter(self.me.node)
     }
@@ -70,7 +70,7 @@ impl Replica {
         }
     }
 
-    fn campaign(&mut self, pre: bool, handover: bool) {
+    pub(super) fn campaign(&mut self, pre: bool, handover: bool) {
         let term = self.state.term + 1;
         self.role = Role::Candidate(Ballots {
             pre,
@@ -267,13 +267,6 @@ impl Replica {
         }
     }
 
-    pub(super) fn take_handover(&mut self) {
-        let may = self.may_campaign() && !self.state.void && !self.is_read_only;
-        if may && !self.is_leader() {
-            self.campaign(false, true);
-        }
-    }
-
     /// Enters a newer term, as a follower without a leader.
     pub(super) fn enter_term(&mut self, term: Term) {
         debug_assert!(term > self.state.term);
@@ -379,6 +372,7 @@ impl Replica {
             Body::Chunk(chunk) => self.take_chunk(from, *chunk),
             Body::ChunkStored { id, next } => self.take_chunk_stored(from, id, next),
             Body::Handover => self.prove_first(message),
+            Body::HandoverDeclined => self.take_declined(from.node),
             Body::AskIndex { token, at_least } => self.take_ask_index(from, token, at_least, false),
             Body::ConfirmIndex { token, at_least } => {
                 self.take_ask_index(from, token, at_least, true)

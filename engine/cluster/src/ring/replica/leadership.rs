@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use super::catch_up::Unapplied;
 use super::fence::Fence;
+use super::handover::Handover;
 use super::reads::Rounds;
 use super::scrub::Findings;
 use super::snapshots::Outgoing;
@@ -16,7 +17,7 @@ use crate::ring::ids::{Index, NodeId, RequestId};
 use crate::ring::membership::Member;
 use crate::ring::message::Body;
 use crate::ring::trace::Event;
-use trilith_store::sorted::{SortedMap, sort_short};
+use trilith_store::sorted::SortedMap;
 
 /// The state of a leader.
 pub(super) struct Leadership {
@@ -60,6 +61,8 @@ pub(super) struct Follower {
     pub told_commit: Index,
     /// Heartbeats without progress.
     pub stalled: u32,
+    /// Heartbeats that do not count as such, because a large entry is on its way.
+    pub grace: usize,
     pub pace: Pace,
     /// It was sent a snapshot and has not caught up since: entries after the snapshot are kept for it.
     pub catches_up: bool,
@@ -76,6 +79,8 @@ pub(super) struct Follower {
     pub nonce: Option<u64>,
     /// Its store accepts no writes at present.
     pub is_read_only: bool,
+    /// It has declined a handover in this term.
+    pub has_declined: bool,
     /// The newest round in which it reported a nonce.
     pub forgot_in: u64,
     /// The last nonce that was answered, and the log's last index at that time.
@@ -95,23 +100,6 @@ pub(super) enum Pace {
     Snapshot(Box<Outgoing>),
 }
 
-/// A handover of leadership that is under way.
-pub(super) struct Handover {
-    pub to: NodeId,
-    pub until_ms: u64,
-    pub asked: bool,
-}
-
-impl Leadership {
-    /// How far the members' median clock is ahead of this one.
-    fn median_skew_ms(&self) -> i64 {
-        let skews = self.followers.values().map(|follower| follower.skew_ms);
-        let mut skews: Vec<i64> = skews.chain([0]).collect();
-        sort_short(&mut skews, |&skew| skew);
-        skews[skews.len() / 2]
-    }
-}
-
 impl Follower {
     pub(super) fn new(member: Member, next: Index) -> Self {
         Self {
@@ -123,6 +111,7 @@ impl Follower {
             reading: None,
             told_commit: 0,
             stalled: 0,
+            grace: 0,
             pace: Pace::Probe { sent: false },
             catches_up: false,
             told_ms: 0,
@@ -132,6 +121,7 @@ impl Follower {
             applied: 0,
             nonce: None,
             is_read_only: false,
+            has_declined: false,
             forgot_in: 0,
             answered: None,
             skew_ms: 0,
@@ -144,9 +134,6 @@ impl Follower {
         if self.nonce.is_some() { 0 } else { self.stored }
     }
 }
-
-/// Election timeouts after which a handover that has not come about is called off.
-const HANDOVER_PATIENCE: u64 = 2;
 
 impl Replica {
     pub(super) fn begin_leading(&mut self, by_flagged: bool) {
@@ -316,183 +303,6 @@ impl Replica {
             if let Pace::Snapshot(outgoing) = follower.pace {
                 self.out.push(Effect::SnapshotClose { id: outgoing.id });
             }
-        }
-    }
-
-    // Handing over.
-
-    pub(super) fn hand_over(&mut self, to: Option<NodeId>) {
-        let best = to.or_else(|| self.best_successor());
-        let now_ms = self.now.monotonic_ms;
-        let until_ms = now_ms + HANDOVER_PATIENCE * self.options.election_ms;
-        let is_staying = best.is_some_and(|to| self.log.configuration().is_staying(to));
-        let Role::Leader(leadership) = &mut self.role else {
-            return;
-        };
-        if let Some(to) = best
-            && is_staying
-            && to != self.me.node
-            && leadership.handover.is_none()
-        {
-            leadership.handover = Some(Handover {
-                to,
-                until_ms,
-                asked: false,
-            });
-            leadership.has_offered = true;
-            self.drive_handover();
-        }
-    }
-
-    /// The voter with the most entries, of those that are heard and could lead.
-    pub(super) fn best_successor(&self) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let configuration = self.log.configuration();
-        let heard = leadership.followers.values().filter(|follower| {
-            configuration.is_staying(follower.member.node)
-                && follower.nonce.is_none()
-                && !follower.is_read_only
-                && self.has_heard(follower)
-        });
-        heard
-            .max_by_key(|follower| follower.stored)
-            .map(|follower| follower.member.node)
-    }
-
-    pub(super) fn has_heard(&self, follower: &Follower) -> bool {
-        let since_ms = self
-            .now
-            .monotonic_ms
-            .saturating_sub(self.options.election_ms);
-        follower
-            .heard_ms
-            .is_some_and(|heard_ms| heard_ms >= since_ms)
-    }
-
-    /// Asks the successor to campaign once it has all entries and no write is pending here.
-    pub(super) fn drive_handover(&mut self) {
-        let last = self.log.last().index;
-        let Role::Leader(leadership) = &mut self.role else {
-            return;
-        };
-        let Some(handover) = &mut leadership.handover else {
-            return;
-        };
-        let follower = leadership.followers.get(&handover.to);
-        let ready = follower
-            .filter(|follower| follower.stored >= last && leadership.writes.is_empty())
-            .map(|follower| follower.member);
-        if let Some(member) = ready
-            && !handover.asked
-        {
-            handover.asked = true;
-            self.send(member, Body::Handover);
-        }
-    }
-
-    /// The successor that has been asked to campaign. Nothing is appended meanwhile: it would lose the election for
-    /// lack of that entry, after deposing this leader.
-    pub(super) fn asked_successor(&self) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let handover = leadership.handover.as_ref()?;
-        handover.asked.then_some(handover.to)
-    }
-
-    fn call_off_handover(&mut self) {
-        let now_ms = self.now.monotonic_ms;
-        if let Role::Leader(leadership) = &mut self.role {
-            leadership
-                .handover
-                .take_if(|handover| handover.until_ms <= now_ms);
-        }
-    }
-
-    /// The node that should take over from a leader that is not among `nodes`, before these become the voters: a leader
-    /// that leaves while it leads leaves the range without one until another is elected. `None` if no node can take
-    /// over, or once a handover was tried.
-    pub fn successor_among(&self, nodes: &[NodeId]) -> Option<NodeId> {
-        let Role::Leader(leadership) = &self.role else {
-            return None;
-        };
-        let configuration = self.log.configuration();
-        let may_try = !nodes.contains(&self.me.node) && !leadership.has_offered;
-        let median = leadership.median_skew_ms();
-        let can = |node: &&NodeId| {
-            configuration.is_staying(**node) && self.could_lead(leadership, **node, median)
-        };
-        nodes.iter().find(can).copied().filter(|_| may_try)
-    }
-
-    /// Whether leadership should go to the voter that placement prefers, which is heard and can take over.
-    pub fn has_better_leader(&self) -> bool {
-        let Role::Leader(leadership) = &self.role else {
-            return false;
-        };
-        let voters = &self.log.configuration().voters.members;
-        let preferred = voters.first().map(|member| member.node);
-        let median = leadership.median_skew_ms();
-        preferred
-            .is_some_and(|node| node != self.me.node && self.could_lead(leadership, node, median))
-    }
-
-    /// Whether a follower is heard, has forgotten nothing, accepts entries, and has a clock close to the members'
-    /// median.
-    fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
-        leadership.followers.get(&node).is_some_and(|follower| {
-            let skew_ms = (follower.skew_ms - median_skew_ms).unsigned_abs();
-            let is_sound = follower.nonce.is_none() && !follower.is_read_only;
-            is_sound && skew_ms <= self.options.skew_ms && self.has_heard(follower)
-        })
-    }
-
-    /// Once a second, hands leadership over if placement, the clocks or a full disk call for it.
-    fn look_around(&mut self) {
-        let (now_ms, skew_ms) = (self.now.monotonic_ms, self.options.skew_ms);
-        let last = self.log.last().index;
-        let configuration = self.log.configuration().clone();
-        let Role::Leader(leadership) = &mut self.role else {
-            return;
-        };
-        if now_ms < leadership.next_look_ms || leadership.handover.is_some() {
-            return;
-        }
-        leadership.next_look_ms = now_ms + 1000;
-        let median = leadership.median_skew_ms();
-        if self.is_read_only {
-            return self.hand_over_for_room();
-        }
-        let is_off = median.unsigned_abs() > skew_ms;
-        let Role::Leader(leadership) = &self.role else {
-            return;
-        };
-        let can_take_it = |node: NodeId| {
-            let follower = leadership.followers.get(&node);
-            let has_all = follower.is_some_and(|follower| follower.stored >= last);
-            has_all && self.could_lead(leadership, node, median)
-        };
-        let preferred = configuration
-            .voters
-            .members
-            .first()
-            .map(|member| member.node);
-        let to_preferred = preferred.filter(|&node| node != self.me.node && can_take_it(node));
-        let away = || {
-            let voters = configuration
-                .voters
-                .members
-                .iter()
-                .map(|member| member.node);
-            voters
-                .into_iter()
-                .find(|&node| node != self.me.node && can_take_it(node))
-        };
-        let to = if is_off { away() } else { to_preferred };
-        if to.is_some() && !configuration.is_joint() {
-            self.hand_over(to);
         }
     }
 }

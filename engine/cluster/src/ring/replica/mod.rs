@@ -16,6 +16,7 @@ mod clock;
 mod election;
 mod fence;
 mod follower;
+mod handover;
 mod incoming;
 mod leadership;
 mod log;
@@ -149,6 +150,8 @@ pub struct Replica {
     recovering: Option<RequestId>,
     /// The store accepts no writes at present.
     is_read_only: bool,
+    /// The node is shutting down.
+    is_stopping: bool,
     /// The storage has failed, or this replica is destroyed: it does nothing any more.
     ended: bool,
     out: Vec<Effect>,
@@ -246,6 +249,7 @@ impl Replica {
             feed: Feed::unlimited(),
             recovering: None,
             is_read_only: false,
+            is_stopping: false,
             ended: false,
             out: Vec::new(),
         };

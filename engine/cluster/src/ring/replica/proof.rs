@@ -28,7 +28,7 @@ impl Replica {
             return;
         };
         match message.body {
-            Body::Handover if message.term == self.state.term => self.take_handover(),
+            Body::Handover if message.term == self.state.term => self.take_handover(message.from),
             Body::Vote { last, handover } => {
                 self.take_vote_request(&message, last, false, handover);
             }

@@ -15,6 +15,10 @@ use crate::ring::trace::Event;
 /// Heartbeats without progress after which a stream of entries starts over.
 const STALLED_MOST: u32 = 3;
 
+/// A message is given one more heartbeat to be stored for each so many bytes. Copies of a large entry that is still on
+/// its way would only delay it further.
+const BYTES_PER_HEARTBEAT: usize = 1 << 20;
+
 /// How many bytes of entries learners may still be sent, and have been sent.
 pub(super) struct Feed {
     left: usize,
@@ -142,6 +146,10 @@ impl Replica {
         let Some(follower) = leadership.followers.get_mut(&node) else {
             return;
         };
+        if follower.grace > 0 {
+            follower.grace -= 1;
+            return;
+        }
         follower.stalled += 1;
         let waits = !follower.inflight.is_empty() && follower.stalled >= STALLED_MOST;
         let answers = follower
@@ -215,7 +223,7 @@ impl Replica {
     /// Sends a follower its next entries.
     pub(super) fn send_next(&mut self, node: NodeId, before: LogId, entries: Vec<Arc<Entry>>) {
         let last = entries.last().map_or(before, |entry| entry.id());
-        let bytes = entries.iter().map(|entry| entry.bytes()).sum();
+        let bytes: usize = entries.iter().map(|entry| entry.bytes()).sum();
         if !self.log.configuration().is_voter(node) {
             self.feed.eat(bytes);
         }
@@ -223,6 +231,7 @@ impl Replica {
         let Some(follower) = self.follower_mut(node) else {
             return;
         };
+        follower.grace = follower.grace.max(bytes / BYTES_PER_HEARTBEAT);
         if let Pace::Probe { sent } = &mut follower.pace {
             *sent = true;
             return;
@@ -306,6 +315,9 @@ impl Replica {
                 .is_some_and(|&upto| upto <= report.stored)
             {
                 follower.inflight.pop_front();
+            }
+            if follower.inflight.is_empty() {
+                follower.grace = 0;
             }
             let (by, upto) = (from.node, report.stored);
             self.trace(|| Event::Acked { by, upto });

@@ -96,3 +96,21 @@ fn a_node_without_its_snapshot_serves_reads_from_others_and_gets_no_second_one_w
     cluster.restart(1);
     await_keys(&cluster, 1, 5000);
 }
+
+#[test]
+fn a_large_entry_is_not_sent_again_while_it_may_be_on_its_way() {
+    const BYTES: usize = 12 << 20;
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    let sent = || cluster.wire.sent_bytes(cluster.node(follower).id());
+    let before = sent();
+    cluster.machines[follower].process.pause();
+    assert_eq!(
+        cluster.ask(leader, &format!("SET large {}", "x".repeat(BYTES))),
+        Reply::OK
+    );
+    cluster.pass(1_000);
+    cluster.machines[follower].process.resume();
+    cluster.pass(1_000);
+    assert_eq!((sent() - before) / BYTES, 1);
+}

@@ -15,6 +15,7 @@ mod map;
 mod memory;
 mod pipelines;
 mod readiness;
+mod restarts;
 mod scan;
 mod script_host;
 mod scripts;

@@ -206,27 +206,6 @@ fn a_leader_whose_disk_stands_still_steps_down() {
 }
 
 #[test]
-fn a_handover_takes_less_than_an_election() {
-    let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.handover(1, Some(3));
-    cluster.settle();
-    assert!(cluster.range(3).is_leader());
-    assert_eq!(cluster.leader(), Some(3));
-    assert_sound(&cluster);
-}
-
-#[test]
-fn no_entry_overtakes_a_successor_that_was_asked_to_campaign() {
-    let mut cluster = cluster((3, 2, 2), 3, None);
-    cluster.handover(1, Some(3));
-    cluster.scrub(1);
-    cluster.elapse(1);
-    cluster.settle();
-    assert_eq!(cluster.leader(), Some(3));
-    assert_sound(&cluster);
-}
-
-#[test]
 fn candidates_that_split_the_votes_take_turns() {
     let mut cluster = cluster((3, 2, 2), 3, None);
     cluster.crash(1);

@@ -1,6 +1,7 @@
 //! What a range must do, rule by rule, and whether the checks notice when it does not.
 
 mod agreement;
+mod handover;
 mod heartbeats;
 mod membership;
 mod mutants;
