@@ -182,6 +182,29 @@ export const a_database_that_is_deleted_from_outside_is_not_taken_for_an_empty_o
   return outcomes.join();
 };
 
+export const a_transaction_that_never_ends_is_tried_again_when_its_connection_closes = async (browser) => {
+  const store = name();
+  const page = await browser.tab();
+  await openIn(page, store);
+  // Chromium does this to about one in twenty stores whose site data is cleared.
+  await page.evaluate(() => {
+    const commit = IDBTransaction.prototype.commit;
+    IDBTransaction.prototype.commit = function () {
+      IDBTransaction.prototype.commit = commit;
+      this.addEventListener('complete', (event) => {
+        event.stopImmediatePropagation();
+        this.db.dispatchEvent(new Event('close'));
+      });
+      commit.call(this);
+    };
+  });
+  assert.equal(await put(page, 'key', 'value'), 'done');
+  await page.reload();
+  await openIn(page, store);
+  assert.equal(await get(page, 'key'), 'value');
+  await page.close();
+};
+
 export const a_browser_that_refuses_for_a_moment_is_asked_again = async (browser) => {
   const store = name();
   const page = await browser.tab();

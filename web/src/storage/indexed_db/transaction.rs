@@ -109,14 +109,7 @@ impl Transaction {
         };
         self.inner
             .set_oncomplete(Some(on_complete.as_ref().unchecked_ref()));
-        self.inner
-            .set_onabort(Some(on_abort.as_ref().unchecked_ref()));
-        Ending {
-            inner: self.inner,
-            last: None,
-            done,
-            _callbacks: [on_complete, on_abort],
-        }
+        Ending::new(self.inner, None, done, on_complete, on_abort)
     }
 
     /// Ready when the last of its requests has its result, and so have those before it.
@@ -137,14 +130,7 @@ impl Transaction {
         };
         last.set_onsuccess(Some(on_success.as_ref().unchecked_ref()));
         last.set_onerror(Some(on_failure.as_ref().unchecked_ref()));
-        self.inner
-            .set_onabort(Some(on_failure.as_ref().unchecked_ref()));
-        Ending {
-            inner: self.inner,
-            last: Some(last.clone()),
-            done,
-            _callbacks: [on_success, on_failure],
-        }
+        Ending::new(self.inner, Some(last.clone()), done, on_success, on_failure)
     }
 }
 
@@ -161,7 +147,30 @@ pub(super) struct Ending {
     /// The request whose events are awaited.
     last: Option<IdbRequest>,
     done: Slot<Result<(), Failure>>,
-    _callbacks: [Closure<dyn FnMut()>; 2],
+    _on_success: Closure<dyn FnMut()>,
+    on_failure: Closure<dyn FnMut()>,
+}
+
+impl Ending {
+    fn new(
+        inner: IdbTransaction,
+        last: Option<IdbRequest>,
+        done: Slot<Result<(), Failure>>,
+        on_success: Closure<dyn FnMut()>,
+        on_failure: Closure<dyn FnMut()>,
+    ) -> Self {
+        let fail = on_failure.as_ref().unchecked_ref();
+        inner.set_onabort(Some(fail));
+        // When Chromium closes a connection by force, a transaction that is committing may get no event of its own.
+        let _ = inner.db().add_event_listener_with_callback("close", fail);
+        Self {
+            inner,
+            last,
+            done,
+            _on_success: on_success,
+            on_failure,
+        }
+    }
 }
 
 impl Future for Ending {
@@ -176,6 +185,8 @@ impl Drop for Ending {
     fn drop(&mut self) {
         self.inner.set_oncomplete(None);
         self.inner.set_onabort(None);
+        let (database, fail) = (self.inner.db(), self.on_failure.as_ref().unchecked_ref());
+        let _ = database.remove_event_listener_with_callback("close", fail);
         if let Some(last) = &self.last {
             last.set_onsuccess(None);
             last.set_onerror(None);
