@@ -116,7 +116,7 @@ impl Replica {
 
     /// Campaigns at the leader's request.
     pub(super) fn take_handover(&mut self, from: Member) {
-        // Earlier versions do not know the answer, and would accept no writes until their patience ends.
+        // Earlier versions cannot decode this reply, and would accept no writes until the handover times out.
         if self.is_stopping && self.is_upgraded {
             return self.send(from, Body::HandoverDeclined);
         }
