@@ -286,3 +286,24 @@ export const a_ring_is_there_again_after_a_reload = async (browser) => {
   assert.equal(await visit(), '2');
   await page.close();
 };
+
+export const saving_a_ring_fails_if_its_transaction_does_not_commit = async (browser) => {
+  const page = await browser.tab();
+  const outcomes = await page.evaluate(async () => {
+    const { openRing } = await import('/web/dist/ring.js');
+    const ring = await openRing({ nodes: 3, storage: 'indexeddb' });
+    const save = () => ring.save().then(() => 'saved', (error) => error.code);
+    const put = IDBObjectStore.prototype.put;
+    // As a reload does, between the success of the request and the commit.
+    IDBObjectStore.prototype.put = function (...given) {
+      const request = put.apply(this, given);
+      request.addEventListener('success', () => this.transaction.abort());
+      return request;
+    };
+    const aborted = await save();
+    IDBObjectStore.prototype.put = put;
+    return [aborted, await save()];
+  });
+  assert.deepEqual(outcomes, ['failed', 'saved']);
+  await page.close();
+};

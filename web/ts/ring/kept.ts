@@ -21,6 +21,16 @@ const done = <T>(request: IDBRequest<T>): Promise<T> =>
     request.onerror = () => { reject(request.error!); };
   });
 
+/** A request succeeds before its transaction commits. Until the commit, a reload or a full quota undoes it. */
+const committed = (transaction: IDBTransaction): Promise<void> =>
+  new Promise((resolve, reject) => {
+    const fail = (): void => { reject(transaction.error ?? new Error("the transaction on the ring's script was aborted")); };
+    transaction.oncomplete = () => { resolve(); };
+    transaction.onabort = fail;
+    // When Chromium closes a connection by force, a transaction that is committing may get no event of its own.
+    transaction.db.onclose = fail;
+  });
+
 /** The script of this name, in IndexedDB. */
 export const inIndexedDb = (name: string): RingStorage => {
   const within = async <T>(mode: IDBTransactionMode, use: (scripts: IDBObjectStore) => IDBRequest<T>): Promise<T> => {
@@ -32,11 +42,13 @@ export const inIndexedDb = (name: string): RingStorage => {
       const opening = indexedDB.open('trilith rings', 1);
       opening.onupgradeneeded = () => { opening.result.createObjectStore(SCRIPTS); };
       database = await done(opening);
-      return await done(use(database.transaction(SCRIPTS, mode).objectStore(SCRIPTS)));
+      const transaction = database.transaction(SCRIPTS, mode);
+      const request = use(transaction.objectStore(SCRIPTS));
+      await committed(transaction);
+      return request.result;
     } catch (error) {
       throw TrilithError.from(error);
     } finally {
-      // Behind what was begun.
       database?.close();
     }
   };
