@@ -41,6 +41,8 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 #[cfg(feature = "server")]
+pub mod allocator;
+#[cfg(feature = "server")]
 pub mod archive;
 #[cfg(feature = "bench")]
 pub mod bench;

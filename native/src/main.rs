@@ -1,10 +1,10 @@
 //! The program `trilith`.
 
-use std::ffi::c_long;
 use std::fmt::Display;
 use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 
+use trilith_server::allocator::Allocator;
 use trilith_server::archive;
 use trilith_server::bench::{command::run as bench, open_trilith};
 use trilith_server::maintain;
@@ -13,20 +13,12 @@ use trilith_server::server::{
     Action, Cli, Config, Failure, LogFormat, completions, man, serve, template,
 };
 
-/// Commands, entries and replies are small, short-lived and cross threads: what it is made for.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
-/// mimalloc's `mi_option_purge_delay`, which the bindings do not name.
-const PURGE_DELAY_OPTION: libmimalloc_sys::mi_option_t = 15;
-
-/// How long freed memory is kept for reuse. With mimalloc's default of a second, the buffers that steady writes free
-/// added 60 MiB to the resident size. `MIMALLOC_PURGE_DELAY` overrides it.
-const PURGE_DELAY_MS: c_long = 25;
+static ALLOCATOR: Allocator = Allocator;
 
 fn main() -> ExitCode {
-    // SAFETY: options may be set while no other thread runs.
-    unsafe { libmimalloc_sys::mi_option_set_default(PURGE_DELAY_OPTION, PURGE_DELAY_MS) };
+    // SAFETY: no other thread has been started.
+    unsafe { Allocator::configure() };
     let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(failure) => {

@@ -10,6 +10,7 @@ pub fn serve(config: Config) -> Result<(), Failure> {
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(config.thread_count())
         .thread_stack_size(crate::threads::STACK_BYTES)
+        .on_thread_start(crate::allocator::enable_thread_cache)
         .enable_all()
         .build()
         .map_err(|error| Failure::of_runtime(&error))?;
