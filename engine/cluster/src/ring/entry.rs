@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::Error as _};
 
 pub use trilith_store::db::{Content, Entry};
 
 use super::ids::{Index, LogId, Term};
 use super::membership::Configuration;
+use super::packer::Packer;
 
 /// What the ring knows of an [`Entry`] beyond what the store does.
 pub trait EntryExt {
@@ -66,7 +66,7 @@ struct Sent<P> {
 enum SentContent<P> {
     Empty,
     Command(P),
-    Configuration(Configuration),
+    Configuration(Box<Configuration>),
 }
 
 struct Sending<'a>(&'a Entry);
@@ -78,7 +78,7 @@ impl Serialize for Sending<'_> {
             Content::Command(payload) => SentContent::Command(payload),
             Content::Configuration(encoded) => {
                 let configuration = Configuration::decode(encoded).map_err(S::Error::custom)?;
-                SentContent::Configuration(configuration)
+                SentContent::Configuration(Box::new(configuration))
             }
         };
         let sent = Sent {
@@ -92,27 +92,26 @@ impl Serialize for Sending<'_> {
     }
 }
 
-struct Received(Entry);
+impl Sent<&[u8]> {
+    fn payload(&self) -> Option<&[u8]> {
+        match self.content {
+            SentContent::Command(payload) => Some(payload),
+            SentContent::Empty | SentContent::Configuration(_) => None,
+        }
+    }
 
-impl<'de> Deserialize<'de> for Received {
-    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let sent = Sent::<Bytes>::deserialize(deserializer)?;
-        let content = match sent.content {
-            SentContent::Empty => Content::Empty,
-            // In a log record an empty command stands for an empty entry.
-            SentContent::Command(payload) if payload.is_empty() => {
-                return Err(D::Error::custom("a command is never empty"));
-            }
-            SentContent::Command(payload) => Content::Command(payload),
-            SentContent::Configuration(configuration) => Content::from(&configuration),
-        };
-        Ok(Self(Entry {
-            term: sent.term,
-            index: sent.index,
-            time_ms: sent.time_ms,
-            seed: sent.seed,
-            content,
-        }))
+    fn to_entry(&self, packer: &mut Packer) -> Entry {
+        Entry {
+            term: self.term,
+            index: self.index,
+            time_ms: self.time_ms,
+            seed: self.seed,
+            content: match &self.content {
+                SentContent::Empty => Content::Empty,
+                SentContent::Command(payload) => Content::Command(packer.pack(payload)),
+                SentContent::Configuration(configuration) => Content::from(&**configuration),
+            },
+        }
     }
 }
 
@@ -128,6 +127,13 @@ pub(super) fn serialize<S: Serializer>(
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<Arc<Entry>>, D::Error> {
-    let entries = Vec::<Received>::deserialize(deserializer)?.into_iter();
-    Ok(entries.map(|Received(entry)| Arc::new(entry)).collect())
+    let all = Vec::<Sent<&[u8]>>::deserialize(deserializer)?;
+    let sizes = || all.iter().filter_map(Sent::payload).map(<[u8]>::len);
+    // In a log record an empty command stands for an empty entry.
+    if sizes().any(|size| size == 0) {
+        return Err(D::Error::custom("a command is never empty"));
+    }
+    let mut packer = Packer::new(sizes());
+    let entries = all.iter().map(|sent| Arc::new(sent.to_entry(&mut packer)));
+    Ok(entries.collect())
 }

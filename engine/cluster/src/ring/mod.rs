@@ -12,6 +12,7 @@ pub mod membership;
 pub mod message;
 pub mod meta;
 pub mod node;
+mod packer;
 pub mod placement;
 mod quorum;
 pub mod replica;

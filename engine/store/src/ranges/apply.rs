@@ -5,14 +5,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::step::{Step, Stepping};
-use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Submission, blind};
+use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Records, Submission, blind};
 use crate::db::wal::Pending;
 use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
 use crate::halt::Halt;
+use crate::prefetch::prefetch_all;
 use crate::{MaybeSend, Result, Runtime, Storage};
 
 /// The most entries in a step, unless they are atomic. Their records should stay in the processor's cache.
-pub(super) const MAX_STEP_ENTRIES: usize = 256;
+pub const MAX_STEP_ENTRIES: usize = 256;
+/// How many entries ahead a payload is prefetched: some before its key is needed to prefetch the record.
+const PAYLOAD_PREFETCH_DISTANCE: usize = 12;
+const MAX_PREFETCHED_PAYLOAD_BYTES: usize = 256;
 
 /// An entry to be applied.
 struct Next<'a, S: Storage, R: Runtime, M: Machine> {
@@ -45,7 +49,7 @@ pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     if core.wal.is_replaying() {
         return Box::pin(apply_replayed(core, applier, entries)).await;
     }
-    apply_some(core, applier, |at| queued(entries, at), |_, _| ()).await
+    apply_some(core, applier, |at| queued(entries, at), |_, _, _| false).await
 }
 
 #[inline]
@@ -72,7 +76,7 @@ async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
     core.layer.blind_writes.allow_after(applier.writer.seq());
     let first = &entries[0];
     if !core.layer.table.lock().holds_entries(first.range)? {
-        match apply_some(core, applier, |at| queued(entries, at), |_, _| ()).await {
+        match apply_some(core, applier, |at| queued(entries, at), |_, _, _| false).await {
             Err(error) if core.context.health.check_alive().is_ok() => {
                 tracing::error!(range = first.range, %error, "cannot apply a log entry");
             }
@@ -87,12 +91,12 @@ async fn apply_replayed<S: Storage, R: Runtime, M: Machine>(
 }
 
 /// Applies one step of the entries that `entry` returns by their number, and returns how many that were: at least one.
-/// It waits only for the first. `reply` gets the machine's replies to those that have no submission.
+/// It waits only for the first. `reply` is as for [`Applying::apply`], for those that have no submission.
 async fn apply_some<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     applier: &mut Applier<Box<Step<M>>>,
     entry: impl Fn(usize) -> Option<Next<'a, S, R, M>> + MaybeSend,
-    mut reply: impl FnMut(&Entry, M::Reply) + MaybeSend,
+    mut reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
 ) -> Result<usize> {
     let mut below = Lookups::new(core, applier.writer.seq());
     loop {
@@ -113,7 +117,7 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     applier: &mut Applier<Box<Step<M>>>,
     entry: &impl Fn(usize) -> Option<Next<'a, S, R, M>>,
-    reply: &mut impl FnMut(&Entry, M::Reply),
+    reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
     below: &Lookups<'_, S, R, M>,
 ) -> Result<usize, Blocked> {
     let max_entries = core.layer.max_step_entries.load(Relaxed);
@@ -122,6 +126,10 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
     let hash_of = |at| entry(at).and_then(|next| M::likely_hash(next.range, next.entry));
     let mut prefetcher = core.tree.memory().prefetcher(hash_of);
     while let Some(next) = entry(count) {
+        if let Some(ahead) = entry(count + PAYLOAD_PREFETCH_DISTANCE) {
+            let payload = ahead.entry.payload();
+            prefetch_all(&payload[..payload.len().min(MAX_PREFETCHED_PAYLOAD_BYTES)]);
+        }
         prefetcher.advance(count);
         let was_in_batch = stepping.applier.is_in_batch;
         // An atomic batch shares no step with other entries, as the hook has to know where it begins and ends.
@@ -172,7 +180,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     stepping: &mut Stepping<'_, S, R, M>,
     next: &Next<'_, S, R, M>,
-    reply: &mut impl FnMut(&Entry, M::Reply),
+    reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
     below: &Lookups<'_, S, R, M>,
 ) -> Result<Ran, Blocked> {
     if !is_hook_ready(core, next) {
@@ -199,13 +207,13 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
         Content::Empty | Content::Configuration(_) => (None, None),
     };
     let added = stepping.add(applicable, is_held, summary);
-    let mut wants_pin = false;
-    if let Some(requests) = requests {
-        let state = stepping.applier.scratch.state(below);
-        wants_pin = M::answer(requests, answer, added.is_buffered.then_some(&state));
-    } else if let Some(answer) = answer {
-        reply(entry, answer);
-    }
+    let state = stepping.applier.scratch.state(below);
+    let state = added.is_buffered.then_some(&state);
+    let wants_pin = match (requests, answer) {
+        (Some(requests), answer) => M::answer(requests, answer, state),
+        (None, Some(answer)) => reply(entry, answer, state.map(|state| state as &dyn Records)),
+        (None, None) => false,
+    };
     Ok(Ran {
         has_room: added.has_room,
         wants_pin,
@@ -274,7 +282,10 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
     }
 
     /// Applies some of a range's next entries, which the ring reports committed, and returns how many: at least one.
-    /// Adds the machine's replies to `replies`, each with its index. Call [`Self::with_memory`] first.
+    /// Call [`Self::with_memory`] first.
+    ///
+    /// `reply` gets the machine's reply to each command, and the state after it unless that is only readable once the step
+    /// has ended. If it returns true, the step ends with that entry.
     ///
     /// # Errors
     /// The range must stop.
@@ -282,7 +293,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
         &mut self,
         range: u32,
         entries: &[Arc<Entry>],
-        replies: &mut Vec<(u64, M::Reply)>,
+        reply: impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool + MaybeSend,
     ) -> Result<usize> {
         let committed = |at: usize| {
             entries.get(at).map(|entry| Next {
@@ -292,7 +303,6 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
                 submission: None,
             })
         };
-        let reply = |entry: &Entry, reply| replies.push((entry.index, reply));
         let count = apply_some(self.core(), self.applier(), committed, reply).await?;
         self.freeze_if_full();
         Ok(count)

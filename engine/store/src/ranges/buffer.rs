@@ -10,9 +10,12 @@ use hashbrown::HashTable;
 
 use super::Action;
 use crate::db::Meta;
+use crate::prefetch::prefetch_all;
 
 /// What a write takes in a memtable besides its key and value, at most.
 const RECORD_BYTES: usize = 64;
+/// The processor prefetches the rest of a longer value by itself.
+const MAX_PREFETCHED_BYTES: usize = 1024;
 
 /// See the module. It holds no range deletes.
 #[derive(Default)]
@@ -70,9 +73,9 @@ impl WriteBuffer {
         Some(self.writes[self.position(hash, key)?].value.as_ref())
     }
 
-    /// Adds a put or a delete of a key with this hash. Returns whether it is the first write to the key.
+    /// Adds a put or a delete of a key with this hash.
     #[inline]
-    pub(super) fn insert(&mut self, hash: u64, key: &[u8], action: Action, is_blind: bool) -> bool {
+    pub(super) fn insert(&mut self, hash: u64, key: &[u8], action: Action, is_blind: bool) {
         debug_assert!(!matches!(action, Action::DeleteUpto(_)));
         let value = match action {
             Action::Put(value, meta) => Some((value, meta)),
@@ -83,7 +86,7 @@ impl WriteBuffer {
             let write = &mut self.writes[at];
             self.bytes -= len_of(write.value.as_ref());
             (write.value, write.is_blind) = (value, write.is_blind || is_blind);
-            return false;
+            return;
         }
         self.bytes += key.len() + RECORD_BYTES;
         let (writes, start) = (&mut self.writes, self.keys.len());
@@ -95,7 +98,20 @@ impl WriteBuffer {
             value,
             is_blind,
         });
-        true
+    }
+
+    /// The hash of a key, by its position in [`Self::writes`].
+    #[inline]
+    pub(super) fn hash_at(&self, at: usize) -> Option<u64> {
+        self.writes.get(at).map(|write| write.hash)
+    }
+
+    /// Prefetches a value, by its position in [`Self::writes`].
+    #[inline]
+    pub(super) fn prefetch_value(&self, at: usize) {
+        if let Some((value, _)) = self.writes.get(at).and_then(|write| write.value.as_ref()) {
+            prefetch_all(&value[..value.len().min(MAX_PREFETCHED_BYTES)]);
+        }
     }
 
     pub(super) fn writes(&self) -> impl Iterator<Item = Write<'_>> {

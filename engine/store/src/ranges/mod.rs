@@ -37,6 +37,7 @@ use crate::db::{Core, Entry};
 use crate::lsm::manifest::Manifest;
 use crate::{Error, ErrorKind, Result};
 
+pub use apply::MAX_STEP_ENTRIES;
 pub use changes::{Action, Changes, Savepoint};
 pub use handle::{OpeningRanges, RangeDb, WeakRangeDb};
 pub use hook::{ApplyHook, Journaled};

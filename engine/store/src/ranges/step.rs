@@ -169,12 +169,8 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Stepping<'a, S, R, M> {
         let step = &mut *self.applier.scratch;
         step.record(next, is_held, summary);
         if !is_direct {
-            let memory = self.core.tree.memory();
             step.changes.drain(|key, action, is_blind| {
-                let hash = hash_key(key);
-                if step.writes.insert(hash, key, action, is_blind) {
-                    memory.prefetch_bucket(hash);
-                }
+                step.writes.insert(hash_key(key), key, action, is_blind);
             });
         }
         step.changes.clear();
@@ -311,7 +307,11 @@ fn overwrite<S: Storage, R: Runtime, M: Machine>(
 ) {
     let blind_writes = &core.layer.blind_writes;
     let mut group = writer.in_place(&core.tree, blind_writes.floor());
-    for write in writes.writes() {
+    // By the end of a long step, much of what it has touched has left the processor's cache.
+    let mut prefetcher = core.tree.memory().prefetcher(|at| writes.hash_at(at));
+    for (at, write) in writes.writes().enumerate() {
+        prefetcher.advance(at);
+        writes.prefetch_value(at + 2);
         let seq = group.write(write.hash, write.key, write.value);
         if write.is_blind {
             blind_writes.mark(seq);

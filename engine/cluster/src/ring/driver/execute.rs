@@ -9,6 +9,7 @@ use super::backlog::Backlog;
 use super::batch::{Batch, Executed};
 use super::clients::{Kind, Op};
 use super::inner::Inner;
+use super::payloads::PayloadEncoder;
 use super::route::Route;
 use super::scatter::Scattered;
 use super::view::Consistency;
@@ -159,9 +160,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         // The replies of parts follow those of whole commands.
         let mut replies: Vec<Option<Reply>> = vec![None; commands.len()];
         let mut ops = Vec::with_capacity(commands.len());
+        let mut encoder = PayloadEncoder::new(commands, routes);
         for (place, (command, route)) in routed() {
             if let Route::Range(range) = *route {
-                match self.operation_on(range, place, command, bounds) {
+                let payload = || encoder.encode(command, bounds);
+                match self.operation_with(range, place, command, bounds, payload) {
                     Ok(op) => ops.push(op),
                     Err(reply) => replies[place] = Some(reply),
                 }
@@ -220,11 +223,23 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &'a Command,
         bounds: Option<Bounds>,
     ) -> Result<Op<'a>, Reply> {
+        let payload = || bounded_payload(command, bounds);
+        self.operation_with(range, place, command, bounds, payload)
+    }
+
+    fn operation_with<'a>(
+        &self,
+        range: RangeId,
+        place: usize,
+        command: &'a Command,
+        bounds: Option<Bounds>,
+        payload: impl FnOnce() -> Bytes,
+    ) -> Result<Op<'a>, Reply> {
         if bounds.is_none() && command.semantics() >= 3 {
             return Err(NOT_UPGRADED);
         }
         let (kind, payload) = match command.needs_entry() {
-            true => (Kind::Write, bounded_payload(command, bounds)),
+            true => (Kind::Write, payload()),
             false => (Kind::Read, Bytes::new()),
         };
         let fits = self.store.check_needs(command, &payload, bounds);

@@ -136,14 +136,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     pub(super) fn now(&self) -> Now {
         Now {
-            // Never zero, which a replica takes for "not begun".
-            monotonic_ms: self.runtime.monotonic().as_millis() as u64 + 1,
+            monotonic_ms: self.now_ms(),
             wall_ms: self.runtime.wall_ms(),
         }
     }
 
     pub(super) fn now_ms(&self) -> u64 {
-        self.now().monotonic_ms
+        // Never zero, which a replica takes for "not begun".
+        self.runtime.monotonic().as_millis() as u64 + 1
     }
 
     pub(super) async fn sleep_ms(&self, time_ms: u64) {
@@ -228,14 +228,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Yields, so that other ready tasks can add to the gathered effects, and carries them out: one write to the log
-    /// and one packet to each node serve all of them. If this is dropped meanwhile, the next call or the next tick does
-    /// it.
+    /// and one packet to each node serve all of them. If this is dropped meanwhile, the next packet or the next tick
+    /// does it.
     pub(super) async fn carry_out_gathered(self: &Arc<Self>) {
         self.runtime.let_others_go().await;
         for place in 0..self.shards.len() {
-            let mut out = Outbox::default();
             let mut shard = self.shards[place].lock();
             if shard.has_gathered() {
+                let mut out = Outbox::default();
                 shard.flush(self.now(), &mut out);
                 drop(shard);
                 self.carry_out(place, out);

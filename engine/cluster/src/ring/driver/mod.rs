@@ -31,6 +31,7 @@ mod notices;
 mod open;
 mod options;
 mod others;
+mod payloads;
 mod quota;
 mod read;
 mod readiness;

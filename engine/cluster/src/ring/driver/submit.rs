@@ -27,6 +27,8 @@ struct Requests<'a, S: Storage, R: Runtime> {
     /// The indexes of each one's operations.
     all: Vec<&'a [usize]>,
     riding: Riding<S, R>,
+    /// Whether they are the first to gather in some shard. Otherwise another task is about to carry out their effects.
+    are_first: bool,
 }
 
 impl<S: Storage, R: Runtime> Shard<S, R> {
@@ -162,7 +164,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .collect();
         rest.sort_by_key(|&index| (self.shard_of(ops[index].range), ops[index].range));
         let requests = self.submit(ops, &rest, how);
-        if !rest.is_empty() {
+        if requests.are_first {
             self.carry_out_gathered().await;
         }
         if let Some(appended) = appended {
@@ -193,6 +195,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             round: Round::new(0),
             all: Vec::new(),
             riding: Vec::new(),
+            are_first: false,
         };
         let shard_of = |index: usize| self.shard_of(ops[index].range);
         let mut elsewhere = Vec::new();
@@ -200,6 +203,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             indexes.chunk_by(|&a, &b| ops[a].range == ops[b].range || shard_of(a) == shard_of(b))
         {
             self.gather(shard_of(of_shard[0]), |shard, now| {
+                requests.are_first |= !shard.has_gathered();
                 let groups = of_shard.chunk_by(|&a, &b| ops[a].range == ops[b].range);
                 elsewhere.extend(
                     groups.filter(|group| !shard.submit(now, (ops, group), how, &mut requests)),

@@ -48,8 +48,8 @@ use trilith_redis::command::{Commands, Reply, is_step_back};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Db, Options};
 use trilith_store::ranges::{
-    Applied, Counts, Ingest, LogOperation, OpeningRanges, RangeDb, Ranges, Replacement, Span,
-    StoredHardState, StoredRange,
+    Applied, Counts, Ingest, LogOperation, MAX_STEP_ENTRIES, OpeningRanges, RangeDb, Ranges,
+    Replacement, Span, StoredHardState, StoredRange,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_store::turns::Turns;
@@ -277,27 +277,22 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
                 if steps_back(first) {
                     self.inner.steps_back.fetch_add(1, SeqCst);
                 }
-                // A step back is counted, and a rider starts, when everything before it is visible.
-                let upto = riders.first().map_or(Index::MAX, |(after, _)| after.index);
+                // A step back is counted when everything before it is visible.
                 let is_history = self.is_history(range, first);
                 let joins = |next: &&Arc<Entry>| {
-                    next.index <= upto
-                        && !steps_back(next)
-                        && (!is_history || self.is_history(range, next))
+                    !steps_back(next) && (!is_history || self.is_history(range, next))
                 };
-                let step = &left[..=others.iter().take_while(joins).count()];
+                let others = others.iter().take(MAX_STEP_ENTRIES - 1);
+                let step = &left[..=others.take_while(joins).count()];
                 let replaying = is_history.then(|| self.begin_replaying());
-                let count = applying.apply(range, step, &mut replies).await?;
+                let applied = applying.apply(range, step, |entry, reply, state| {
+                    replies.push((entry.index, reply));
+                    self.run_riders(&mut riders, entry, state)
+                });
+                let count = applied.await?;
                 drop(replaying);
-                let last = &left[count - 1];
-                let due = riders.partition_point(|(after, _)| after.index <= last.index);
-                for (_, rider) in riders[..due]
-                    .iter()
-                    .filter(|(after, _)| *after == last.id())
-                {
-                    self.start_rider(rider, last.time_ms);
-                }
-                (left, riders) = (&left[count..], &riders[due..]);
+                self.pin_riders(&mut riders, &left[count - 1]);
+                left = &left[count..];
             }
         }
         Ok(replies)
@@ -318,7 +313,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         for entry in entries {
             if !entry.is_command() {
                 let mut applying = ranges.begin_apply().await?.with_memory().await?;
-                (applying.apply(META, std::slice::from_ref(entry), &mut replies)).await?;
+                (applying.apply(META, std::slice::from_ref(entry), |_, _, _| false)).await?;
                 continue;
             }
             // This may take long, so it runs before the right to apply is taken, which all ranges need.

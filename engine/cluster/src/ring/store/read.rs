@@ -154,12 +154,16 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         overlay.read(command, &scope).await
     }
 
-    fn scope_of_read(&self, command: &Command, now_ms: u64, streams: bool) -> Scope {
-        // A read has no entry, and so no seed: the host has one for those that pick at random.
-        let seed = match command.unwrapped().1 {
+    /// A read has no entry, and so no seed: the host has one for those that pick at random.
+    pub(super) fn seed_of_read(&self, command: &Command) -> u64 {
+        match command.unwrapped().1 {
             Command::Call(_) | Command::Exec(_) => self.db().runtime().seed(),
             _ => 0,
-        };
+        }
+    }
+
+    fn scope_of_read(&self, command: &Command, now_ms: u64, streams: bool) -> Scope {
+        let seed = self.seed_of_read(command);
         Scope {
             streams,
             bounds: Bounds::of(Quota::Memory(self.command_bytes())),

@@ -5,9 +5,11 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::RangeStore;
+use crate::ring::entry::{Entry, EntryExt as _};
 use crate::ring::ids::LogId;
 use trilith_redis::command::{Command, Reads, Reply, Scope, read_now};
 use trilith_store::db::Pin;
+use trilith_store::ranges::Records;
 use trilith_store::{Result, Runtime, Storage};
 
 /// A rider, and the entry of the write before it.
@@ -37,20 +39,50 @@ impl<S: Storage, R: Runtime> Rider<S, R> {
     }
 }
 
+/// The first of `riders`, if it follows this entry. Removes those whose entries were replaced.
+fn next_rider<'a, S: Storage, R: Runtime>(
+    riders: &mut &'a [PlacedRider<S, R>],
+    entry: &Entry,
+) -> Option<&'a Rider<S, R>> {
+    while let [(after, rider), rest @ ..] = *riders
+        && after.index <= entry.index
+    {
+        if *after == entry.id() {
+            return Some(rider);
+        }
+        *riders = rest;
+    }
+    None
+}
+
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Runs a rider whose entry is the last one that its range has applied, or pins the state for it.
-    pub(super) fn start_rider(&self, rider: &Rider<S, R>, time_ms: u64) {
-        let scope = Scope::of_short_read(
-            self.mode(),
-            time_ms,
-            self.db().runtime().seed(),
-            rider.streams,
-        );
-        let progress = match read_now(&rider.command, self.overlay().records(), scope) {
-            Some((reply, reads)) => Progress::Done(reply, reads),
-            None => Progress::Pinned(self.ranges().pin(), time_ms),
-        };
-        *rider.progress.lock() = Some(progress);
+    /// Runs the riders of an entry on the state after it, and removes them from `riders`. Returns whether one is left
+    /// that needs [a pin](Self::pin_riders).
+    pub(super) fn run_riders(
+        &self,
+        riders: &mut &[PlacedRider<S, R>],
+        entry: &Entry,
+        state: Option<&dyn Records>,
+    ) -> bool {
+        while let Some(rider) = next_rider(riders, entry) {
+            let seed = self.seed_of_read(&rider.command);
+            let scope = Scope::of_short_read(self.mode(), entry.time_ms, seed, rider.streams);
+            let read = state.and_then(|state| read_now(&rider.command, state, scope));
+            let Some((reply, reads)) = read else {
+                return true;
+            };
+            *rider.progress.lock() = Some(Progress::Done(reply, reads));
+            riders.split_off_first();
+        }
+        false
+    }
+
+    /// Pins the state for the remaining riders of the last entry that their range has applied, and removes them.
+    pub(super) fn pin_riders(&self, riders: &mut &[PlacedRider<S, R>], entry: &Entry) {
+        while let Some(rider) = next_rider(riders, entry) {
+            *rider.progress.lock() = Some(Progress::Pinned(self.ranges().pin(), entry.time_ms));
+            riders.split_off_first();
+        }
     }
 
     /// The reply to a rider; `None` if its entry has not been applied here.

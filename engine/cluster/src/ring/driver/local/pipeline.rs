@@ -11,6 +11,7 @@ use super::super::batch::{Batch, Executed};
 use super::super::clients::{Kind, Op};
 use super::super::execute::{NO_LEADER, UNKNOWN};
 use super::super::inner::Inner;
+use super::super::payloads::small_bytes;
 use super::super::rounds::COMMAND_BYTES;
 use super::super::route::Route;
 use super::super::view::Consistency;
@@ -20,13 +21,10 @@ use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
 use crate::ring::store::{LocalEntry, Submission, Ticket};
 use trilith_redis::command::{
-    Answer, Command, MAX_SHARED_BYTES, Pipeline, ReadOptions, Reply, bounded_payload, put_payload,
+    Answer, Command, Pipeline, ReadOptions, Reply, bounded_payload, put_payload,
 };
 use trilith_store::db::Pin;
 use trilith_store::{Runtime, Storage};
-
-/// About what a payload has besides the arguments of its command.
-const PAYLOAD_OVERHEAD_BYTES: usize = 32;
 
 /// A command of the pipeline.
 struct Planned {
@@ -131,10 +129,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Encodes the writes. `None` if a command cannot be logged as it is.
     fn plan(&self, commands: &[Command], routes: &[Route]) -> Option<Plan> {
         let bounds = Some(self.bounds()?);
-        let small_bytes = |command: &Command| {
-            Some(command.argument_bytes() + PAYLOAD_OVERHEAD_BYTES)
-                .filter(|&bytes| bytes < MAX_SHARED_BYTES)
-        };
         let capacity = small_bytes(&commands[0]).unwrap_or(0) * commands.len().min(64);
         let mut payloads = Vec::with_capacity(capacity);
         let mut planned = Vec::with_capacity(commands.len());
