@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use trilith::command::Reply;
 use trilith::ring::NodeId;
 use trilith::ring::meta::Proposal;
+use trilith::ring::replica::Replica;
 
 use super::Request;
 use crate::server::Member;
@@ -66,14 +67,42 @@ pub(super) async fn run(member: &Member) -> Reply {
     Reply::OK
 }
 
-/// This node, and the others that are reachable and can lead.
+/// The nodes that are reachable and can lead.
 async fn candidates(member: &Member) -> Vec<NodeId> {
-    let replies = Broadcast::Sentinel(Request::Candidate).send(member).await;
-    let others = replies.into_iter().filter_map(|reply| match reply {
-        Reply::Int(node) => Some(NodeId(node.cast_unsigned())),
-        _ => None,
-    });
-    others.chain([member.id()]).collect()
+    let mut skewed = ask_for_nodes(member, Request::Skewed).await;
+    skewed.extend(skewed_followers(member));
+    let mut candidates = ask_for_nodes(member, Request::Candidate).await;
+    candidates.push(member.id());
+    candidates.retain(|node| !skewed.contains(node));
+    candidates
+}
+
+pub(super) fn skewed_followers(member: &Member) -> Vec<NodeId> {
+    member
+        .inspect(0, Replica::skewed_followers)
+        .unwrap_or_default()
+}
+
+pub(super) fn encode_nodes(nodes: &[NodeId]) -> Reply {
+    Reply::Array(
+        nodes
+            .iter()
+            .map(|node| Reply::Int(node.0.cast_signed()))
+            .collect(),
+    )
+}
+
+/// The nodes that the other members name in their replies to a request.
+async fn ask_for_nodes(member: &Member, request: Request) -> Vec<NodeId> {
+    let mut nodes = Vec::new();
+    for reply in Broadcast::Sentinel(request).send(member).await {
+        let Reply::Array(ids) = reply else { continue };
+        nodes.extend(ids.iter().filter_map(|id| match id {
+            Reply::Int(node) => Some(NodeId(node.cast_unsigned())),
+            _ => None,
+        }));
+    }
+    nodes
 }
 
 /// The voter among the candidates that the map prefers least, so that repeated failovers reach every voter in turn.
@@ -96,7 +125,12 @@ fn choose(member: &Member, candidates: &[NodeId]) -> Result<NodeId, Reply> {
 /// the new leader would hand back.
 pub(super) fn hand_over(member: &Member) {
     let preferred = voters(member).first().copied();
-    if member.leads(0) && preferred.is_some_and(|node| node != member.id()) {
+    let view = member.view();
+    let is_current = view
+        .map
+        .as_ref()
+        .is_some_and(|map| map.holders(0).first() == preferred.as_ref());
+    if member.leads(0) && is_current && preferred.is_some_and(|node| node != member.id()) {
         member.hand_over(0, preferred);
     }
 }

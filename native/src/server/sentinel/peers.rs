@@ -23,6 +23,8 @@ pub enum Request {
     HandOver,
     /// Asks for a node's ID, or null if it cannot lead: it cannot write to its disk, or is shutting down.
     Candidate,
+    /// Asks the leader for the IDs of the followers whose clocks are skewed.
+    Skewed,
 }
 
 impl Request {
@@ -43,7 +45,8 @@ impl Request {
                 Reply::OK
             }
             Self::Candidate if member.trouble().is_some() || shared.is_leaving() => Reply::Null,
-            Self::Candidate => Reply::Int(member.id().0.cast_signed()),
+            Self::Candidate => failover::encode_nodes(&[member.id()]),
+            Self::Skewed => failover::encode_nodes(&failover::skewed_followers(member)),
         }
     }
 }

@@ -208,7 +208,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.range_statuses()
     }
 
-    /// Lets the simulator's checks look at the replica of a range on this node: its term, log, configuration and flags.
+    /// Lets the host look at the replica of a range on this node: its term, log, configuration and flags.
     /// The replica is locked meanwhile, so `look` must not call the driver. `None` if there is none.
     pub fn inspect<O>(&self, range: RangeId, look: impl FnOnce(&Replica) -> O) -> Option<O> {
         let shard = self.inner.shards[self.inner.shard_of(range)].lock();

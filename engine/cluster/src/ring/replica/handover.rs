@@ -178,10 +178,25 @@ impl Replica {
     /// median.
     fn could_lead(&self, leadership: &Leadership, node: NodeId, median_skew_ms: i64) -> bool {
         leadership.followers.get(&node).is_some_and(|follower| {
-            let skew_ms = (follower.skew_ms - median_skew_ms).unsigned_abs();
             let is_sound = follower.nonce.is_none() && !follower.is_read_only;
-            is_sound && skew_ms <= self.options.skew_ms && self.has_heard(follower)
+            is_sound && !self.is_skewed(follower, median_skew_ms) && self.has_heard(follower)
         })
+    }
+
+    fn is_skewed(&self, follower: &Follower, median_skew_ms: i64) -> bool {
+        follower.skew_ms.abs_diff(median_skew_ms) > self.options.skew_ms
+    }
+
+    /// The followers that would hand leadership back because of their clocks. Empty unless this is the leader.
+    pub fn skewed_followers(&self) -> Vec<NodeId> {
+        let Role::Leader(leadership) = &self.role else {
+            return Vec::new();
+        };
+        let median = leadership.median_skew_ms();
+        let skewed = self
+            .followed()
+            .filter(|follower| self.is_skewed(follower, median));
+        skewed.map(|follower| follower.member.node).collect()
     }
 
     /// Once a second, hands leadership over if placement, the clocks or a full disk call for it.

@@ -208,3 +208,18 @@ fn libraries_are_archived_by_a_clock_that_steps_back() {
     let time_ms = cluster.node(0).inner.time_of_keys();
     assert!(time_ms.abs_diff(cluster.runtime.wall_ms()) < 1_000);
 }
+
+#[test]
+fn a_leader_names_the_followers_whose_clocks_keep_them_from_taking_over() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    let skewed = || {
+        cluster
+            .node(leader)
+            .inspect(0, replica::Replica::skewed_followers)
+    };
+    assert_eq!(skewed(), Some(vec![]));
+    cluster.machines[follower].process.skew_wall(3_600_000);
+    cluster.pass(500);
+    assert_eq!(skewed(), Some(vec![cluster.node(follower).id()]));
+}
