@@ -227,7 +227,12 @@ impl Replica {
         // No replica follows a removed leader. All that it has accepted is committed, and answered once it is applied.
         let is_out = leadership.out_since_ms.is_some();
         let is_new = now_ms < leadership.since_ms + election_ms;
-        if !is_new && !is_out && !self.is_confirmed(leadership) && !stays {
+        // Stepping down would end the snapshot, and the next term would do the same.
+        let is_sending = leadership.followers.values().any(|follower| {
+            matches!(&follower.pace, Pace::Snapshot(outgoing) if outgoing.blocks_link(now_ms))
+                && self.log.configuration().is_voter(follower.member.node)
+        });
+        if !is_new && !is_out && !is_sending && !self.is_confirmed(leadership) && !stays {
             return self.resign("too few follow it");
         }
         if self.stood_still {

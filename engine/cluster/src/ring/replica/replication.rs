@@ -17,7 +17,7 @@ const STALLED_MOST: u32 = 3;
 
 /// A message is given one more heartbeat to be stored for each so many bytes. Copies of a large entry that is still on
 /// its way would only delay it further.
-const BYTES_PER_HEARTBEAT: usize = 1 << 20;
+pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
 
 /// How many bytes of entries learners may still be sent, and have been sent.
 pub(super) struct Feed {

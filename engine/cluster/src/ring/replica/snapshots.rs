@@ -3,6 +3,7 @@
 use bytes::Bytes;
 
 use super::leadership::{Follower, Pace};
+use super::replication::BYTES_PER_HEARTBEAT;
 use super::{Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId, NodeId};
@@ -36,9 +37,26 @@ pub(super) struct Outgoing {
     is_reading: bool,
     /// Heartbeats since something moved.
     idle: u32,
+    /// The last part with a large value, and the time by which it should have arrived.
+    large_part: Option<(u64, u64)>,
 }
 
 impl Outgoing {
+    /// Whether a large part may still be on its way. Heartbeats wait behind it, so the follower cannot answer them.
+    pub(super) fn blocks_link(&self, now_ms: u64) -> bool {
+        self.large_part
+            .is_some_and(|(number, until_ms)| self.wanted <= number && now_ms < until_ms)
+    }
+
+    /// Gives a large part time in proportion to its size. Repeats get none, or a dead follower would always count.
+    fn allow_transfer(&mut self, number: u64, now_ms: u64, transfer_ms: u64) {
+        if transfer_ms > 0 && self.idle < REPEAT_AFTER {
+            let earlier = self.large_part.filter(|_| self.blocks_link(now_ms));
+            let from_ms = earlier.map_or(now_ms, |(_, until_ms)| until_ms);
+            self.large_part = Some((number, from_ms + transfer_ms));
+        }
+    }
+
     /// Whether a follower that has stored this much no longer needs it.
     pub(super) fn is_behind(&self, stored: Index) -> bool {
         self.head
@@ -64,6 +82,7 @@ impl Replica {
             known: 0,
             is_reading: false,
             idle: 0,
+            large_part: None,
         }));
         self.out.push(Effect::SnapshotOpen { id });
     }
@@ -126,7 +145,8 @@ impl Replica {
     }
 
     pub(super) fn snapshot_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
-        let terms = self.log.terms().to_vec();
+        let (terms, now_ms) = (self.log.terms().to_vec(), self.now.monotonic_ms);
+        let transfer_ms = (bytes.len() / BYTES_PER_HEARTBEAT) as u64 * self.options.heartbeat_ms;
         let Some((member, outgoing)) = self.outgoing(id) else {
             return;
         };
@@ -134,6 +154,7 @@ impl Replica {
         outgoing.known = outgoing.known.max(number + u64::from(!last));
         if let Some(head) = outgoing.head.clone().filter(|_| number == outgoing.next) {
             outgoing.next += 1;
+            outgoing.allow_transfer(number, now_ms, transfer_ms);
             let chunk = Chunk {
                 head,
                 number,
@@ -176,7 +197,10 @@ impl Replica {
             let Pace::Snapshot(outgoing) = &mut follower.pace else {
                 continue;
             };
-            if outgoing.is_reading || outgoing.head.is_none() {
+            if outgoing.is_reading
+                || outgoing.head.is_none()
+                || outgoing.blocks_link(self.now.monotonic_ms)
+            {
                 continue;
             }
             outgoing.idle += 1;

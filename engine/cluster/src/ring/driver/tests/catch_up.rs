@@ -114,3 +114,47 @@ fn a_large_entry_is_not_sent_again_while_it_may_be_on_its_way() {
     cluster.pass(1_000);
     assert_eq!((sent() - before) / BYTES, 1);
 }
+
+/// A cluster whose leader has just sent a large part of a snapshot to its only follower, which is paused as a slow link
+/// would delay it. Returns these two nodes.
+fn sending_a_large_part() -> (Cluster, usize, usize) {
+    const BYTES: usize = 16 << 20;
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.wal_retention = 0;
+    (0..3).for_each(|node| cluster.restart(node));
+    cluster.pass(5_000);
+    let (leader, follower) = cluster.leader_and_follower();
+    let id = cluster.node(follower).id();
+    cluster.kill(follower);
+    cluster.pass(1_000);
+    let set = format!("SET large {}", "x".repeat(BYTES));
+    assert_eq!(cluster.ask(leader, &set), Reply::OK);
+    fill(&cluster, leader, 0..500);
+    let before = cluster.wire.sent_bytes(id);
+    cluster.restart(follower);
+    while cluster.wire.sent_bytes(id) < before + BYTES {
+        cluster.pass(1);
+    }
+    cluster.machines[follower].process.pause();
+    cluster.kill(3 - leader - follower);
+    assert_eq!(cluster.node(leader).stats().snapshots, 1);
+    (cluster, leader, follower)
+}
+
+#[test]
+fn a_leader_stays_while_a_large_part_of_a_snapshot_is_on_its_way() {
+    let (cluster, leader, follower) = sending_a_large_part();
+    cluster.pass(1_200);
+    assert!(cluster.node(leader).leads(0));
+    cluster.machines[follower].process.resume();
+    await_keys(&cluster, follower, 501);
+    assert_eq!(cluster.node(leader).stats().snapshots, 1);
+    assert_eq!(cluster.ask(leader, "SET small 1"), Reply::OK);
+}
+
+#[test]
+fn a_leader_steps_down_if_a_large_part_of_a_snapshot_never_arrives() {
+    let (cluster, leader, _) = sending_a_large_part();
+    cluster.pass(2_500);
+    assert!(!cluster.node(leader).leads(0));
+}
