@@ -90,10 +90,12 @@ fn apply_rest(
 ) -> Outcome<Summary> {
     catch_up(feed, copier)?;
     feed.finish(copier)?;
-    // A source that was demoted meanwhile refuses writes too, while its successor accepts them.
+    let keys = copier.target_keys()?;
+    // A source that was demoted meanwhile refuses writes too, while its successor accepts them. This comes after the
+    // last request to the target, which may hang.
     copier.source.check_is_primary()?;
     Ok(Summary {
-        keys: copier.target_keys()?,
+        keys,
         source_keys: copier.source.databases()?.values().sum(),
         takeover_ms: began.elapsed().as_millis() as u64,
         skipped: copier.run.folder.state.skipped.clone(),
