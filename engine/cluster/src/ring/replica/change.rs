@@ -127,9 +127,11 @@ impl Replica {
     /// Whether a learner is close enough to the log's end to vote without delaying the others.
     pub fn has_caught_up(&self, node: NodeId) -> bool {
         self.follower(node).is_some_and(|follower| {
+            // In a short log, even a learner that still waits for its snapshot is close to the end.
+            let has_data = follower.stored >= follower.member.incarnation.index;
             let is_close = follower.stored + CAUGHT_UP_WITHIN >= self.log.last().index;
             let counts = follower.nonce.is_none() && !follower.is_read_only;
-            is_close && counts && self.has_heard(follower)
+            has_data && is_close && counts && self.has_heard(follower)
         })
     }
 
