@@ -54,6 +54,7 @@ impl Digest {
                 // These are left out of the digest.
                 Said::Led(_)
                 | Said::Quota(_)
+                | Said::LargeTransfer(_)
                 | Said::Inquiry(_)
                 | Said::Status { .. }
                 | Said::Watches { .. }

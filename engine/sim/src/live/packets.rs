@@ -97,7 +97,9 @@ pub(super) fn gist(said: &Said) -> Gist {
         Said::Map(map) => ("map", None, 0, map.version),
         Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
         Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
-        Said::Greeting | Said::Watches { .. } | Said::AskedHost { .. } => ("greeting", None, 0, 0),
+        Said::Greeting | Said::Watches { .. } | Said::AskedHost { .. } | Said::LargeTransfer(_) => {
+            ("greeting", None, 0, 0)
+        }
         Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
     };
     Gist {
@@ -186,6 +188,7 @@ pub(super) fn view(said: &Said) -> MessageView {
         Said::Watches { .. } | Said::AskedHost { .. } => Vec::new(),
         Said::Led(led) => vec![("ranges", led.len().to_string())],
         Said::Waiting(waiters) => vec![("waiters", waiters.len().to_string())],
+        Said::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
         Said::Quota(bytes) => vec![("quota", bytes.to_string())],
         Said::Greeting => Vec::new(),
     };

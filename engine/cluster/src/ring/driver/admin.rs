@@ -87,6 +87,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     }
                 }
                 Said::Quota(bytes) => self.note_quota(from, bytes),
+                Said::LargeTransfer(bytes) => self.grant_slack(bytes),
                 Said::Watches { ended, renewed } => self.take_watches(from, &ended, &renewed),
                 Said::AskedHost { request, payload } => self.serve_host(from, request, payload),
                 Said::Waiting(waiters) => self.note_waiters(from, waiters),

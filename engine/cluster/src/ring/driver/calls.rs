@@ -41,6 +41,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Result<T, Outcome> {
         let payload = encode(&procedure);
         drop(procedure);
+        let _large = self.announce_write(payload.len()).await;
         let call = |request| {
             NodeInput::Call(Forwarded {
                 request,

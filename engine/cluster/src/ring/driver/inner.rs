@@ -20,6 +20,7 @@ use super::read::Remote;
 use super::scripts::Scripts;
 use super::service::Service;
 use super::shard::{Outbox, Shard};
+use super::slack::{LARGE_BYTES, Slack};
 use super::view::View;
 use super::watches::Watches;
 use crate::ring::effect::{Effect, Now, Outcome};
@@ -50,6 +51,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) view: ArcSwap<View>,
     pub(super) known: Mutex<Known>,
     pub(super) heard: Mutex<Heard>,
+    pub(super) slack: Mutex<Slack>,
     /// [`Heard::smallest_quota`], for writers, which do not take that lock.
     pub(super) smallest_quota: AtomicU64,
     /// Ranges under exclusive ownership.
@@ -80,7 +82,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) is_updating_map: AtomicBool,
     /// When the ranges were last looked at, by the monotonic clock.
     pub(super) looked_ms: AtomicU64,
-    /// Leadership has changed since then.
+    /// Leadership or slack has changed since then.
     pub(super) must_look: AtomicBool,
     /// The shards have been told that the store takes no writes at present.
     is_read_only: AtomicBool,
@@ -113,6 +115,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             view: ArcSwap::from_pointee(View::unknown(id)),
             known: Mutex::default(),
             heard: Mutex::default(),
+            slack: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),
             local: LocalPath::default(),
             scripts: Scripts::default(),
@@ -412,6 +415,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let asked = packet.said.iter().map(Said::forwarded_count).sum();
         if asked > 0 {
             self.counters.forwards.add(asked);
+        }
+        if let Some(bytes @ LARGE_BYTES..) = packet.said.iter().map(Said::data_bytes).max() {
+            self.request_slack(bytes);
         }
         self.transport.send(packet);
     }

@@ -169,7 +169,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // Keys of these ranges may have expired long ago.
             self.store.commands().note_deadline(0);
         }
-        let patience_ms = 2 * self.options.ring.election_ms;
+        let slack_ms = self.slack_ms();
+        let patience_ms = 2 * self.options.ring.election_ms + slack_ms;
         let (mut silent, mut claims) = {
             let heard = self.heard.lock();
             let mut claims = looked.claims.clone();
@@ -197,7 +198,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if has_failed {
             silent.insert(self.id);
         }
-        self.tell_shards(&claims, &silent, &looked);
+        self.tell_shards(&claims, &silent, slack_ms, &looked);
         if let Some(map) = &known.map {
             self.publish(map, &claims, silent, looked.progress());
             let must_tell = !has_failed && (looked.led != known.led || now_ms >= known.tell_ms);
@@ -233,17 +234,24 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         &self,
         claims: &SortedMap<RangeId, (Term, NodeId)>,
         silent: &SortedSet<NodeId>,
+        slack_ms: u64,
         looked: &Looked,
     ) {
         let moving = looked.progress().moving;
         let elsewhere = claims.iter().filter(|(_, (_, node))| *node != self.id);
         let leaders: SortedMap<RangeId, (Term, NodeId)> =
             elsewhere.map(|(&range, &claim)| (range, claim)).collect();
+        let leader_slack_ms: SortedMap<NodeId, u64> = (self.heard.lock().times_ms())
+            .filter(|(node, _)| !silent.contains(node))
+            .map(|(node, heard_ms)| (node, self.slack.lock().for_silence_since(heard_ms)))
+            .collect();
         for (shard, progress) in self.shards.iter().zip(&looked.progress) {
             let others = Others {
                 leaders: leaders.clone(),
                 silent: silent.clone(),
                 moving: moving - progress.moving,
+                slack_ms,
+                leader_slack_ms: leader_slack_ms.clone(),
             };
             shard.lock().node.note_others(others);
         }

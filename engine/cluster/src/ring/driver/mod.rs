@@ -46,6 +46,7 @@ mod scatter;
 mod scripts;
 mod service;
 mod shard;
+mod slack;
 mod submit;
 mod sweep;
 mod tick;

@@ -79,6 +79,13 @@ impl Heard {
             .collect()
     }
 
+    /// When each member was last heard from.
+    pub(super) fn times_ms(&self) -> impl Iterator<Item = (NodeId, u64)> + '_ {
+        self.nodes
+            .iter()
+            .map(|(&node, other)| (node, other.heard_ms))
+    }
+
     /// What each node claims to lead.
     pub(super) fn led(&self) -> impl Iterator<Item = (RangeId, Term, NodeId)> + '_ {
         self.nodes.iter().flat_map(|(&node, other)| {

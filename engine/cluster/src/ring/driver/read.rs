@@ -131,10 +131,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     fn tell_all(&self, to: NodeId, said: Vec<Said>) {
+        let map_version = self.known.lock().version();
         self.send(Packet {
             from: self.id,
             to,
-            map_version: self.known.lock().version(),
+            map_version,
             said,
         });
     }
@@ -148,7 +149,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     pub(super) fn expire_remote(&self) {
         let mut wakers = Vec::new();
-        self.remote.lock().0.expire(self.now_ms(), &mut wakers);
+        let due_ms = self.now_ms().saturating_sub(self.slack_ms());
+        self.remote.lock().0.expire(due_ms, &mut wakers);
         wakers.into_iter().for_each(|waker| waker.wake());
     }
 

@@ -80,7 +80,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// The reply to a request that has had no effect, if there is no time left for another attempt.
     pub(super) fn timed_out(&self, began_ms: u64) -> Option<Reply> {
-        let is_late = self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some();
+        let is_late =
+            self.now_ms() >= began_ms + PATIENCE_MS + self.slack_ms() || self.trouble().is_some();
         self.counters.refused.add(is_late.into());
         is_late.then_some(NO_LEADER)
     }

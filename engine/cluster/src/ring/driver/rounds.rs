@@ -237,7 +237,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if let Some(held) = self.try_hold(bytes) {
                 return Some(held);
             }
-            if self.now_ms() >= began_ms + PATIENCE_MS {
+            if self.now_ms() >= began_ms + PATIENCE_MS + self.slack_ms() {
                 return None;
             }
             self.sleep_ms(5).await;

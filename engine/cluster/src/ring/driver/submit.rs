@@ -149,8 +149,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
     ) -> Vec<Option<Outcome>> {
         let mut outcomes: Vec<Option<Outcome>> = vec![None; ops.len()];
-        let _passes = if ops.iter().any(|op| op.kind != Kind::Read) {
-            Some(self.pass_gate().await)
+        let _guards = if ops.iter().any(|op| op.kind != Kind::Read) {
+            let bytes = ops.iter().map(|op| op.payload.len()).sum();
+            Some((self.announce_write(bytes).await, self.pass_gate().await))
         } else {
             None
         };

@@ -65,6 +65,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.poll_waiters();
         }
         if tick.is_multiple_of(UPKEEP) {
+            self.renew_slack();
             self.expire_requests();
             self.tell_flushed(flushes_seen);
             self.retain_log();
@@ -91,8 +92,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     fn expire_requests(&self) {
         let mut wakers = Vec::new();
         for shard in &self.shards {
-            let now_ms = self.now_ms();
-            shard.lock().waiting.expire(now_ms, &mut wakers);
+            let due_ms = self.now_ms().saturating_sub(self.slack_ms());
+            shard.lock().waiting.expire(due_ms, &mut wakers);
         }
         wakers.into_iter().for_each(|waker| waker.wake());
         self.expire_remote();

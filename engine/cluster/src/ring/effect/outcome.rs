@@ -131,6 +131,16 @@ impl BatchReplies {
 }
 
 impl Outcome {
+    /// The approximate size of its replies.
+    pub fn reply_bytes(&self) -> u64 {
+        match self {
+            Self::Done { reply, .. } => reply.logical_bytes(),
+            Self::Batch { replies, .. } => replies.iter().map(Reply::logical_bytes).sum(),
+            Self::Returned(result) => result.len() as u64,
+            _ => 0,
+        }
+    }
+
     /// Whether it leaves open if some write takes effect.
     pub(in crate::ring) fn has_unknown(&self) -> bool {
         matches!(

@@ -296,7 +296,7 @@ impl Node {
         let is_silent = |node| self.others.silent.contains(node);
         let timeout_ms = match sent.asked.last().is_some_and(is_silent) {
             true if !self.can_tell_outcome(sent) => SILENT_TIMEOUT_MS,
-            _ => TIMEOUT_MS,
+            _ => TIMEOUT_MS + self.others.slack_ms,
         };
         (sent.since_ms + timeout_ms <= now.monotonic_ms).then_some(Outcome::Unknown)
     }

@@ -129,6 +129,10 @@ pub struct Others {
     pub silent: SortedSet<NodeId>,
     /// Ranges that the other shares of this node are moving.
     pub moving: usize,
+    /// How much longer than usual they may take to answer, because a large value is in transit.
+    pub slack_ms: u64,
+    /// The part of that which each member gets from its followers. Silent members are left out.
+    pub leader_slack_ms: SortedMap<NodeId, u64>,
 }
 
 /// A node. See the module.
@@ -194,6 +198,9 @@ impl Node {
 
     /// Notes what the driver has learned of other nodes.
     pub fn note_others(&mut self, others: Others) {
+        for replica in self.ranges.values_mut() {
+            replica.set_slack(others.slack_ms, &others.leader_slack_ms);
+        }
         self.others = others;
     }
 
@@ -425,6 +432,7 @@ impl Node {
                 // Handled by the driver.
                 Said::Led(_)
                 | Said::Quota(_)
+                | Said::LargeTransfer(_)
                 | Said::Watches { .. }
                 | Said::AskedHost { .. }
                 | Said::Waiting(_)

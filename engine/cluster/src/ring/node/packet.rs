@@ -4,9 +4,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::ring::effect::{Outcome, ReadLevel};
+use crate::ring::entry::EntryExt as _;
 use crate::ring::ids::{Index, NodeId, RangeId, RequestId, Term};
 use crate::ring::membership::Member;
-use crate::ring::message::Message;
+use crate::ring::message::{Body, Message};
 use crate::ring::meta::Map;
 use trilith_redis::command::Source;
 use trilith_store::sorted::SortedMap;
@@ -95,9 +96,26 @@ pub enum Said {
         /// The request, as the hosts encode it.
         payload: Bytes,
     },
+    /// Announces that this many bytes are about to be sent, which delays heartbeats. From driver to driver.
+    LargeTransfer(u64),
 }
 
 impl Said {
+    /// The size of the entries, snapshot part or replies that it carries.
+    pub fn data_bytes(&self) -> usize {
+        match self {
+            Self::Replica(message) => match &message.body {
+                Body::Append(append) => append.entries.iter().map(|entry| entry.bytes()).sum(),
+                Body::Chunk(chunk) => chunk.bytes.len(),
+                _ => 0,
+            },
+            Self::Answered { outcome, .. } | Self::AnsweredRead { outcome, .. } => {
+                outcome.reply_bytes() as usize
+            }
+            _ => 0,
+        }
+    }
+
     /// The number of clients' commands that it carries.
     pub fn forwarded_count(&self) -> u64 {
         match self {

@@ -39,6 +39,20 @@ impl Replica {
         self.election_due_ms = self.now.monotonic_ms + patience_ms;
     }
 
+    /// Extends the timeouts that detect failures. A leader waits `slack_ms` longer for its disk and for the nodes in
+    /// `peers`. A follower waits for its leader as much longer as `peers` says.
+    pub fn set_slack(&mut self, slack_ms: u64, peers: &SortedMap<NodeId, u64>) {
+        let Role::Leader(leadership) = &mut self.role else {
+            let for_leader = self.leader().and_then(|leader| peers.get(&leader));
+            self.slack_ms = for_leader.copied().unwrap_or(0);
+            return;
+        };
+        self.slack_ms = slack_ms;
+        for follower in leadership.followers.values_mut() {
+            follower.slack_ms = peers.get(&follower.member.node).map_or(0, |_| slack_ms);
+        }
+    }
+
     pub(super) fn election_is_due(&mut self) {
         self.await_leader();
         self.following.lose_leader();

@@ -75,7 +75,7 @@ impl Replica {
             .saturating_sub(self.options.election_ms);
         follower
             .heard_ms
-            .is_some_and(|heard_ms| heard_ms >= since_ms)
+            .is_some_and(|heard_ms| heard_ms + follower.slack_ms >= since_ms)
     }
 
     /// Asks the successor to campaign once it has all entries and no write is pending here.

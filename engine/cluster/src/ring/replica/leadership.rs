@@ -70,6 +70,8 @@ pub(super) struct Follower {
     pub told_ms: u64,
     /// When it was last heard in this term.
     pub heard_ms: Option<u64>,
+    /// How much longer than usual it may be silent while a large value is in transit.
+    pub slack_ms: u64,
     /// When it last sent a message of a newer term, which this leader cannot store.
     pub ahead_ms: Option<u64>,
     /// The newest round that it has answered.
@@ -116,6 +118,7 @@ impl Follower {
             catches_up: false,
             told_ms: 0,
             heard_ms: None,
+            slack_ms: 0,
             ahead_ms: None,
             round: 0,
             applied: 0,
@@ -221,18 +224,13 @@ impl Replica {
             .appends
             .outstanding_since_ms()
             .filter(|_| !self.votes_alone() && !self.stays_read_only());
-        if own.is_some_and(|since_ms| since_ms + election_ms <= now_ms) && !stays {
+        if own.is_some_and(|since_ms| since_ms + election_ms + self.slack_ms <= now_ms) && !stays {
             return self.resign("its own append is outstanding");
         }
         // No replica follows a removed leader. All that it has accepted is committed, and answered once it is applied.
         let is_out = leadership.out_since_ms.is_some();
         let is_new = now_ms < leadership.since_ms + election_ms;
-        // Stepping down would end the snapshot, and the next term would do the same.
-        let is_sending = leadership.followers.values().any(|follower| {
-            matches!(&follower.pace, Pace::Snapshot(outgoing) if outgoing.blocks_link(now_ms))
-                && self.log.configuration().is_voter(follower.member.node)
-        });
-        if !is_new && !is_out && !is_sending && !self.is_confirmed(leadership) && !stays {
+        if !is_new && !is_out && !self.is_confirmed(leadership) && !stays {
             return self.resign("too few follow it");
         }
         if self.stood_still {
@@ -265,7 +263,8 @@ impl Replica {
                     .get(&member.node)
                     .is_some_and(|follower| {
                         follower.member == member
-                            && follower.heard_ms.unwrap_or(leadership.since_ms) >= since_ms
+                            && follower.heard_ms.unwrap_or(leadership.since_ms) + follower.slack_ms
+                                >= since_ms
                     })
         };
         self.log.configuration().confirms(0, follows)

@@ -106,6 +106,8 @@ pub struct Replica {
     clock: Option<Reading>,
     /// Whether every member knows semantics 4.
     is_upgraded: bool,
+    /// How much longer than usual the leader, or a leader's own disk, may take while a large value is in transit.
+    slack_ms: u64,
 
     state: HardState,
     log: RangeLog,
@@ -223,6 +225,7 @@ impl Replica {
             now: Now::default(),
             clock: None,
             is_upgraded: false,
+            slack_ms: 0,
             state,
             log,
             appends: Appends::new(last),
@@ -370,7 +373,8 @@ impl Replica {
         self.note_standstill();
         if matches!(self.role, Role::Leader(_)) {
             self.tick_leader();
-        } else if self.now.monotonic_ms >= self.election_due_ms && !self.stood_still {
+        } else if self.now.monotonic_ms >= self.election_due_ms + self.slack_ms && !self.stood_still
+        {
             self.election_is_due();
         }
         self.expire_fence();

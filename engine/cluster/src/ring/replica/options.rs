@@ -2,6 +2,10 @@
 
 use super::Mutation;
 
+/// A message is given one more heartbeat to be stored for each so many bytes. Copies of a large entry that is still on
+/// its way would only delay it further.
+pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
+
 /// Times and bounds of a range. All of its members should have the same.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -34,6 +38,13 @@ pub struct Options {
     pub trace: bool,
     /// A rule to break, in tests.
     pub mutation: Option<Mutation>,
+}
+
+impl Options {
+    /// The time that a message of this size is allowed beyond that of a small one.
+    pub fn transfer_ms(&self, bytes: u64) -> u64 {
+        (bytes / BYTES_PER_HEARTBEAT as u64).saturating_mul(self.heartbeat_ms)
+    }
 }
 
 impl Default for Options {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use super::catch_up::Unapplied;
 use super::leadership::{Follower, Leadership, Pace};
+use super::options::BYTES_PER_HEARTBEAT;
 use super::{Mutation, Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::entry::{Entry, EntryExt as _};
@@ -14,10 +15,6 @@ use crate::ring::trace::Event;
 
 /// Heartbeats without progress after which a stream of entries starts over.
 const STALLED_MOST: u32 = 3;
-
-/// A message is given one more heartbeat to be stored for each so many bytes. Copies of a large entry that is still on
-/// its way would only delay it further.
-pub(super) const BYTES_PER_HEARTBEAT: usize = 1 << 20;
 
 /// How many bytes of entries learners may still be sent, and have been sent.
 pub(super) struct Feed {

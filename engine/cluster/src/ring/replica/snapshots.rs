@@ -3,7 +3,6 @@
 use bytes::Bytes;
 
 use super::leadership::{Follower, Pace};
-use super::replication::BYTES_PER_HEARTBEAT;
 use super::{Replica, Role};
 use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId, NodeId};
@@ -42,13 +41,13 @@ pub(super) struct Outgoing {
 }
 
 impl Outgoing {
-    /// Whether a large part may still be on its way. Heartbeats wait behind it, so the follower cannot answer them.
-    pub(super) fn blocks_link(&self, now_ms: u64) -> bool {
+    /// Whether a large part may still be on its way. Sending it again would only delay it.
+    fn blocks_link(&self, now_ms: u64) -> bool {
         self.large_part
             .is_some_and(|(number, until_ms)| self.wanted <= number && now_ms < until_ms)
     }
 
-    /// Gives a large part time in proportion to its size. Repeats get none, or a dead follower would always count.
+    /// Gives a large part time in proportion to its size. Repeats get none, so a dead follower is given up in time.
     fn allow_transfer(&mut self, number: u64, now_ms: u64, transfer_ms: u64) {
         if transfer_ms > 0 && self.idle < REPEAT_AFTER {
             let earlier = self.large_part.filter(|_| self.blocks_link(now_ms));
@@ -146,7 +145,7 @@ impl Replica {
 
     pub(super) fn snapshot_read(&mut self, id: u64, number: u64, bytes: Bytes, last: bool) {
         let (terms, now_ms) = (self.log.terms().to_vec(), self.now.monotonic_ms);
-        let transfer_ms = (bytes.len() / BYTES_PER_HEARTBEAT) as u64 * self.options.heartbeat_ms;
+        let transfer_ms = self.options.transfer_ms(bytes.len() as u64);
         let Some((member, outgoing)) = self.outgoing(id) else {
             return;
         };

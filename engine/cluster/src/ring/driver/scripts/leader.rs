@@ -36,6 +36,7 @@ impl<S: Storage, R: Runtime> Drop for Fence<'_, S, R> {
 
 impl<S: Storage, R: Runtime> Fence<'_, S, R> {
     async fn commit(mut self, payload: Bytes, at_least: u8) -> Result<(), Failure> {
+        let _large = self.driver.announce_write(payload.len()).await;
         let range = self.range;
         let commit = |request| {
             let commit = Input::Commit {
@@ -45,7 +46,7 @@ impl<S: Storage, R: Runtime> Fence<'_, S, R> {
             };
             NodeInput::Range(range, commit)
         };
-        // The input is stepped before the first await.
+        // The input is stepped before the next await.
         self.is_up = false;
         match self.driver.ask_one(range, Outcome::Unknown, commit).await {
             Outcome::Done { .. } => Ok(()),

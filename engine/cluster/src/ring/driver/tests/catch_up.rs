@@ -3,7 +3,7 @@
 use super::*;
 
 /// Writes about 4 kB that do not compress to each of these keys.
-fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
+pub(super) fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
     for first in keys.step_by(10) {
         let set = |key: u64| {
             let mut random = trilith_store::random::Random::new(key);
@@ -22,7 +22,7 @@ fn fill(cluster: &Cluster, node: usize, keys: std::ops::Range<u64>) {
     }
 }
 
-fn await_keys(cluster: &Cluster, node: usize, keys: u64) {
+pub(super) fn await_keys(cluster: &Cluster, node: usize, keys: u64) {
     cluster.await_that("the replica has all keys", |cluster| {
         cluster.node(node).store().dbsize() == keys
     });
@@ -98,63 +98,19 @@ fn a_node_without_its_snapshot_serves_reads_from_others_and_gets_no_second_one_w
 }
 
 #[test]
-fn a_large_entry_is_not_sent_again_while_it_may_be_on_its_way() {
-    const BYTES: usize = 12 << 20;
-    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    let (leader, follower) = cluster.leader_and_follower();
-    let sent = || cluster.wire.sent_bytes(cluster.node(follower).id());
-    let before = sent();
-    cluster.machines[follower].process.pause();
-    assert_eq!(
-        cluster.ask(leader, &format!("SET large {}", "x".repeat(BYTES))),
-        Reply::OK
-    );
-    cluster.pass(1_000);
-    cluster.machines[follower].process.resume();
-    cluster.pass(1_000);
-    assert_eq!((sent() - before) / BYTES, 1);
-}
-
-/// A cluster whose leader has just sent a large part of a snapshot to its only follower, which is paused as a slow link
-/// would delay it. Returns these two nodes.
-fn sending_a_large_part() -> (Cluster, usize, usize) {
-    const BYTES: usize = 16 << 20;
-    let mut cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
-    cluster.wal_retention = 0;
-    (0..3).for_each(|node| cluster.restart(node));
-    cluster.pass(5_000);
-    let (leader, follower) = cluster.leader_and_follower();
-    let id = cluster.node(follower).id();
-    cluster.kill(follower);
-    cluster.pass(1_000);
-    let set = format!("SET large {}", "x".repeat(BYTES));
-    assert_eq!(cluster.ask(leader, &set), Reply::OK);
-    fill(&cluster, leader, 0..500);
-    let before = cluster.wire.sent_bytes(id);
-    cluster.restart(follower);
-    while cluster.wire.sent_bytes(id) < before + BYTES {
-        cluster.pass(1);
+fn a_new_node_does_not_vote_without_its_snapshot_however_short_the_log() {
+    let mut cluster = Cluster::in_mode(Mode::Standalone, 1, BALANCED);
+    for key in 0..20 {
+        let set = format!("SET key{key} {}", "x".repeat(1 << 20));
+        assert_eq!(cluster.ask(0, &set), Reply::OK);
     }
-    cluster.machines[follower].process.pause();
-    cluster.kill(3 - leader - follower);
-    assert_eq!(cluster.node(leader).stats().snapshots, 1);
-    (cluster, leader, follower)
-}
-
-#[test]
-fn a_leader_stays_while_a_large_part_of_a_snapshot_is_on_its_way() {
-    let (cluster, leader, follower) = sending_a_large_part();
-    cluster.pass(1_200);
-    assert!(cluster.node(leader).leads(0));
-    cluster.machines[follower].process.resume();
-    await_keys(&cluster, follower, 501);
-    assert_eq!(cluster.node(leader).stats().snapshots, 1);
-    assert_eq!(cluster.ask(leader, "SET small 1"), Reply::OK);
-}
-
-#[test]
-fn a_leader_steps_down_if_a_large_part_of_a_snapshot_never_arrives() {
-    let (cluster, leader, _) = sending_a_large_part();
-    cluster.pass(2_500);
-    assert!(!cluster.node(leader).leads(0));
+    for _ in 0..2 {
+        let contacts = vec![cluster.node(0).id()];
+        cluster.add(Start::Join { contacts });
+    }
+    while cluster.range(0, 0).unwrap().voters.len() < 3 {
+        cluster.pass(10);
+    }
+    let keys = Vec::from_iter(cluster.nodes().map(|node| node.store().dbsize()));
+    assert_eq!(keys, [20; 3]);
 }

@@ -11,6 +11,7 @@ mod explain;
 mod failures;
 mod forwarding;
 mod full_disk;
+mod large_values;
 mod map;
 mod memory;
 mod pipelines;

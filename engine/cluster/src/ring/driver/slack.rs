@@ -1,0 +1,114 @@
+//! Extends timeouts while large values are in transit (rule 7).
+//!
+//! Heartbeats wait while such a value is copied, sent and stored. An election would discard the write, and its retry
+//! would cause the next one. So the sender first asks every member for *slack*, in proportion to the size.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use parking_lot::Mutex;
+
+use super::inner::Inner;
+use crate::ring::node::Said;
+use trilith_store::sorted::SortedMap;
+use trilith_store::{Runtime, Storage};
+
+/// Less than this is transferred well within an election timeout.
+pub(super) const LARGE_BYTES: usize = 4 << 20;
+const MAX_SLACK_MS: u64 = 30_000;
+/// A leader's silence is put down to a transfer if it begins at most this long before the request for slack,
+const SILENCE_BEFORE_MS: u64 = 200;
+/// or this long after it.
+const SILENCE_AFTER_MS: u64 = 500;
+/// Clients' requests wait this much longer than the followers, so that they outlast the election.
+const ELECTION_MS: u64 = 2_000;
+/// How long the transport gets to send a request for slack, before this thread becomes busy with the value.
+const HEAD_START_MS: u64 = 2;
+
+/// The slack that this node grants and needs. Amounts do not add up, so steady large writes cannot hide a failure.
+#[derive(Default)]
+pub(super) struct Slack {
+    /// For each amount, the period in which a silence may begin.
+    granted: SortedMap<u64, (u64, u64)>,
+    /// The sizes of the large writes that this node's clients wait for.
+    writes: Vec<usize>,
+}
+
+/// A large write in progress. Its slack is renewed until this is dropped.
+pub(super) struct LargeWrite<'a> {
+    slack: &'a Mutex<Slack>,
+    bytes: usize,
+}
+
+impl Drop for LargeWrite<'_> {
+    fn drop(&mut self) {
+        let writes = &mut self.slack.lock().writes;
+        if let Some(index) = writes.iter().position(|&bytes| bytes == self.bytes) {
+            writes.swap_remove(index);
+        }
+    }
+}
+
+impl Slack {
+    fn grant(&mut self, slack_ms: u64, now_ms: u64) {
+        let from_ms = now_ms.saturating_sub(SILENCE_BEFORE_MS);
+        let period = self.granted.entry(slack_ms).or_insert((from_ms, 0));
+        period.1 = now_ms + SILENCE_AFTER_MS;
+    }
+
+    /// How much longer leaders and clients' requests wait.
+    fn current_ms(&mut self, now_ms: u64) -> u64 {
+        (self.granted).retain(|slack_ms, (_, to_ms)| now_ms < *to_ms + slack_ms + ELECTION_MS);
+        self.granted.keys().copied().max().unwrap_or(0)
+    }
+
+    /// How much longer followers wait for a leader that was last heard at this time.
+    pub(super) fn for_silence_since(&self, heard_ms: u64) -> u64 {
+        let granted = self.granted.iter();
+        let covering = granted.filter(|(_, period)| (period.0..=period.1).contains(&heard_ms));
+        covering.map(|(&slack_ms, _)| slack_ms).max().unwrap_or(0)
+    }
+}
+
+impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// How much longer leaders and clients' requests wait at present.
+    pub(super) fn slack_ms(&self) -> u64 {
+        self.slack.lock().current_ms(self.now_ms())
+    }
+
+    /// Extends this node's timeouts for a transfer of this size.
+    pub(super) fn grant_slack(&self, bytes: u64) {
+        let slack_ms = self.options.ring.transfer_ms(bytes).min(MAX_SLACK_MS);
+        self.slack.lock().grant(slack_ms, self.now_ms());
+        self.must_look.store(true, SeqCst);
+    }
+
+    /// Extends every member's timeouts.
+    pub(super) fn request_slack(&self, bytes: usize) {
+        self.grant_slack(bytes as u64);
+        let map = self.map().filter(|_| self.is_upgraded());
+        let members = map.iter().flat_map(|map| map.members.keys());
+        for &node in members.filter(|&&node| node != self.id) {
+            self.tell(node, Said::LargeTransfer(bytes as u64));
+        }
+    }
+
+    /// Repeats the request for the largest write in progress.
+    pub(super) fn renew_slack(&self) {
+        let largest = self.slack.lock().writes.iter().copied().max();
+        if let Some(bytes) = largest {
+            self.request_slack(bytes);
+        }
+    }
+
+    /// Requests slack for a write of this size that is about to be submitted, if it is large.
+    pub(super) async fn announce_write(&self, bytes: usize) -> Option<LargeWrite<'_>> {
+        if bytes < LARGE_BYTES || self.map()?.members.len() < 2 {
+            return None;
+        }
+        self.request_slack(bytes);
+        Box::pin(self.sleep_ms(HEAD_START_MS)).await;
+        let slack = &self.slack;
+        slack.lock().writes.push(bytes);
+        Some(LargeWrite { slack, bytes })
+    }
+}
