@@ -136,7 +136,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let can_lead = range.votes_alone() && !range.state().void && !range.has_ended();
             can_lead && !range.may_read_alone()
         };
-        while self.trouble().is_none() {
+        while self.stop_reason().is_none() {
             let are_behind = |shard: &Mutex<Shard<S, R>>| shard.lock().node.ranges().any(is_behind);
             // A node that founds a cluster also waits for its first map.
             let founds = || self.leads(META) && self.map().is_none();
@@ -190,7 +190,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let began_ms = self.now_ms();
         loop {
-            if let Some(error) = self.trouble() {
+            if let Some(error) = self.stop_reason() {
                 return Err(error);
             }
             let payloads = vec![encode_proposal(proposal)];
@@ -258,7 +258,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_late = || self.now_ms() >= began_ms + LEAVING_MS;
         let mut ranges = self.to_hand_over();
         let has_led = !ranges.is_empty();
-        while !ranges.is_empty() && !is_late() && self.trouble().is_none() {
+        while !ranges.is_empty() && !is_late() && self.stop_reason().is_none() {
             for range in ranges {
                 self.hand_over(range, None);
             }

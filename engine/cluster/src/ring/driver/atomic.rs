@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
 use super::local::Standing;
 use super::route::CROSSSLOT;
@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Ok(Some(reply)) | Err(reply) => return reply,
                 Ok(None) => tries += 1,
             }
-            if self.now_ms() >= began_ms + PATIENCE_MS || self.trouble().is_some() {
+            if self.now_ms() >= began_ms + RETRY_TIMEOUT_MS || self.stop_reason().is_some() {
                 self.counters.refused.add(1);
                 return NO_LEADER;
             }

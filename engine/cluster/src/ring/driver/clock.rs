@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::clients::{Kind, Op};
-use super::execute::PATIENCE_MS;
+use super::execute::RETRY_TIMEOUT_MS;
 use super::inner::Inner;
 use crate::ring::effect::{Hold, Input};
 use crate::ring::ids::RangeId;
@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .local
             .awaits_step_back(writes().map(|op| op.range), self.now())
             && self.store.trouble().is_none()
-            && self.now_ms() < began_ms + PATIENCE_MS
+            && self.now_ms() < began_ms + RETRY_TIMEOUT_MS
         {
             self.sleep_ms(1).await;
         }

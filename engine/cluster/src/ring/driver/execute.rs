@@ -18,7 +18,7 @@ use trilith_redis::command::{Bounds, Command, Reply, bounded_payload};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// How long to wait until a range has a leader.
-pub(super) const PATIENCE_MS: u64 = 5_000;
+pub(super) const RETRY_TIMEOUT_MS: u64 = 5_000;
 pub(super) const UNKNOWN: Reply =
     Reply::error("UNKNOWN the outcome of this write is unknown: it may or may not take effect");
 pub(super) const NO_LEADER: Reply = Reply::error(
@@ -70,7 +70,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         {
             let alike = || others.iter().take_while(|next| route.batches_with(**next));
             let done = replies.len();
-            let reply = match (batch.executed.pop_front(), self.trouble(), route) {
+            let reply = match (batch.executed.pop_front(), self.stop_reason(), route) {
                 (Some(Executed::Reply(reply)), ..) => reply,
                 (Some(Executed::Read(read)), ..) => read.await,
                 (None, Some(error), _) => has_stopped(&error),

@@ -166,7 +166,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Why the node takes no requests any more: it was closed, or has failed.
-    pub(super) fn trouble(&self) -> Option<Error> {
+    pub(super) fn stop_reason(&self) -> Option<Error> {
         if self.is_closed.load(SeqCst) {
             let detail = "the node is shut down";
             return Some(Error::new(ErrorKind::Closed, "handling a request", detail));

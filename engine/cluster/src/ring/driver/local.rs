@@ -438,7 +438,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let slot = &self.local.slots[range as usize];
         let turn = slot.turn.load(Acquire);
-        if turn.is_multiple_of(2) || how.r > 1 || self.trouble().is_some() {
+        if turn.is_multiple_of(2) || how.r > 1 || self.stop_reason().is_some() {
             return false;
         }
         let now_ms = || self.runtime.wall_ms().max(slot.time_ms.load(Relaxed));

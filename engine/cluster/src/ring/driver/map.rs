@@ -170,7 +170,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.store.commands().note_deadline(0);
         }
         let slack_ms = self.slack_ms();
-        let patience_ms = 2 * self.options.ring.election_ms + slack_ms;
+        let timeout_ms = 2 * self.options.ring.election_ms + slack_ms;
         let (mut silent, mut claims) = {
             let heard = self.heard.lock();
             let mut claims = looked.claims.clone();
@@ -182,7 +182,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let is_member = |map: &Arc<Map>| map.members.contains_key(&self.id);
             let silent = match known.map.as_ref().is_some_and(is_member) {
                 true => {
-                    let mut silent = heard.silent(self.id, now_ms, patience_ms);
+                    let mut silent = heard.silent(self.id, now_ms, timeout_ms);
                     let members = known.map.iter().flat_map(|map| map.members.keys());
                     let cut =
                         members.filter(|&&node| node != self.id && self.transport.is_cut(node));

@@ -75,7 +75,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             || matches!(proposal, Proposal::Libraries(_));
         while !(is_known() && (!is_for_all || is_known_to_all()))
             && self.now_ms() < until_ms
-            && self.trouble().is_none()
+            && self.stop_reason().is_none()
         {
             self.sleep_ms(5).await;
         }

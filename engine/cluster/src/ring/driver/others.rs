@@ -68,11 +68,11 @@ impl Heard {
     }
 
     /// The other members that were not heard from for this long.
-    pub(super) fn silent(&self, me: NodeId, now_ms: u64, patience_ms: u64) -> SortedSet<NodeId> {
+    pub(super) fn silent(&self, me: NodeId, now_ms: u64, timeout_ms: u64) -> SortedSet<NodeId> {
         let silent = self
             .nodes
             .iter()
-            .filter(|(_, other)| other.heard_ms + patience_ms <= now_ms);
+            .filter(|(_, other)| other.heard_ms + timeout_ms <= now_ms);
         silent
             .map(|(&node, _)| node)
             .filter(|&node| node != me)

@@ -131,6 +131,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     fn tell_all(&self, to: NodeId, said: Vec<Said>) {
+        // The lock is released first: sending a large message takes it again.
         let map_version = self.known.lock().version();
         self.send(Packet {
             from: self.id,
@@ -163,8 +164,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Serves the reads of another node's packet, in order.
     pub(super) fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<ForwardedRead>) {
         let (this, count) = (Arc::clone(self), reads.len());
-        let is_busy =
-            self.serving.fetch_add(count, SeqCst) >= MAX_SERVED_READS || self.trouble().is_some();
+        let is_busy = self.serving.fetch_add(count, SeqCst) >= MAX_SERVED_READS
+            || self.stop_reason().is_some();
         self.run(async move {
             let (mut answers, mut granted) = (Vec::with_capacity(count), None);
             let mut bytes = 0;

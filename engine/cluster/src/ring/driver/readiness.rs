@@ -15,10 +15,10 @@ const RETRY_MS: u64 = 10;
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn await_applied(self: &Arc<Self>, range: RangeId) -> bool {
-        let deadline_ms = self.now_ms() + super::execute::PATIENCE_MS;
+        let deadline_ms = self.now_ms() + super::execute::RETRY_TIMEOUT_MS;
         let level = ReadLevel::Strong { at_least: 0 };
         while !self.is_readable(range, level).await {
-            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
+            if self.now_ms() >= deadline_ms || self.stop_reason().is_some() {
                 return false;
             }
             self.sleep_ms(RETRY_MS).await;

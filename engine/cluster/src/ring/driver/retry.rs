@@ -1,6 +1,6 @@
 //! Decides whether a write that a leader has not carried out is tried again, and what its client is told if not.
 
-use super::execute::{NO_LEADER, PATIENCE_MS, UNKNOWN};
+use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
 use crate::ring::effect::{Invalid, Outcome, Refusal};
 use trilith_redis::command::Reply;
@@ -80,8 +80,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// The reply to a request that has had no effect, if there is no time left for another attempt.
     pub(super) fn timed_out(&self, began_ms: u64) -> Option<Reply> {
-        let is_late =
-            self.now_ms() >= began_ms + PATIENCE_MS + self.slack_ms() || self.trouble().is_some();
+        let is_late = self.now_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms()
+            || self.stop_reason().is_some();
         self.counters.refused.add(is_late.into());
         is_late.then_some(NO_LEADER)
     }

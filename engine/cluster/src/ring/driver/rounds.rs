@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
 
 use super::backlog::Backlog;
 use super::clients::{Kind, Op};
-use super::execute::{PATIENCE_MS, UNKNOWN};
+use super::execute::{RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
 use super::read::Read;
 use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
@@ -237,7 +237,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if let Some(held) = self.try_hold(bytes) {
                 return Some(held);
             }
-            if self.now_ms() >= began_ms + PATIENCE_MS + self.slack_ms() {
+            if self.now_ms() >= began_ms + RETRY_TIMEOUT_MS + self.slack_ms() {
                 return None;
             }
             self.sleep_ms(5).await;

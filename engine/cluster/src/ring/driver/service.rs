@@ -48,7 +48,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let members = view.map.iter().flat_map(|map| map.members.keys().copied());
         let is_asked = |node: &NodeId| *node != self.id && !view.silent.contains(node);
         let others: Vec<NodeId> = members.filter(is_asked).collect();
-        if !self.is_upgraded() || self.trouble().is_some() {
+        if !self.is_upgraded() || self.stop_reason().is_some() {
             return Vec::new();
         }
         let round = Round::new(others.len());

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::execute::{NO_LEADER, PATIENCE_MS};
+use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS};
 use super::inner::Inner;
 use super::scatter::error_of_parts;
 use super::view::Consistency;
@@ -46,7 +46,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Counts or scans keys: at the node that issued the cursor, else here, else at a node whose replica is up to date.
     async fn read_keys(self: &Arc<Self>, command: &Command, level: ReadLevel) -> Reply {
-        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        let deadline_ms = self.now_ms() + RETRY_TIMEOUT_MS;
         let mut tries = 0;
         loop {
             let mut elsewhere = match command.unwrapped().1 {
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             {
                 return reply;
             }
-            if self.now_ms() >= deadline_ms || self.trouble().is_some() {
+            if self.now_ms() >= deadline_ms || self.stop_reason().is_some() {
                 return NO_LEADER;
             }
             tries += 1;
@@ -137,7 +137,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     async fn clear(self: &Arc<Self>, command: &Command, how: Consistency) -> Reply {
         // During an election no node leads the range, so it would survive a flush that every node has confirmed.
-        let deadline_ms = self.now_ms() + PATIENCE_MS;
+        let deadline_ms = self.now_ms() + RETRY_TIMEOUT_MS;
         while self.has_leaderless_range() {
             if self.now_ms() >= deadline_ms {
                 return NO_LEADER;
