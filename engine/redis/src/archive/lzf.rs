@@ -186,6 +186,14 @@ impl Packer<'_> {
     }
 }
 
+/// Appends `input` as runs of literals.
+pub(crate) fn put_uncompressed(input: &[u8], out: &mut Vec<u8>) {
+    for run in input.chunks(LITERALS_MAX) {
+        out.push(run.len() as u8 - 1);
+        out.extend_from_slice(run);
+    }
+}
+
 /// Decompresses `compressed` to the end of `out`. The result has to be `len` bytes; `None` if it is not, and then some
 /// of it may be left in `out`. Takes memory for no more than so many bytes can hold.
 pub(crate) fn decompress(compressed: &[u8], len: usize, out: &mut Vec<u8>) -> Option<()> {

@@ -99,7 +99,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             put_select(out, self.database);
         }
         let (of, is_large) = Type::of(record.of)?;
-        if of == Type::String {
+        if of == Type::String && !is_large {
             strings.put_key(out, value_type::STRING, record.key, record.deadline_ms);
             strings.put(out, record.value);
             return Ok(true);

@@ -15,7 +15,8 @@ use super::{Context, Damaged, Limits, NodeKey, Nodes, Saved, Stored};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
-/// Node numbers from here on are the buckets of the hash table. Lower ones are handed out in turn, from 1.
+/// Node numbers from here on are computed: the buckets of a hash table, or the chunks of a string.
+/// Lower ones are handed out in turn, from 1.
 pub(super) const FIRST_BUCKET: u64 = 1 << 63;
 
 /// What a changed node takes in memory besides its bytes.
@@ -88,8 +89,8 @@ impl Buffer {
         self.context.limits
     }
 
-    pub(super) fn has_short_ends(&self) -> bool {
-        self.context.has_short_ends
+    pub(super) fn is_legacy(&self) -> bool {
+        self.context.is_legacy
     }
 
     pub(super) fn seed(&self) -> u64 {
@@ -190,6 +191,16 @@ impl Buffer {
         match self.changed.get(number) {
             Some(changed) => Ok(changed.clone().ok_or(Damaged)?),
             None => nodes.node(self.node_key(number).ok_or(Damaged)?),
+        }
+    }
+
+    /// Reads a node that need not exist.
+    pub(super) fn find(&self, nodes: &dyn Nodes, number: u64) -> Result<Option<Bytes>, Halt> {
+        match self.changed.get(number) {
+            Some(changed) => Ok(changed.clone()),
+            None => self
+                .node_key(number)
+                .map_or(Ok(None), |key| nodes.find(key)),
         }
     }
 

@@ -25,7 +25,7 @@ const END_LEN_MAX: usize = 48;
 
 /// With both ends full, the header is still too short for the store to separate it from its key.
 fn end_bytes_max(buffer: &Buffer) -> usize {
-    let eighths = if buffer.has_short_ends() { 3 } else { 12 };
+    let eighths = if buffer.is_legacy() { 3 } else { 12 };
     buffer.limits().node_bytes / 8 * eighths
 }
 

@@ -2,8 +2,9 @@
 
 use std::ops::Range;
 
+use super::dump_string::StringDump;
 use super::{
-    Collection, Context, Damaged, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
+    ByteString, Collection, Context, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
     Type, stream,
 };
 use crate::archive::rdb::{Strings, put_length, value_type};
@@ -14,6 +15,7 @@ const PREFETCH_LEN: usize = 1 << 16;
 
 /// A collection that does not change, and how far it has been written.
 pub(crate) enum Dump {
+    String(StringDump),
     List(List, Range<u64>),
     Set(Set, Pager),
     SortedSet(SortedSet, Range<u64>),
@@ -25,7 +27,7 @@ impl Dump {
     /// Begins with a key's record.
     pub(crate) fn open(of: Type, context: Context, stored: Stored) -> Result<Self, Halt> {
         Ok(match of {
-            Type::String => return Err(Damaged.into()),
+            Type::String => Self::String(StringDump::new(ByteString::open(context, stored)?)),
             Type::List => {
                 let list = List::open(context, stored)?;
                 let left = 0..list.len();
@@ -45,6 +47,7 @@ impl Dump {
     /// The number of its type in the format.
     pub(crate) fn value_type(&self) -> u8 {
         match self {
+            Self::String(_) => value_type::STRING,
             Self::List(..) => value_type::LIST,
             Self::Set(..) => value_type::SET,
             Self::SortedSet(..) => value_type::SORTED_SET,
@@ -56,6 +59,7 @@ impl Dump {
     /// About how many bytes the collection has in the store.
     pub(crate) fn bytes(&self) -> u64 {
         match self {
+            Self::String(dump) => dump.string.bytes(),
             Self::List(list, _) => list.bytes(),
             Self::Set(set, _) => set.bytes(),
             Self::SortedSet(set, _) => set.bytes(),
@@ -79,6 +83,10 @@ impl Dump {
             Ok(())
         };
         match self {
+            Self::String(dump) => dump
+                .string
+                .search(nodes, 0..dump.string.size(), |_, _| None::<()>)
+                .map(drop),
             Self::List(list, _) => by_rank(list.len(), &|ranks| list.range(nodes, ranks).map(drop)),
             Self::Set(set, _) => by_cursor(&|cursor| Ok(set.scan(nodes, cursor, PREFETCH_LEN)?.0)),
             Self::SortedSet(set, _) => {
@@ -100,7 +108,7 @@ impl Dump {
             Self::Set(set, _) => put_length(out, set.len()),
             Self::SortedSet(set, _) => put_length(out, set.len()),
             Self::Hash(hash, _) => put_length(out, hash.len()),
-            Self::Stream(..) => {}
+            Self::String(_) | Self::Stream(..) => {}
         }
     }
 
@@ -113,6 +121,7 @@ impl Dump {
     ) -> Result<bool, Halt> {
         let begin = out.len();
         match self {
+            Self::String(dump) => return dump.next(nodes, strings, out),
             Self::List(list, left) => {
                 for element in list.page(nodes, left, End::Front)? {
                     strings.put(out, &element);

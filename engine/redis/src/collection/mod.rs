@@ -1,4 +1,4 @@
-//! Hashes, sets, lists, sorted sets and streams: how they lie in the store's records.
+//! Hashes, sets, lists, sorted sets, streams and long strings: how they lie in the store's records.
 //!
 //! A small collection is *packed* into its key's record. A *large* one has a header there, and its elements in *nodes*:
 //! records of their own under the collection's id. A handle ([`Hash`](struct@Hash), [`Set`], [`List`], [`SortedSet`])
@@ -22,6 +22,7 @@ mod changed;
 mod copy;
 mod deque;
 mod dump;
+mod dump_string;
 mod hash;
 mod journal;
 mod list;
@@ -35,6 +36,7 @@ mod score;
 mod set;
 mod sorted_set;
 pub mod stream;
+mod string;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -50,10 +52,11 @@ pub(crate) use paging::PageByPage;
 pub use paging::Pager;
 use paging::{page_len, take_page};
 pub use picks::Picks;
-pub(crate) use records::{node_of, prefetch_nodes};
+pub(crate) use records::prefetch_nodes;
 pub use set::Set;
 pub use sorted_set::SortedSet;
 pub use stream::Stream;
+pub use string::{ByteString, SHORT_STRING_BYTES};
 
 use trilith_store::codec::Decoder;
 use trilith_store::halt::Halt;
@@ -112,7 +115,7 @@ impl Type {
     pub fn of(stored: ValueType) -> trilith_store::Result<(Self, bool)> {
         let number = stored.number();
         match Self::ALL.get(usize::from(number & !Self::LARGE)) {
-            Some(&of) if number != Self::LARGE => Ok((of, number & Self::LARGE != 0)),
+            Some(&of) => Ok((of, number & Self::LARGE != 0)),
             _ => {
                 let detail = format!("unknown value type {number}");
                 Err(Error::new(ErrorKind::Newer, "reading a value", detail))
@@ -180,11 +183,19 @@ impl NodeKey {
 
 /// The stored nodes of all collections.
 pub trait Nodes {
+    /// The bytes of a node that need not exist.
+    ///
+    /// # Errors
+    /// `Cold` if it is not in memory.
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt>;
+
     /// The bytes of a node.
     ///
     /// # Errors
     /// `Cold` if it is not in memory, `Failed` if it does not exist.
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt>;
+    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+        self.find(key)?.ok_or_else(|| records::missing(key))
+    }
 
     /// Announces that these nodes are about to be read, so that one halt loads them all.
     ///
@@ -208,7 +219,7 @@ pub trait Nodes {
 pub struct NoNodes;
 
 impl Nodes for NoNodes {
-    fn node(&self, _: NodeKey) -> Result<Bytes, Halt> {
+    fn find(&self, _: NodeKey) -> Result<Option<Bytes>, Halt> {
         Err(Damaged.into())
     }
 
@@ -230,8 +241,8 @@ pub struct Context {
     pub seed: u64,
     /// Whether changes are also written as commands for the AOF.
     pub journals: bool,
-    /// Whether lists and streams keep as little in their headers as they did before semantics 4.
-    pub has_short_ends: bool,
+    /// Whether writes keep to the shapes from before semantics 4.
+    pub is_legacy: bool,
 }
 
 /// The record of a collection's key.

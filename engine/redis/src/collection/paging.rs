@@ -63,8 +63,8 @@ pub(super) fn within(ranks: &Range<u64>, offset: u64, len: u64) -> Range<u64> {
 pub(crate) struct PageByPage<'a>(pub &'a dyn Nodes);
 
 impl Nodes for PageByPage<'_> {
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
-        self.0.node(key)
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        self.0.find(key)
     }
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {

@@ -3,14 +3,13 @@
 use bytes::Bytes;
 
 use super::{NodeKey, Nodes};
-use trilith_store::db::Meta;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Lookups, Machine, Records};
 use trilith_store::{Error, Runtime, Storage};
 
 impl<S: Storage, R: Runtime, M: Machine> Nodes for Lookups<'_, S, R, M> {
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
-        node_of(key, self.get(&key.internal_key())?)
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        Ok(self.get(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
@@ -30,14 +29,11 @@ pub(crate) fn prefetch_nodes(
     records.prefetch(&mut keys, max_bytes)
 }
 
-/// The bytes of a node, whose record has to be there.
-pub(crate) fn node_of(key: NodeKey, record: Option<(Bytes, Meta)>) -> Result<Bytes, Halt> {
-    let missing = || {
-        let detail = format!(
-            "node {} of collection {} in range {} is missing",
-            key.node, key.collection, key.home.range
-        );
-        Error::corrupt("reading a collection", detail).into()
-    };
-    record.map(|(bytes, _)| bytes).ok_or_else(missing)
+#[cold]
+pub(super) fn missing(key: NodeKey) -> Halt {
+    let detail = format!(
+        "node {} of collection {} in range {} is missing",
+        key.node, key.collection, key.home.range
+    );
+    Error::corrupt("reading a collection", detail).into()
 }

@@ -1,12 +1,14 @@
 //! BITFIELD: numbers of any width up to 64 bits, anywhere in a value.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use super::args::Args;
 use super::bits::parse_offset;
 use super::number::parse_integer;
-use super::state::{Stop, string};
-use super::{Reply, State, Value};
+use super::state::Stop;
+use super::{Reply, State};
 use trilith_store::Result;
 
 /// One operation on a number.
@@ -125,21 +127,36 @@ pub(super) fn bitfield(
     Operations { key, fields, words }: Operations<'_>,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let old = string(key, state)?;
-    let bytes = Value::bytes_of(old.as_ref());
+    let mut string = state.open_string(key)?;
     // The value grows up to the last bit that may be written, even if that write fails.
     let written = fields.iter().filter(|field| field.writes());
-    let Some(len) = written.map(Field::end).max() else {
-        let replies = fields.iter().map(|field| Reply::Int(field.read(bytes)));
-        return Ok(Reply::Array(replies.collect()));
-    };
-    let mut value = state.copy_string(old.as_ref(), len)?;
-    let replies = fields.iter().map(|field| field.run(&mut value)).collect();
-    if value != bytes {
-        let mut command = vec![b"BITFIELD", &key[..]];
-        command.extend(words.iter().map(|word| &word[..]));
-        state.put_edited(key, old.as_ref(), value, &command)?;
+    string.grow(state, written.map(Field::end).max().unwrap_or(0))?;
+    string.prefetch_at(state, fields.iter().map(|field| field.window().0.start))?;
+    // Operations may cancel out, and then the command writes nothing.
+    let mut touched = BTreeMap::new();
+    let mut replies = Vec::with_capacity(fields.len());
+    for field in &fields {
+        let (window, _) = field.window();
+        state.reserve(32 * window.len())?;
+        let stored = string.read(state, window.clone())?;
+        let padded = stored.iter().copied().chain(std::iter::repeat(0));
+        let mut bytes: Vec<u8> = window
+            .clone()
+            .zip(padded)
+            .map(|(at, old)| touched.entry(at).or_insert((old, old)).1)
+            .collect();
+        replies.push(field.run(&mut bytes));
+        touched
+            .range_mut(window)
+            .zip(bytes)
+            .for_each(|((_, byte), new)| byte.1 = new);
     }
+    for (at, (_, new)) in touched.into_iter().filter(|(_, (old, new))| old != new) {
+        string.write(state, at, &[new])?;
+    }
+    let mut command = vec![b"BITFIELD", &key[..]];
+    command.extend(words.iter().map(|word| &word[..]));
+    state.save_string(key, string, &command)?;
     Ok(Reply::Array(replies))
 }
 
@@ -154,6 +171,7 @@ impl Field {
         usize::try_from(last / 8 + 1).unwrap_or(usize::MAX)
     }
 
+    /// Runs it on the bytes of its window.
     fn run(&self, value: &mut [u8]) -> Reply {
         let old = self.read(value);
         let (wanted, overflow, answers_new) = match self.action {
@@ -205,17 +223,17 @@ impl Field {
     }
 
     fn read(&self, value: &[u8]) -> i64 {
-        let (bytes, behind) = self.window();
-        let byte = |at| value.get(at).copied().unwrap_or(0);
-        let bits = bytes.fold(0u128, |bits, at| bits << 8 | u128::from(byte(at)));
-        self.widened((bits >> behind) as u64)
+        let bits = value
+            .iter()
+            .fold(0u128, |bits, &byte| bits << 8 | u128::from(byte));
+        self.widened((bits >> self.window().1) as u64)
     }
 
     fn write(&self, value: &mut [u8], number: u64) {
-        let (bytes, behind) = self.window();
-        let mask = ((1u128 << self.width) - 1) << behind;
-        let number = u128::from(number) << behind;
-        for (place, byte) in value[bytes].iter_mut().rev().enumerate() {
+        let (_, shift) = self.window();
+        let mask = ((1u128 << self.width) - 1) << shift;
+        let number = u128::from(number) << shift;
+        for (place, byte) in value.iter_mut().rev().enumerate() {
             let (mask, number) = ((mask >> (8 * place)) as u8, (number >> (8 * place)) as u8);
             *byte = *byte & !mask | number & mask;
         }

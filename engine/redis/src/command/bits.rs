@@ -1,12 +1,14 @@
 //! Commands on the bits of a value, the highest bit of the first byte first.
 
 use bytes::Bytes;
+use trilith_store::halt::Halt;
 
 use super::args::Args;
 use super::number::parse_integer;
-use super::state::{Stop, string};
+use super::state::Stop;
 use super::substring::{is_reversed, stretch};
-use super::{Reply, State, Value};
+use super::{Reply, State};
+use crate::collection::{ByteString, Collection, Nodes};
 use trilith_store::Result;
 use trilith_store::record::VALUE_BYTES_MAX;
 
@@ -22,6 +24,12 @@ pub(super) struct Stretch {
 }
 
 impl Stretch {
+    const ALL: Self = Self {
+        start: 0,
+        end: None,
+        in_bits: false,
+    };
+
     /// Its first and last bit in a value of this length.
     fn of(self, bytes: usize) -> Option<(u64, u64)> {
         let unit = if self.in_bits { 1 } else { 8 };
@@ -111,8 +119,8 @@ pub(super) fn read_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<St
 }
 
 pub(super) fn getbit((key, offset): (Bytes, u64), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let value = string(&key, state)?;
-    let is_on = value.is_some_and(|value| is_set(&value.bytes, offset));
+    let string = state.open_string(&key)?;
+    let is_on = byte_of(&string, state, offset)?.unwrap_or(0) & mask(offset) != 0;
     Ok(Reply::Int(is_on.into()))
 }
 
@@ -120,8 +128,12 @@ pub(super) fn bitcount(
     (key, within): (Bytes, Option<Stretch>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let value = string(&key, state)?;
-    Ok(place(value.map_or(0, |value| count(&value.bytes, within))))
+    let string = state.open_string(&key)?;
+    Ok(place(count(
+        &string,
+        state,
+        within.unwrap_or(Stretch::ALL),
+    )?))
 }
 
 pub(super) fn bitpos(
@@ -129,11 +141,12 @@ pub(super) fn bitpos(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     const NOWHERE: Reply = Reply::Int(-1);
-    Ok(match string(&key, state)? {
-        Some(value) => find(&value.bytes, is_on, within).map_or(NOWHERE, place),
+    let string = state.open_string(&key)?;
+    Ok(match string.exists() {
+        true => find(&string, state, is_on, within.unwrap_or(Stretch::ALL))?.map_or(NOWHERE, place),
         // A missing key counts as an endless row of zeros.
-        None if is_on => NOWHERE,
-        None => place(0),
+        false if is_on => NOWHERE,
+        false => place(0),
     })
 }
 
@@ -141,11 +154,17 @@ fn place(number: u64) -> Reply {
     Reply::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
-fn is_set(bytes: &[u8], offset: u64) -> bool {
-    let byte = usize::try_from(offset / 8)
-        .ok()
-        .and_then(|at| bytes.get(at));
-    byte.is_some_and(|byte| byte & mask(offset) != 0)
+/// The byte that has a bit, if the string is that long.
+fn byte_of(string: &ByteString, nodes: &dyn Nodes, offset: u64) -> Result<Option<u8>, Halt> {
+    Ok(string
+        .read(nodes, bytes_of(offset, offset))?
+        .first()
+        .copied())
+}
+
+/// The positions of the bytes that have the bits from `first` to `last`.
+fn bytes_of(first: u64, last: u64) -> std::ops::Range<usize> {
+    (first / 8) as usize..(last / 8) as usize + 1
 }
 
 fn mask(offset: u64) -> u8 {
@@ -156,64 +175,61 @@ pub(super) fn setbit(
     (key, offset, is_on): (Bytes, u64, bool),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let old = string(&key, state)?;
-    let bytes = Value::bytes_of(old.as_ref());
-    let was_on = is_set(bytes, offset);
-    let at = usize::try_from(offset / 8).unwrap_or(VALUE_BYTES_MAX);
-    if was_on != is_on || at >= bytes.len() {
-        let mut value = state.copy_string(old.as_ref(), at + 1)?;
-        if was_on != is_on {
-            value[at] ^= mask(offset);
-        }
+    let mut string = state.open_string(&key)?;
+    let old = byte_of(&string, state, offset)?;
+    let was_on = old.unwrap_or(0) & mask(offset) != 0;
+    let new = old.unwrap_or(0) ^ if was_on == is_on { 0 } else { mask(offset) };
+    if old != Some(new) {
+        string.write(state, (offset / 8) as usize, &[new])?;
         let (mut digits, bit) = (itoa::Buffer::new(), if is_on { b"1" } else { b"0" });
         let words = [b"SETBIT", &key[..], digits.format(offset).as_bytes(), bit];
-        state.put_edited(&key, old.as_ref(), value, &words)?;
+        state.save_string(&key, string, &words)?;
     }
     Ok(Reply::Int(was_on.into()))
 }
 
-fn count(bytes: &[u8], within: Option<Stretch>) -> u64 {
-    let ones = |bytes: &[u8]| bytes.iter().map(|byte| u64::from(byte.count_ones())).sum();
-    let Some(within) = within else {
-        return ones(bytes);
+fn count(string: &ByteString, nodes: &dyn Nodes, within: Stretch) -> Result<u64, Halt> {
+    let ones = |bytes: &[u8]| {
+        bytes
+            .iter()
+            .map(|byte| u64::from(byte.count_ones()))
+            .sum::<u64>()
     };
     let is_nothing = is_reversed(within.start, within.end.unwrap_or(-1));
-    let Some((first, last)) = within.of(bytes.len()).filter(|_| !is_nothing) else {
-        return 0;
+    let Some((first, last)) = within.of(string.size()).filter(|_| !is_nothing) else {
+        return Ok(0);
     };
-    let bytes = &bytes[(first / 8) as usize..=(last / 8) as usize];
-    let whole: u64 = ones(bytes);
+    let mut total = 0;
+    string.search(nodes, bytes_of(first, last), |_, bytes| {
+        total += ones(bytes);
+        None::<()>
+    })?;
     // Without the bits before the first and after the last.
-    let before = bytes[0] & !(0xff_u8 >> (first % 8));
-    let behind = bytes[bytes.len() - 1] & !(0xff_u8 << (7 - last % 8));
-    whole - ones(&[before, behind])
+    let before = byte_of(string, nodes, first)?.unwrap_or(0) & !(0xff_u8 >> (first % 8));
+    let after = byte_of(string, nodes, last)?.unwrap_or(0) & !(0xff_u8 << (7 - last % 8));
+    Ok(total - ones(&[before, after]))
 }
 
-fn find(bytes: &[u8], is_on: bool, within: Option<Stretch>) -> Option<u64> {
-    let within = within.unwrap_or(Stretch {
-        start: 0,
-        end: None,
-        in_bits: false,
-    });
-    let (first, last) = within.of(bytes.len())?;
+fn find(
+    string: &ByteString,
+    nodes: &dyn Nodes,
+    is_on: bool,
+    within: Stretch,
+) -> Result<Option<u64>, Halt> {
+    let Some((first, last)) = within.of(string.size()) else {
+        return Ok(None);
+    };
     let skipped = if is_on { 0 } else { 0xff };
-    let mut at = first;
-    while at <= last {
-        if at.is_multiple_of(8) {
-            let rest = &bytes[(at / 8) as usize..=(last / 8) as usize];
-            let skip = rest.iter().position(|&byte| byte != skipped);
-            at += 8 * skip.unwrap_or(rest.len()) as u64;
-        }
-        if at > last {
-            break;
-        }
-        if is_set(bytes, at) == is_on {
-            return Some(at);
-        }
-        at += 1;
-    }
+    let found = string.search(nodes, bytes_of(first, last), |offset, bytes| {
+        let mut candidates = (offset as u64..)
+            .zip(bytes)
+            .filter(|(_, byte)| **byte != skipped);
+        candidates.find_map(|(at, byte)| {
+            (first.max(8 * at)..=last.min(8 * at + 7)).find(|&bit| (byte & mask(bit) != 0) == is_on)
+        })
+    })?;
     // Without an end, zeros follow the value.
-    (!is_on && within.end.is_none()).then_some(8 * bytes.len() as u64)
+    Ok(found.or((!is_on && within.end.is_none()).then_some(8 * string.len())))
 }
 
 #[cfg(test)]

@@ -365,13 +365,18 @@ impl Command {
     }
 
     /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
-    /// database, can take more memory than its arguments and one value, or may move a deadline.
+    /// database, can take more memory than its arguments and one value, may move a deadline or may chunk a
+    /// string.
     #[inline]
     pub fn needs_bounds(&self, quota: Quota) -> bool {
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
             Self::Call(_) if matches!(quota, Quota::Memory(_)) => true,
-            _ if self.sets_deadline() && matches!(quota, Quota::Memory(_)) => true,
+            _ if (self.sets_deadline() || self.sets_long_string())
+                && matches!(quota, Quota::Memory(_)) =>
+            {
+                true
+            }
             _ => self.semantics() > 2,
         }
     }
@@ -383,6 +388,17 @@ impl Command {
                 matches!(expiry, Expiry::Set(_))
             }
             _ => matches!(self, Self::Expire(_)),
+        }
+    }
+
+    #[inline]
+    fn sets_long_string(&self) -> bool {
+        let is_long = |value: &Bytes| value.len() > 8 << 10;
+        match self {
+            Self::Set(set) => is_long(&set.value),
+            Self::MSet(pairs) => pairs.iter().any(is_long),
+            Self::Restore(restore) => is_long(&restore.value),
+            _ => false,
         }
     }
 

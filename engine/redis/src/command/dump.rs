@@ -158,7 +158,7 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     else {
         return Ok(Reply::Null);
     };
-    if of == Type::String {
+    if of == Type::String && !is_large {
         return Ok(Reply::Bulk(dump_string(&bytes).into()));
     }
     let context = Context {
@@ -168,6 +168,9 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut dump = Dump::open(of, context, Stored { bytes, is_large })?;
     if dump.bytes() > VALUE_BYTES_MAX as u64 {
         return Ok(TOO_LARGE);
+    }
+    if of == Type::String {
+        state.allow_value(dump.bytes());
     }
     let nodes = PageByPage(state);
     if is_large {

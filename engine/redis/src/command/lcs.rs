@@ -64,7 +64,9 @@ pub(super) fn lcs(
     let [mut one, mut other] = [Bytes::new(), Bytes::new()];
     for (value, key) in [&mut one, &mut other].into_iter().zip(&keys) {
         match state.get(key)? {
-            Some(found) if found.of == Type::String => *value = found.bytes,
+            Some(found) if found.of == Type::String => {
+                *value = state.assemble(state.home(key), found)?.bytes
+            }
             Some(_) => {
                 return Ok(Reply::error(
                     "ERR The specified keys must contain string values",

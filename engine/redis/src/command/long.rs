@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use super::{Encoder, Reply, State, Stop};
-use crate::collection::Nodes;
+use crate::collection::{ByteString, Nodes};
 use crate::frame;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync, Result};
@@ -70,6 +70,15 @@ pub(super) fn reply(
     });
     state.long = Some(Box::new(Paged { shape, len, pager }));
     Ok(Reply::Null)
+}
+
+/// Ends a command whose reply is a part of a string.
+pub(super) fn bulk(
+    state: &mut State<'_>,
+    left: std::ops::Range<usize>,
+    string: ByteString,
+) -> Result<Reply, Stop> {
+    Ok(Reply::Bulk(string.read(state, left)?))
 }
 
 /// The reply with `len` elements or pairs of bulks, encoded without an allocation or a reference count for each. `visit`

@@ -73,7 +73,7 @@ mod volatile;
 mod waits;
 mod words;
 
-pub use crate::collection::Type;
+pub use crate::collection::{SHORT_STRING_BYTES, Type};
 pub use apply::{apply, step};
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
@@ -111,7 +111,7 @@ pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
 pub use routing::KeyUse;
 pub use script::{Calls, Interrupt, Scanner, Script, SharedScript, Task};
-pub use state::{Meta, Open, Reads, SHORT_STRING_BYTES, Scope, State, Stop, Value, is_alive};
+pub use state::{Meta, Open, Reads, Scope, State, Stop, Value, is_alive};
 pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};

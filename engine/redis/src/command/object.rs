@@ -69,7 +69,7 @@ pub(super) fn object(
     let Some(value) = state.get(&key)? else {
         return Ok(Reply::Null);
     };
-    let number = parse_integer(&value.bytes).filter(|_| value.of == Type::String);
+    let number = parse_integer(&value.bytes).filter(|_| value.is_whole_string());
     Ok(match aspect {
         ObjectAspect::Bytes => Reply::Int(bytes(&key, &value, state)? as i64),
         ObjectAspect::Encoding => Reply::fixed(encoding(&key, &value, state)?),
@@ -91,7 +91,7 @@ pub(super) fn object(
 
 fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop> {
     Ok(match value.of {
-        Type::String => value.bytes.len() as u64,
+        Type::String => state.string_of(state.home(key), value.clone())?.len(),
         Type::List => state.open::<List>(key)?.bytes(),
         Type::Set => state.open::<Set>(key)?.bytes(),
         Type::SortedSet => state.open::<SortedSet>(key)?.bytes(),
@@ -104,6 +104,7 @@ fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop>
 fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'static str, Stop> {
     let is_short = |element: &Bytes| element.len() <= LISTPACK_ELEMENT_BYTES_MAX;
     Ok(match value.of {
+        Type::String if value.is_large => "raw",
         Type::String if parse_integer(&value.bytes).is_some() => "int",
         Type::String if value.bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
         Type::String => "raw",

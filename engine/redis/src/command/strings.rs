@@ -7,7 +7,7 @@ use super::events::EXPIRE;
 use super::expiry::{self, ExpiryOption, Unit, set_deadline};
 use super::number::{format_integer, parse_integer};
 use super::state::{Stop, string};
-use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value};
+use super::{Command, Condition, Expiry, Reply, Set, State, Type, Value, long};
 use trilith_store::Result;
 use trilith_store::record::VALUE_BYTES_MAX;
 
@@ -126,10 +126,21 @@ pub(super) fn parse_decrby(args: &mut Args<'_>) -> Result<Command, Reply> {
 }
 
 pub(super) fn get(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(match string(key, state)? {
-        Some(value) => Reply::Bulk(value.bytes),
-        None => Reply::Null,
-    })
+    let value = state.string_record(key)?;
+    reply_of(key, value, state)
+}
+
+/// The reply with the string that has this record.
+#[inline]
+fn reply_of(key: &[u8], value: Option<Value>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    match value {
+        None => Ok(Reply::Null),
+        Some(value) if !value.is_large => Ok(Reply::Bulk(value.bytes)),
+        Some(header) => {
+            let string = state.string_of(state.home(key), header)?;
+            long::bulk(state, 0..string.size(), string)
+        }
+    }
 }
 
 pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -138,7 +149,7 @@ pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop>
         // A value of another type is none here.
         let value = state.get(key)?;
         let value = value.filter(|value| value.of == Type::String);
-        values.push(value.map_or(Reply::Null, |value| Reply::Bulk(value.bytes)));
+        values.push(reply_of(key, value, state)?);
     }
     Ok(Reply::Array(values))
 }
@@ -233,20 +244,20 @@ pub(super) fn msetnx(pairs: &[Bytes], state: &mut State<'_>) -> Result<Reply, St
 }
 
 pub(super) fn append((key, tail): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let Some(old) = string(key, state)? else {
+    let mut string = state.open_string(key)?;
+    if !string.exists() {
         state.put(key, Value::string(tail.clone(), 0))?;
         return Ok(length(tail.len()));
-    };
-    let len = old.bytes.len() + tail.len();
+    }
+    let len = string.size() + tail.len();
     if len > VALUE_BYTES_MAX {
         return Ok(TOO_LONG);
     }
     if tail.is_empty() {
-        state.notify(key, ('$', "append"), Some(old.of));
+        state.notify(key, ('$', "append"), Some(Type::String));
     } else {
-        let mut value = state.copy_string(Some(&old), len)?;
-        value[old.bytes.len()..].copy_from_slice(tail);
-        state.put_edited(key, Some(&old), value, &[b"APPEND", key, tail])?;
+        string.write(state, len - tail.len(), tail)?;
+        state.save_string(key, string, &[b"APPEND", key, tail])?;
     }
     Ok(length(len))
 }

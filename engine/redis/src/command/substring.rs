@@ -3,9 +3,10 @@
 use bytes::Bytes;
 
 use super::args::Args;
-use super::state::{Stop, string};
+use super::state::Stop;
 use super::strings::{TOO_LONG, length};
-use super::{Reply, State, Value};
+use super::{Reply, State, long};
+use crate::collection::Collection;
 use trilith_store::Result;
 use trilith_store::record::VALUE_BYTES_MAX;
 
@@ -42,30 +43,27 @@ pub(super) fn getrange(
     (key, start, end): (Bytes, i64, i64),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let value = string(&key, state)?.filter(|_| !is_reversed(start, end));
-    let part = value.and_then(|value| {
-        let (start, end) = stretch(start, end, value.bytes.len() as u64)?;
-        Some(value.bytes.slice(start as usize..=end as usize))
-    });
-    Ok(Reply::Bulk(part.unwrap_or_default()))
+    let string = state.open_string(&key)?.into_inner();
+    let part = stretch(start, end, string.len()).filter(|_| !is_reversed(start, end));
+    let part = part.map_or(0..0, |(first, last)| first as usize..last as usize + 1);
+    long::bulk(state, part, string)
 }
 
 pub(super) fn setrange(
     (key, offset, part): (Bytes, u64, Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let old = string(&key, state)?;
+    let mut string = state.open_string(&key)?;
     if part.is_empty() {
-        return Ok(length(Value::bytes_of(old.as_ref()).len()));
+        return Ok(length(string.size()));
     }
     let offset = usize::try_from(offset).unwrap_or(usize::MAX);
     let end = offset.saturating_add(part.len());
     if end > VALUE_BYTES_MAX {
         return Ok(TOO_LONG);
     }
-    let mut value = state.copy_string(old.as_ref(), end)?;
-    value[offset..end].copy_from_slice(&part);
-    let len = value.len();
+    string.write(state, offset, &part)?;
+    let len = string.size();
     let mut digits = itoa::Buffer::new();
     let words = [
         b"SETRANGE",
@@ -73,7 +71,7 @@ pub(super) fn setrange(
         digits.format(offset).as_bytes(),
         &part,
     ];
-    state.put_edited(&key, old.as_ref(), value, &words)?;
+    state.save_string(&key, string, &words)?;
     Ok(length(len))
 }
 

@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::Quota;
 use super::{Command, Parsed, Reply, Transaction, Volatile, events, table};
+use crate::archive::aof::encode;
 use crate::collection::Limits;
 use trilith_store::ranges::Changes;
 
@@ -164,6 +165,22 @@ impl Store {
             )
         });
         events.collect::<Vec<_>>().join(", ")
+    }
+
+    /// The size of what the last line has written, to the store and to the AOF.
+    pub fn written_bytes(&self) -> u64 {
+        self.last.logical_bytes() + self.last.journal.len() as u64
+    }
+
+    /// Runs what the last line of another store has given the AOF.
+    pub fn load_journal_of(&mut self, other: &Self) {
+        for (_, words) in encode::commands_in(&other.last.journal) {
+            let mut words: Vec<Bytes> = words.into_iter().map(Bytes::copy_from_slice).collect();
+            let Ok(Parsed::Store(command)) = table::parse(&mut words) else {
+                panic!("{words:?} is not for the store")
+            };
+            assert!(!self.apply(&command).is_error());
+        }
     }
 
     /// What the last line has given the AOF: `DEL k; RPUSH k a`.

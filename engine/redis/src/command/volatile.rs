@@ -8,7 +8,7 @@ use super::keyspace::{InternalKeyKind, internal_key_kind, span_of, split_key};
 use super::payload::{Bounds, Quota};
 use super::{Command, Reply, Scope, State, Value, apply};
 use crate::Mode;
-use crate::collection::Limits;
+use crate::collection::{Limits, Type};
 use trilith_store::db::Meta;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Changes, Counts, Records};
@@ -63,14 +63,19 @@ impl Volatile {
         (reply, changes)
     }
 
-    /// Each key with its database and its record, expired ones included, in the order of databases and keys.
+    /// Each key with its database and its record or whole string, expired ones included, in order.
     pub fn keys(&self) -> BTreeMap<(u8, Bytes), Value> {
         let keys = self.records.iter().filter_map(|(place, (bytes, meta))| {
             let (database, key) = split_key(place)?;
-            Some((
-                (database, place.slice_ref(key)),
-                Value::stored(bytes.clone(), *meta).ok()?,
-            ))
+            let mut value = Value::stored(bytes.clone(), *meta).ok()?;
+            if value.of == Type::String {
+                let mut changes = Changes::default();
+                let state = State::new(self, &mut changes, Scope::at(Mode::Cluster, 0, 0));
+                value = state
+                    .assemble(Mode::Cluster.home_of(database, key), value)
+                    .ok()?;
+            }
+            Some(((database, place.slice_ref(key)), value))
         });
         keys.collect()
     }

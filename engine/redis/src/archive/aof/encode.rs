@@ -91,6 +91,30 @@ fn line(out: &mut Vec<u8>, begin: &[u8], number: u64) {
     out.extend_from_slice(b"\r\n");
 }
 
+/// The position and the words of each command in bytes that this module has written.
+pub(crate) fn commands_in(
+    bytes: &[u8],
+) -> impl Iterator<Item = (std::ops::Range<usize>, Vec<&[u8]>)> {
+    let line = |at: &mut usize| {
+        let line = bytes.get(*at..)?.split(|&byte| byte == b'\r').next()?;
+        *at += line.len() + 2;
+        std::str::from_utf8(line.get(1..)?).ok()
+    };
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        while *bytes.get(at)? == b'#' {
+            line(&mut at)?;
+        }
+        let (start, mut words) = (at, Vec::new());
+        for _ in 0..line(&mut at)?.parse::<usize>().ok()? {
+            let len = line(&mut at)?.parse().ok()?;
+            words.push(bytes.get(at..)?.get(..len)?);
+            at += len + 2;
+        }
+        Some((start..at.min(bytes.len()), words))
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

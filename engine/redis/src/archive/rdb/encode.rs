@@ -145,6 +145,13 @@ pub(crate) struct Strings {
     failures: usize,
 }
 
+/// Appends what precedes the bytes of a compressed string.
+pub(crate) fn put_lzf_head(out: &mut Vec<u8>, compressed_len: usize, len: usize) {
+    out.push(length::LZF);
+    put_length(out, compressed_len as u64);
+    put_length(out, len as u64);
+}
+
 impl Strings {
     pub(crate) fn new(compress: bool) -> Self {
         Self {
@@ -176,6 +183,13 @@ impl Strings {
         }
     }
 
+    /// Appends a part of a compressed string, which is the same each time.
+    pub(crate) fn put_lzf_block(&mut self, out: &mut Vec<u8>, bytes: &[u8]) {
+        if !self.compress || !self.compressor.get_or_insert_default().compress(bytes, out) {
+            crate::archive::lzf::put_uncompressed(bytes, out);
+        }
+    }
+
     /// Appends the string compressed, if that is wanted and saves something.
     fn put_compressed(&mut self, out: &mut Vec<u8>, bytes: &[u8]) -> bool {
         if !self.compress || bytes.len() < COMPRESSED_MIN {
@@ -191,9 +205,7 @@ impl Strings {
             return false;
         }
         self.failures = 0;
-        out.push(length::LZF);
-        put_length(out, self.compressed.len() as u64);
-        put_length(out, bytes.len() as u64);
+        put_lzf_head(out, self.compressed.len(), bytes.len());
         out.extend_from_slice(&self.compressed);
         self.compressed.shrink_to(SCRATCH_BYTES);
         true

@@ -50,7 +50,7 @@ mod write;
 pub(crate) use dump::DUMP_VERSION;
 pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
 pub use encode::{EncodeOptions, Encoder};
-pub(crate) use encode::{Strings, put_length, put_select, put_string, value_type};
+pub(crate) use encode::{Strings, put_length, put_lzf_head, put_select, put_string, value_type};
 pub use item::{Ending, Item};
 pub use kind::ValueKind;
 pub use libraries::{dump_libraries, library_items, read_libraries};

@@ -18,10 +18,10 @@ struct Records {
 }
 
 impl Nodes for Records {
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
         match self.failing.borrow_mut().remove(&key.node) {
             true => Err(Damaged.into()),
-            false => Ok(self.nodes[&key.node].clone()),
+            false => Ok(Some(self.nodes[&key.node].clone())),
         }
     }
 

@@ -49,7 +49,7 @@ fn a_write_changes_few_bytes() {
 
 #[test]
 fn a_queue_stays_cheap_however_long_it_is_used() {
-    for (has_short_ends, len, job_bytes, most) in [
+    for (is_legacy, len, job_bytes, most) in [
         (true, 40, 100, (750, 2.0)),
         (true, 3000, 20, (500, 1.3)),
         (true, 3000, 1000, (950, 2.2)),
@@ -60,7 +60,7 @@ fn a_queue_stays_cheap_however_long_it_is_used() {
     ] {
         let job = vec![b'j'; job_bytes];
         let mut key = Key::<List>::new(Limits::default());
-        key.context.has_short_ends = has_short_ends;
+        key.context.is_legacy = is_legacy;
         key.run(|list, n| (0..len).try_for_each(|_| list.push(n, End::Front, &job).map(drop)));
         let nodes = key.disk.nodes.len();
         for _ in 0..8 {

@@ -27,9 +27,9 @@ struct Disk {
 }
 
 impl Nodes for Disk {
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
         self.prefetch(&[key])?;
-        Ok(self.nodes[&key.node].clone())
+        Ok(Some(self.nodes[&key.node].clone()))
     }
 
     fn prefetch(&self, wanted: &[NodeKey]) -> Result<(), Halt> {

@@ -13,6 +13,7 @@ use bytes::Bytes;
 
 use super::state::{Stop, string};
 use super::{Reply, State, Value};
+use crate::collection::Collection;
 use sketch::Sketch;
 
 /// The bits of an element's hash that choose its register.
@@ -29,20 +30,27 @@ pub(super) fn pfadd(
     (key, elements): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let old = string(key, state)?;
-    let mut sketch = open(old.as_ref())?;
-    let (was_dense, mut is_changed) = (sketch.is_dense(), old.is_none());
-    for element in elements {
-        let (index, rank) = estimate::observe(element);
+    let mut command = vec![b"PFADD", &key[..]];
+    command.extend(elements.iter().map(|element| &element[..]));
+    let observed = elements.iter().map(|element| estimate::observe(element));
+    let mut string = state.open_string(key)?;
+    if sketch::is_dense(&string, state)? {
+        sketch::raise_in_place(&mut string, state, observed)?;
+        let is_changed = string.is_changed();
+        state.save_string(key, string, &command)?;
+        return Ok(Reply::Int(is_changed.into()));
+    }
+    let whole = Value::string(string.read(state, 0..usize::MAX)?, string.deadline_ms());
+    let old = string.exists().then_some(&whole);
+    let (mut sketch, mut is_changed) = (open(old)?, old.is_none());
+    for (index, rank) in observed {
         is_changed |= sketch.raise(index, rank)?;
     }
-    if is_changed && was_dense {
-        let mut command = vec![b"PFADD", &key[..]];
-        command.extend(elements.iter().map(|element| &element[..]));
-        state.put_edited(key, old.as_ref(), sketch.finish(), &command)?;
-    } else if is_changed {
+    if sketch.is_dense() || old.is_none() {
         // Servers differ in when a sparse sketch turns dense, so the AOF gets the bytes.
-        state.put(key, successor(old.as_ref(), sketch))?;
+        state.put(key, successor(old, sketch))?;
+    } else if is_changed {
+        state.put_edited(key, old, successor(old, sketch), &command)?;
     }
     Ok(Reply::Int(is_changed.into()))
 }

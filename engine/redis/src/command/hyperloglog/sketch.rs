@@ -7,15 +7,21 @@
 //! Dense registers have six bits each, lowest bit first. Any client can write the string, so none of it is trusted.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use trilith_store::halt::Halt;
 
 use super::sparse::{self, Raised};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
+use crate::collection::{ByteString, Nodes};
 use crate::command::Reply;
 
 pub(super) const HEADER_BYTES: usize = 16;
 const FORM_AT: usize = 4;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
+/// The sign of the cached count, in the last byte of the header.
+const STALE: u8 = 0x80;
 const DENSE_BYTES: usize = HEADER_BYTES + REGISTERS * REGISTER_BITS / 8;
 
 /// A string with a valid header. It is copied only when it changes.
@@ -59,13 +65,11 @@ impl<'a> Sketch<'a> {
                 }
             }
         }
-        let mut ranks = unpack(self.groups()[index / 4]);
-        let is_lower = ranks[index % 4] < rank;
-        if is_lower {
-            ranks[index % 4] = rank;
-            self.0.to_mut()[HEADER_BYTES..].as_chunks_mut().0[index / 4] = pack(ranks);
+        let group = raised(self.groups()[index / 4], index, rank);
+        if let Some(group) = group {
+            self.0.to_mut()[HEADER_BYTES..].as_chunks_mut().0[index / 4] = group;
         }
-        Ok(is_lower)
+        Ok(group.is_some())
     }
 
     /// Raises each of `registers` to this sketch's.
@@ -98,7 +102,7 @@ impl<'a> Sketch<'a> {
     /// The string after a change: its cached count is stale.
     pub(super) fn finish(self) -> Vec<u8> {
         let mut bytes = self.0.into_owned();
-        bytes[HEADER_BYTES - 1] |= 0x80;
+        bytes[HEADER_BYTES - 1] |= STALE;
         bytes
     }
 
@@ -106,6 +110,50 @@ impl<'a> Sketch<'a> {
     fn groups(&self) -> &[[u8; 3]] {
         self.0[HEADER_BYTES..].as_chunks().0
     }
+}
+
+/// Whether a string is a dense sketch.
+pub(super) fn is_dense(string: &ByteString, nodes: &dyn Nodes) -> Result<bool, Halt> {
+    Ok(string.size() == DENSE_BYTES
+        && string.read(nodes, 0..FORM_AT + 1)?.strip_prefix(b"HYLL") == Some(&[DENSE]))
+}
+
+/// Raises registers of a dense sketch, and writes only the bytes that change.
+pub(super) fn raise_in_place(
+    string: &mut ByteString,
+    nodes: &dyn Nodes,
+    observed: impl ExactSizeIterator<Item = (usize, u8)>,
+) -> Result<(), Halt> {
+    // For many elements, one read of all registers is cheaper than a read for each.
+    let all = (observed.len() > 8)
+        .then(|| string.read(nodes, 0..DENSE_BYTES))
+        .transpose()?;
+    let mut changed = BTreeMap::new();
+    for (index, rank) in observed {
+        let at = HEADER_BYTES + index / 4 * 3;
+        let mut group = [0; 3];
+        match (changed.get(&at), &all) {
+            (Some(&changed), _) => group = changed,
+            (None, Some(all)) => group.copy_from_slice(&all[at..at + 3]),
+            (None, None) => group.copy_from_slice(&string.read(nodes, at..at + 3)?),
+        }
+        changed.extend(raised(group, index, rank).map(|group| (at, group)));
+    }
+    for (&at, group) in &changed {
+        string.write(nodes, at, group)?;
+    }
+    if !changed.is_empty()
+        && let [last @ ..STALE] = string.read(nodes, HEADER_BYTES - 1..HEADER_BYTES)?[..]
+    {
+        string.write(nodes, HEADER_BYTES - 1, &[last | STALE])?;
+    }
+    Ok(())
+}
+
+/// The group of a register after that is raised to `rank`, if it was lower.
+fn raised(group: [u8; 3], index: usize, rank: u8) -> Option<[u8; 3]> {
+    let mut ranks = unpack(group);
+    (std::mem::replace(&mut ranks[index % 4], rank) < rank).then(|| pack(ranks))
 }
 
 fn unpack([a, b, c]: [u8; 3]) -> [u8; 4] {

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use super::write::{Replaced, journal_deadline};
 use super::{State, Stop, Value};
 use crate::archive::aof::encode;
-use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Stored, Type};
+use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Type};
 use crate::command::events::{DELETED, EventKind, UNNAMED};
 use crate::command::{METERED_SINCE, Quota, Reply};
-use crate::slot::slot_of;
 use trilith_store::ranges::Action;
 
 /// A collection that a command works on. Nothing changes until it is [saved](State::save).
@@ -140,11 +139,19 @@ impl State<'_> {
     fn context(&mut self, home: Home, key: &Bytes) -> Context {
         Context {
             key: key.clone(),
-            home,
-            limits: self.scope.bounds.limits,
             seed: self.random.next(),
             journals: self.scope.journals,
-            has_short_ends: self.scope.semantics < METERED_SINCE,
+            ..self.unseeded_context(home)
+        }
+    }
+
+    /// The context of a handle that creates no hash table and keeps no journal.
+    pub(super) fn unseeded_context(&self, home: Home) -> Context {
+        Context {
+            home,
+            limits: self.scope.bounds.limits,
+            is_legacy: self.scope.semantics < METERED_SINCE,
+            ..Context::default()
         }
     }
 
@@ -166,14 +173,13 @@ impl State<'_> {
             return Ok(());
         };
         let id = record.id();
-        self.write_nodes(home, &record, saved.nodes)?;
-        let Stored { bytes, is_large } = record;
-        let value = Value {
-            bytes,
-            of,
-            is_large,
-            deadline_ms,
-        };
+        let lengths = saved
+            .nodes
+            .iter()
+            .map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
+        self.check_saved(lengths.chain([record.bytes.len()]))?;
+        self.put_nodes(home, id.unwrap_or(0), saved.nodes);
+        let value = Value::of_record(of, record, deadline_ms);
         let replaced = self.replace_known(home, key, Some(value), target.read)?;
         self.discard(home, replaced.filter(|replaced| replaced.collection != id))?;
         self.journal(home, saved.journal_bytes, |out| {
@@ -195,18 +201,13 @@ impl State<'_> {
         Ok(())
     }
 
-    /// Writes the nodes of a record, if the entry has room for them and for the record.
-    fn write_nodes(
+    /// Writes or deletes nodes.
+    pub(super) fn put_nodes(
         &mut self,
         home: Home,
-        record: &Stored,
-        nodes: Vec<(u64, Option<Bytes>)>,
-    ) -> Result<(), Stop> {
-        let lengths = nodes
-            .iter()
-            .map(|(_, bytes)| bytes.as_ref().map_or(0, Bytes::len));
-        self.check_saved(lengths.chain([record.bytes.len()]))?;
-        let collection = record.id().unwrap_or(0);
+        collection: u64,
+        nodes: impl IntoIterator<Item = (u64, Option<Bytes>)>,
+    ) {
         for (node, bytes) in nodes {
             let place = NodeKey {
                 home,
@@ -219,7 +220,6 @@ impl State<'_> {
                 None => self.changes.write(&place, Action::Delete),
             }
         }
-        Ok(())
     }
 
     /// Sets `to` to a copy of a value, which `from` has or has just had.
@@ -230,7 +230,7 @@ impl State<'_> {
         to: &Bytes,
     ) -> Result<(), Stop> {
         if value.of == Type::String {
-            return Ok(self.put(to, value)?);
+            return Ok(self.put(to, self.assemble(from.0, value)?)?);
         }
         let target = Target {
             deadline_ms: value.deadline_ms,
@@ -262,7 +262,7 @@ impl State<'_> {
         self.store(&target, of, copy, event.as_slice())
     }
 
-    /// Moves the value of `from` to another key. Within a slot a collection's nodes stay where they are.
+    /// Moves the value of `from` to another key. Within a range its nodes stay where they are.
     pub(in crate::command) fn rename(
         &mut self,
         from: &Bytes,
@@ -270,9 +270,7 @@ impl State<'_> {
         to: &Bytes,
     ) -> Result<(), Stop> {
         let (home, of) = (self.home(from), value.of);
-        // The keys of one range's entry count as one slot in either mode.
-        let crosses_slots = || self.scope.ranges.len() > 1 && slot_of(from) != slot_of(to);
-        if of == Type::String || crosses_slots() {
+        if value.is_whole_string() || self.home(to) != home {
             self.delete(from)?;
             return self.put_copy((home, from), value, to);
         }

@@ -71,6 +71,12 @@ impl Meter {
         self.arguments += bytes as u64;
     }
 
+    /// Raises the limit for a value that is read.
+    #[inline]
+    pub(super) fn allow_value(&self, len: u64) {
+        self.largest.set(self.largest.get().max(len));
+    }
+
     /// What the commands that have ended still hold.
     pub(super) fn retained(&self) -> u64 {
         self.read.get() + self.written + self.replies
@@ -121,7 +127,7 @@ impl Meter {
         let before = self.read.get();
         self.read
             .set(before + RECORD_BYTES + key.len() as u64 + len);
-        self.largest.set(self.largest.get().max(len));
+        self.allow_value(len);
         if let Some(record) = &record
             && self.read.get() >= SHARE_FROM_BYTES
             && (self.quota.is_some() || before < UNMETERED_SHARE_BYTES)

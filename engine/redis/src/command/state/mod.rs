@@ -7,9 +7,12 @@
 mod collections;
 mod databases;
 mod deadlines;
-mod edits;
+
 mod meter;
 mod steps;
+#[cfg(test)]
+mod string_tests;
+mod strings;
 mod swap;
 #[cfg(test)]
 mod tests;
@@ -22,7 +25,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 pub use collections::Open;
-pub use edits::SHORT_STRING_BYTES;
+pub(super) use strings::string;
 pub use value::{Meta, Stop, Value};
 
 use self::meter::Meter;
@@ -30,10 +33,9 @@ use super::events::{self, EventKind};
 use super::keyspace::internal_key;
 use super::long::Paged;
 use super::payload::{Bounds, Quota};
-use super::{Published, Reply, SEMANTICS, Spec, Tally};
+use super::{Published, SEMANTICS, Spec, Tally};
 use crate::Mode;
-use crate::collection::node_of;
-use crate::collection::{Home, NodeKey, Nodes, Type};
+use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
@@ -206,16 +208,25 @@ impl<'a> State<'a> {
         found.filter(|_| is_alive).map(Meta::stored).transpose()
     }
 
-    /// The type of `key` and the length of its record, if the key is alive. Does not fetch a large value.
+    /// The type of `key` and, for a string, its length, if the key is alive. Does not fetch a large value.
     ///
     /// # Errors
     /// As [`State::get`].
     pub(super) fn value_len(&mut self, key: &[u8]) -> Result<Option<(Type, u64)>, Halt> {
-        let key = internal_key(self.home(key), key);
-        let found = match self.changes.written(&key) {
+        let home = self.home(key);
+        let key = internal_key(home, key);
+        let mut found = match self.changes.written(&key) {
             Some(written) => written.map(|(value, meta)| (value.len() as u64, meta)),
             None => self.below.value_len(&key)?,
         };
+        if found.is_some_and(|(_, meta)| meta.of == Type::String.stored(true))
+            && let Some((header, meta)) = self.record(&key)?
+        {
+            found = Some((
+                self.string_of(home, Value::stored(header, meta)?)?.len(),
+                meta,
+            ));
+        }
         let is_alive = self.note_read(found.map(|(_, meta)| meta.deadline_ms));
         let typed = |(len, meta)| Ok((Meta::stored(meta)?.of, len));
         found.filter(|_| is_alive).map(typed).transpose()
@@ -288,8 +299,8 @@ impl<'a> State<'a> {
 }
 
 impl Nodes for State<'_> {
-    fn node(&self, key: NodeKey) -> Result<Bytes, Halt> {
-        node_of(key, self.record(&key.internal_key())?)
+    fn find(&self, key: NodeKey) -> Result<Option<Bytes>, Halt> {
+        Ok(self.record(&key.internal_key())?.map(|(bytes, _)| bytes))
     }
 
     fn prefetch(&self, keys: &[NodeKey]) -> Result<(), Halt> {
@@ -298,16 +309,5 @@ impl Nodes for State<'_> {
 
     fn charge(&self, bytes: u64) -> Result<(), Halt> {
         self.meter.charge(bytes)
-    }
-}
-
-/// The string at `key`.
-///
-/// # Errors
-/// It has a value of another type: WRONGTYPE.
-pub(super) fn string(key: &[u8], state: &mut State<'_>) -> Result<Option<Value>, Stop> {
-    match state.get(key)? {
-        Some(value) if value.of != Type::String => Err(Reply::WRONG_TYPE.into()),
-        value => Ok(value),
     }
 }

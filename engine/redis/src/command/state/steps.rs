@@ -98,6 +98,11 @@ impl State<'_> {
         self.meter.charge(bytes as u64)
     }
 
+    /// Grants a chunked string of this size the allowance that a whole one gets when it is read.
+    pub(in crate::command) fn allow_value(&self, bytes: u64) {
+        self.meter.allow_value(bytes);
+    }
+
     /// The memory that is held for what has been read, written and answered so far.
     pub(in crate::command) fn retained_bytes(&self) -> u64 {
         self.meter.retained()

@@ -88,7 +88,7 @@ fn repeated(line: &str, count: usize) -> String {
 fn a_transaction_beyond_its_quota_writes_nothing() {
     let mut store = with_list("list");
     store.quota = Quota::Memory(64 << 10);
-    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 9999 x", 10)));
+    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 3999 x", 25)));
     assert!(
         refused.starts_with("-ERR request needs more than 64 KiB"),
         "{refused}"
@@ -130,7 +130,8 @@ fn a_failed_command_restores_what_its_transaction_had_written() {
 #[test]
 fn one_large_value_named_many_times_is_refused() {
     let mut store = with_list("list");
-    store.run("SETRANGE k 99999 x; HSET h f v; SADD s a b c d e f g h i j k l m n o p");
+    store.run(&format!("SET k {}", "x".repeat(100_000)));
+    store.run("HSET h f v; SADD s a b c d e f g h i j k l m n o p");
     store.quota = Quota::Memory(64 << 10);
     for line in [
         format!("MGET{}", " k".repeat(10)),
@@ -138,7 +139,7 @@ fn one_large_value_named_many_times_is_refused() {
         format!("ZUNIONSTORE to 100{}", " s".repeat(100)),
         format!("SORT list ALPHA{} STORE to", " GET #".repeat(100)),
         "HRANDFIELD h -100000".to_owned(),
-        "SETBIT new 4000000000 1".to_owned(),
+        "SETBIT new 4000000000 1; GET new".to_owned(),
     ] {
         let reply = store.run(&line);
         assert!(reply.contains("KiB of memory"), "{}", &line[..12]);
@@ -153,7 +154,7 @@ fn strlen_does_not_count_the_value() {
         let lines = (0..20).map(|number| line.replace('#', &number.to_string()));
         lines.collect::<Vec<_>>().join("; ")
     };
-    store.run(&for_all("SETRANGE {k}# 99999 x"));
+    store.run(&for_all(&format!("SET {{k}}# {}", "x".repeat(100_000))));
     store.quota = Quota::Memory(64 << 10);
     assert!(
         store

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::collection::{Stored, Type};
+use crate::collection::{SHORT_STRING_BYTES, Stored, Type};
 use crate::command::Reply;
 use trilith_store::db;
 use trilith_store::halt::Halt;
@@ -10,7 +10,7 @@ use trilith_store::halt::Halt;
 /// The record of a live key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Value {
-    /// A string, a packed collection, or the header of a large one.
+    /// A string, a packed collection, or the header of a value that has nodes.
     pub bytes: Bytes,
     /// What kind of value it is.
     pub of: Type,
@@ -31,9 +31,36 @@ impl Value {
         }
     }
 
-    /// The bytes of a string that may be absent.
-    pub(in crate::command) fn bytes_of(value: Option<&Self>) -> &[u8] {
-        value.map_or(&[], |value| &value.bytes)
+    pub(super) fn of_record(
+        of: Type,
+        Stored { bytes, is_large }: Stored,
+        deadline_ms: u64,
+    ) -> Self {
+        Self {
+            bytes,
+            of,
+            is_large,
+            deadline_ms,
+        }
+    }
+
+    /// Whether the bytes are all of a string.
+    pub fn is_whole_string(&self) -> bool {
+        self.of == Type::String && !self.is_large
+    }
+
+    pub(super) fn is_short_string(&self) -> bool {
+        self.is_whole_string() && self.bytes.len() <= SHORT_STRING_BYTES
+    }
+
+    /// The id of its nodes, if it has any.
+    #[inline]
+    pub(super) fn id(&self) -> Option<u64> {
+        self.bytes
+            .first_chunk()
+            .filter(|_| self.is_large)
+            .copied()
+            .map(u64::from_le_bytes)
     }
 
     pub(in crate::command) fn stored(bytes: Bytes, meta: db::Meta) -> Result<Self, Halt> {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{SHORT_STRING_BYTES, State, Value, is_alive};
+use super::{State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Stored, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
@@ -32,6 +32,7 @@ impl State<'_> {
         self.journal(home, key.len() + value.bytes.len(), |out| {
             encode::set(out, key, &value.bytes, value.deadline_ms)
         });
+        let value = self.chunk_beyond(self.scope.bounds.limits.max_whole_bytes(), home, value)?;
         self.put_unjournaled(home, key, value).map(drop)
     }
 
@@ -44,10 +45,11 @@ impl State<'_> {
         value: Value,
     ) -> Result<bool, Halt> {
         debug_assert_eq!(value.of, Type::String, "collections are saved");
+        let id = value.id();
         let replaced = self.replace(home, key, Some(value))?;
         let event = self.row.and_then(|row| row.event).unwrap_or(SET);
         self.notify_at(home, key, event, Some(Type::String));
-        self.discard(home, replaced)?;
+        self.discard(home, replaced.filter(|old| old.collection != id))?;
         Ok(replaced.is_some())
     }
 
@@ -82,7 +84,7 @@ impl State<'_> {
         let Some(value) = self.get_at(home, key)? else {
             return Ok(());
         };
-        if value.of == Type::String && value.bytes.len() <= SHORT_STRING_BYTES {
+        if value.is_short_string() {
             // A SET stands by itself: it also holds where the old deadline has passed when the AOF is loaded.
             self.journal(home, key.len() + value.bytes.len(), |out| {
                 encode::set(out, key, &value.bytes, deadline_ms)
@@ -94,6 +96,13 @@ impl State<'_> {
         }
         let event = if deadline_ms == 0 { PERSIST } else { EXPIRE };
         self.notify_at(home, key, event, Some(value.of));
+        // A deadline that changes is likely to change again, and each change rewrites the key's record.
+        let limits = self.scope.bounds.limits;
+        let max_bytes = match value.deadline_ms {
+            0 => limits.max_whole_bytes(),
+            _ => limits.max_edited_bytes(),
+        };
+        let value = self.chunk_beyond(max_bytes, home, value)?;
         self.replace(
             home,
             key,
