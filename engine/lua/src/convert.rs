@@ -95,7 +95,7 @@ pub(super) fn push_reply(stack: &Stack<'_>, reply: &Reply, protocol: Protocol) -
             "set",
             &mut items.iter().map(|item| (item, &Reply::Bool(true))),
         )?,
-        (Reply::Long(_) | Reply::Encoded(..), _) => {
+        (Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..), _) => {
             return Err("internal error: unexpected paged reply".into());
         }
     }

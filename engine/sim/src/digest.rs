@@ -55,12 +55,15 @@ impl Digest {
                 Said::Led(_)
                 | Said::Quota(_)
                 | Said::LargeTransfer(_)
+                | Said::Hold { .. }
+                | Said::Pages(_)
                 | Said::Inquiry(_)
                 | Said::Status { .. }
                 | Said::Watches { .. }
                 | Said::AskedHost { .. }
                 | Said::Waiting(_)
                 | Said::AskedToRead(_)
+                | Said::AskedToPage(_)
                 | Said::AnsweredRead { .. } => {}
                 Said::Probe(range, member) => {
                     let LogId { term, index } = member.incarnation;

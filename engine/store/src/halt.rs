@@ -22,7 +22,7 @@ pub enum Halt {
 
 impl Halt {
     /// The error for a halt that its host cannot resolve.
-    pub(crate) fn into_error(self) -> Error {
+    pub fn into_error(self) -> Error {
         match self {
             Self::Failed(error) => error,
             _ => Error::new(

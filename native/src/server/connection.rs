@@ -415,7 +415,7 @@ impl Connection {
             self.shared.note_reply(&reply);
             self.round.fail(self.round.which());
         }
-        if self.slots.is_empty() {
+        if self.slots.is_empty() && !reply.has_long() {
             self.wire.encoder(self.client.protocol).reply(&reply);
         } else {
             self.slots.push(Slot::Known(reply));

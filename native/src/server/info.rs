@@ -184,6 +184,9 @@ fn persistence(shared: &Shared, stats: &Stats) -> Lines {
     lines.extend([
         ("appendfsync", shared.config.appendfsync.name().into()),
         ("disk_bytes", stats.disk_bytes.to_string()),
+        ("disk_live_bytes", stats.space.live.to_string()),
+        ("disk_dead_bytes", stats.space.dead.to_string()),
+        ("disk_archived_bytes", stats.space.archived.to_string()),
         ("disk_full", u8::from(stats.disk_full).to_string()),
         ("read_only", u8::from(stats.read_only.is_some()).to_string()),
         (
@@ -371,6 +374,12 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
     all.extend(figures! {
         /// Disk space used by the data directory, including the WAL and the archive.
         gauge disk_bytes = stats.disk_bytes,
+        /// Estimated size of the current data in SSTables and values files.
+        gauge disk_live_bytes = stats.space.live,
+        /// Estimated size of the deleted and overwritten data in those files. COMPACT frees it.
+        gauge disk_dead_bytes = stats.space.dead,
+        /// Disk space used by the AOF and RDB files.
+        gauge disk_archived_bytes = stats.space.archived,
         /// 1 while the disk is full or too full to flush the memtables. Clears once space is freed.
         gauge disk_full = stats.disk_full.into(),
         /// 1 while the node cannot write to its storage. INFO persistence shows the reason.

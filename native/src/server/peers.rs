@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
-use trilith::command::Reply;
+use trilith::command::{Reply, Task};
 use trilith::ring::driver::{Imported, Served, Service};
 use trilith_session::pubsub::Announcement;
 
@@ -114,6 +114,11 @@ impl Peers {
 }
 
 impl Service for Peers {
+    fn spawn(&self, task: Pin<Box<dyn Task>>) -> Option<Pin<Box<dyn Task>>> {
+        super::scripting::spawn_slow(self.runtime.clone(), task);
+        None
+    }
+
     fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Served<Imported>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {

@@ -19,6 +19,8 @@ pub struct Stats {
     pub memory_bytes: u64,
     /// Disk space in use, in bytes.
     pub disk_bytes: u64,
+    /// What it is used for.
+    pub space: Space,
     /// The reason why the store is read-only, if it is.
     pub read_only: Option<String>,
     /// Whether the disk is full, or too full to flush the memtables.
@@ -74,3 +76,24 @@ macro_rules! figures {
     (@is_counter gauge) => { false };
 }
 pub(super) use figures;
+
+/// The uses of disk space besides the WAL, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Space {
+    /// Current data in SSTables and values files.
+    pub live: u64,
+    /// Deleted and overwritten data in them.
+    pub dead: u64,
+    /// AOF and RDB files.
+    pub archived: u64,
+}
+
+impl Space {
+    pub(super) fn of(stored: u64, dead: u64, archived: Option<u64>) -> Self {
+        Self {
+            live: stored.saturating_sub(dead),
+            dead: dead.min(stored),
+            archived: archived.unwrap_or(0),
+        }
+    }
+}

@@ -8,7 +8,7 @@ use trilith::{Options, Sync};
 
 use super::cluster::Trouble;
 use super::config::{AppendFsync, Config};
-use super::stats::{Figure, Stats, figures};
+use super::stats::{Figure, Space, Stats, figures};
 
 /// Segments of the log follow the memory budget between these.
 const SEGMENT_BYTES_MIN: u64 = 1 << 20;
@@ -45,6 +45,7 @@ pub(super) fn stats_of(stats: &StoreStats) -> Stats {
         expired: stats.expired,
         memory_bytes: (chunks * memory.chunk_bytes) as u64 + db.cache.bytes,
         disk_bytes: db.stored_bytes(),
+        space: Space::default(),
         disk_full: trouble.as_ref().is_some_and(|trouble| trouble.full),
         read_only: trouble.map(|trouble| trouble.to_string()),
         // The code that looks at the disk fills it in.

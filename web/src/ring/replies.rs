@@ -45,7 +45,7 @@ fn value(reply: &Reply) -> JsValue {
         }
         Reply::Double(text) => trilith::double::parse(text).unwrap_or(f64::NAN).into(),
         // A ring's requests never ask for a reply in pages.
-        Reply::Long(_) | Reply::Encoded(..) => JsValue::UNDEFINED,
+        Reply::Long(_) | Reply::Paged(_) | Reply::Encoded(..) => JsValue::UNDEFINED,
         Reply::Map(pairs) | Reply::Pairs(pairs) | Reply::Keyed(pairs) => {
             let pair = |(key, of): &(Reply, Reply)| Array::of2(&value(key), &value(of));
             pairs.iter().map(pair).collect::<Array>().into()

@@ -25,7 +25,7 @@ mod sink;
 mod standing;
 mod survey;
 #[cfg(test)]
-mod testing;
+pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
 

@@ -78,6 +78,16 @@ pub(super) fn load(
     to: Option<u64>,
     now_ms: u64,
 ) -> Result<(Pairs, Report)> {
+    load_folder(storage, to, now_ms).map(|(sink, report)| (sink.pairs(), report))
+}
+
+/// The newest state of a node's AOF.
+pub(crate) fn load_newest(storage: impl Storage) -> Store {
+    block_on(storage.load()).unwrap();
+    load_folder(&storage, None, 1).unwrap().0.store
+}
+
+fn load_folder(storage: &impl Storage, to: Option<u64>, now_ms: u64) -> Result<(MapSink, Report)> {
     block_on(async {
         let log = Log::open(storage.clone(), names::manifest()).await?;
         let depth = to.map_or(Depth::Newest, |_| Depth::Times);
@@ -89,7 +99,7 @@ pub(super) fn load(
         };
         let mut sink = MapSink::at(now_ms);
         let report = log.load(&survey, options, &mut sink, |_| {}).await?;
-        Ok((sink.pairs(), report))
+        Ok((sink, report))
     })
 }
 

@@ -125,13 +125,12 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
     async fn put_page(&mut self, out: &mut Vec<u8>) -> Result<()> {
         // New for each page, as it keeps the nodes that it loads.
         let mut nodes = self.db.lookups(self.walk.pin.seq());
-        while let Some(dump) = &mut self.collection {
-            let page = dump.put_page(&nodes, &mut self.strings, out);
-            match page {
-                Ok(true) => break,
-                Ok(false) => self.collection = None,
-                Err(halt) => nodes.resolve(halt).await?,
-            }
+        if let Some(dump) = &mut self.collection
+            && !nodes
+                .run(|nodes| dump.put_page(nodes, &mut self.strings, out))
+                .await?
+        {
+            self.collection = None;
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ mod job;
 mod keys;
 mod libraries;
 mod open;
+mod placeholders;
 mod save;
 mod stats;
 mod tap;
@@ -58,6 +59,7 @@ pub struct Archiver<S: Storage, R: Runtime> {
     clears: Mutex<clear::Clears<S, R>>,
     /// They are to be found out now.
     must_resolve: AtomicBool,
+    pinned: Mutex<Vec<placeholders::Pinned<S, R>>>,
     /// All of the first so many entries of the feed are synced.
     synced: AtomicU64,
     /// A task waits until so many are.
@@ -96,6 +98,10 @@ struct Status {
     gap_from: Duration,
     /// When snapshots are written without being requested; empty for never.
     save_points: Vec<SavePoint>,
+    /// Whether a large store may put them off.
+    may_defer: bool,
+    /// How much had been logged at the last snapshot.
+    saved_logged_bytes: u64,
     /// How old the last snapshot was at a moment of the monotonic clock.
     saved: (Duration, Duration),
     /// When the next snapshot may be written without being requested: later than it is due if the last one failed.
@@ -103,10 +109,23 @@ struct Status {
 }
 
 impl Status {
+    /// Whether a snapshot would cost more than the writes since the last one have. That is ignored once a day.
+    fn defers_save(&self, now: Duration, stored_bytes: u64, logged_bytes: u64) -> bool {
+        const MIN_STORED_BYTES: u64 = 256 << 20;
+        const MAX_AGE: Duration = Duration::from_secs(24 * 3600);
+        self.may_defer
+            && stored_bytes
+                > MIN_STORED_BYTES.max(logged_bytes.saturating_sub(self.saved_logged_bytes))
+            && self.saved_age(now) < MAX_AGE
+    }
+
+    fn saved_age(&self, now: Duration) -> Duration {
+        self.saved.0 + now.saturating_sub(self.saved.1)
+    }
+
     /// Whether a snapshot is due at one of the save points, with their times multiplied by `share`.
     fn is_save_due(&self, now: Duration, changes: u64, share: f64) -> bool {
-        let (age, at) = self.saved;
-        let age = age + now.saturating_sub(at);
+        let age = self.saved_age(now);
         let is_reached =
             |point: &SavePoint| age >= point.after.mul_f64(share) && changes >= point.changes;
         now >= self.save_from && self.save_points.iter().any(is_reached)
@@ -150,6 +169,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             feed: Feed::default(),
             appender: Lock::default(),
             clears: Mutex::default(),
+            pinned: Mutex::default(),
             must_resolve: AtomicBool::new(false),
             synced: AtomicU64::new(0),
             sync_wanted: AtomicU64::new(0),

@@ -25,10 +25,12 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             Ok(Some((this.start()?, this.feed.changes())))
         });
         let (start, changes) = starting.await?;
+        let logged_bytes = self.db.upgrade()?.logged_bytes();
         self.write_rdb(Kind::Save, DUMP, &start).await?;
         let mut status = self.status.lock();
         status.saved_s = self.context.runtime().wall_ms() / 1000;
         status.saved_changes = changes;
+        status.saved_logged_bytes = logged_bytes;
         status.was_changed = false;
         Ok(())
     }

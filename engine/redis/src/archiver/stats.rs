@@ -45,12 +45,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     /// Has a snapshot written whenever one of these points is reached; none for only on request. False if the store was
-    /// opened without an archive: then nothing writes any.
-    pub fn set_save_points(&self, points: Vec<SavePoint>) -> bool {
+    /// opened without an archive: then nothing writes any. With `may_defer`, a large store waits until much has changed.
+    pub fn set_save_points(&self, points: Vec<SavePoint>, may_defer: bool) -> bool {
         let is_on = self.options.aof || self.options.save_every.is_some();
         let is_taken = is_on || points.is_empty();
         if is_on {
-            self.status.lock().save_points = points;
+            let mut status = self.status.lock();
+            (status.save_points, status.may_defer) = (points, may_defer);
         }
         is_taken
     }

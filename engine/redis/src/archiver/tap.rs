@@ -64,6 +64,12 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         }
     }
 
+    fn before_placeholders(&self, range: u32, entry: &Entry, changes: &Changes) {
+        if self.feed.lacks(range, entry.index) {
+            self.pin_placeholders(&changes.journal);
+        }
+    }
+
     fn applied(&self, entries: &[Journaled], journal: &[u8]) {
         if entries.is_empty() {
             return;

@@ -38,6 +38,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         self.feed.stop();
         self.clears.lock().clear();
+        self.pinned.lock().clear();
         self.context.notify();
     }
 
@@ -90,6 +91,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         batch: &mut Batch,
     ) -> Result<()> {
         while self.feed.take(batch) {
+            self.write_placeholders(appender, batch).await?;
             appender.write(batch, self.mode()).await?;
             self.note_files(appender);
             self.status.lock().written_bytes += batch.bytes.len() as u64;
@@ -114,6 +116,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
         self.feed.stop();
         self.clears.lock().clear();
+        self.pinned.lock().clear();
         {
             let mut status = self.status.lock();
             status.trouble = Some(error);
@@ -166,11 +169,16 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
     }
 
     fn is_save_due(&self) -> bool {
+        let Ok(db) = self.db.upgrade() else {
+            return false;
+        };
+        let (now, stored_bytes) = (self.context.runtime().monotonic(), db.stored_bytes());
         let changes = self.changes_since_saved();
         let status = self.status.lock();
         // Up to a quarter sooner than requested, and never later.
         let share = self.context.jitter(status.saved_s);
-        status.is_save_due(self.context.runtime().monotonic(), changes, share)
+        status.is_save_due(now, changes, share)
+            && !status.defers_save(now, stored_bytes, db.logged_bytes())
     }
 
     async fn retain_history(&self) -> Option<Result<()>> {

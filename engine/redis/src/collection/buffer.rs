@@ -1,17 +1,18 @@
 //! What all handles have in common: the nodes that they changed, their journal, and the start of the header.
 //!
 //! ```text
-//! header = id u64 · changes varint · next node varint · bytes of all nodes varint · the type's own part
+//! header = id u64 · changes varint · [0 · detached varint] · next node varint · bytes of all nodes varint · body
 //! ```
 //!
-//! `changes` grows with every save, so that WATCH sees a change of any node in the key's record.
+//! `changes` grows with every command that saves, so that WATCH sees a change of any node in the key's record. The
+//! optional part is present from a command that detaches subtrees until the first one after they are pruned.
 
 use bytes::Bytes;
 
 use super::changed::ChangedNodes;
 use super::journal::Journal;
 use super::run::Run;
-use super::{Context, Damaged, Limits, NodeKey, Nodes, Saved, Stored};
+use super::{Context, Damaged, Limits, NodeKey, NodeWrites, Nodes, Saved, Stored};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
@@ -31,6 +32,10 @@ pub(super) struct Buffer {
     /// `None` until the collection has been saved as a large one.
     id: Option<u64>,
     changes: u64,
+    /// The first node of the chain of detached subtrees; 0 for none.
+    pub(super) detached: u64,
+    /// Whether the handle only prunes, which is no change of the value.
+    pub(super) is_pruning: bool,
     next_node: u64,
     /// The first number that this handle handed out.
     first_new_node: u64,
@@ -54,6 +59,8 @@ impl Buffer {
             context,
             id: None,
             changes: 0,
+            detached: 0,
+            is_pruning: false,
             next_node: 1,
             first_new_node: 1,
             node_bytes: 0,
@@ -75,6 +82,10 @@ impl Buffer {
         buffer.id = Some(decoder.u64().ok_or(Damaged)?);
         buffer.changes = read_count(&mut decoder)?;
         buffer.next_node = read_count(&mut decoder)?;
+        if buffer.next_node == 0 {
+            buffer.detached = read_count(&mut decoder)?;
+            buffer.next_node = read_count(&mut decoder)?;
+        }
         buffer.first_new_node = buffer.next_node;
         buffer.node_bytes = read_count(&mut decoder)?;
         buffer.header_bytes = header.len();
@@ -259,9 +270,21 @@ impl Buffer {
     /// Gives up the id, which leaves all nodes to the background sweep.
     pub(super) fn abandon_nodes(&mut self) {
         self.id = None;
+        self.detached = 0;
         self.node_bytes = 0;
         self.changed = ChangedNodes::default();
         self.changed_bytes = 0;
+    }
+
+    /// Whether a command may rebuild the collection from so many bytes that it keeps.
+    pub(super) fn may_rebuild(&self, bytes: u64) -> bool {
+        self.is_legacy() || bytes <= self.limits().step_bytes() / 4
+    }
+
+    /// Takes the changed nodes, which the caller stores under this id before the handle reads any.
+    pub(super) fn take_changed(&mut self, id: u64) -> NodeWrites {
+        (self.id, self.first_new_node, self.changed_bytes) = (Some(id), self.next_node, 0);
+        std::mem::take(&mut self.changed).into_sorted()
     }
 
     /// Saves a packed collection. An empty run removes the key.
@@ -286,7 +309,12 @@ impl Buffer {
         let id = self.id.map_or_else(new_id, Ok)?;
         let mut header = Vec::with_capacity(self.header_bytes + 160);
         header.extend_from_slice(&id.to_le_bytes());
-        for number in [self.changes + 1, self.next_node, self.node_bytes] {
+        put_varint(&mut header, self.changes + u64::from(!self.is_pruning));
+        if self.detached != 0 || self.is_pruning {
+            header.push(0);
+            put_varint(&mut header, self.detached);
+        }
+        for number in [self.next_node, self.node_bytes] {
             put_varint(&mut header, number);
         }
         body(&mut header);
@@ -299,6 +327,18 @@ impl Buffer {
             journal: self.journal.finish(),
             journal_bytes: self.journal_bytes,
         })
+    }
+}
+
+/// If a header has the optional part: the bytes before that, which pruning leaves alone, and whether anything is left to
+/// prune.
+#[inline]
+pub(crate) fn detached_in(header: &[u8]) -> Option<(&[u8], bool)> {
+    let mut decoder = Decoder::new(header);
+    decoder.u64().and(decoder.varint())?;
+    match decoder.rest() {
+        rest @ [0, first, ..] => Some((&header[..header.len() - rest.len()], *first != 0)),
+        _ => None,
     }
 }
 

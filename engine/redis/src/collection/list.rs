@@ -357,7 +357,11 @@ impl List {
         let (len, kept) = (self.len(), keep.end - keep.start);
         let removed = len - kept;
         // Removing costs a few bytes of tombstones an element, and rebuilding costs the bytes that stay.
-        if removed >= REBUILD_LEN_MIN && kept * (self.bytes() / len) < removed * 4 {
+        let kept_bytes = kept * (self.bytes() / len);
+        if removed >= REBUILD_LEN_MIN
+            && kept_bytes < removed * 4
+            && self.buffer.may_rebuild(kept_bytes)
+        {
             let elements = self.range(nodes, keep)?;
             self.buffer.abandon_nodes();
             self.layout = Layout::Packed(Run::default());

@@ -16,18 +16,22 @@
 //! | `table` | linear hashing: large hashes and sets, and a sorted set's index by member |
 //! | `tree` | a B+ tree with a count per child |
 //! | `deque` | a tree whose ends lie in the header: large lists, and a stream's entries |
+//! | `pages`, `draft`, `map_draft` | reading and building a value that does not fit in memory |
 
 mod buffer;
 mod changed;
 mod copy;
 mod deque;
+mod draft;
 mod dump;
 mod dump_string;
 mod hash;
 mod journal;
 mod list;
 mod map;
+mod map_draft;
 mod overflow;
+mod pages;
 mod paging;
 mod picks;
 mod records;
@@ -44,10 +48,15 @@ mod tree;
 
 use bytes::Bytes;
 
+pub(crate) use buffer::detached_in;
 pub use copy::copy;
+pub use draft::Draft;
+pub(crate) use draft::Fill;
 pub(crate) use dump::Dump;
 pub use hash::Hash;
 pub use list::List;
+pub use map_draft::{MapDraft, Merge};
+pub use pages::{Page, ReadPages, pages};
 pub(crate) use paging::PageByPage;
 pub use paging::Pager;
 use paging::{page_len, take_page};
@@ -149,6 +158,13 @@ impl Default for Limits {
     }
 }
 
+impl Limits {
+    /// About how many bytes one step of a long operation handles: 1 MiB by default.
+    pub fn step_bytes(self) -> u64 {
+        (self.node_bytes as u64).clamp(16, 1024).pow(2)
+    }
+}
+
 /// Where a collection's key and nodes are.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Home {
@@ -170,6 +186,32 @@ pub struct NodeKey {
 }
 
 impl NodeKey {
+    /// The address in an internal key, if that is a node's.
+    pub fn of(internal_key: &[u8]) -> Option<Self> {
+        let (&[high, low, kind], numbers) = internal_key.split_first_chunk()?;
+        let (&[collection, node], []) = numbers.as_chunks() else {
+            return None;
+        };
+        Some(Self {
+            home: Home {
+                range: u16::from_be_bytes([high, low]),
+                database: kind.checked_sub(64)?,
+            },
+            collection: u64::from_be_bytes(collection),
+            node: u64::from_be_bytes(node),
+        })
+    }
+
+    /// The internal keys of this node and of the later ones of its value.
+    pub fn rest_of_value(self) -> trilith_store::Range {
+        let end = Self {
+            collection: self.collection + 1,
+            node: 0,
+            ..self
+        };
+        trilith_store::Range::between(&self.internal_key(), &end.internal_key())
+    }
+
     /// The key of its record: range, 64 + database, collection and node, all big-endian.
     pub fn internal_key(&self) -> [u8; 19] {
         let mut key = [0; 19];
@@ -255,19 +297,41 @@ pub struct Stored {
 }
 
 impl Stored {
+    /// The same header with another id.
+    #[must_use]
+    pub fn with_id(&self, id: u64) -> Self {
+        let rest = self.bytes.get(size_of::<u64>()..).unwrap_or_default();
+        Self {
+            bytes: [&id.to_le_bytes(), rest].concat().into(),
+            is_large: true,
+        }
+    }
+
+    /// The size of the record and its nodes.
+    pub fn total_bytes(&self) -> u64 {
+        let header = self
+            .is_large
+            .then(|| buffer::Buffer::open(Context::default(), &self.bytes).ok())
+            .flatten();
+        self.bytes.len() as u64 + header.map_or(0, |(buffer, _)| buffer.node_bytes())
+    }
+
     /// The id of a large collection.
     pub fn id(&self) -> Option<u64> {
         Decoder::new(&self.bytes).u64().filter(|_| self.is_large)
     }
 }
 
+/// Nodes by their numbers; `None` deletes one.
+pub type NodeWrites = Vec<(u64, Option<Bytes>)>;
+
 /// What a handle has to write. If the record's id is no longer the old one, all old nodes are garbage.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Saved {
     /// The key's record; `None` if the collection is empty and the key goes.
     pub record: Option<Stored>,
-    /// The changed nodes under the record's id, by ascending number; `None` deletes one.
-    pub nodes: Vec<(u64, Option<Bytes>)>,
+    /// The changed nodes under the record's id, by ascending number.
+    pub nodes: NodeWrites,
     /// The changes as RESP commands, if the context asked for them.
     pub journal: Vec<u8>,
     /// About the length of these commands, whether or not they were asked for.
@@ -307,6 +371,24 @@ pub trait Collection: Sized {
     /// # Errors
     /// Those of `new_id`.
     fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt>;
+}
+
+/// Frees a bounded part of what removals have detached from a collection. Its elements stay the same.
+pub(crate) fn prune(
+    of: Type,
+    nodes: &dyn Nodes,
+    context: Context,
+    stored: Stored,
+) -> Result<Saved, Halt> {
+    let no_id = &mut || Err(Damaged.into());
+    if of == Type::SortedSet {
+        let mut set = SortedSet::open(context, stored)?;
+        set.prune(nodes)?;
+        return set.save(no_id);
+    }
+    let (mut buffer, body) = buffer::Buffer::open(context, &stored.bytes)?;
+    tree::Tree::prune(nodes, &mut buffer)?;
+    buffer.save_large(no_id, |header| header.extend_from_slice(body.rest()))
 }
 
 /// An end of an ordered collection.

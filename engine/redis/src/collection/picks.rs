@@ -1,7 +1,9 @@
-//! Uniform random picks among elements that are at hand.
+//! Uniform random picks.
 
-use super::Nodes;
+use std::collections::BTreeSet;
+
 use super::overflow::ELEMENT_BYTES;
+use super::{Damaged, Nodes};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
 
@@ -15,6 +17,28 @@ pub enum Picks {
 }
 
 impl Picks {
+    /// Picks among `len` elements, which `read` returns by their ranks.
+    pub(super) fn by_rank<T: Clone>(
+        self,
+        nodes: &dyn Nodes,
+        len: u64,
+        random: &mut Random,
+        count: usize,
+        read: impl Fn(std::ops::Range<u64>) -> Result<Vec<T>, Halt>,
+    ) -> Result<Vec<T>, Halt> {
+        if count as u64 > len / 3 {
+            return self.among(nodes, read(0..len)?, random, count);
+        }
+        let (mut picked, mut taken) = (Vec::new(), BTreeSet::new());
+        while picked.len() < count {
+            let rank = random.below(len);
+            if self == Self::Repeating || taken.insert(rank) {
+                picked.push(read(rank..rank + 1)?.pop().ok_or(Damaged)?);
+            }
+        }
+        Ok(picked)
+    }
+
     pub(super) fn among<T: Clone>(
         self,
         nodes: &dyn Nodes,

@@ -1,11 +1,14 @@
 //! BITOP: values combined bit by bit.
 
 use bytes::Bytes;
+use trilith_store::halt::Halt;
 
 use super::args::Args;
-use super::state::{Stop, string};
+use super::elements::HANDLE_BYTES;
+use super::state::{Computed, Stop};
 use super::strings::length;
 use super::{Reply, State, Value};
+use crate::collection::{ByteString, Collection, Nodes, Page, PageByPage, Type};
 use trilith_store::Result;
 
 /// How values are combined.
@@ -65,20 +68,56 @@ pub(super) fn bitop(
     let Some((to, from)) = keys.split_first() else {
         return Ok(Reply::SYNTAX);
     };
-    let mut values = Vec::with_capacity(from.len());
-    for key in from {
-        let value = string(key, state)?;
-        values.push(value.map_or_else(Bytes::new, |value| value.bytes));
-    }
-    let len = values.iter().map(Bytes::len).max().unwrap_or(0);
+    state.reserve(from.len() * HANDLE_BYTES)?;
+    let strings = from
+        .iter()
+        .map(|key| Ok(state.open_string(key)?.into_inner()));
+    let strings = strings.collect::<Result<Vec<_>, Stop>>()?;
+    let len = strings.iter().map(ByteString::size).max().unwrap_or(0);
+    // Bytes are combined several times as fast as elements are.
+    let work = strings.iter().map(ByteString::len).sum::<u64>() / 4;
     if len == 0 {
         state.delete(to)?;
-        return Ok(length(0));
+    } else if let Some(sources) = state.large_sources(work, from)? {
+        let mut done = 0;
+        let pages = move |nodes: &dyn Nodes| {
+            let part = combine(
+                operation,
+                &strings,
+                nodes,
+                done..len.min(done + strings[0].extent_bytes()),
+            )?;
+            done += part.len();
+            Ok((!part.is_empty()).then(|| Page::Bytes(part.into())))
+        };
+        let computed = Computed {
+            of: Type::String,
+            parameters: operation as u8,
+            pages,
+            merge: None,
+        };
+        state.store_computed(to, 0, sources, computed)?;
+    } else {
+        state.put(
+            to,
+            Value::string(combine(operation, &strings, state, 0..len)?, 0),
+        )?;
     }
-    state.reserve(len)?;
-    let mut combined = vec![0; len];
-    combined[..values[0].len()].copy_from_slice(&values[0]);
-    for value in &values[1..] {
+    Ok(length(len))
+}
+
+/// The bytes of the result at `range`.
+fn combine(
+    operation: BitOperation,
+    strings: &[ByteString],
+    nodes: &dyn Nodes,
+    range: std::ops::Range<usize>,
+) -> Result<Vec<u8>, Halt> {
+    nodes.charge(range.len() as u64)?;
+    let starts_set = matches!(operation, BitOperation::And | BitOperation::Not);
+    let mut combined = vec![if starts_set { 0xff } else { 0 }; range.len()];
+    for string in strings {
+        let value = string.read(&PageByPage(nodes), range.clone())?;
         for (byte, other) in combined.iter_mut().zip(&value[..]) {
             *byte = operation.combine(*byte, *other);
         }
@@ -87,11 +126,7 @@ pub(super) fn bitop(
             combined[value.len()..].fill(0);
         }
     }
-    if operation == BitOperation::Not {
-        combined.iter_mut().for_each(|byte| *byte = !*byte);
-    }
-    state.put(to, Value::string(combined, 0))?;
-    Ok(length(len))
+    Ok(combined)
 }
 
 #[cfg(test)]

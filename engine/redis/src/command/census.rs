@@ -22,7 +22,7 @@ pub type Databases = [Counts; DATABASES as usize];
 pub struct Census {
     /// The id of the newest large collection; 0 before the first.
     pub last_id: u64,
-    /// Large collections whose nodes are yet to be swept.
+    /// Large collections whose nodes are yet to be swept, and keys that are yet to be pruned.
     pub garbage: u64,
     /// Those of database 0 stay 0.
     pub(super) counts: Databases,

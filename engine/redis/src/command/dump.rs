@@ -3,19 +3,19 @@
 use bytes::Bytes;
 
 use super::args::Args;
+use super::build::RESTORE_EXPANSION;
 use super::number::parse_integer;
-use super::state::Stop;
+use super::state::{Computed, Stop};
 use super::words::{fixed, number};
 use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::archive::rdb::{
-    DUMP_VERSION, Dumped, NotRestored, Piece, Strings, dump_string, read_dump, sealed,
+    DUMP_VERSION, Dumped, NotRestored, Piece, Strings, dump_string, owned_pieces, read_dump, sealed,
 };
 use crate::collection::{
-    Collection, Context, Dump, End, Hash, List, Nodes, PageByPage, Set, SortedSet, Stored, Stream,
+    Context, Dump, Fill, Hash, List, Nodes, Page, PageByPage, Set, SortedSet, Stored, Stream,
 };
-use trilith_store::Result;
-use trilith_store::halt::Halt;
 use trilith_store::record::VALUE_BYTES_MAX;
+use trilith_store::{Error, Result};
 
 const TOO_LARGE: Reply = Reply::error(
     "ERR value exceeds the 512 MiB limit of DUMP and RESTORE; transfer it with `trilith backup` and `trilith import`",
@@ -199,85 +199,52 @@ pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply,
             &restore.key,
             Value::string(restore.value.clone(), deadline_ms),
         )?,
-        Type::List => rebuild(restore, deadline_ms, state, add_to_list)?,
-        Type::Set => rebuild(restore, deadline_ms, state, add_to_set)?,
-        Type::SortedSet => rebuild(restore, deadline_ms, state, add_to_sorted_set)?,
-        Type::Hash => rebuild(restore, deadline_ms, state, add_to_hash)?,
-        Type::Stream => rebuild(restore, deadline_ms, state, add_to_stream)?,
+        Type::List => rebuild::<List>(restore, deadline_ms, state)?,
+        Type::Set => rebuild::<Set>(restore, deadline_ms, state)?,
+        Type::SortedSet => rebuild::<SortedSet>(restore, deadline_ms, state)?,
+        Type::Hash => rebuild::<Hash>(restore, deadline_ms, state)?,
+        Type::Stream => rebuild::<Stream>(restore, deadline_ms, state)?,
     }
     Ok(Reply::OK)
 }
 
-/// Makes a collection of a payload's pieces. `add` returns false for a piece of another type, or with an element that
-/// is there already.
-fn rebuild<C: Collection>(
+/// Makes a collection of a payload's pieces.
+fn rebuild<C: Fill>(
     restore: &Restore,
     deadline_ms: u64,
     state: &mut State<'_>,
-    add: fn(&mut C, &dyn Nodes, Piece) -> Result<bool, Halt>,
 ) -> Result<(), Stop> {
-    let nonsense = || not_restored(NotRestored::Nonsense).into();
-    let Ok(Dumped::Collection(mut pieces)) = read_dump(&restore.value) else {
-        return Err(nonsense());
-    };
+    let mut next_piece = owned_pieces(restore.value.clone());
+    if let Some(sources) =
+        state.large_sources(restore.value.len() as u64 * RESTORE_EXPANSION, &[])?
+    {
+        // The payload was decoded once when the command was parsed.
+        let pages = move |_: &dyn Nodes| match next_piece() {
+            Ok(piece) => Ok(piece.map(Page::Elements)),
+            Err(why) => Err(Error::corrupt("restoring a value", why.to_string()).into()),
+        };
+        let computed = Computed {
+            of: C::TYPE,
+            parameters: &restore.value,
+            pages,
+            merge: None,
+        };
+        return state
+            .store_computed(&restore.key, deadline_ms, sources, computed)
+            .map(drop);
+    }
     let mut collection = state.create::<C>(&restore.key);
     collection.expire_at(deadline_ms);
-    while let Some(piece) = pieces.next_piece().map_err(not_restored)? {
+    while let Some(piece) = next_piece().map_err(not_restored)? {
         // An entry from before semantics 4 has no quota to stop a compressed payload.
         if collection.bytes() > VALUE_BYTES_MAX as u64 {
             return Err(TOO_LARGE.into());
         }
-        if !add(&mut collection, state, piece)? {
-            return Err(nonsense());
+        if !collection.fill(state, &Page::Elements(piece))? {
+            return Err(not_restored(NotRestored::Nonsense).into());
         }
     }
     state.save(collection)
-}
-
-fn add_to_list(list: &mut List, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
-    let Piece::List(elements) = piece else {
-        return Ok(false);
-    };
-    all(&elements, |element| {
-        list.push(nodes, End::Back, element).map(|()| true)
-    })
-}
-
-fn add_to_set(set: &mut Set, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
-    let Piece::Set(members) = piece else {
-        return Ok(false);
-    };
-    all(&members, |member| set.insert(nodes, member))
-}
-
-fn add_to_sorted_set(set: &mut SortedSet, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
-    let Piece::SortedSet(members) = piece else {
-        return Ok(false);
-    };
-    all(&members, |(member, score)| {
-        Ok(set.insert(nodes, member, *score)?.is_none())
-    })
-}
-
-fn add_to_hash(hash: &mut Hash, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
-    let Piece::Hash(fields) = piece else {
-        return Ok(false);
-    };
-    all(&fields, |(field, value)| hash.insert(nodes, field, value))
-}
-
-fn add_to_stream(stream: &mut Stream, nodes: &dyn Nodes, piece: Piece) -> Result<bool, Halt> {
-    let Piece::Stream(piece) = piece else {
-        return Ok(false);
-    };
-    stream.restore(nodes, piece).map(|()| true)
-}
-
-/// Adds elements until `add` returns false.
-fn all<T>(elements: &[T], mut add: impl FnMut(&T) -> Result<bool, Halt>) -> Result<bool, Halt> {
-    elements
-        .iter()
-        .try_fold(true, |so_far, element| Ok(so_far && add(element)?))
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@
 //!           3 · keys zigzag · with a deadline zigzag · commands bytes   the change of the counts, and the AOF's commands
 //!           4 · due varint · events bytes                            in the batch's last entry, for all of them
 //!           5 · count varint                                         the number of messages among those events
+//!           6                                                        the commands include placeholders for built values
 //! ```
 
 use bytes::Bytes;
@@ -28,6 +29,7 @@ const DELETE_UPTO: u8 = 2;
 const PART: u8 = 3;
 const END: u8 = 4;
 const MESSAGES: u8 = 5;
+const PLACEHOLDERS: u8 = 6;
 
 /// The payload for each range that a state has written to, or published in.
 pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
@@ -43,6 +45,11 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
             put_signed(out, part.counts.keys);
             put_signed(out, part.counts.with_deadline);
             put_bytes(out, commands);
+        }
+    }
+    for &range in state.builds.iter().flat_map(|builds| &builds.linked) {
+        if let Some(out) = payloads.get_mut(&u32::from(range)) {
+            out.push(PLACEHOLDERS);
         }
     }
     if state.tally.messages > 0 {
@@ -120,6 +127,7 @@ pub(super) fn read(
                 tally.note_due(from.varint()?);
                 changes.events.extend_from_slice(from.bytes()?);
             }
+            PLACEHOLDERS => changes.has_placeholders = true,
             MESSAGES => tally.messages = from.varint()?.try_into().ok()?,
             _ => return None,
         }

@@ -240,6 +240,28 @@ impl Scan<'_> {
 
 /// Runs lines on packed collections and again on large ones. Each has its expected reply, then ` | ` and its events
 /// if it has any.
+/// How sets or sorted sets are combined.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Operator {
+    Union,
+    Intersection,
+    Difference,
+}
+
+/// About how many bytes it takes to read the first `scanned` of some sets, and to look their members up in the others.
+/// `sizes` has the number of members and the bytes of each set.
+pub(super) fn bytes_to_combine(mut sizes: impl Iterator<Item = (u64, u64)>, scanned: usize) -> u64 {
+    const BYTES_PER_LOOKUP: u64 = 64;
+    let (members, bytes) = sizes
+        .by_ref()
+        .take(scanned)
+        .fold((0, 0), |sum, size| (sum.0 + size.0, sum.1 + size.1));
+    let searched: u64 = sizes
+        .map(|(_, bytes)| bytes.min(members * BYTES_PER_LOOKUP))
+        .sum();
+    bytes.max(members * 32) + searched
+}
+
 #[cfg(test)]
 pub(super) fn assert_replies(lines: &[(&str, &str)]) {
     use crate::collection::Limits;

@@ -5,6 +5,7 @@
 //! range u16 · 2·db + 1 · deadline u64 · key  an empty value: the key expires then
 //! range u16 · 32                             the range's census
 //! range u16 · 33       · db u8 · id u64      a large collection that is garbage; the value is its next node to sweep
+//! range u16 · 34       · db u8 · key         an empty value: the key may have detached subtrees to prune
 //! range u16 · 64 + db  · id u64 · node u64   a node of a large collection
 //! ```
 //!
@@ -25,6 +26,7 @@ pub const DATABASES: u8 = 16;
 
 const CENSUS: u8 = 2 * DATABASES;
 const GARBAGE: u8 = CENSUS + 1;
+const PRUNING: u8 = CENSUS + 2;
 const NODES: u8 = 64;
 
 /// Bytes in front of a key.
@@ -142,6 +144,16 @@ pub(super) fn nodes_of(home: Home) -> Bounds {
 /// Whether an internal key is that of a node.
 pub(super) fn is_node(place: &[u8]) -> bool {
     place.get(2).is_some_and(|&kind| kind >= NODES)
+}
+
+/// The internal key of the note that a key has to be pruned.
+pub(super) fn pruning_key(home: Home, key: &[u8]) -> Vec<u8> {
+    [&prefix(home.range, PRUNING)[..], &[home.database], key].concat()
+}
+
+/// Bounds of a range's notes of keys to prune. The database and the key follow the prefix.
+pub fn pruning_of(range: u16) -> Bounds {
+    bounds(range, PRUNING)
 }
 
 /// Bounds of a range's notes of garbage.

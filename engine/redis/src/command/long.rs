@@ -5,7 +5,9 @@ use std::fmt;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use super::{Encoder, Reply, State, Stop};
+use serde::{Deserialize, Serialize};
+
+use super::{Encoder, Protocol, Reply, State, Stop};
 use crate::collection::{ByteString, Nodes};
 use crate::frame;
 use trilith_store::halt::Halt;
@@ -16,8 +18,35 @@ const WHOLE_MAX: u64 = 2_000;
 /// So are those that turn out to have more bytes than this.
 const MAX_WHOLE_BYTES: u64 = 4 << 20;
 
-/// The kind of [`Reply`] that the pages make up.
+/// The same once earlier commands of the transaction hold that much.
+const MAX_FURTHER_BYTES: u64 = 64 << 10;
+
+/// Which replies may be left to be read in pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Paging {
+    /// None: the caller needs the elements.
+    Never,
+    /// Those that take much memory. For replies that pass through another node, or are part of a transaction's.
+    IfLarge,
+    /// Also those with many elements. Short ones may be [encoded](Reply::Encoded) already.
+    IfLong,
+}
+
+impl Paging {
+    /// For a caller that writes replies straight to a client if it `streams`.
+    #[inline]
+    pub fn direct(streams: bool) -> Self {
+        if streams { Self::IfLong } else { Self::Never }
+    }
+
+    /// For replies that reach such a caller indirectly.
+    pub fn indirect(streams: bool) -> Self {
+        if streams { Self::IfLarge } else { Self::Never }
+    }
+}
+
+/// The kind of [`Reply`] that the pages make up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Shape {
     /// [`Reply::Array`].
     Array,
@@ -27,6 +56,8 @@ pub enum Shape {
     Map,
     /// [`Reply::Pairs`], likewise.
     Pairs,
+    /// [`Reply::Bulk`]; its length counts bytes.
+    Bulk,
 }
 
 /// Reads the next page, which is empty at the end. If it halts, the same page is read again.
@@ -36,14 +67,6 @@ impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for 
 
 pub type Pager = Box<dyn ReadPage>;
 
-/// A reply that a command has left to be read in pages.
-pub struct Paged {
-    pub shape: Shape,
-    /// The number of elements, or of pairs.
-    pub len: u64,
-    pub pager: Pager,
-}
-
 /// Ends a command whose reply has `len` elements or pairs, which `pager` reads.
 pub(super) fn reply(
     state: &mut State<'_>,
@@ -51,9 +74,9 @@ pub(super) fn reply(
     len: u64,
     mut pager: impl FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + Send + 'static,
 ) -> Result<Reply, Stop> {
-    let streams = state.scope.streams;
-    let (mut all, mut bytes) = (Vec::new(), 0);
-    while !streams || (len <= WHOLE_MAX && bytes <= MAX_WHOLE_BYTES) {
+    let is_long = state.scope.paging == Paging::IfLong && len > WHOLE_MAX;
+    let (mut all, mut bytes, max_bytes) = (Vec::new(), 0, max_whole_bytes(state));
+    while !is_long && bytes.max(len.saturating_mul(Reply::Null.logical_bytes())) <= max_bytes {
         let mut page = pager(state)?;
         if page.is_empty() {
             return Ok(shape.of(all));
@@ -64,21 +87,116 @@ pub(super) fn reply(
             false => all.append(&mut page),
         }
     }
-    let pager = Box::new(move |nodes: &dyn Nodes| match all.is_empty() {
-        true => pager(nodes),
-        false => Ok(std::mem::take(&mut all)),
-    });
-    state.long = Some(Box::new(Paged { shape, len, pager }));
-    Ok(Reply::Null)
+    paged(state, shape, len, move |nodes: &dyn Nodes| {
+        match all.is_empty() {
+            true => pager(nodes),
+            false => Ok(std::mem::take(&mut all)),
+        }
+    })
 }
 
 /// Ends a command whose reply is a part of a string.
 pub(super) fn bulk(
     state: &mut State<'_>,
-    left: std::ops::Range<usize>,
+    mut left: std::ops::Range<usize>,
     string: ByteString,
 ) -> Result<Reply, Stop> {
-    Ok(Reply::Bulk(string.read(state, left)?))
+    if left.len() as u64 <= max_whole_bytes(state) {
+        return Ok(Reply::Bulk(string.read(state, left)?));
+    }
+    paged(
+        state,
+        Shape::Bulk,
+        left.len() as u64,
+        move |nodes: &dyn Nodes| {
+            let bytes = string.page(nodes, &mut left)?;
+            Ok(Vec::from_iter(
+                (!bytes.is_empty()).then_some(Reply::Bulk(bytes)),
+            ))
+        },
+    )
+}
+
+fn max_whole_bytes(state: &State<'_>) -> u64 {
+    match state.scope.paging {
+        Paging::Never => u64::MAX,
+        _ if state.retained_bytes() > MAX_WHOLE_BYTES => MAX_FURTHER_BYTES,
+        _ => MAX_WHOLE_BYTES,
+    }
+}
+
+fn paged(
+    state: &mut State<'_>,
+    shape: Shape,
+    len: u64,
+    mut pager: impl ReadPage + 'static,
+) -> Result<Reply, Stop> {
+    // The host pins the state before the transaction.
+    let written = state.written_nodes(|_| true)?;
+    state.pagers.push(Box::new(move |nodes: &dyn Nodes| {
+        pager(&written.over(nodes))
+    }));
+    Ok(Reply::Paged((shape, len, state.pagers.len() as u64 - 1)))
+}
+
+impl Reply {
+    /// Visits the reply if it is no list, and otherwise the replies in it at which commands may have left pages.
+    pub fn for_each_part(&mut self, visit: &mut dyn FnMut(&mut Self)) {
+        match self {
+            Self::Array(items) => items.iter_mut().for_each(|item| item.for_each_part(visit)),
+            Self::Keyed(pairs) => pairs
+                .iter_mut()
+                .for_each(|(_, value)| value.for_each_part(visit)),
+            _ => visit(self),
+        }
+    }
+
+    /// Replaces each [`Reply::Paged`] in it by a [`Reply::Long`], with the pages that `pages` has for its number.
+    pub fn attach_pages(&mut self, pages: &mut dyn FnMut(u64) -> Arc<dyn Pages>) {
+        self.for_each_part(&mut |part| {
+            if let Self::Paged((shape, len, number)) = *part {
+                *part = Self::Long(Long {
+                    shape,
+                    len: len as usize,
+                    pages: pages(number),
+                });
+            }
+        });
+    }
+
+    /// Whether it is or contains a [`Reply::Long`].
+    #[inline]
+    pub fn has_long(&self) -> bool {
+        match self {
+            Self::Array(items) => items.iter().any(Self::has_long),
+            Self::Keyed(pairs) => pairs.iter().any(|(_, value)| value.has_long()),
+            reply => matches!(reply, Self::Long(_)),
+        }
+    }
+
+    /// Encodes it except for its long parts, which are returned with the bytes that precede each. The last bytes follow them.
+    pub fn split_at_long(&self, protocol: Protocol) -> (Vec<(Vec<u8>, Long)>, Vec<u8>) {
+        let (mut parts, mut bytes, mut left) = (Vec::new(), Vec::new(), vec![(None, self)]);
+        while let Some((key, reply)) = left.pop() {
+            let mut out = Encoder::new(&mut bytes, protocol);
+            if let Some(key) = key {
+                out.key(key);
+            }
+            match reply {
+                Self::Array(items) => {
+                    out.array_header(items.len());
+                    left.extend(items.iter().rev().map(|item| (None, item)));
+                }
+                Self::Keyed(pairs) => {
+                    out.keyed_header(pairs.len());
+                    left.extend(pairs.iter().rev().map(|(key, value)| (Some(key), value)));
+                }
+                Self::Long(long) => parts.push((std::mem::take(&mut bytes), long.clone())),
+                reply => out.reply(reply),
+            }
+        }
+        (parts, bytes)
+    }
 }
 
 /// The reply with `len` elements or pairs of bulks, encoded without an allocation or a reference count for each. `visit`
@@ -94,7 +212,7 @@ pub(super) fn encoded(
         Shape::Pairs,
         "their encoding depends on the protocol"
     );
-    if !state.scope.streams || len > WHOLE_MAX {
+    if state.scope.paging != Paging::IfLong || len > WHOLE_MAX {
         return Ok(None);
     }
     let mut bulks = Vec::with_capacity(64 * len as usize);
@@ -110,7 +228,7 @@ impl Shape {
             (0..len).map(|_| (next(), next())).collect()
         };
         match self {
-            Self::Array => Reply::Array(items),
+            Self::Array | Self::Bulk => Reply::Array(items),
             Self::Set => Reply::Set(items),
             Self::Map => Reply::Map(pairs(items)),
             Self::Pairs => Reply::Pairs(pairs(items)),
@@ -156,7 +274,21 @@ impl Long {
             Shape::Pairs => page
                 .chunks_exact(2)
                 .for_each(|pair| out.pair(&pair[0], &pair[1])),
+            Shape::Bulk => {
+                for part in page {
+                    if let Reply::Bulk(bytes) = part {
+                        out.raw(bytes);
+                    }
+                }
+            }
             _ => page.iter().for_each(|item| out.reply(item)),
+        }
+    }
+
+    /// Writes what comes after the last page.
+    pub fn end(&self, out: &mut Encoder<'_>) {
+        if self.shape == Shape::Bulk {
+            out.raw(b"\r\n");
         }
     }
 }

@@ -173,7 +173,8 @@ impl Machine for Commands {
                     scope.semantics = METERED_SINCE;
                 }
             }
-            Payload::Expire(..) | Payload::Sweep(_) => {}
+            Payload::Prune { node_bytes, .. } => scope.bounds.limits.node_bytes = *node_bytes,
+            Payload::BuildStep(_) | Payload::Expire(..) | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
                 if !read_set_holds(read_set, below, entry.time_ms)? {
                     return Ok((Reply::Null, Tally::default()));
@@ -306,6 +307,13 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
                 state.sweep(range, sweep)?;
                 removed += 1;
             }
+        }
+        Payload::Prune { database, key, .. } => {
+            state.select(*database);
+            state.prune(key)?;
+        }
+        Payload::BuildStep(step) => {
+            return Ok(Reply::Int(state.apply_build_step(range, step)? as i64));
         }
         Payload::Effects(..) => {}
     }

@@ -10,6 +10,7 @@ mod args;
 mod bitfield;
 mod bitop;
 mod bits;
+mod build;
 mod call;
 mod categories;
 mod census;
@@ -44,6 +45,7 @@ mod ordered;
 pub mod pattern;
 mod payload;
 mod pipeline;
+mod placeholder;
 mod positions;
 mod publish;
 mod random_key;
@@ -75,6 +77,7 @@ mod words;
 
 pub use crate::collection::{SHORT_STRING_BYTES, Type};
 pub use apply::{apply, step};
+pub use build::{BuildStep, Builds, Built, Content, Plan, STAMP_NODE, Stamp};
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;
 pub use census::{Census, Databases};
@@ -90,19 +93,20 @@ pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
 pub(crate) use keyspace::split_key;
 pub use keyspace::{
     DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of, garbage_of,
-    internal_key, internal_key_kind, keys_of, span_of, split_deadline, split_garbage,
+    internal_key, internal_key_kind, keys_of, pruning_of, span_of, split_deadline, split_garbage,
 };
-pub use long::{Long, NextPage, Paged, Pager, Pages, Shape};
+pub use long::{Long, NextPage, Pager, Pages, Paging, Shape};
 pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
 pub use object::memory_usage;
 pub use ordered::{KeyRange, keys_in_order};
 pub use payload::{
-    Bounds, Quota, Sweep, bounded_payload, command_in, command_payload, conditional_payload,
-    expire_payload, put_payload, sweep_payload,
+    Bounds, Quota, Sweep, bounded_payload, build_step_payload, command_in, command_payload,
+    conditional_payload, expire_payload, prune_payload, put_payload, sweep_payload,
 };
 pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
+pub(crate) use placeholder::Placeholder;
 pub use publish::Published;
 pub use random_key::{key_by_seeking, key_of_rank};
 pub use read_set::{ReadSet, read_set_holds};
@@ -111,7 +115,7 @@ pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
 pub use routing::KeyUse;
 pub use script::{Calls, Interrupt, Scanner, Script, SharedScript, Task};
-pub use state::{Meta, Open, Reads, Scope, State, Stop, Value, is_alive};
+pub use state::{Meta, Open, Reads, Scope, State, Stop, Value, WrittenNodes, is_alive};
 pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};

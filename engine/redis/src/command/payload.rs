@@ -11,6 +11,9 @@
 //!           9 · quota · command                       any command, from semantics 4 on
 //!           11                                         a step back of the range's clock; it removes nothing
 //!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
+//!           13 · node bytes varint · database u8 · key   a step of pruning a key
+//!           14 · step                                 a step of building a value
+//! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
 //! quota     KiB of memory varint · packed bytes varint · node bytes varint
@@ -22,8 +25,8 @@ use std::borrow::Cow;
 use bytes::Bytes;
 
 use super::keyspace::DATABASES;
-use super::receipts;
 use super::step_back::STEP_BACK;
+use super::{BuildStep, Stamp, receipts};
 use super::{Command, Reply};
 use crate::collection::Limits;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
@@ -37,6 +40,8 @@ const SWEEP: u8 = 6;
 pub(super) const EFFECTS: u8 = 7;
 const CONDITIONAL: u8 = 8;
 const METERED_COMMAND: u8 = 9;
+const PRUNE: u8 = 13;
+const BUILD_STEP: u8 = 14;
 
 /// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +113,12 @@ pub(super) enum Payload<'a> {
     /// A database, and deadlines with their keys.
     Expire(u8, Vec<(u64, &'a [u8])>),
     Sweep(Vec<Sweep>),
+    Prune {
+        node_bytes: usize,
+        database: u8,
+        key: &'a [u8],
+    },
+    BuildStep(BuildStep),
     /// A read set, and effects.
     Effects(&'a [u8], &'a [u8]),
 }
@@ -129,7 +140,7 @@ impl<'a> Payload<'a> {
             }
             kind => {
                 return kind
-                    .and_then(|kind| Self::read_other(kind, from))
+                    .and_then(|kind| Self::read_other(kind, payload, from))
                     .ok_or_else(malformed);
             }
         };
@@ -142,12 +153,18 @@ impl<'a> Payload<'a> {
         Ok(Self::Command(command, bounds))
     }
 
-    fn read_other(kind: u8, mut from: Decoder<'a>) -> Option<Self> {
+    fn read_other(kind: u8, payload: &Bytes, mut from: Decoder<'a>) -> Option<Self> {
         let expired = |from: &mut Decoder<'a>| Some((from.varint()?, from.bytes()?));
         Some(match kind {
             EXPIRE => Self::Expire(0, read_all(from, expired)?),
             EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
             SWEEP => Self::Sweep(read_all(from, read_sweep)?),
+            PRUNE => Self::Prune {
+                node_bytes: from.varint()?.min(1 << 20) as usize,
+                database: read_database(&mut from)?,
+                key: from.rest(),
+            },
+            BUILD_STEP => Self::BuildStep(read_build_step(payload, from)?),
             STEP_BACK if from.is_empty() => Self::Sweep(Vec::new()),
             EFFECTS => Self::Effects(&[], from.rest()),
             CONDITIONAL => Self::Effects(from.bytes()?, from.rest()),
@@ -197,6 +214,23 @@ fn read_sweep(from: &mut Decoder<'_>) -> Option<Sweep> {
         nodes: (0..from.varint()?)
             .map(|_| from.varint())
             .collect::<Option<_>>()?,
+    })
+}
+
+fn read_build_step<'a>(payload: &Bytes, mut from: Decoder<'a>) -> Option<BuildStep> {
+    let node = |from: &mut Decoder<'a>| match (from.varint()?, from.u8()?) {
+        (number, 0) => Some((number, None)),
+        (number, 1) => Some((number, Some(payload.slice_ref(from.bytes()?)))),
+        _ => None,
+    };
+    Some(BuildStep {
+        database: read_database(&mut from)?,
+        id: from.varint()?,
+        stamp: Stamp {
+            owner: from.varint()?,
+            steps: from.varint()?,
+        },
+        nodes: read_all(from, node)?,
     })
 }
 
@@ -274,6 +308,31 @@ pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
     for (deadline_ms, key) in expired {
         put_varint(&mut payload, *deadline_ms);
         put_bytes(&mut payload, key);
+    }
+    payload.into()
+}
+
+/// The payload that prunes a key by one step.
+pub fn prune_payload(limits: Limits, database: u8, key: &[u8]) -> Bytes {
+    let mut payload = vec![PRUNE];
+    put_varint(&mut payload, limits.node_bytes as u64);
+    payload.push(database);
+    payload.extend_from_slice(key);
+    payload.into()
+}
+
+/// The payload of a step of a build.
+pub fn build_step_payload(step: &BuildStep) -> Bytes {
+    let mut payload = vec![BUILD_STEP, step.database];
+    for number in [step.id, step.stamp.owner, step.stamp.steps] {
+        put_varint(&mut payload, number);
+    }
+    for (number, bytes) in &step.nodes {
+        put_varint(&mut payload, *number);
+        payload.push(bytes.is_some().into());
+        if let Some(bytes) = bytes {
+            put_bytes(&mut payload, bytes);
+        }
     }
     payload.into()
 }

@@ -6,7 +6,7 @@
 
 use std::ops::Range;
 
-use super::{Bounds, Command, Quota, Reads, Reply, Scope, State, apply};
+use super::{Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply};
 use crate::Mode;
 use trilith_store::ranges::{Changes, Records};
 
@@ -35,7 +35,7 @@ pub struct ReadOptions {
     /// No range that is read has a later time.
     pub time_ms: u64,
     pub seed: u64,
-    /// See [`Scope::streams`].
+    /// See [`Paging::direct`].
     pub streams: bool,
 }
 
@@ -119,7 +119,7 @@ impl Scope {
     /// The scope of a read that entries wait for, and that ends early if it is not short.
     pub fn of_short_read(mode: Mode, now_ms: u64, seed: u64, streams: bool) -> Self {
         Self {
-            streams,
+            paging: Paging::direct(streams),
             bounds: Bounds::of(Quota::Memory(MAX_READ_BYTES)),
             ..Self::at(mode, now_ms, seed)
         }
@@ -132,6 +132,6 @@ pub fn read_now(command: &Command, records: &dyn Records, scope: Scope) -> Optio
     let mut changes = Changes::default();
     let mut state = State::new(records, &mut changes, scope);
     let reply = apply(command, &mut state).ok()?;
-    let is_decided = !state.reads.has_expired && state.long.is_none() && !reply.is_error();
+    let is_decided = !state.reads.has_expired && state.pagers.is_empty() && !reply.is_error();
     is_decided.then_some((reply, state.reads))
 }

@@ -45,6 +45,8 @@ pub enum Reply {
     BigNumber(Bytes),
     /// Verbatim text that begins with its format, three bytes and a colon; only the text in RESP2.
     Formatted(Bytes),
+    /// The shape and length of a long reply, and the number under which a state or another node has its pages.
+    Paged((Shape, u64, u64)),
     /// A reply that is yet to be read, page by page. Only a caller that has asked for them gets one.
     #[serde(skip)]
     Long(Long),
@@ -122,7 +124,9 @@ impl Reply {
             }
             // Rewording a message must not change which transactions fit.
             Self::Simple(_) | Self::Error(_) => 0,
-            Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Long(_) => 0,
+            Self::Int(_) | Self::Bool(_) | Self::Null | Self::NullArray | Self::Paged(_) => 0,
+            // Its first pages may have been read already.
+            Self::Long(_) => 1 << 20,
         }
     }
 
@@ -248,15 +252,14 @@ impl<'a> Encoder<'a> {
                     .iter()
                     .for_each(|(first, second)| self.pair(first, second));
             }
-            Reply::Keyed(pairs) if self.protocol == Protocol::Resp2 => {
-                self.array_header(pairs.len());
+            Reply::Keyed(pairs) => {
+                self.keyed_header(pairs.len());
                 for (key, value) in pairs {
-                    self.array_header(2);
-                    self.reply(key);
+                    self.key(key);
                     self.reply(value);
                 }
             }
-            Reply::Map(pairs) | Reply::Keyed(pairs) => {
+            Reply::Map(pairs) => {
                 self.begin(Shape::Map, pairs.len());
                 for (key, value) in pairs {
                     self.reply(key);
@@ -267,7 +270,9 @@ impl<'a> Encoder<'a> {
                 self.begin(*shape, *len as usize);
                 self.out.extend_from_slice(bulks);
             }
-            Reply::Long(_) => self.line(b'-', "ERR internal error: unexpected paged reply"),
+            Reply::Paged(_) | Reply::Long(_) => {
+                self.line(b'-', "ERR internal error: unexpected paged reply")
+            }
         }
     }
 
@@ -288,8 +293,29 @@ impl<'a> Encoder<'a> {
             (Protocol::Resp2, Shape::Map | Shape::Pairs) => self.header(b'*', 2 * len),
             (Protocol::Resp3, Shape::Map) => self.header(b'%', len),
             (Protocol::Resp3, Shape::Set) => self.header(b'~', len),
+            (_, Shape::Bulk) => self.bulk_header(len),
             _ => self.header(b'*', len),
         }
+    }
+
+    /// The header of [`Reply::Keyed`].
+    pub(super) fn keyed_header(&mut self, len: usize) {
+        match self.protocol {
+            Protocol::Resp2 => self.array_header(len),
+            Protocol::Resp3 => self.begin(Shape::Map, len),
+        }
+    }
+
+    /// A key of [`Reply::Keyed`]; its value must follow.
+    pub(super) fn key(&mut self, key: &Reply) {
+        if self.protocol == Protocol::Resp2 {
+            self.array_header(2);
+        }
+        self.reply(key);
+    }
+
+    pub(super) fn raw(&mut self, bytes: &[u8]) {
+        self.out.extend_from_slice(bytes);
     }
 
     /// An element of [`Reply::Pairs`].

@@ -37,6 +37,7 @@ enum Kind {
     Bool,
     BigNumber,
     Formatted,
+    Paged,
 }
 
 const KINDS: &[&str] = &[
@@ -56,6 +57,7 @@ const KINDS: &[&str] = &[
     "Bool",
     "BigNumber",
     "Formatted",
+    "Paged",
 ];
 
 impl<'de> Deserialize<'de> for Reply {
@@ -119,6 +121,7 @@ impl<'de> Visitor<'de> for One {
             Kind::Map => Reply::Map(pairs(content)?),
             Kind::Pairs => Reply::Pairs(pairs(content)?),
             Kind::Keyed => Reply::Keyed(pairs(content)?),
+            Kind::Paged => Reply::Paged(content.newtype_variant()?),
             Kind::Bool => Reply::Bool(content.newtype_variant()?),
             Kind::BigNumber => Reply::BigNumber(content.newtype_variant()?),
             Kind::Formatted => Reply::Formatted(content.newtype_variant()?),

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transaction::is_unchanged;
-use super::{Command, Quota, Reply, State, Watched, step};
+use super::{Command, Paging, Quota, Reply, State, Watched, step};
 use crate::Mode;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync};
@@ -131,6 +131,8 @@ impl Command {
 /// Answers a command that scans keys.
 pub type Scanner<'a> = &'a dyn Fn(&Command) -> Reply;
 
+type IsHeld<'a> = &'a dyn Fn(&[u8]) -> bool;
+
 /// The store as a script sees it.
 pub struct Calls<'a, 'b> {
     state: &'a mut State<'b>,
@@ -143,6 +145,8 @@ pub struct Calls<'a, 'b> {
     scanner: Option<Scanner<'a>>,
     /// Whether other writes continue, so that only what a [read set](super::ReadSet) covers may be read.
     is_speculative: bool,
+    /// Whether writes to a key have to wait for a [build](super::Plan).
+    is_held: Option<IsHeld<'a>>,
 }
 
 impl<'a, 'b> Calls<'a, 'b> {
@@ -159,12 +163,18 @@ impl<'a, 'b> Calls<'a, 'b> {
             slot: None,
             scanner,
             is_speculative: false,
+            is_held: None,
         }
     }
 
     /// Makes commands about all keys end the run as [slow](Interrupt::Slow), because no read set covers them.
     pub fn set_speculative(&mut self, is_speculative: bool) {
         self.is_speculative = is_speculative;
+    }
+
+    /// Makes a write that names a held key end the run as [slow](Interrupt::Slow).
+    pub fn set_held(&mut self, is_held: IsHeld<'a>) {
+        self.is_held = Some(is_held);
     }
 
     /// A number that grows with each script or transaction that writes or publishes.
@@ -209,6 +219,12 @@ impl<'a, 'b> Calls<'a, 'b> {
         if self.is_out_of_reach(command) {
             return Ok(OTHER_SLOT);
         }
+        if let Some(is_held) = self.is_held
+            && command.is_write()
+            && command.keys().any(|key| is_held(key))
+        {
+            return Err(Interrupt::Slow);
+        }
         if command.is_about_all() {
             // Scans wait for the disk, and the removal of all keys cannot be undone by itself.
             let scan = self.scanner.filter(|_| !self.is_speculative);
@@ -239,6 +255,7 @@ impl<'a, 'b> Calls<'a, 'b> {
                 Err(Interrupt::Abort(self.state.scope.bounds.quota.refusal()))
             }
             Err(Halt::OverQuota) => Err(Interrupt::Slow),
+            Ok(_) if !self.state.pagers.is_empty() => Err(Interrupt::Slow),
             Ok(_) if !self.may_take_long() && self.holds_over(SHARED_QUOTA_PARTS) => {
                 Err(Interrupt::Slow)
             }
@@ -264,6 +281,9 @@ impl<'a, 'b> Calls<'a, 'b> {
         if !self.is_all {
             self.slot = command.keys().next().map(|key| self.mode.slot_of(key));
         }
+        // A long reply is not sent from here, but shows early that its transaction has to run by itself.
+        self.state.scope.paging = Paging::indirect(command.first_script().is_none());
+        self.state.pagers.clear();
         let before = self.state.begin_unit(command);
         self.step(command).inspect_err(|_| self.state.undo(before))
     }

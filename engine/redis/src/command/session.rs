@@ -19,6 +19,8 @@ pub enum Session {
     Cluster,
     /// COMMAND and its subcommands; see [`super::answer_command`].
     Command,
+    /// COMPACT.
+    Compact,
     /// CONFIG and its subcommands.
     Config,
     /// CONSISTENCY.

@@ -46,6 +46,8 @@ pub struct Spec {
     /// The oldest [`SEMANTICS`](super::SEMANTICS) of programs that know it. Its log entries say so, so that an older
     /// program can tell them from damage.
     pub semantics: u8,
+    /// How it deals with values that do not fit in memory.
+    pub growth: Growth,
 }
 
 /// The defaults of a row. The default semantics are those of the commands that came with 2.
@@ -66,7 +68,23 @@ pub(super) const ROW: Spec = Spec {
     removal: ('g', "del"),
     tips: &[],
     semantics: 2,
+    growth: Growth::Bounded,
 };
+
+/// How a command deals with values that do not fit in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Growth {
+    /// It touches little of them, or is limited by its quota.
+    Bounded,
+    /// It [builds](super::Plan) a large result in steps.
+    Builds,
+    /// It removes the elements that it names. If they are very many, it builds the value without them.
+    RemovesByName,
+    /// The same for elements that it has to search for.
+    Searches,
+    /// Its reply is sent in pages.
+    LongReply,
+}
 
 /// The part of the server that runs a command.
 #[derive(Clone, Copy, Debug)]

@@ -219,7 +219,8 @@ pub fn show(reply: &Reply) -> String {
         Reply::Array(items) | Reply::Set(items) => {
             format!("[{}]", items.iter().map(show).collect::<Vec<_>>().join(" "))
         }
-        Reply::Long(_)
+        Reply::Paged(_)
+        | Reply::Long(_)
         | Reply::Encoded(..)
         | Reply::Bool(_)
         | Reply::BigNumber(_)

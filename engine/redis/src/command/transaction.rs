@@ -7,7 +7,8 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::state::Stop;
-use super::{Command, Reply, State, Type, Value};
+use super::{Command, Paging, Reply, State, Type, Value};
+use crate::collection::detached_in;
 use trilith_store::Result;
 use trilith_store::halt::{Cold, Halt};
 
@@ -139,7 +140,8 @@ impl Transaction {
 fn mark(value: &Value) -> Bytes {
     let mut hasher = Xxh3Default::new();
     hasher.update(&value.deadline_ms.to_le_bytes());
-    hasher.update(&value.bytes);
+    let detached = detached_in(&value.bytes).filter(|_| value.is_large);
+    hasher.update(detached.map_or(&value.bytes, |(version, _)| version));
     if value.of != Type::String {
         hasher.update(value.of.name().as_bytes());
     }
@@ -183,8 +185,7 @@ pub fn exec(
     if !is_unchanged(transaction, state)? {
         return Ok(Reply::NullArray);
     }
-    // A reply cannot be read later: the next command may change the collection.
-    state.scope.streams = false;
+    state.scope.paging = Paging::indirect(state.scope.paging != Paging::Never);
     let mut replies = Vec::with_capacity(transaction.commands.len());
     let mut cold = Cold {
         keys: Vec::new(),

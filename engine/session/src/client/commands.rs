@@ -42,6 +42,7 @@ pub fn waits_for_replies(session: Session) -> bool {
         Session::Acl
             | Session::BgRewriteAof
             | Session::BgSave
+            | Session::Compact
             | Session::Client
             | Session::Cluster
             | Session::Config
@@ -118,6 +119,7 @@ impl Client {
             Session::Asking
             | Session::BgRewriteAof
             | Session::BgSave
+            | Session::Compact
             | Session::Cluster
             | Session::Config
             | Session::Consistency

@@ -171,7 +171,7 @@ impl Client {
                 Session::SwapDb if let Some(command) = swap_command(words, self.mode) => {
                     Ok(Queued::Store(command))
                 }
-                Session::Save | Session::Shutdown => Err(NOT_WITHIN),
+                Session::Compact | Session::Save | Session::Shutdown => Err(NOT_WITHIN),
                 // It would leave a hole in EXEC's reply.
                 Session::Client if turns_replies_off(words) => Ok(Queued::Known(NOT_WITHIN)),
                 session => {

@@ -92,14 +92,17 @@ pub(super) fn gist(said: &Said) -> Gist {
         }
         Said::Asked(asked) | Said::AskedInTerm { asked, .. } => ("write", Some(asked.range), 0, 0),
         Said::Answered { .. } => ("written", None, 0, 0),
-        Said::AskedToRead(asked) => ("read", Some(asked.range), 0, 0),
+        Said::AskedToRead(asked) | Said::AskedToPage(asked) => ("read", Some(asked.range), 0, 0),
         Said::AnsweredRead { .. } | Said::Status { .. } => ("answer", None, 0, 0),
         Said::Map(map) => ("map", None, 0, map.version),
         Said::Probe(range, _) => ("knock", Some(*range), 0, 0),
         Said::Inquiry(inquiry) => ("knock", Some(inquiry.range), 0, 0),
-        Said::Greeting | Said::Watches { .. } | Said::AskedHost { .. } | Said::LargeTransfer(_) => {
-            ("greeting", None, 0, 0)
-        }
+        Said::Greeting
+        | Said::Watches { .. }
+        | Said::AskedHost { .. }
+        | Said::LargeTransfer(_)
+        | Said::Hold { .. }
+        | Said::Pages(_) => ("greeting", None, 0, 0),
         Said::Led(_) | Said::Quota(_) | Said::Waiting(_) => ("led", None, 0, 0),
     };
     Gist {
@@ -171,7 +174,7 @@ pub(super) fn view(said: &Said) -> MessageView {
             ("command", command_of(&asked.payload)),
             ("atLeast", asked.at_least.to_string()),
         ],
-        Said::AskedToRead(asked) => vec![
+        Said::AskedToRead(asked) | Said::AskedToPage(asked) => vec![
             ("command", command_of(&asked.payload)),
             ("level", format!("{:?}", asked.level)),
         ],
@@ -190,7 +193,8 @@ pub(super) fn view(said: &Said) -> MessageView {
         Said::Waiting(waiters) => vec![("waiters", waiters.len().to_string())],
         Said::LargeTransfer(bytes) => vec![("bytes", bytes.to_string())],
         Said::Quota(bytes) => vec![("quota", bytes.to_string())],
-        Said::Greeting => Vec::new(),
+        Said::Hold { keys, .. } => vec![("keys", keys.len().to_string())],
+        Said::Greeting | Said::Pages(_) => Vec::new(),
     };
     MessageView {
         kind: KINDS[kind],

@@ -17,6 +17,7 @@ mod open;
 mod repair;
 mod reserve;
 mod resize;
+mod sorter;
 mod stats;
 pub(crate) mod tree;
 mod verify;
@@ -36,6 +37,8 @@ pub use batch::Batch;
 pub use context::{Access, Context, MIN_FREE_BYTES, Options, Sync, closing};
 pub use embedded::{Embedded, Embedded as BatchesOnly};
 pub use layer::Layer;
+#[doc(hidden)]
+pub use sorter::{Sorted, Sorter};
 pub use stats::{LevelStats, Stats};
 pub use tree::{
     Explanation, MIN_COMMAND_BYTES, Meta, NEEDS_NO_LOOK_BYTES, Needs, Pin, Range, Scan, ScopedPin,

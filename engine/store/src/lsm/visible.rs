@@ -42,6 +42,8 @@ pub struct Visible<C> {
     passed: u32,
     /// Where the last key was among the range deletes.
     hint: usize,
+    /// Whether a forward walk also stops at keys that are not alive.
+    pub stops_at_dead: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -105,6 +107,7 @@ impl<C: Cursor> Visible<C> {
             has_kept: false,
             passed: 0,
             hint: 0,
+            stops_at_dead: false,
         }
     }
 
@@ -150,6 +153,11 @@ impl<C: Cursor> Visible<C> {
             Direction::Forward => self.cursor.record(),
             Direction::Backward => self.kept.record(),
         }
+    }
+
+    /// Whether the record at which a forward walk has stopped is alive.
+    pub fn is_alive(&mut self) -> bool {
+        is_visible(&self.view, &mut self.hint, self.cursor.record())
     }
 
     /// Narrows the view to the keys at or after `key` (backward: strictly before it) and moves before the first record
@@ -222,7 +230,7 @@ impl<C: Cursor> Visible<C> {
                 self.kept.key.extend_from_slice(record.key);
                 self.has_kept = true;
                 self.passed = 0;
-                if is_visible(&self.view, &mut self.hint, record) {
+                if self.stops_at_dead || is_visible(&self.view, &mut self.hint, record) {
                     self.state = State::Done;
                     return Ok(Position::Record);
                 }

@@ -89,6 +89,8 @@ pub struct Changes {
     parts: Vec<Part>,
     /// Commands for the AOF. They follow the range deletes, and belong to the last [`Self::part`].
     pub journal: Vec<u8>,
+    /// Whether the journal refers to records, which the hook has to read from the state before these changes.
+    pub has_placeholders: bool,
     /// What the machine's watchers are told, in an encoding of the machine's.
     pub events: Vec<u8>,
 }
@@ -109,6 +111,7 @@ impl Changes {
         self.blind.clear();
         self.parts.clear();
         self.journal.clear();
+        self.has_placeholders = false;
         self.events.clear();
     }
 

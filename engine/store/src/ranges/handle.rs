@@ -268,6 +268,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.context.wait_until(|| done.lock().take()).await
     }
 
+    /// Bytes appended to the log since the store was opened.
+    pub fn logged_bytes(&self) -> u64 {
+        self.core.context.counters.log_bytes.load(Relaxed)
+    }
+
     /// A number that grows whenever entries from the log's queue are applied.
     pub fn applied_position(&self) -> u64 {
         self.core.wal.applied()

@@ -39,6 +39,9 @@ pub trait ApplyHook: MaybeSend + MaybeSync {
     /// Called before an entry takes effect that deletes ranges of keys, if its journal is wanted.
     fn before_clear(&self, range: u32, entry: &Entry, changes: &Changes);
 
+    /// The same for an entry whose journal [has placeholders](Changes::has_placeholders).
+    fn before_placeholders(&self, range: u32, entry: &Entry, changes: &Changes);
+
     /// Called after the entries of a step have taken effect.
     fn applied(&self, entries: &[Journaled], journal: &[u8]);
 

@@ -35,6 +35,8 @@ pub struct Ranges<M> {
     pub(super) blind_writes: BlindWrites,
     pub(super) requests: PendingRequests,
     pub(super) max_step_entries: AtomicUsize,
+    /// Whether a task is looking for dead records.
+    pub(super) is_surveying: AtomicBool,
     /// A copy of [`Settings::single_range`].
     pub(super) single_range: AtomicBool,
     /// See [`RangeDb::set_log_retention`](super::RangeDb::set_log_retention).
@@ -52,6 +54,7 @@ impl<M> Ranges<M> {
             blind_writes: BlindWrites::default(),
             requests: PendingRequests::default(),
             max_step_entries: AtomicUsize::new(MAX_STEP_ENTRIES),
+            is_surveying: AtomicBool::new(false),
             single_range: AtomicBool::new(false),
             log_retention: AtomicU64::new(0),
             trimmed_at: AtomicU64::new(0),

@@ -104,6 +104,20 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         found.ok_or_else(|| cold(key, false))
     }
 
+    /// Runs `work` again and again until it no longer halts.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn run<T>(&mut self, mut work: impl FnMut(&Self) -> Result<T, Halt>) -> Result<T> {
+        loop {
+            let halt = match work(self) {
+                Ok(done) => return Ok(done),
+                Err(halt) => halt,
+            };
+            Box::pin(self.resolve(halt)).await?;
+        }
+    }
+
     /// Removes the reason of a halt, so that what was halted can run again. Not for the holder of the right to apply,
     /// which would wait for itself.
     ///

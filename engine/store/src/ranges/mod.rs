@@ -23,6 +23,7 @@ mod ingest;
 mod layer;
 mod lookups;
 mod machine;
+mod reclaim;
 mod replace;
 mod retained;
 mod step;

@@ -161,7 +161,9 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Stepping<'a, S, R, M> {
     ) -> Added {
         let changes = &self.applier.scratch.changes;
         let cost = ENTRY_COST + changes.writes().len();
-        let is_direct = changes.clears() || changes.logical_bytes() > self.max_bytes as u64;
+        let is_direct = changes.clears()
+            || changes.has_placeholders
+            || changes.logical_bytes() > self.max_bytes as u64;
         if is_direct {
             self.write_directly(next);
         }
@@ -194,9 +196,13 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Stepping<'a, S, R, M> {
         let (tree, changes) = (&*core.tree, &scratch.changes);
         if let Some(hook) = core.layer.hook.get()
             && next.is_archived
-            && changes.clears()
         {
-            hook.before_clear(next.range, next.entry, changes);
+            if changes.has_placeholders {
+                hook.before_placeholders(next.range, next.entry, changes);
+            }
+            if changes.clears() {
+                hook.before_clear(next.range, next.entry, changes);
+            }
         }
         // Writes get their sequence numbers in order.
         for &number in changes.blind() {

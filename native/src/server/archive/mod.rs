@@ -54,7 +54,7 @@ pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: As
             }
             Err(_) => Reply::error("ERR Background append only file rewriting already in progress"),
         },
-        Asked::SaveAt(points) => match archiver.set_save_points(points.points()) {
+        Asked::SaveAt(points) => match archiver.set_save_points(points.points(), points.is_auto) {
             true => Reply::OK,
             false => Reply::error(
                 "ERR CONFIG SET failed (possibly related to argument 'save') - the archive is disabled; restart the \

@@ -9,11 +9,17 @@ use crate::server::units::parse_seconds;
 
 /// Pairs of seconds and changes, as in Redis. An empty list disables automatic snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SavePoints(Vec<SavePoint>);
+pub struct SavePoints {
+    points: Vec<SavePoint>,
+    /// Whether a large store puts its snapshots off until much has been written.
+    pub is_auto: bool,
+}
 
 impl SavePoints {
-    /// Parses pairs of seconds and changes. A single number means that many seconds and one change.
+    /// Parses `auto`, or pairs of seconds and changes. A single number means that many seconds and one change.
     pub fn parse(text: &str) -> Result<Self, String> {
+        let is_auto = text.trim().eq_ignore_ascii_case("auto");
+        let text = if is_auto { "300" } else { text };
         let words: Vec<&str> = text.split_ascii_whitespace().collect();
         let points = match &words[..] {
             [seconds] => point(seconds, "1").map(|point| vec![point]),
@@ -27,17 +33,17 @@ impl SavePoints {
         let points = points.ok_or(
             "Invalid save parameters: expected pairs of seconds and changes, such as 3600 1 300 100, or \"\"",
         )?;
-        Ok(Self(points))
+        Ok(Self { points, is_auto })
     }
 
     /// The save points, for the engine.
     pub fn points(&self) -> Vec<SavePoint> {
-        self.0.clone()
+        self.points.clone()
     }
 
     /// The longest interval, or `None` if automatic snapshots are disabled.
     pub fn longest(&self) -> Option<Duration> {
-        self.0.iter().map(|point| point.after).max()
+        self.points.iter().map(|point| point.after).max()
     }
 }
 
@@ -51,7 +57,7 @@ fn point(seconds: &str, changes: &str) -> Option<SavePoint> {
 
 impl fmt::Display for SavePoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, SavePoint { after, changes }) in self.0.iter().enumerate() {
+        for (place, SavePoint { after, changes }) in self.points.iter().enumerate() {
             let blank = if place == 0 { "" } else { " " };
             write!(f, "{blank}{} {changes}", after.as_secs())?;
         }

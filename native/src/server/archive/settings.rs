@@ -40,11 +40,12 @@ pub struct ArchiveSettings {
     #[arg(long, value_name = "SIZE", default_value = "64mb", value_parser = parse_size, env = "TRILITH_AUTO_AOF_REWRITE_MIN_SIZE")]
     pub auto_aof_rewrite_min_size: u64,
     /// Write an RDB snapshot after SECONDS if there were at least CHANGES changes since the last one. Accepts several
-    /// pairs, such as "3600 1 300 100". SECONDS alone means any change; "" disables automatic snapshots.
+    /// pairs, such as "3600 1 300 100". SECONDS alone means any change; "" disables automatic snapshots. "auto" means
+    /// 300 seconds, but a store of over 256 MiB waits up to a day until as many bytes were written as it holds.
     #[arg(
         long,
         value_name = "SECONDS CHANGES",
-        default_value = "300",
+        default_value = "auto",
         value_parser = SavePoints::parse,
         env = "TRILITH_SAVE"
     )]

@@ -104,7 +104,9 @@ impl Connection {
                     self.wire.send_bytes(&value).await?;
                     self.wire.out.extend_from_slice(b"\r\n");
                 }
-                Reply::Long(long) => send_long(long, protocol, &mut self.wire).await?,
+                reply if reply.has_long() => {
+                    Box::pin(send_paged(reply, protocol, &mut self.wire)).await?
+                }
                 reply => self.wire.encoder(protocol).reply(&reply),
             }
             if self.wire.out.len() >= SEND_BYTES {
@@ -115,11 +117,23 @@ impl Connection {
     }
 }
 
-/// Sends a long reply page by page, as fast as the client takes it.
-async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
+/// Sends a reply that is or contains long ones.
+async fn send_paged(reply: Reply, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
     if wire.is_mute {
         return Ok(());
     }
+    let (parts, rest) = reply.split_at_long(protocol);
+    drop(reply);
+    for (before, long) in parts {
+        wire.out.extend_from_slice(&before);
+        send_long(long, protocol, wire).await?;
+    }
+    wire.out.extend_from_slice(&rest);
+    Ok(())
+}
+
+/// Sends a long reply page by page, as fast as the client takes it.
+async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
     // The header promises all elements, so an error cannot be a reply any more.
     let broken = |error| {
         tracing::warn!(%error, "closing client connection: cannot read the rest of a streamed reply");
@@ -134,5 +148,6 @@ async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Resul
         // Pages in memory and a fast client would keep the thread from other connections.
         tokio::task::yield_now().await;
     }
+    long.end(&mut wire.encoder(protocol));
     Ok(())
 }

@@ -11,7 +11,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use trilith::command::{Command, Reply};
-use trilith::ring::driver::Permit;
+use trilith::ring::driver::{Consistency, Permit};
 use trilith_session::access::{Identity, Refusal};
 
 use super::Connection;
@@ -85,7 +85,9 @@ impl Connection {
         } else {
             self.reply(reply);
         }
-        attended
+        attended?;
+        // A long reply waits in its slot.
+        self.finish_batch().await
     }
 
     /// Runs the command and attends to the socket side by side, so that a client which does not read holds up none of
@@ -93,7 +95,10 @@ impl Connection {
     async fn block(&mut self, command: Command, permit: &Arc<Recheck>) -> (Reply, io::Result<()>) {
         let (member, shared) = (self.member.clone(), Arc::clone(&self.shared));
         let entry = Arc::clone(&self.client.entry);
-        let how = self.cluster_session.consistency;
+        let how = Consistency {
+            streams: true,
+            ..self.cluster_session.consistency
+        };
         // Each side learns of the other's end by a sender that is dropped, unless it has sent a denial.
         let (deny, denied) = oneshot::channel();
         let (is_running, answered) = oneshot::channel::<()>();

@@ -156,6 +156,9 @@ impl Connection {
             Session::Info => {
                 Reply::Verbatim(Box::pin(info::text(&words[1..], shared, member)).await)
             }
+            Session::Compact => Box::pin(member.compact())
+                .await
+                .map_or_else(Reply::from, |()| Reply::OK),
             Session::Save => archive::answer(member.store().archiver(), Asked::Save).await,
             Session::BgSave if has_only(words, &["schedule"]) => {
                 let scheduled = words.len() > 1;

@@ -115,7 +115,7 @@ impl Member {
         this.driver
             .store()
             .archiver()
-            .set_save_points(config.archive.save.points());
+            .set_save_points(config.archive.save.points(), config.archive.save.is_auto);
         let unwritten = db.clone();
         let unwritten = move || unwritten.unflushed_bytes() as u64;
         tokio::spawn(Arc::clone(&this.room).follow(Arc::clone(&this.data), unwritten));

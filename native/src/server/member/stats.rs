@@ -9,7 +9,7 @@ use trilith::ring::{Mode, RangeId};
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
 use crate::server::peers::Broadcast;
-use crate::server::stats::figures;
+use crate::server::stats::{Space, figures};
 use crate::server::store::stats_of;
 use crate::server::{Figure, Stats, archive, standing, surroundings};
 
@@ -35,6 +35,12 @@ impl Member {
         if let Some(bytes) = surroundings::taken_bytes(&self.data).await {
             stats.disk_bytes = bytes;
         }
+        let ranges = self.driver.store().ranges();
+        stats.space = Space::of(
+            ranges.stored_bytes(),
+            ranges.dead_bytes(),
+            surroundings::taken_bytes(&self.data.join("archive")).await,
+        );
         stats.more.extend(self.metrics(&driven));
         stats
     }

@@ -235,6 +235,14 @@ impl Invocation {
     }
 }
 
+/// Runs a slow script, or another long task that a client waits for.
+pub fn spawn_slow(runtime: tokio::runtime::Handle, task: Pin<Box<dyn Task>>) {
+    THREADS.queue().submit(move || {
+        let _within = runtime.enter();
+        block_on(task);
+    });
+}
+
 impl Script for Invocation {
     fn keys(&self) -> &[Bytes] {
         &self.words[HEAD_WORDS..][..self.key_count]
@@ -269,11 +277,7 @@ impl Script for Invocation {
     }
 
     fn spawn(&self, task: Pin<Box<dyn Task>>) {
-        let runtime = self.caller.runtime.clone();
-        THREADS.queue().submit(move || {
-            let _within = runtime.enter();
-            block_on(task);
-        });
+        spawn_slow(self.caller.runtime.clone(), task);
     }
 
     fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {

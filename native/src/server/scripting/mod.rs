@@ -17,7 +17,7 @@ use trilith::command::Reply;
 
 pub use cache::SentBy;
 pub use command::{answer_function, answer_script, stage};
-pub use invocation::{Caller, Invocation};
+pub use invocation::{Caller, Invocation, spawn_slow};
 pub use libraries::Loaded;
 pub use remote::import;
 pub use running::Kind;

@@ -15,7 +15,7 @@ use crate::ring::message::Body;
 use crate::ring::meta::{OLDEST_SEMANTICS, Proposal, encode_proposal};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::replica::Replica;
-use trilith_redis::command::Reply;
+use trilith_redis::command::{Paging, Reply};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// How long a planned stop waits for other nodes to take over.
@@ -91,9 +91,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Said::Watches { ended, renewed } => self.take_watches(from, &ended, &renewed),
                 Said::AskedHost { request, payload } => self.serve_host(from, request, payload),
                 Said::Waiting(waiters) => self.note_waiters(from, waiters),
-                Said::AskedToRead(asked) => reads.push(asked),
+                Said::Hold { owner, keys } => self.take_hold(owner, keys),
+                Said::Pages(asked) => self.serve_pages(from, asked),
+                Said::AskedToRead(asked) => reads.push((asked, Paging::Never)),
+                Said::AskedToPage(asked) => reads.push((asked, Paging::IfLarge)),
                 Said::AnsweredRead { request, outcome } => {
-                    self.take_answered_read(request, outcome);
+                    self.take_answered_read(from, request, outcome);
                 }
                 Said::Map(map) if self.is_foreign(&map) || self.must_keep(&map) => {}
                 said => shares[shard].push(said),

@@ -7,6 +7,7 @@
 
 use std::sync::Arc;
 
+use crate::ring::store::Overlay;
 use bytes::Bytes;
 
 use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
@@ -16,7 +17,8 @@ use super::route::CROSSSLOT;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Command, Reads, Reply, ReplyQuota, Scope, State, effect_payloads, exec, step,
+    Builds, Built, Command, Paging, Reads, Reply, ReplyQuota, Scope, State, effect_payloads, exec,
+    step,
 };
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -44,6 +46,15 @@ pub(super) enum Logged {
     Applied,
     /// Nothing was logged, as one of its ranges was written to meanwhile.
     Overtaken,
+}
+
+/// The result of a command that had an overlay to itself.
+pub(super) struct RanAlone {
+    pub reply: Reply,
+    pub reads: Reads,
+    /// Its effects on each range.
+    pub payloads: SortedMap<RangeId, Bytes>,
+    pub builds: Option<Box<Builds>>,
 }
 
 /// Whether this many bytes are too many to be logged atomically.
@@ -79,16 +90,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             let tried = if tries < TRIES {
                 let _passes = self.pass_gate().await;
-                self.try_atomic(command, &ranges).await
+                self.try_atomic(command, &ranges, how).await
             } else {
                 let _closed = self.close_gate().await;
-                self.try_atomic(command, &ranges).await
+                self.try_atomic(command, &ranges, how).await
             };
             match tried {
                 Ok(Some(reply)) | Err(reply) => return reply,
                 Ok(None) => tries += 1,
             }
-            if self.now_ms() >= began_ms + RETRY_TIMEOUT_MS || self.stop_reason().is_some() {
+            // However long it takes, it gets one attempt that no write can overtake.
+            if (tries > TRIES && self.now_ms() >= began_ms + RETRY_TIMEOUT_MS)
+                || self.stop_reason().is_some()
+            {
                 self.counters.refused.add(1);
                 return NO_LEADER;
             }
@@ -105,6 +119,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self: &Arc<Self>,
         command: &Command,
         ranges: &SortedSet<RangeId>,
+        how: Consistency,
     ) -> Result<Option<Reply>, Reply> {
         if command.is_write()
             && let Some(error) = self.store.trouble()
@@ -119,7 +134,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             None => return Ok(None),
         };
-        let (reply, reads, payloads) = self.run_on_overlay(command, now_ms).await?;
+        let RanAlone {
+            reply,
+            reads,
+            payloads,
+            ..
+        } = self.run_on_overlay(command, now_ms, how, None).await?.0;
         if let Some(standing) = standing
             && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
         {
@@ -129,24 +149,39 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(Some(reply))
     }
 
-    /// Runs a command by itself on the present state. Returns its reply, what it has found, and its effects on each range.
+    /// Runs a command by itself on the present state. With `built` it may ask for large values to be built.
     pub(super) async fn run_on_overlay(
         self: &Arc<Self>,
         command: &Command,
         now_ms: u64,
-    ) -> Result<(Reply, Reads, SortedMap<RangeId, Bytes>), Reply> {
-        let scope = self.scope_of_overlay(now_ms);
+        how: Consistency,
+        built: Option<Vec<Built>>,
+    ) -> Result<(RanAlone, Overlay<'_, S, R>), Reply> {
+        let scope = Scope {
+            paging: Paging::indirect(how.streams),
+            ..self.scope_of_overlay(now_ms)
+        };
         let scans = self.scans_of(command).await?;
         let run = |state: &mut State<'_>| {
+            state.builds = built.clone().map(Builds::new);
             let reply = match self.watches_hold(command) {
                 true => {
                     state.within_quota(command, |state| run_with_scans(command, &scans, state))?
                 }
                 false => Reply::NullArray,
             };
-            Ok((reply, state.reads, effect_payloads(state)))
+            let ran = RanAlone {
+                reply,
+                reads: state.reads,
+                payloads: effect_payloads(state),
+                builds: state.builds.take(),
+            };
+            Ok((ran, std::mem::take(&mut state.pagers)))
         };
-        Ok(self.store.overlay().run(&scope, run).await?)
+        let mut overlay = self.store.overlay();
+        let (mut ran, pagers) = overlay.run(&scope, run).await?;
+        overlay.attach(&mut ran.reply, pagers);
+        Ok((ran, overlay))
     }
 
     /// Waits for the writes that are under way, and holds others until the result is dropped.

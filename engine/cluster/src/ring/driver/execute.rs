@@ -57,12 +57,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
         mut backlog: Backlog,
     ) -> Vec<Reply> {
+        if self.store.holds_on_keys().is_any() {
+            Box::pin(self.await_holds(&batch.commands)).await;
+        }
         let is_all = self.is_all();
         let route = |command| match is_all && how.w <= 1 && how.r <= 1 {
             true => Route::on_only_member(command, self.mode),
             false => Route::of(command, self.mode, is_all),
         };
-        let routes: Vec<Route> = batch.commands.iter().map(route).collect();
+        let mut routes: Vec<Route> = batch.commands.iter().map(route).collect();
+        self.reroute_large(&batch.commands, &mut routes);
         let mut replies = Vec::with_capacity(routes.len());
         // A run of commands that can be submitted together finishes before the next one starts.
         while let left @ [route, others @ ..] = &routes[replies.len()..]

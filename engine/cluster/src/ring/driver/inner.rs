@@ -10,12 +10,14 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 
 use super::blocking::Waiters;
+use super::build::BuildSlots;
 use super::counters::Counters;
 use super::job::{Done, Job, perform};
 use super::local::LocalPath;
 use super::map::Known;
 use super::options::{DriverOptions, Transport};
 use super::others::Heard;
+use super::pages::RemoteReplies;
 use super::read::Remote;
 use super::scripts::Scripts;
 use super::service::Service;
@@ -52,6 +54,8 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) known: Mutex<Known>,
     pub(super) heard: Mutex<Heard>,
     pub(super) slack: Mutex<Slack>,
+    pub(super) build_slots: BuildSlots,
+    pub(super) remote_replies: Mutex<RemoteReplies>,
     /// [`Heard::smallest_quota`], for writers, which do not take that lock.
     pub(super) smallest_quota: AtomicU64,
     /// Ranges under exclusive ownership.
@@ -116,6 +120,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             known: Mutex::default(),
             heard: Mutex::default(),
             slack: Mutex::default(),
+            build_slots: BuildSlots::default(),
+            remote_replies: Mutex::default(),
             smallest_quota: AtomicU64::new(u64::MAX),
             local: LocalPath::default(),
             scripts: Scripts::default(),

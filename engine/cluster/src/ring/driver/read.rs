@@ -6,15 +6,16 @@ use std::sync::atomic::Ordering::SeqCst;
 use super::clients::Op;
 use super::inner::Inner;
 use super::requests::{Round, Waiter, Waiting};
+use super::view::Consistency;
 use crate::ring::effect::{Input, Outcome, ReadLevel, Refusal};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, RequestId};
 use crate::ring::node::{ForwardedRead, NodeInput, Packet, Said};
 use crate::ring::store::Seen;
-use trilith_redis::command::{Command, Reply, command_in, command_payload};
+use trilith_redis::command::{Command, Paging, Reply, command_in, command_payload};
 use trilith_store::{Result, Runtime, Storage};
 
 /// How long to wait for one node before another one is asked.
-const PATIENCE_MS: u64 = 1_500;
+const READ_TIMEOUT_MS: u64 = 1_500;
 
 /// The same for a command that may read all keys.
 const UNBOUNDED_SCAN_MS: u64 = 30_000;
@@ -68,7 +69,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         &self,
         first: &Op<'_>,
         reads: impl Iterator<Item = &'a Op<'a>>,
-        level: ReadLevel,
+        how: Consistency,
         round: &Arc<Round>,
     ) {
         let holders = self.holders_elsewhere(first.range);
@@ -77,11 +78,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // The round is not awaited yet, so there is no task to wake.
             return reads.for_each(|_| drop(round.put(round.add(), Outcome::NotLeader(None))));
         };
+        let kind = match how.streams && self.is_upgraded() {
+            true => Said::AskedToPage,
+            false => Said::AskedToRead,
+        };
         let ask = |op: &Op<'_>| {
-            Said::AskedToRead(ForwardedRead {
-                request: self.await_remote(round, round.add(), PATIENCE_MS),
+            kind(ForwardedRead {
+                request: self.await_remote(round, round.add(), READ_TIMEOUT_MS),
                 range: op.range,
-                level,
+                level: how.level(),
                 payload: op.command.map(command_payload).unwrap_or_default(),
             })
         };
@@ -97,7 +102,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) -> Outcome {
         let timeout_ms = match command.unwrapped().1 {
             Command::Keys(_) | Command::ScanRange(_) => UNBOUNDED_SCAN_MS,
-            _ => PATIENCE_MS,
+            _ => READ_TIMEOUT_MS,
         };
         let round = Round::new(1);
         let asked = ForwardedRead {
@@ -130,6 +135,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.tell_all(to, vec![said]);
     }
 
+    /// Sends a message that needs semantics 4 to all other members, if they know it.
+    pub(super) fn tell_members(&self, said: &Said) {
+        let map = self.map().filter(|_| self.is_upgraded());
+        let members = map.iter().flat_map(|map| map.members.keys());
+        for &node in members.filter(|&&node| node != self.id) {
+            self.tell(node, said.clone());
+        }
+    }
+
     fn tell_all(&self, to: NodeId, said: Vec<Said>) {
         // The lock is released first: sending a large message takes it again.
         let map_version = self.known.lock().version();
@@ -141,7 +155,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         });
     }
 
-    pub(super) fn take_answered_read(&self, request: RequestId, outcome: Outcome) {
+    pub(super) fn take_answered_read(
+        self: &Arc<Self>,
+        from: NodeId,
+        request: RequestId,
+        mut outcome: Outcome,
+    ) {
+        // Dropping the pages of a repeated answer would close those of the first.
+        if let Outcome::Done { reply, .. } = &mut outcome
+            && self.remote.lock().0.has(request)
+        {
+            self.import_pages(from, reply);
+        }
         let waker = self.remote.lock().0.answer(request, outcome);
         if let Some(waker) = waker {
             waker.wake();
@@ -162,20 +187,21 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Serves the reads of another node's packet, in order.
-    pub(super) fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<ForwardedRead>) {
+    pub(super) fn serve(self: &Arc<Self>, to: NodeId, reads: Vec<(ForwardedRead, Paging)>) {
         let (this, count) = (Arc::clone(self), reads.len());
         let is_busy = self.serving.fetch_add(count, SeqCst) >= MAX_SERVED_READS
             || self.stop_reason().is_some();
         self.run(async move {
             let (mut answers, mut granted) = (Vec::with_capacity(count), None);
             let mut bytes = 0;
-            for asked in &reads {
-                let outcome = match is_busy || bytes > MAX_ANSWER_BYTES {
+            for (asked, paging) in &reads {
+                let mut outcome = match is_busy || bytes > MAX_ANSWER_BYTES {
                     true => Outcome::Refused(Refusal::Busy),
-                    false => this.read_here(asked, &mut granted).await,
+                    false => this.read_here(asked, *paging, &mut granted).await,
                 };
-                if let Outcome::Done { reply, .. } = &outcome {
+                if let Outcome::Done { reply, .. } = &mut outcome {
                     bytes += reply.logical_bytes();
+                    this.export_pages(reply);
                 }
                 let request = asked.request;
                 answers.push(Said::AnsweredRead { request, outcome });
@@ -189,6 +215,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     async fn read_here(
         self: &Arc<Self>,
         asked: &ForwardedRead,
+        paging: Paging,
         granted: &mut Option<(RangeId, ReadLevel, Outcome)>,
     ) -> Outcome {
         let (range, level) = (asked.range, asked.level);
@@ -235,7 +262,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             };
             let strong_at = behind_ms.is_none().then_some(index);
             match self
-                .read_state(range, &command, strong_at, has_elapsed, false)
+                .read_state(range, &command, strong_at, has_elapsed, paging)
                 .await
             {
                 Ok(Read::Answer(reply)) => {
@@ -261,12 +288,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &Command,
         strong_at: Option<Index>,
         has_elapsed: bool,
-        streams: bool,
+        paging: Paging,
     ) -> Result<Read> {
         let at_least = strong_at.unwrap_or(0);
         let seen = self
             .store
-            .read_in(range, command, at_least, || self.time_of(range), streams)
+            .read_in(range, command, at_least, || self.time_of(range), paging)
             .await?;
         let Some(seen) = seen else {
             return Ok(Read::Again);

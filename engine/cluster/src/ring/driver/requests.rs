@@ -103,6 +103,10 @@ impl Waiting {
         request
     }
 
+    pub(super) fn has(&self, request: RequestId) -> bool {
+        self.by_request.get(request).is_some()
+    }
+
     pub(super) fn answer(&mut self, request: RequestId, outcome: Outcome) -> Option<Waker> {
         let waiter = self.by_request.remove(request)?;
         waiter.round.put(waiter.place, outcome)

@@ -13,7 +13,7 @@ use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
 use super::view::Consistency;
 use crate::ring::effect::Outcome;
 use crate::ring::ids::{NodeId, RangeId};
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::{Command, Paging, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{ErrorKind, Runtime, Storage};
 
@@ -345,7 +345,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         began_ms: u64,
     ) -> Verdict<'a> {
         let read = self
-            .read_state(op.range, command, strong_at, op.has_elapsed, how.streams)
+            .read_state(
+                op.range,
+                command,
+                strong_at,
+                op.has_elapsed,
+                Paging::direct(how.streams),
+            )
             .await;
         match read {
             Ok(Read::Answer(reply)) => Verdict::Answer(reply),

@@ -1,9 +1,11 @@
 //! Decides how a client's command is executed.
 
+use super::inner::Inner;
 use crate::ring::ids::RangeId;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::range_of_slot;
+use trilith_store::{Runtime, Storage};
 
 pub(super) const CROSSSLOT: Reply =
     Reply::error("CROSSSLOT Keys in request don't hash to the same slot");
@@ -84,6 +86,36 @@ impl Route {
         let is_operation = |route| matches!(route, Self::Range(_) | Self::Scatter | Self::NoKey);
         (self == Self::Overlay && next == Self::Overlay)
             || (is_operation(self) && is_operation(next))
+    }
+}
+
+impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// Sends the writes that may be too large for one entry to an overlay, from which they can run in steps and reply in
+    /// pages. That has to be decided now: once an entry is rejected, the rest of its pipeline has overtaken it.
+    #[inline]
+    pub(super) fn reroute_large(&self, commands: &[Command], routes: &mut [Route]) {
+        for (command, route) in commands.iter().zip(routes) {
+            if command.may_be_large()
+                && let Route::Range(range) = *route
+                && self.is_large(command, range)
+            {
+                *route = Route::Overlay;
+            }
+        }
+    }
+
+    fn is_large(&self, command: &Command, range: RangeId) -> bool {
+        let reads_much = |command: &Command| {
+            command.may_read_much()
+                && !(self.is_here(range) && self.store.reads_little(command, self.time_of(range)))
+        };
+        let commands = match command {
+            Command::Exec(transaction) => transaction.commands(),
+            command => std::slice::from_ref(command),
+        };
+        command.is_write()
+            && (command.may_build(self.store.limits()) || commands.iter().any(reads_much))
+            && self.is_upgraded()
     }
 }
 

@@ -3,9 +3,11 @@
 use std::convert::Infallible;
 
 use bytes::Bytes;
+use trilith_redis::collection::Home;
 
 use super::inner::Inner;
-use super::whole::KEYS_AT_ONCE;
+use crate::ring::store::KeyBudget;
+
 use crate::ring::ids::NodeId;
 use trilith_redis::command::{
     Position, Reply, SCAN_HASHES, SCAN_ISSUERS, ScanArgs, Type, issuer_of, pattern, scan_hash,
@@ -15,18 +17,14 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// The most keys that one SCAN examines in key order, whatever COUNT says.
 const MAX_COUNT: usize = 100_000;
-/// A page in key order ends once its keys are this long together.
-const MAX_PAGE_BYTES: usize = 8 << 20;
 /// The size of a page in hash order. Each such page reads its whole range, so it is large whatever COUNT says.
 const MAX_HASH_PAGE_BYTES: usize = 2 << 20;
 
 /// The reply so far.
 struct Page {
     keys: Vec<Bytes>,
-    /// How many more keys may be examined in key order.
-    count: usize,
-    /// The length of the keys that were found in key order.
-    bytes: usize,
+    /// What may still be examined in key order.
+    budget: KeyBudget,
 }
 
 /// The keys of a page whose hashes are in `start..end`. The interval shrinks until they fit.
@@ -97,8 +95,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let (range, position) = self.cursors.lock().resolve(scan.cursor);
         let mut page = Page {
             keys: Vec::new(),
-            count: usize::try_from(scan.count).map_or(MAX_COUNT, |count| count.clamp(1, MAX_COUNT)),
-            bytes: 0,
+            budget: KeyBudget::of(scan.count.clamp(1, MAX_COUNT as u64) as usize),
         };
         let next = self.scan_from(range, position, scan, database, &mut page);
         let cursor = match next.await? {
@@ -131,7 +128,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             } {
                 Position::After { key, is_restarted } => {
                     if let Some(last) = self
-                        .fill_page(range, key.clone(), scan, database, page)
+                        .fill_page(range, key.as_deref(), scan, database, page)
                         .await?
                     {
                         let next = Position::After {
@@ -157,32 +154,27 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     async fn fill_page(
         &self,
         range: u8,
-        mut after: Option<Bytes>,
+        after: Option<&[u8]>,
         scan: &ScanArgs,
         database: u8,
         page: &mut Page,
     ) -> Result<Option<Bytes>> {
-        loop {
-            let wanted = page.count.min(KEYS_AT_ONCE);
-            let keys = self
-                .keys_behind(range.into(), database, after.as_deref(), wanted)
-                .await?;
-            let is_last = keys.len() < wanted;
-            after = keys.last().map(|(key, _)| key.clone());
-            for (key, of) in keys {
-                page.count -= 1;
-                if is_wanted(scan, &key, of) {
-                    page.bytes += key.len();
-                    page.keys.push(key.clone());
-                }
-                if page.count == 0 || page.bytes > MAX_PAGE_BYTES {
-                    return Ok(Some(key));
-                }
+        let prefix = pattern::literal_prefix(scan.pattern.as_deref().unwrap_or_default());
+        let add = |key: &[u8], of| {
+            if is_wanted(scan, key, of) {
+                page.keys.push(Bytes::copy_from_slice(key));
             }
-            if is_last {
-                return Ok(None);
-            }
-        }
+        };
+        let (home, now_ms) = (
+            Home {
+                range: range.into(),
+                database,
+            },
+            self.time_of(range.into()),
+        );
+        self.store
+            .keys(home, (&prefix, after), &mut page.budget, now_ms, add)
+            .await
     }
 
     async fn hash_page(
@@ -204,7 +196,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             Ok::<(), Infallible>(())
         };
-        let Ok(()) = self.try_for_each_key(range.into(), database, add).await?;
+        let glob = scan.pattern.as_deref().unwrap_or_default();
+        let Ok(()) = self
+            .try_for_each_key(range.into(), database, glob, add)
+            .await?;
         Ok(page)
     }
 }

@@ -10,7 +10,7 @@ use super::requests::Round;
 use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::ids::{LogId, NodeId, RequestId};
 use crate::ring::node::Said;
-use trilith_redis::command::{Reply, Script};
+use trilith_redis::command::{Reply, Script, Task};
 use trilith_store::{MaybeSend, MaybeSync, Runtime, Storage};
 
 /// How long the other hosts have to answer.
@@ -39,6 +39,11 @@ pub trait Service: MaybeSend + MaybeSync + 'static {
     /// Answers a request from [`Driver::ask_hosts`](super::Driver::ask_hosts).
     fn answer(&self, _request: Bytes) -> Pin<Box<dyn Served<Reply>>> {
         Box::pin(async { Reply::Null })
+    }
+
+    /// Runs a long task that clients wait for on a thread of normal priority. A host without such threads returns it.
+    fn spawn(&self, task: Pin<Box<dyn Task>>) -> Option<Pin<Box<dyn Task>>> {
+        Some(task)
     }
 }
 

@@ -85,11 +85,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Extends every member's timeouts.
     pub(super) fn request_slack(&self, bytes: usize) {
         self.grant_slack(bytes as u64);
-        let map = self.map().filter(|_| self.is_upgraded());
-        let members = map.iter().flat_map(|map| map.members.keys());
-        for &node in members.filter(|&&node| node != self.id) {
-            self.tell(node, Said::LargeTransfer(bytes as u64));
-        }
+        self.tell_members(&Said::LargeTransfer(bytes as u64));
     }
 
     /// Repeats the request for the largest write in progress.

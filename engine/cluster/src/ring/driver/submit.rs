@@ -213,7 +213,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         for group in elsewhere {
             let reads = group.iter().map(|&index| &ops[index]);
-            self.read_elsewhere(&ops[group[0]], reads, how.level(), &requests.round);
+            self.read_elsewhere(&ops[group[0]], reads, how, &requests.round);
             requests.all.extend(group.chunks(1));
         }
         requests

@@ -1,10 +1,11 @@
-//! Removes expired keys, and the nodes of collections that are gone, from the ranges that are led here.
+//! Removes expired keys, and nodes that no value uses any more, from the ranges that are led here.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
 
+use super::Driver;
 use super::clients::Op;
 use super::inner::Inner;
 use super::view::Consistency;
@@ -12,6 +13,26 @@ use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use crate::ring::store::SweepCursor;
 use trilith_store::{Runtime, Storage};
+
+/// A full compaction waits so long for the sweep, which may never end while clients keep deleting.
+const MAX_SWEEP_WAIT_MS: u64 = 30_000;
+
+impl<S: Storage, R: Runtime> Driver<S, R> {
+    /// Frees the disk space of everything that was deleted or overwritten on this node.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn compact(&self) -> trilith_store::Result<()> {
+        let inner = &self.inner;
+        let deadline_ms = inner.now_ms() + MAX_SWEEP_WAIT_MS;
+        for range in 0..inner.mode.range_count() {
+            while inner.now_ms() < deadline_ms && inner.store.census(range).await?.garbage > 0 {
+                inner.sleep_ms(50).await;
+            }
+        }
+        inner.store.ranges().compact().await
+    }
+}
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Begins a sweep, if something may be due and none is in progress.

@@ -26,7 +26,10 @@ const POLL: u64 = 4;
 const UPKEEP: u64 = 10;
 /// Ticks between requests to join: a second. During the first second they are as frequent as looks.
 const JOIN: u64 = 40;
-/// Ticks between renewals of watches at other nodes: five seconds.
+/// Ticks between surveys for dead records: two seconds.
+const RECLAIM: u64 = 80;
+
+/// Ticks between renewals of watches and long replies at other nodes: five seconds.
 const RENEW: u64 = 200;
 
 /// Ticks until the driver is closed or dropped. One that has failed only keeps redirecting clients to other nodes.
@@ -37,6 +40,9 @@ pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>
         let Some(inner) = inner.upgrade() else {
             return;
         };
+        if inner.is_closed() || inner.failure().is_some() {
+            inner.store.holds_on_keys().expire(u64::MAX);
+        }
         if inner.is_closed() {
             return;
         }
@@ -54,6 +60,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     fn tick(self: &Arc<Self>, tick: u64, flushes_seen: &AtomicU64) {
         self.look_at_store();
         self.maintain_watches(tick.is_multiple_of(RENEW));
+        if tick.is_multiple_of(RECLAIM) {
+            self.store.ranges().reclaim();
+        }
+        if tick.is_multiple_of(RENEW) {
+            self.renew_pages();
+        }
         if tick.is_multiple_of(RANGES) {
             self.tick_ranges();
             self.step_clocks_back();
@@ -66,6 +78,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         if tick.is_multiple_of(UPKEEP) {
             self.renew_slack();
+            self.renew_holds();
+            self.store.holds_on_keys().expire(self.now_ms());
             self.expire_requests();
             self.tell_flushed(flushes_seen);
             self.retain_log();

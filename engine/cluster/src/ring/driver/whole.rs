@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use trilith_redis::collection::Home;
 
 use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS};
 use super::inner::Inner;
@@ -12,12 +13,13 @@ use super::view::Consistency;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
 use crate::ring::node::NodeInput;
+use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
 use trilith_store::{Result, Runtime, Storage};
 
 /// Keys that are read at a time, so that other tasks get their turn.
-pub(super) const KEYS_AT_ONCE: usize = 1_000;
+const KEYS_AT_ONCE: usize = 1_000;
 /// Up to this many keys in a range, RANDOMKEY counts its way to one, which makes all equally likely. Beyond, it seeks.
 const MAX_COUNTED_KEYS: u64 = 1_024;
 /// The pause before another node is asked.
@@ -204,42 +206,49 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 }
                 Ok(())
             };
-            if let Err(refusal) = self.try_for_each_key(range, database, add).await? {
+            if let Err(refusal) = self.try_for_each_key(range, database, glob, add).await? {
                 return Ok(refusal);
             }
         }
         Ok(Reply::Array(found))
     }
 
-    /// Visits the live keys of a database in a range, in order, until `visit` fails.
+    /// Visits the live keys of a database in a range that may match a pattern, in order, until `visit` fails.
     pub(super) async fn try_for_each_key<E>(
         &self,
         range: RangeId,
         database: u8,
+        glob: &[u8],
         mut visit: impl FnMut(Bytes, Type) -> Result<(), E>,
     ) -> Result<Result<(), E>> {
-        let mut behind: Option<Bytes> = None;
+        let (home, prefix) = (
+            Home {
+                range: range as u16,
+                database,
+            },
+            pattern::literal_prefix(glob),
+        );
+        let (mut after, mut visited): (Option<Bytes>, _) = (None, Ok(()));
         loop {
-            let keys = self
-                .keys_behind(range, database, behind.as_deref(), KEYS_AT_ONCE)
+            let visit = |key: &[u8], of| {
+                if visited.is_ok() {
+                    visited = visit(Bytes::copy_from_slice(key), of);
+                }
+            };
+            let budget = &mut KeyBudget::of(KEYS_AT_ONCE);
+            after = self
+                .store
+                .keys(
+                    home,
+                    (&prefix, after.as_deref()),
+                    budget,
+                    self.time_of(range),
+                    visit,
+                )
                 .await?;
-            let is_last = keys.len() < KEYS_AT_ONCE;
-            behind = keys.last().map(|(key, _)| key.clone());
-            let visited = keys.into_iter().try_for_each(|(key, of)| visit(key, of));
-            if is_last || visited.is_err() {
+            if after.is_none() || visited.is_err() {
                 return Ok(visited);
             }
         }
-    }
-
-    pub(super) async fn keys_behind(
-        &self,
-        range: RangeId,
-        database: u8,
-        behind: Option<&[u8]>,
-        most: usize,
-    ) -> Result<Vec<(Bytes, Type)>> {
-        let now_ms = self.time_of(range);
-        self.store.keys(range, database, behind, most, now_ms).await
     }
 }

@@ -32,7 +32,8 @@ use steer::{OWN, Steering};
 use throttle::Throttle;
 
 pub use packet::{
-    Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, RequestKind, RequestStatus, Said,
+    Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
+    RequestStatus, Said,
 };
 pub use serve::{Call, Origin};
 pub use steer::Progress;
@@ -433,6 +434,9 @@ impl Node {
                 Said::Led(_)
                 | Said::Quota(_)
                 | Said::LargeTransfer(_)
+                | Said::Hold { .. }
+                | Said::AskedToPage(_)
+                | Said::Pages(_)
                 | Said::Watches { .. }
                 | Said::AskedHost { .. }
                 | Said::Waiting(_)

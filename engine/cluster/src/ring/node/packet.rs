@@ -98,6 +98,35 @@ pub enum Said {
     },
     /// Announces that this many bytes are about to be sent, which delays heartbeats. From driver to driver.
     LargeTransfer(u64),
+    /// Takes or renews a hold on keys, so that writes to them wait. From driver to driver, as are the following.
+    Hold {
+        /// Identifies the hold.
+        owner: u64,
+        /// The hashes of the keys; none releases the hold.
+        keys: Vec<u64>,
+    },
+    /// As `AskedToRead`, but a long reply may be left to be fetched in pages.
+    AskedToPage(ForwardedRead),
+    /// A request about such a reply.
+    Pages(PageRequest),
+}
+
+/// A request about a long reply that the receiver keeps under an id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PageRequest {
+    /// Asks for a page, which is answered like a read.
+    Fetch {
+        /// The asking node's number of the request.
+        request: RequestId,
+        /// The reply.
+        id: u64,
+        /// The page, from 0.
+        number: u64,
+    },
+    /// Renews its lease.
+    Renew(u64),
+    /// It is no longer needed.
+    Close(u64),
 }
 
 impl Said {
@@ -120,7 +149,7 @@ impl Said {
     pub fn forwarded_count(&self) -> u64 {
         match self {
             Self::AskedInTerm { more, .. } => 1 + more.len() as u64,
-            Self::Asked(_) | Self::AskedToRead(_) => 1,
+            Self::Asked(_) | Self::AskedToRead(_) | Self::AskedToPage(_) => 1,
             _ => 0,
         }
     }

@@ -1,4 +1,4 @@
-//! Finds what is due to be removed from a range: expired keys, and the nodes of collections that are gone. The range's
+//! Finds what is due to be removed from a range: expired keys, and nodes that no value uses any more. The range's
 //! leader proposes the removal, so that all replicas do the same.
 
 use bytes::Bytes;
@@ -8,7 +8,8 @@ use super::keys::number_of;
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Home, NodeKey};
 use trilith_redis::command::{
-    Sweep, deadlines_of, expire_payload, garbage_of, split_deadline, split_garbage, sweep_payload,
+    STAMP_NODE, Stamp, Sweep, deadlines_of, expire_payload, garbage_of, prune_payload, pruning_of,
+    split_deadline, split_garbage, sweep_payload,
 };
 use trilith_store::db::Range;
 use trilith_store::sorted::SortedMap;
@@ -16,6 +17,8 @@ use trilith_store::{Result, Runtime, Storage};
 
 /// The most keys or nodes that one entry removes.
 const AT_ONCE: usize = 512;
+
+const PRUNED_AT_ONCE: usize = 4;
 
 /// How far a sweep of one range has come. Removed records remain as tombstones until they are compacted, so a sweep that
 /// started each batch at the beginning would take quadratic time.
@@ -53,6 +56,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if self.census(range).await?.garbage > 0 {
             let sweeps = self.garbage(range, cursor).await?;
             payloads.extend((!sweeps.is_empty()).then(|| sweep_payload(&sweeps)));
+            payloads.extend(self.pruning(range).await?);
             next_ms = Some(next_ms.map_or(now_ms, |next_ms| next_ms.min(now_ms)));
         }
         Ok((payloads, next_ms))
@@ -113,7 +117,17 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             && let Some(first) = split_garbage(place, value)
         {
             place.clone_into(start);
-            let sweep = self.nodes_from(first, left).await?;
+            let sweep = match self.stamp_of(first).await? {
+                Some(stamp) if self.holds_on_keys().has_owner(stamp.owner) => continue,
+                // Until its stamp is gone, a late step of the build could add nodes that this scan would miss.
+                Some(_) => Sweep {
+                    database: first.home.database,
+                    collection: first.collection,
+                    nodes: vec![STAMP_NODE],
+                    next_node: Some(STAMP_NODE + 1),
+                },
+                None => self.nodes_from(first, left).await?,
+            };
             // Its note and the census are written too.
             left = left.saturating_sub(sweep.nodes.len() + 2);
             sweeps.push(sweep);
@@ -121,18 +135,43 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok(sweeps)
     }
 
+    async fn stamp_of(&self, first: NodeKey) -> Result<Option<Stamp>> {
+        let node = self
+            .db()
+            .get(
+                &NodeKey {
+                    node: STAMP_NODE,
+                    ..first
+                }
+                .internal_key(),
+            )
+            .await?;
+        Ok(node.as_deref().and_then(Stamp::decode))
+    }
+
+    /// Payloads that prune some keys by one step each.
+    async fn pruning(&self, range: u16) -> Result<Vec<Bytes>> {
+        let (first, end) = pruning_of(range);
+        let (mut notes, mut payloads) = (self.scan(Range::between(&first, &end))?, Vec::new());
+        while payloads.len() < PRUNED_AT_ONCE
+            && let Some((note, _)) = notes.next().await?
+        {
+            if let [database, key @ ..] = &note[first.len()..]
+                && self.holds_on_keys().owner_of(key).is_none()
+            {
+                payloads.push(prune_payload(self.limits(), *database, key));
+            }
+        }
+        Ok(payloads)
+    }
+
     async fn nodes_from(&self, first: NodeKey, most: usize) -> Result<Sweep> {
-        let end = NodeKey {
-            collection: first.collection + 1,
-            node: 0,
-            ..first
-        };
-        let mut records = self.scan(Range::between(&first.internal_key(), &end.internal_key()))?;
+        let mut records = self.scan(first.rest_of_value())?;
         let mut nodes = Vec::new();
         while nodes.len() <= most
-            && let Some((place, _)) = records.next().await?
+            && let Some((key, is_alive)) = records.next_key().await?
         {
-            nodes.extend(place.last_chunk().copied().map(u64::from_be_bytes));
+            nodes.extend(NodeKey::of(key).filter(|_| is_alive).map(|key| key.node));
         }
         let next_node = if nodes.len() > most {
             nodes.pop()

@@ -6,13 +6,35 @@ use super::{RangeStore, invalid};
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Home, Type};
 use trilith_redis::command::{
-    Census, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key, is_alive,
-    key_by_seeking, key_of_rank, keys_in_order, keys_of,
+    Census, Databases, KEYS_PREFIX_BYTES, KeyRange, Reply, ReplyQuota, census_key, internal_key,
+    is_alive, key_by_seeking, key_of_rank, keys_in_order,
 };
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::db::{Range, Scan};
 use trilith_store::random::Random;
 use trilith_store::{Result, Runtime, Storage};
+
+/// How many more records a listing of keys may examine.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyBudget {
+    /// Live keys.
+    pub live: usize,
+    /// Deleted and expired ones.
+    pub dead: usize,
+    /// The length of both.
+    pub bytes: usize,
+}
+
+impl KeyBudget {
+    /// The budget for so many live keys.
+    pub fn of(live: usize) -> Self {
+        Self {
+            live,
+            dead: 1_000 + 10 * live,
+            bytes: 8 << 20,
+        }
+    }
+}
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// How many keys each database has in these ranges, those that have expired and are yet to be removed included.
@@ -47,7 +69,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             .databases(ranges.counts(range.into())))
     }
 
-    pub(super) async fn census(&self, range: u16) -> Result<Census> {
+    pub(crate) async fn census(&self, range: u16) -> Result<Census> {
         Census::decode(self.db().get(&census_key(range)).await?.as_deref())
     }
 
@@ -56,35 +78,41 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.commands().keys()
     }
 
-    /// Live keys of a database in a range with their types, in order, at most `most` of them, after `behind`.
+    /// Visits the live keys that begin with `prefix` and follow `after`, in order and with their types. If that exhausts the
+    /// budget, returns the last key that was examined.
     ///
     /// # Errors
     /// Those of storage.
     pub async fn keys(
         &self,
-        range: RangeId,
-        database: u8,
-        behind: Option<&[u8]>,
-        most: usize,
+        home: Home,
+        (prefix, after): (&[u8], Option<&[u8]>),
+        budget: &mut KeyBudget,
         now_ms: u64,
-    ) -> Result<Vec<(Bytes, Type)>> {
-        let range = number_of(range)?;
-        let (start, end) = keys_of(Home { range, database });
-        let mut bounds = Range::between(&start, &end);
-        if let Some(key) = behind {
-            bounds.start = Some([&start, key, &[0]].concat().into());
+        mut visit: impl FnMut(&[u8], Type),
+    ) -> Result<Option<Bytes>> {
+        let mut bounds = Range::prefix(&internal_key(home, prefix));
+        if let Some(key) = after.filter(|&key| key >= prefix) {
+            if !key.starts_with(prefix) {
+                return Ok(None);
+            }
+            bounds.start = Some([&internal_key(home, key)[..], &[0]].concat().into());
         }
-        let mut found = Vec::new();
-        let mut keys = self.scan(bounds)?;
-        while found.len() < most
-            && let Some((place, _, deadline_ms)) = keys.next_until().await?
-        {
-            if is_alive(deadline_ms, now_ms) {
-                let key = Bytes::copy_from_slice(&place[KEYS_PREFIX_BYTES..]);
-                found.push((key, Type::of(keys.value_type())?.0));
+        let mut records = self.scan(bounds)?;
+        while let Some((_, exists)) = records.next_key().await? {
+            let key = &records.current().0[KEYS_PREFIX_BYTES..];
+            if exists && is_alive(records.deadline_ms(), now_ms) {
+                visit(key, Type::of(records.value_type())?.0);
+                budget.live = budget.live.saturating_sub(1);
+            } else {
+                budget.dead = budget.dead.saturating_sub(1);
+            }
+            budget.bytes = budget.bytes.saturating_sub(key.len());
+            if budget.live.min(budget.dead).min(budget.bytes) == 0 {
+                return Ok(Some(Bytes::copy_from_slice(key)));
             }
         }
-        Ok(found)
+        Ok(None)
     }
 
     /// The reply of SCANRANGE for a database in these ranges, each at its own time.

@@ -15,6 +15,7 @@ mod backup;
 mod due;
 mod encode;
 mod history;
+mod holds;
 mod incoming;
 mod keys;
 mod lost;
@@ -57,9 +58,10 @@ use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 pub use backup::{BackedUp, Position, RangeBackup, StoreBackup};
 pub use due::SweepCursor;
+pub use keys::KeyBudget;
 pub use lost::LOST_WRITES;
 pub use members::Named;
-use overlay::Overlay;
+pub(crate) use overlay::Overlay;
 pub use read::Seen;
 pub(super) use recreate::anew_at;
 pub use riders::{PlacedRider, Rider};
@@ -102,6 +104,7 @@ struct Inner<S: Storage, R: Runtime> {
     /// The most bytes of the log that a follower may lag by and still be served from it.
     wal_retention: AtomicU64,
     history: history::History,
+    holds: holds::Holds,
 }
 
 /// The internal keys that a range spans.
@@ -149,6 +152,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             storage,
             incoming: Mutex::new(incoming.into_iter().collect()),
             lost: Turns::default(),
+            holds: holds::Holds::default(),
             waits: Mutex::default(),
             limits: Mutex::default(),
             read_ahead: prepare::ReadAhead::default(),
@@ -205,6 +209,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     #[inline]
     pub fn ranges(&self) -> &RangeDb<S, R, Commands> {
         &self.inner.ranges
+    }
+
+    #[inline]
+    pub(crate) fn holds_on_keys(&self) -> &holds::Holds {
+        &self.inner.holds
     }
 
     /// Its AOF and snapshots.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use trilith_redis::collection::Nodes;
 
 use super::RangeStore;
-use trilith_redis::command::{Commands, Long, NextPage, Paged, Pager, Pages, Reply, Scope, State};
+use trilith_redis::command::{Commands, NextPage, Pager, Pages, Reply, Scope, State};
 use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
@@ -60,13 +61,7 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         &mut self,
         mut work: impl FnMut(&dyn Records) -> Result<T, Halt>,
     ) -> Result<T> {
-        loop {
-            let halt = match work(&self.below) {
-                Ok(done) => return Ok(done),
-                Err(halt) => halt,
-            };
-            Box::pin(self.below.resolve(halt)).await?;
-        }
+        self.below.run(|records| work(records)).await
     }
 
     /// The pinned state, as far as it is in memory.
@@ -74,18 +69,26 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         &self.below
     }
 
-    /// A reply that reads its pages from this state, and pins it until it is dropped.
-    pub(super) fn long(&self, paged: Paged) -> Reply {
-        let pages = PinnedPages {
-            ranges: self.store.ranges().clone(),
-            pin: self.store.ranges().extend_pin(&self.held),
-            pager: Mutex::new(paged.pager),
-        };
-        Reply::Long(Long {
-            shape: paged.shape,
-            len: paged.len as usize,
-            pages: Arc::new(pages),
-        })
+    /// Keeps the state beyond the life of the overlay.
+    pub(crate) fn pin(&self) -> Pin<S, R> {
+        self.store.ranges().extend_pin(&self.held)
+    }
+
+    /// Makes the long parts of a reply read their pages from this state, which they pin until they are dropped.
+    #[inline]
+    pub(crate) fn attach(&self, reply: &mut Reply, mut pagers: Vec<Pager>) {
+        if pagers.is_empty() {
+            return;
+        }
+        reply.attach_pages(&mut |number| {
+            let used: Pager = Box::new(|_: &dyn Nodes| Ok(Vec::new()));
+            let pager = Mutex::new(std::mem::replace(&mut pagers[number as usize], used));
+            Arc::new(PinnedPages {
+                ranges: self.store.ranges().clone(),
+                pin: self.pin(),
+                pager,
+            })
+        });
     }
 }
 
@@ -99,13 +102,7 @@ impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
     fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
         Box::pin(async {
             let mut below = self.ranges.lookups(self.pin.seq());
-            loop {
-                let page = self.pager.lock()(&below);
-                match page {
-                    Ok(page) => return Ok(page),
-                    Err(halt) => below.resolve(halt).await?,
-                }
-            }
+            below.run(|nodes| self.pager.lock()(nodes)).await
         })
     }
 }

@@ -46,11 +46,15 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         self.ranges().max_entry_bytes()
     }
 
+    pub(crate) fn limits(&self) -> Limits {
+        *self.inner.limits.lock()
+    }
+
     /// What new entries state.
     pub(crate) fn bounds(&self, quota: Quota) -> Bounds {
         Bounds {
             quota,
-            limits: *self.inner.limits.lock(),
+            limits: self.limits(),
         }
     }
 

@@ -4,9 +4,12 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::{Overlay, RangeStore, invalid};
 use crate::ring::ids::{Index, RangeId};
+use bytes::Bytes;
+use trilith_redis::collection::Stored;
 use trilith_redis::collection::{Home, Type};
 use trilith_redis::command::{
-    Bounds, Command, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive, read_now,
+    Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
+    read_now,
 };
 use trilith_store::db::{Meta, Pin};
 use trilith_store::{Result, Runtime, Storage};
@@ -32,13 +35,13 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// Those of storage; `Invalid` for a command that writes.
     pub async fn read(&self, command: &Command, now_ms: u64) -> Result<Reply> {
-        let scope = self.scope_of_read(command, now_ms, false);
+        let scope = self.scope_of_read(command, now_ms, Paging::Never);
         Ok(self.overlay().read(command, &scope).await?.0)
     }
 
     /// As [`RangeStore::read`], at the time of the range's log, of a range that has applied `at_least`; `clock`
     /// reads the range's clock (rule 11). `None` if the read has to be repeated: the replica is being replaced, or a
-    /// clock has just stepped back. With `streams` the reply may be a [`Reply::Long`].
+    /// clock has just stepped back.
     ///
     /// # Errors
     /// As [`RangeStore::read`]; `Invalid` if the range is not here.
@@ -48,7 +51,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         command: &Command,
         at_least: Index,
         clock: impl FnOnce() -> u64,
-        streams: bool,
+        paging: Paging,
     ) -> Result<Option<Seen>> {
         let steps_back = self.inner.steps_back.load(SeqCst);
         let mut overlay = self.overlay();
@@ -58,7 +61,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         if applied.index < at_least || self.inner.steps_back.load(SeqCst) != steps_back {
             return Ok(None);
         }
-        let mut scope = self.scope_of_read(command, applied.time_ms, streams);
+        let mut scope = self.scope_of_read(command, applied.time_ms, paging);
         let (reply, reads) = overlay.read(command, &scope).await?;
         let tells_time = tells_time(command);
         let now_ms = match tells_time || reads.first_deadline_ms.is_some() {
@@ -134,8 +137,31 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Answers any read from memory whose reply is short and no error.
     pub(crate) fn read_now(&self, command: &Command, now_ms: u64) -> Option<(Reply, Reads)> {
-        let scope = self.scope_of_read(command, now_ms, true);
+        let scope = self.scope_of_read(command, now_ms, Paging::IfLong);
         read_now(command, self.overlay().records(), scope)
+    }
+
+    /// Whether a command that [may read much](Command::may_read_much) is known not to, on the state as it is.
+    pub(crate) fn reads_little(&self, command: &Command, now_ms: u64) -> bool {
+        let (overlay, database) = (self.overlay(), command.unwrapped().0);
+        let max_bytes = self.limits().step_bytes();
+        let is_small = |key: &Bytes| {
+            let record = overlay
+                .records()
+                .get(&internal_key(self.mode().home_of(database, key), key));
+            record.is_ok_and(|record| {
+                record.is_none_or(|(bytes, meta)| {
+                    Type::of(meta.of).is_ok_and(|(_, is_large)| {
+                        Stored { bytes, is_large }.total_bytes() <= max_bytes
+                    })
+                })
+            })
+        };
+        let scope = Scope {
+            bounds: self.bounds(Quota::Memory(max_bytes)),
+            ..Scope::at(self.mode(), now_ms, 0)
+        };
+        command.keys().all(is_small) || read_now(command, overlay.records(), scope).is_some()
     }
 
     /// Runs a read on a pinned state. With `streams` the reply may be a [`Reply::Long`].
@@ -149,7 +175,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         now_ms: u64,
         streams: bool,
     ) -> Result<(Reply, Reads)> {
-        let scope = self.scope_of_read(command, now_ms, streams);
+        let scope = self.scope_of_read(command, now_ms, Paging::direct(streams));
         let mut overlay = self.overlay_on(self.ranges().share_pin(pin));
         overlay.read(command, &scope).await
     }
@@ -162,10 +188,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         }
     }
 
-    fn scope_of_read(&self, command: &Command, now_ms: u64, streams: bool) -> Scope {
+    fn scope_of_read(&self, command: &Command, now_ms: u64, paging: Paging) -> Scope {
         let seed = self.seed_of_read(command);
         Scope {
-            streams,
+            paging,
             bounds: Bounds::of(Quota::Memory(self.command_bytes())),
             ..Scope::at(self.mode(), now_ms, seed)
         }
@@ -182,10 +208,16 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
         if command.is_write() {
             return Err(invalid("a write command cannot run as a read"));
         }
-        let read =
-            |state: &mut State<'_>| Ok((apply(command, state)?, state.reads, state.long.take()));
-        let (reply, reads, long) = self.run(scope, read).await?;
-        Ok((long.map_or(reply, |paged| self.long(*paged)), reads))
+        let read = |state: &mut State<'_>| {
+            Ok((
+                apply(command, state)?,
+                state.reads,
+                std::mem::take(&mut state.pagers),
+            ))
+        };
+        let (mut reply, reads, pagers) = self.run(scope, read).await?;
+        self.attach(&mut reply, pagers);
+        Ok((reply, reads))
     }
 }
 

@@ -199,6 +199,11 @@ impl Feed {
         true
     }
 
+    /// Whether an entry is yet to be added. After a restart the files may have it already.
+    pub fn lacks(&self, range: u32, index: u64) -> bool {
+        self.is_on() && self.state.lock().place(range).index < index
+    }
+
     /// Whether a range is held.
     pub fn is_held(&self, range: u32) -> bool {
         self.any_held() && self.state.lock().held.contains_key(&range)

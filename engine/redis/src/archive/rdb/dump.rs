@@ -119,18 +119,38 @@ impl DumpedPieces<'_> {
     /// # Errors
     /// `Nonsense`; and after the last piece `Deadlines`, if the pieces lack any.
     pub fn next_piece(&mut self) -> Result<Option<Piece>, NotRestored> {
-        while !self.decoder.is_done() {
-            let step = self.decoder.step(&mut self.scan, &Templates::new());
-            if let Some(piece) = step.map_err(|_| NotRestored::Nonsense)? {
-                return Ok(Some(piece));
-            }
-        }
-        if self.decoder.has_deadlines() {
-            return Err(NotRestored::Deadlines);
-        }
-        self.scan
-            .is_at_end()
-            .then_some(None)
-            .ok_or(NotRestored::Nonsense)
+        next_piece(&mut self.decoder, &mut self.scan)
     }
+}
+
+/// Reads the pieces of a dumped collection like [`DumpedPieces`], but owns the payload. The first call checks it.
+pub(crate) fn owned_pieces(dumped: Bytes) -> impl FnMut() -> Result<Option<Piece>, NotRestored> {
+    let (mut decoder, mut at) = (None, 1);
+    move || {
+        let decoder = match &mut decoder {
+            Some(decoder) => decoder,
+            none => match read_dump(&dumped)? {
+                Dumped::Collection(pieces) => none.insert(pieces.decoder),
+                Dumped::String(_) => return Err(NotRestored::Nonsense),
+            },
+        };
+        let rest = &dumped[at..dumped.len() - VERSION_BYTES - CHECKSUM_BYTES];
+        let mut scan = Scan::new(rest, rest.len() as u64);
+        next_piece(decoder, &mut scan).inspect(|_| at += scan.at())
+    }
+}
+
+fn next_piece(decoder: &mut Decoder, scan: &mut Scan<'_>) -> Result<Option<Piece>, NotRestored> {
+    while !decoder.is_done() {
+        let step = decoder.step(scan, &Templates::new());
+        if let Some(piece) = step.map_err(|_| NotRestored::Nonsense)? {
+            return Ok(Some(piece));
+        }
+    }
+    if decoder.has_deadlines() {
+        return Err(NotRestored::Deadlines);
+    }
+    scan.is_at_end()
+        .then_some(None)
+        .ok_or(NotRestored::Nonsense)
 }

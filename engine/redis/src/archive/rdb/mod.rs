@@ -48,6 +48,7 @@ mod window;
 mod write;
 
 pub(crate) use dump::DUMP_VERSION;
+pub(crate) use dump::owned_pieces;
 pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
 pub use encode::{EncodeOptions, Encoder};
 pub(crate) use encode::{Strings, put_length, put_lzf_head, put_select, put_string, value_type};

@@ -42,10 +42,16 @@ impl Piece {
             .filter(|element| element.deadline_ms <= now_ms)
             .map(|element| &element.name)
             .collect();
+        self.retain(|name| !expired.contains(name));
+    }
+
+    /// Keeps the fields or members that `keeps` selects.
+    pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&Bytes) -> bool) {
         match self {
-            Self::Hash(fields) => fields.retain(|(field, _)| !expired.contains(field)),
-            Self::Set(members) => members.retain(|member| !expired.contains(member)),
-            Self::List(_) | Self::SortedSet(_) | Self::Stream(_) => {}
+            Self::Hash(fields) => fields.retain(|(field, _)| keeps(field)),
+            Self::Set(members) => members.retain(keeps),
+            Self::SortedSet(members) => members.retain(|(member, _)| keeps(member)),
+            Self::List(_) | Self::Stream(_) => {}
         }
     }
 

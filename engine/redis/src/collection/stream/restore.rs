@@ -1,9 +1,27 @@
 //! Fills a new stream from the pieces of an RDB value, or from another stream.
 
 use super::super::{Collection, Damaged, Nodes};
-use super::{Stream, commands};
+use super::{Group, Stream, commands};
 use crate::archive::rdb::stream::Piece;
 use trilith_store::halt::Halt;
+
+/// The piece of a stream that is read next. The numbers are ranks.
+#[derive(Clone, Copy)]
+pub(in crate::collection) enum NextPiece {
+    Entries(u64),
+    Group(u64),
+    Consumer {
+        group: u64,
+        consumer: u64,
+        pending: u64,
+    },
+}
+
+impl Default for NextPiece {
+    fn default() -> Self {
+        Self::Entries(0)
+    }
+}
 
 impl Stream {
     /// Adds the next piece to a new stream.
@@ -39,31 +57,81 @@ impl Stream {
     /// Makes the new stream `copy` equal to this one.
     pub(in super::super) fn copy_to(&self, nodes: &dyn Nodes, copy: &mut Self) -> Result<(), Halt> {
         // All is read before anything is built, so that a halt wastes little.
-        let mut pieces = vec![
-            Piece::Entries(self.range(nodes, 0..self.len())?),
-            Piece::Counters {
-                counters: self.counters,
-                is_empty: self.is_empty(),
-            },
-        ];
-        for group in self.groups(nodes, 0..self.groups_len())? {
-            pieces.push(Piece::Group {
-                name: group.name.clone(),
-                position: group.position,
-            });
-            for consumer in self.consumers(nodes, &group, 0..group.consumers_len())? {
-                let owned =
-                    self.pending_range(nodes, &group, Some(&consumer), 0..consumer.pending_len())?;
-                pieces.push(Piece::Consumer {
-                    group: group.name.clone(),
-                    name: consumer.name,
-                    seen_ms: consumer.seen_ms,
-                    pending: owned.iter().map(|pending| pending.delivery).collect(),
-                });
-            }
+        let (mut pieces, mut next) = (Vec::new(), NextPiece::default());
+        while let Some(piece) = self.piece(nodes, &mut next, u32::MAX.into())? {
+            pieces.push(piece);
         }
         pieces
             .into_iter()
             .try_for_each(|piece| copy.restore(nodes, piece))
+    }
+
+    /// Reads a piece of up to `len` elements. `next` advances only on success.
+    pub(in crate::collection) fn piece(
+        &self,
+        nodes: &dyn Nodes,
+        next: &mut NextPiece,
+        len: u64,
+    ) -> Result<Option<Piece>, Halt> {
+        let piece;
+        (piece, *next) = match *next {
+            NextPiece::Entries(rank) if rank < self.len() => (
+                Piece::Entries(self.range(nodes, rank..rank + len)?),
+                NextPiece::Entries(rank + len),
+            ),
+            NextPiece::Entries(_) => {
+                let (counters, is_empty) = (self.counters, self.is_empty());
+                (Piece::Counters { counters, is_empty }, NextPiece::Group(0))
+            }
+            NextPiece::Group(rank) => {
+                let Some(group) = self.groups(nodes, rank..rank + 1)?.pop() else {
+                    return Ok(None);
+                };
+                let (name, position) = (group.name.clone(), group.position);
+                (
+                    Piece::Group { name, position },
+                    NextPiece::within(&group, rank, 0, 0),
+                )
+            }
+            NextPiece::Consumer {
+                group: rank,
+                consumer,
+                pending,
+            } => {
+                let group = self.groups(nodes, rank..rank + 1)?.pop().ok_or(Damaged)?;
+                let owner = self
+                    .consumers(nodes, &group, consumer..consumer + 1)?
+                    .pop()
+                    .ok_or(Damaged)?;
+                let owned =
+                    self.pending_range(nodes, &group, Some(&owner), pending..pending + len)?;
+                let next = match pending + len < owner.pending_len() {
+                    true => NextPiece::within(&group, rank, consumer, pending + len),
+                    false => NextPiece::within(&group, rank, consumer + 1, 0),
+                };
+                let piece = Piece::Consumer {
+                    group: group.name,
+                    name: owner.name,
+                    seen_ms: owner.seen_ms,
+                    pending: owned.iter().map(|pending| pending.delivery).collect(),
+                };
+                (piece, next)
+            }
+        };
+        Ok(Some(piece))
+    }
+}
+
+impl NextPiece {
+    /// A position in the group of this rank, or the next group if there is no such consumer.
+    fn within(group: &Group, rank: u64, consumer: u64, pending: u64) -> Self {
+        match consumer < group.consumers_len() {
+            true => Self::Consumer {
+                group: rank,
+                consumer,
+                pending,
+            },
+            false => Self::Group(rank + 1),
+        }
     }
 }

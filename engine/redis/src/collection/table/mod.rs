@@ -7,6 +7,7 @@
 //!
 //! The low bits of a key's salted XXH3 choose its bucket. Every bucket is stored, also an empty one.
 
+mod bulk;
 mod resize;
 mod walk;
 
@@ -18,6 +19,8 @@ use super::run::{Entry, Part, Run, same};
 use super::{Damaged, End, Nodes};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
+
+pub(super) use bulk::TableFiller;
 
 /// Cursors are below the number of buckets, rounded up to a power of two, and have to fit a double.
 const BUCKETS_MAX: u64 = 1 << 48;
@@ -98,6 +101,12 @@ impl Table {
 
     fn bucket(&self, hash: u64) -> u64 {
         hash & self.mask(hash)
+    }
+
+    /// The bucket after that of `cursor` in the order of reversed hashes; 0 after the last.
+    fn next_cursor(&self, cursor: u64) -> u64 {
+        let last_of_bucket = (cursor | !self.mask(cursor)).reverse_bits();
+        last_of_bucket.wrapping_add(1).reverse_bits()
     }
 
     fn write(&mut self, buffer: &mut Buffer, bucket: u64, old_size: usize, run: Run) {

@@ -40,8 +40,7 @@ impl Table {
         let mut buckets = Vec::new();
         for _ in 0..self.buckets_for(count as u64) {
             buckets.push(self.bucket(cursor));
-            let last_of_bucket = (cursor | !self.mask(cursor)).reverse_bits();
-            cursor = last_of_bucket.wrapping_add(1).reverse_bits();
+            cursor = self.next_cursor(cursor);
             if cursor == 0 {
                 break;
             }

@@ -105,6 +105,7 @@ impl<C: Collection> Key<C> {
             match command(&mut handle, &self.disk) {
                 Ok(result) => {
                     self.save(handle);
+                    self.prune();
                     return result;
                 }
                 Err(halt) => self.load(halt),
@@ -127,6 +128,24 @@ impl<C: Collection> Key<C> {
         }
         self.last_id += 1;
         let saved = handle.save(&mut || Ok(self.last_id)).unwrap();
+        self.store(saved);
+    }
+
+    /// Prunes by one step, and returns whether there was anything to prune.
+    fn prune(&mut self) -> bool {
+        let is_due = |record: &Stored| {
+            record.is_large && matches!(detached_in(&record.bytes), Some((_, true)))
+        };
+        let Some(record) = self.record.clone().filter(is_due) else {
+            return false;
+        };
+        let loaded = self.disk.loaded.take();
+        self.store(prune(C::TYPE, &self.disk, self.context.clone(), record).unwrap());
+        self.disk.loaded = loaded;
+        true
+    }
+
+    fn store(&mut self, saved: Saved) {
         if saved.record.as_ref().and_then(Stored::id) != self.record.as_ref().and_then(Stored::id) {
             self.disk.nodes.clear();
         }
@@ -146,6 +165,7 @@ impl<C: Collection> Key<C> {
     /// Checks the header's count of bytes, and that `remove_one` leaves no node behind but an empty bucket.
     fn assert_no_leak(&mut self, remove_one: impl Fn(&mut C, &dyn Nodes)) {
         self.disk.loaded = None;
+        while self.prune() {}
         if let Some(header) = self.record.as_ref().filter(|record| record.is_large) {
             let (buffer, _) = Buffer::open(self.context.clone(), &header.bytes).unwrap();
             assert_eq!(

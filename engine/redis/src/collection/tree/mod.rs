@@ -10,6 +10,7 @@
 //! all empty: it uses ranks only. Empty nodes are dropped, and none are merged.
 
 mod batch;
+mod detach;
 mod write;
 
 use std::cmp::Ordering;

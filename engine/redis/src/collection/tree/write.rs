@@ -11,7 +11,7 @@ use crate::collection::{Damaged, End, Nodes};
 use trilith_store::halt::Halt;
 
 /// What a node has become.
-enum Outcome {
+pub(super) enum Outcome {
     Gone,
     One(Child),
     /// Two nodes, and the separator between them.
@@ -90,6 +90,8 @@ impl Tree {
         ranks: Range<u64>,
     ) -> Result<(), Halt> {
         let mut left = within(&ranks, 0, self.len());
+        let detached = self.detach(nodes, buffer, &left)?;
+        left.end -= detached.end - detached.start;
         if left.end - left.start > 2 {
             self.leaves(nodes, buffer, &left)?;
         }
@@ -196,7 +198,7 @@ impl Tree {
     }
 
     /// Carries a leaf's `outcome`, which has `growth` more entries than the leaf had, up to the root.
-    fn ascend(
+    pub(super) fn ascend(
         &mut self,
         nodes: &dyn Nodes,
         buffer: &mut Buffer,

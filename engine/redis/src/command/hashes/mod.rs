@@ -58,6 +58,9 @@ pub(super) fn hdel(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
+    if let Some(removed) = state.remove_many(key, &*hash, fields)? {
+        return Ok(count(removed));
+    }
     hash.prefetch(state, fields)?;
     let mut removed = 0;
     for field in fields {

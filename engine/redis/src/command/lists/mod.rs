@@ -10,7 +10,8 @@ use super::args::{Args, is};
 use super::elements::{bulks, count, index_range, position, read_end};
 use super::long::{self, Shape};
 use super::{Reply, State, Stop, parse_integer};
-use crate::collection::{Collection, End, List, Nodes};
+use crate::archive::rdb::Piece;
+use crate::collection::{Collection, End, List, Nodes, Page, ReadPages};
 
 pub(super) fn llen(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     Ok(count(state.open::<List>(key)?.len()))
@@ -113,9 +114,48 @@ pub(super) fn lrem(
 ) -> Result<Reply, Stop> {
     let mut list = state.open::<List>(key)?;
     let count_max = unlimited_if_zero(wanted.unsigned_abs());
-    let removed = list.remove(state, element, end_by_sign(wanted), count_max)?;
+    let from = end_by_sign(wanted);
+    // The number of elements that can be searched, and removed, in place.
+    let reach = state.max_removal_bytes() / (list.bytes() / list.len().max(1) * 2 + 100);
+    if list.len() > reach
+        && (count_max > reach
+            || (list
+                .positions(state, element, from, count_max, reach)?
+                .len() as u64)
+                < count_max)
+        && let rest = pages_without(list.clone(), element.clone(), from, count_max)
+        && let Some(removed) = state.replace_by_rest(key, list.len(), (wanted, element), rest)?
+    {
+        return Ok(count(removed));
+    }
+    let removed = list.remove(state, element, from, count_max)?;
     state.save(list)?;
     Ok(count(removed))
+}
+
+/// The pages of a list without the first `max_count` occurrences of an element, seen from one end.
+fn pages_without(list: List, element: Bytes, from: End, mut max_count: u64) -> impl ReadPages {
+    // From the back, a first pass counts the occurrences, of which the first ones stay.
+    let mut uncounted = 0..if from == End::Back { list.len() } else { 0 };
+    let (mut left, mut occurrences) = (0..list.len(), 0);
+    move |nodes: &dyn Nodes| {
+        if !uncounted.is_empty() {
+            let page = list.page(nodes, &mut uncounted, End::Front)?;
+            occurrences += page.iter().filter(|other| **other == element).count() as u64;
+            return Ok(Some(Page::Elements(Piece::List(Vec::new()))));
+        }
+        let mut page = list.page(nodes, &mut left, End::Front)?;
+        if page.is_empty() {
+            return Ok(None);
+        }
+        page.retain(|other| {
+            let is_removed = *other == element && max_count > 0 && occurrences <= max_count;
+            occurrences = occurrences.saturating_sub((*other == element).into());
+            max_count -= u64::from(is_removed);
+            !is_removed
+        });
+        Ok(Some(Page::Elements(Piece::List(page))))
+    }
 }
 
 /// The arguments of LPOS.

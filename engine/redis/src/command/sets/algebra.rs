@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, Nodes, Set};
+use crate::archive::rdb::Piece;
+use crate::collection::{Collection, Nodes, Page, ReadPages, Set, Type};
 use crate::command::args::{Args, is};
-use crate::command::elements::{HANDLE_BYTES, NO_KEYS, bulks, count};
+use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_combine, count};
+use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::halt::Halt;
 
@@ -15,36 +17,44 @@ pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Byte
 }
 
 pub(in crate::command) fn sinter(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Set(bulks(intersection(keys, state)?)))
+    Ok(Reply::Set(bulks(combine(
+        Operator::Intersection,
+        keys,
+        state,
+    )?)))
 }
 
 pub(in crate::command) fn sunion(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Set(bulks(union(keys, state)?)))
+    Ok(Reply::Set(bulks(combine(Operator::Union, keys, state)?)))
 }
 
 pub(in crate::command) fn sdiff(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
-    Ok(Reply::Set(bulks(difference(keys, state)?)))
+    Ok(Reply::Set(bulks(combine(
+        Operator::Difference,
+        keys,
+        state,
+    )?)))
 }
 
 pub(in crate::command) fn sinterstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    store(to, &intersection(keys, state)?, state)
+    store(to, Operator::Intersection, keys, state)
 }
 
 pub(in crate::command) fn sunionstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    store(to, &union(keys, state)?, state)
+    store(to, Operator::Union, keys, state)
 }
 
 pub(in crate::command) fn sdiffstore(
     (to, keys): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    store(to, &difference(keys, state)?, state)
+    store(to, Operator::Difference, keys, state)
 }
 
 /// Reads the keys, and the limit if there is one.
@@ -69,9 +79,11 @@ pub(in crate::command) fn sintercard(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(limit) = limit else {
-        return Ok(count(intersection(keys, state)?.len() as u64));
+        return Ok(count(
+            combine(Operator::Intersection, keys, state)?.len() as u64
+        ));
     };
-    let sets = open_smallest_first(keys, state)?;
+    let sets = open(Operator::Intersection, keys, state)?;
     // The batches double, so that a cold set restarts the command only a logarithmic number of times.
     let (mut cursor, mut batch, mut found) = (0, limit, 0);
     loop {
@@ -84,13 +96,20 @@ pub(in crate::command) fn sintercard(
     }
 }
 
-fn intersection(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
-    let sets = open_smallest_first(keys, state)?;
-    Ok(filter(sets[0].all(state)?, Keep::InAll, &sets[1..], state)?)
+fn combine(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
+    let sets = open(operator, keys, state)?;
+    Ok(result_of(operator, sets, state)?)
 }
 
-fn difference(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
-    let sets = open(keys, state)?;
+fn result_of(operator: Operator, sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
+    match operator {
+        Operator::Intersection => filter(sets[0].all(state)?, Keep::InAll, &sets[1..], state),
+        Operator::Difference => difference(sets, state),
+        Operator::Union => union(&sets, state),
+    }
+}
+
+fn difference(sets: Vec<Set>, state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
     let members = sets[0].all(state)?;
     // Reading a set costs its size, and searching it costs the size of the first one.
     let (smaller, larger): (Vec<_>, Vec<_>) = sets
@@ -103,16 +122,15 @@ fn difference(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop>
     Ok(members)
 }
 
-fn union(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Bytes>, Stop> {
-    let sets = open(keys, state)?;
-    let mut members = Vec::from_iter(members_of(&sets, state)?);
+fn union(sets: &[Set], state: &State<'_>) -> Result<Vec<Bytes>, Halt> {
+    let mut members = Vec::from_iter(members_of(sets, state)?);
     // Redis answers a small union of integers in numeric order.
     members.sort_by_cached_key(|member| parse_integer(member));
     Ok(members)
 }
 
 /// The set of the first key, and those of the distinct others. The arity guarantees at least one.
-fn open(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
+fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
     state.reserve(keys.len() * HANDLE_BYTES)?;
     let (mut sets, mut others) = (Vec::new(), BTreeSet::new());
     for key in keys {
@@ -122,12 +140,9 @@ fn open(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
             sets.push(set);
         }
     }
-    Ok(sets)
-}
-
-fn open_smallest_first(keys: &[Bytes], state: &mut State<'_>) -> Result<Vec<Set>, Stop> {
-    let mut sets = open(keys, state)?;
-    sets.sort_by_key(Set::len);
+    if operator == Operator::Intersection {
+        sets.sort_by_key(Set::len);
+    }
     Ok(sets)
 }
 
@@ -163,9 +178,56 @@ fn filter(
     Ok(members)
 }
 
-fn store(key: &Bytes, members: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop> {
+/// The members of the first `scanned` sets that the others leave in the result, in pages.
+fn pages_of(operator: Operator, sets: Vec<Set>, scanned: usize) -> impl ReadPages {
+    let keep = if operator == Operator::Difference {
+        Keep::InNone
+    } else {
+        Keep::InAll
+    };
+    let (mut index, mut pager) = (0, crate::collection::Pager::default());
+    move |nodes: &dyn Nodes| {
+        let Some(set) = sets[..scanned].get(index) else {
+            return Ok(None);
+        };
+        let mut next = pager;
+        let page = set.page(nodes, &mut next)?;
+        let next = if page.is_empty() {
+            (index + 1, Default::default())
+        } else {
+            (index, next)
+        };
+        let kept = filter(page, keep, &sets[scanned..], nodes)?;
+        (index, pager) = next;
+        Ok(Some(Page::Elements(Piece::Set(kept))))
+    }
+}
+
+fn store(
+    key: &Bytes,
+    operator: Operator,
+    keys: &[Bytes],
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let sets = open(operator, keys, state)?;
+    let scanned = if operator == Operator::Union {
+        sets.len()
+    } else {
+        1
+    };
+    let bytes = bytes_to_combine(sets.iter().map(|set| (set.len(), set.bytes())), scanned);
+    if let Some(sources) = state.large_sources(bytes, keys)? {
+        let computed = Computed {
+            of: Type::Set,
+            parameters: (),
+            pages: pages_of(operator, sets, scanned),
+            merge: Some(|first, _| first),
+        };
+        return state.store_computed(key, 0, sources, computed).map(count);
+    }
+    let members = result_of(operator, sets, state)?;
     let mut set = state.create::<Set>(key);
-    for member in members {
+    for member in &members {
         set.insert(state, member)?;
     }
     state.save(set)?;

@@ -31,6 +31,9 @@ pub(super) fn srem(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut set = state.open::<Set>(key)?;
+    if let Some(removed) = state.remove_many(key, &*set, members)? {
+        return Ok(count(removed));
+    }
     set.prefetch(state, members)?;
     let mut removed = 0;
     for member in members {

@@ -6,9 +6,11 @@ use bytes::Bytes;
 
 use super::input::Input;
 use super::{Element, elements_reply, store};
-use crate::collection::Nodes;
+use crate::archive::rdb::Piece;
+use crate::collection::{Merge, Nodes, Page, ReadPages, Type};
 use crate::command::args::{Args, is};
-use crate::command::elements::{HANDLE_BYTES, count};
+use crate::command::elements::{HANDLE_BYTES, Operator, bytes_to_combine, count};
+use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use crate::double;
 use trilith_store::halt::Halt;
@@ -50,12 +52,11 @@ impl Aggregate {
     }
 
     /// Not `f64::min` and `max`, whose choice between 0 and -0 depends on the platform.
-    fn apply(self, total: f64, score: f64) -> f64 {
+    fn function(self) -> Merge {
         match self {
-            Self::Sum => nan_to_zero(total + score),
-            Self::Min if score < total => score,
-            Self::Max if score > total => score,
-            Self::Min | Self::Max => total,
+            Self::Sum => |total, score| nan_to_zero(total + score),
+            Self::Min => |total, score| if score < total { score } else { total },
+            Self::Max => |total, score| if score > total { score } else { total },
         }
     }
 }
@@ -105,15 +106,19 @@ fn read_options(args: &mut Args<'_>, keys: usize) -> Result<Options, Reply> {
 }
 
 /// A command whose keys are open.
-struct Operation<'a> {
-    destination: Option<&'a Bytes>,
+struct Operation {
+    operator: Operator,
     /// At least one, each with its weight.
     inputs: Vec<(Input, f64)>,
     options: Options,
 }
 
-impl<'a> Operation<'a> {
-    fn open(operands: Operands<'a>, state: &mut State<'_>) -> Result<Self, Stop> {
+impl Operation {
+    fn open(
+        operator: Operator,
+        operands: Operands<'_>,
+        state: &mut State<'_>,
+    ) -> Result<Self, Stop> {
         state.reserve(operands.keys.len() * HANDLE_BYTES)?;
         let inputs = operands.keys.iter().map(|key| Input::open(key, state));
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
@@ -123,68 +128,121 @@ impl<'a> Operation<'a> {
             .iter()
             .copied()
             .chain(std::iter::repeat(1.0));
+        let mut inputs: Vec<_> = inputs.into_iter().zip(weights).collect();
+        if operator != Operator::Difference {
+            // The cheapest order for an intersection. It is also the order in which Redis adds, which decides the rounding.
+            inputs.sort_by_key(|(input, _)| input.len());
+        }
         Ok(Self {
-            destination: operands.destination,
-            inputs: inputs.into_iter().zip(weights).collect(),
+            operator,
+            inputs,
             options,
         })
     }
 
-    /// The cheapest order for an intersection. It is also the order in which Redis adds, which decides the rounding.
-    fn smallest_first(mut self) -> Self {
-        self.inputs.sort_by_key(|(input, _)| input.len());
-        self
+    /// The inputs that are read in full. The others are only searched.
+    fn scanned(&self) -> &[(Input, f64)] {
+        match self.operator {
+            Operator::Union => &self.inputs,
+            _ => &self.inputs[..1],
+        }
     }
 
-    /// Keeps those elements of the first input that all others have too.
-    fn intersect(
+    /// What some elements of a scanned input with this weight contribute to the result.
+    fn select(
         &self,
         nodes: &dyn Nodes,
         mut elements: Vec<Element>,
+        weight: f64,
     ) -> Result<Vec<Element>, Halt> {
-        for (input, weight) in &self.inputs[1..] {
-            elements = input.join(nodes, elements, |total, score| {
-                Some(self.options.aggregate.apply(total, score? * weight))
+        for (_, score) in &mut elements {
+            *score = nan_to_zero(*score * weight);
+        }
+        let aggregate = self.options.aggregate.function();
+        for (input, weight) in &self.inputs[self.scanned().len()..] {
+            elements = input.join(nodes, elements, |total, found| match self.operator {
+                Operator::Difference => found.is_none().then_some(total),
+                _ => Some(aggregate(total, found? * weight)),
             })?;
         }
         Ok(elements)
     }
 
-    /// Stores or answers the result.
-    fn finish(self, mut elements: Vec<Element>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    /// The whole result, in order.
+    fn elements(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {
+        let (mut elements, mut merged_len) = (Vec::new(), 0);
+        for (index, (input, weight)) in self.scanned().iter().enumerate() {
+            elements.append(&mut self.select(nodes, input.all(nodes)?, *weight)?);
+            // Merging on the way keeps the memory in proportion to the result, however much the inputs overlap.
+            if index > 0 && (elements.len() > 2 * merged_len || index + 1 == self.inputs.len()) {
+                merge(&mut elements, self.options.aggregate);
+                merged_len = elements.len();
+            }
+        }
         elements.sort_unstable_by(|a, b| {
             (a.1, &a.0)
                 .partial_cmp(&(b.1, &b.0))
                 .unwrap_or(Ordering::Equal)
         });
-        match self.destination {
-            Some(key) => store(key, elements, state),
-            None => Ok(elements_reply(elements, self.options.with_scores)),
+        Ok(elements)
+    }
+
+    /// The result in pages. A union's have a member once for each input that has it.
+    fn into_pages(self) -> impl ReadPages {
+        let (mut index, mut at) = (0, super::input::Position::default());
+        move |nodes: &dyn Nodes| {
+            let Some((input, weight)) = self.scanned().get(index) else {
+                return Ok(None);
+            };
+            let (page, next) = input.page(nodes, at)?;
+            let next = if page.is_empty() {
+                (index + 1, Default::default())
+            } else {
+                (index, next)
+            };
+            let selected = self.select(nodes, page, *weight)?;
+            (index, at) = next;
+            Ok(Some(Page::Elements(Piece::SortedSet(selected))))
         }
     }
 }
 
-fn weighted((input, weight): &(Input, f64), nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {
-    let mut elements = input.all(nodes)?;
-    for (_, score) in &mut elements {
-        *score = nan_to_zero(*score * weight);
-    }
-    Ok(elements)
-}
-
-pub fn zunion(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let operation = Operation::open(operands, state)?.smallest_first();
-    let (mut elements, mut merged_len) = (Vec::new(), 0);
-    for input in &operation.inputs {
-        // Merging on the way keeps the memory in proportion to the result, however much the inputs overlap.
-        if elements.len() > 2 * merged_len {
-            merge(&mut elements, operation.options.aggregate);
-            merged_len = elements.len();
-        }
-        elements.append(&mut weighted(input, state)?);
-    }
-    merge(&mut elements, operation.options.aggregate);
-    operation.finish(elements, state)
+/// Stores or answers the result.
+fn combine(
+    operator: Operator,
+    operands: Operands<'_>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (destination, keys) = (operands.destination, operands.keys);
+    let operation = Operation::open(operator, operands, state)?;
+    let Some(key) = destination else {
+        return Ok(elements_reply(
+            operation.elements(state)?,
+            operation.options.with_scores,
+        ));
+    };
+    let sizes = operation
+        .inputs
+        .iter()
+        .map(|(input, _)| (input.len(), input.bytes()));
+    let Some(sources) =
+        state.large_sources(bytes_to_combine(sizes, operation.scanned().len()), keys)?
+    else {
+        return store(key, operation.elements(state)?, state);
+    };
+    let Options {
+        weights, aggregate, ..
+    } = &operation.options;
+    let computed = Computed {
+        of: Type::SortedSet,
+        parameters: (
+            Vec::from_iter(weights.iter().map(|weight| weight.to_bits())),
+            *aggregate as u8,
+        ),
+        merge: Some(aggregate.function()),
+        pages: operation.into_pages(),
+    };
+    state.store_computed(key, 0, sources, computed).map(count)
 }
 
 /// Leaves one element for each member.
@@ -194,31 +252,26 @@ fn merge(elements: &mut Vec<Element>, aggregate: Aggregate) {
     elements.dedup_by(|(member, score), (kept, total)| {
         let is_same = member == kept;
         if is_same {
-            *total = aggregate.apply(*total, *score);
+            *total = aggregate.function()(*total, *score);
         }
         is_same
     });
 }
 
+pub fn zunion(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    combine(Operator::Union, operands, state)
+}
+
 pub fn zinter(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let operation = Operation::open(operands, state)?.smallest_first();
-    let elements = operation.intersect(state, weighted(&operation.inputs[0], state)?)?;
-    operation.finish(elements, state)
+    combine(Operator::Intersection, operands, state)
 }
 
 pub fn zdiff(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let operation = Operation::open(operands, state)?;
-    let mut elements = operation.inputs[0].0.all(state)?;
-    for (input, _) in &operation.inputs[1..] {
-        elements = input.join(state, elements, |score, found| {
-            found.is_none().then_some(score)
-        })?;
-    }
-    operation.finish(elements, state)
+    combine(Operator::Difference, operands, state)
 }
 
 pub fn zintercard(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let operation = Operation::open(operands, state)?.smallest_first();
+    let operation = Operation::open(Operator::Intersection, operands, state)?;
     let (smallest, _) = &operation.inputs[0];
     let limit = match operation.options.limit {
         0 => smallest.len(),
@@ -228,7 +281,7 @@ pub fn zintercard(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply
     let (mut found, mut cursor, mut batch) = (0, 0, usize::try_from(limit).unwrap_or(usize::MAX));
     loop {
         let (next, elements) = smallest.scan(state, cursor, batch)?;
-        found += operation.intersect(state, elements)?.len() as u64;
+        found += operation.select(state, elements, 1.0)?.len() as u64;
         if next == 0 || found >= limit {
             return Ok(count(found.min(limit)));
         }

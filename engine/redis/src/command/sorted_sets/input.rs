@@ -3,11 +3,18 @@
 use bytes::Bytes;
 
 use super::Element;
-use crate::collection::{Collection, Nodes, Set, SortedSet, Type};
+use crate::collection::{Collection, End, Nodes, Set, SortedSet, Type};
 use crate::command::{State, Stop};
 use trilith_store::halt::Halt;
 
 const SET_SCORE: f64 = 1.0;
+
+/// How far an input has been read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Position {
+    rank: u64,
+    pager: crate::collection::Pager,
+}
 
 pub(super) enum Input {
     Sorted(SortedSet),
@@ -27,6 +34,27 @@ impl Input {
             Self::Sorted(set) => set.len(),
             Self::Plain(set) => set.len(),
         }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        match self {
+            Self::Sorted(set) => set.bytes(),
+            Self::Plain(set) => set.bytes(),
+        }
+    }
+
+    /// The page at a position, which is empty at the end, and the position after it.
+    pub(super) fn page(
+        &self,
+        nodes: &dyn Nodes,
+        mut at: Position,
+    ) -> Result<(Vec<Element>, Position), Halt> {
+        let page = match self {
+            Self::Sorted(set) => set.page(nodes, &mut (at.rank..set.len()), End::Front)?,
+            Self::Plain(set) => scored(set.page(nodes, &mut at.pager)?),
+        };
+        at.rank += page.len() as u64;
+        Ok((page, at))
     }
 
     pub(super) fn all(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {

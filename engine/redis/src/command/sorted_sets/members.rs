@@ -52,6 +52,9 @@ pub fn zrevrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Resul
 
 pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut set = state.open::<SortedSet>(key)?;
+    if let Some(removed) = state.remove_many(key, &*set, members)? {
+        return Ok(count(removed));
+    }
     set.prefetch_writes(state, members.iter().map(|member| (member, None)))?;
     let mut removed = 0;
     for member in members {

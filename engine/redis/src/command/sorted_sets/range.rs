@@ -7,10 +7,12 @@ use bytes::Bytes;
 
 use super::interval::{By, Interval};
 use super::{flat, store};
-use crate::collection::{End, Nodes, SortedSet};
+use crate::archive::rdb::Piece;
+use crate::collection::{Collection, End, Nodes, Page, SortedSet, Type};
 use crate::command::args::{Args, is};
 use crate::command::elements::count;
 use crate::command::long::{self, Shape};
+use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use trilith_store::halt::Halt;
 
@@ -117,8 +119,26 @@ pub fn zrangestore(
     (destination, selection): (&Bytes, Selection<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let set = state.open::<SortedSet>(selection.key)?;
-    let elements = set.range(state, selection.ranks(&set, state)?)?;
+    let set = state.open::<SortedSet>(selection.key)?.into_inner();
+    let mut ranks = selection.ranks(&set, state)?;
+    let bytes = set.bytes() / set.len().max(1) * (ranks.end - ranks.start);
+    if let Some(sources) = state.large_sources(bytes, std::slice::from_ref(selection.key))? {
+        let computed = Computed {
+            of: Type::SortedSet,
+            parameters: ranks.clone(),
+            pages: move |nodes: &dyn Nodes| {
+                Ok(Page::of(
+                    Piece::SortedSet,
+                    set.page(nodes, &mut ranks, End::Front)?,
+                ))
+            },
+            merge: None,
+        };
+        return state
+            .store_computed(destination, 0, sources, computed)
+            .map(count);
+    }
+    let elements = set.range(state, ranks)?;
     store(destination, elements, state)
 }
 

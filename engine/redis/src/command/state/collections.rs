@@ -4,10 +4,12 @@ use std::ops::{Deref, DerefMut};
 
 use bytes::Bytes;
 
+use super::builds::Sources;
 use super::write::{Replaced, journal_deadline};
 use super::{State, Stop, Value};
 use crate::archive::aof::encode;
 use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Type};
+use crate::command::build::Content;
 use crate::command::events::{DELETED, EventKind, UNNAMED};
 use crate::command::{METERED_SINCE, Quota, Reply};
 use trilith_store::ranges::Action;
@@ -19,17 +21,17 @@ pub struct Open<C> {
 }
 
 /// The key that a collection is saved to.
-struct Target {
-    key: Bytes,
-    home: Home,
-    origin: Origin,
-    deadline_ms: u64,
+pub(super) struct Target {
+    pub key: Bytes,
+    pub home: Home,
+    pub origin: Origin,
+    pub deadline_ms: u64,
     /// The record that the collection was opened from.
-    read: Option<Replaced>,
+    pub read: Option<Replaced>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     /// The key had the collection.
     Found,
     /// The key did not exist.
@@ -126,7 +128,7 @@ impl State<'_> {
         self.store(&target, C::TYPE, saved, events)
     }
 
-    fn target(&self, key: &Bytes, origin: Origin) -> Target {
+    pub(super) fn target(&self, key: &Bytes, origin: Origin) -> Target {
         Target {
             key: key.clone(),
             home: self.home(key),
@@ -155,7 +157,7 @@ impl State<'_> {
         }
     }
 
-    fn store(
+    pub(super) fn store(
         &mut self,
         target: &Target,
         of: Type,
@@ -229,6 +231,9 @@ impl State<'_> {
         value: Value,
         to: &Bytes,
     ) -> Result<(), Stop> {
+        if self.copy_in_steps(from, &value, to)? {
+            return Ok(());
+        }
         if value.of == Type::String {
             return Ok(self.put(to, self.assemble(from.0, value)?)?);
         }
@@ -260,6 +265,35 @@ impl State<'_> {
         }
         let event = self.row.and_then(|row| row.event);
         self.store(&target, of, copy, event.as_slice())
+    }
+
+    /// [`Self::put_copy`] for a large value. False if it is small, or cannot be copied in steps.
+    fn copy_in_steps(
+        &mut self,
+        (home, from): (Home, &Bytes),
+        value: &Value,
+        to: &Bytes,
+    ) -> Result<bool, Stop> {
+        let header = value.clone().into_collection();
+        let bytes = match value.of {
+            Type::String => self.string_of(home, value.clone())?.len(),
+            _ => header.total_bytes(),
+        };
+        if value.is_large
+            && self.builds_at(bytes)
+            && let Some(sources) =
+                self.if_stable(Sources(vec![(home, from.clone(), Some(value.clone()))]))?
+        {
+            let draft = self.build(
+                self.home(to),
+                value.of,
+                sources,
+                (),
+                Content::Nodes(home, header),
+            )?;
+            return self.link(to, value.deadline_ms, &draft).map(|()| true);
+        }
+        Ok(false)
     }
 
     /// Moves the value of `from` to another key. Within a range its nodes stay where they are.

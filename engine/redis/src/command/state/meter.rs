@@ -90,6 +90,12 @@ impl Meter {
         self.check(scratch.saturating_add(self.read.get() + self.written))
     }
 
+    /// Charges memory that outlasts the running command.
+    pub(super) fn retain(&self, bytes: u64) -> Result<(), Halt> {
+        self.read.set(self.read.get() + bytes);
+        self.charge(0)
+    }
+
     /// The quota, with what is free.
     #[inline]
     pub(super) fn limit(&self) -> u64 {

@@ -4,6 +4,7 @@
 //! its host runs it again from the start once the record is loaded. The same type serves an entry that is applied, a
 //! read, and an overlay over several ranges.
 
+mod builds;
 mod collections;
 mod databases;
 mod deadlines;
@@ -19,21 +20,24 @@ mod tests;
 mod upkeep;
 mod value;
 mod write;
+mod written;
 
 use std::ops::Range;
 
 use bytes::Bytes;
 
+pub(super) use builds::Computed;
 pub use collections::Open;
 pub(super) use strings::string;
 pub use value::{Meta, Stop, Value};
+pub use written::WrittenNodes;
 
 use self::meter::Meter;
 use super::events::{self, EventKind};
 use super::keyspace::internal_key;
-use super::long::Paged;
+use super::long::{Pager, Paging};
 use super::payload::{Bounds, Quota};
-use super::{Published, SEMANTICS, Spec, Tally};
+use super::{Builds, Published, SEMANTICS, Spec, Tally};
 use crate::Mode;
 use crate::collection::{Collection, Home, NodeKey, Nodes, Type};
 use trilith_store::db::{self, MIN_COMMAND_BYTES};
@@ -59,8 +63,7 @@ pub struct Scope {
     pub logs_effects: bool,
     /// Whether a string may be set without a look-up on disk: see [`Records::is_unseen`].
     pub writes_blindly: bool,
-    /// Whether a long reply may be left to be read in pages.
-    pub streams: bool,
+    pub paging: Paging,
 }
 
 impl Scope {
@@ -81,7 +84,7 @@ impl Scope {
             journals: false,
             logs_effects: false,
             writes_blindly: false,
-            streams: false,
+            paging: Paging::Never,
         }
     }
 }
@@ -115,8 +118,10 @@ pub struct State<'a> {
     pub(super) has_new_ids: bool,
     pub(super) tally: Tally,
     pub reads: Reads,
-    /// The reply, if the command has left it to be read in pages.
-    pub long: Option<Box<Paged>>,
+    /// The readers of the replies that were left to be read in pages: see [`Reply::Paged`](super::Reply::Paged).
+    pub pagers: Vec<Pager>,
+    /// Present if the host can build large results in steps.
+    pub builds: Option<Box<Builds>>,
 }
 
 /// Whether a key with this deadline exists at a time.
@@ -143,7 +148,8 @@ impl<'a> State<'a> {
             has_new_ids: false,
             tally: Tally::default(),
             reads: Reads::default(),
-            long: None,
+            pagers: Vec::new(),
+            builds: None,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::collection::{SHORT_STRING_BYTES, Stored, Type};
+use crate::collection::{SHORT_STRING_BYTES, Stored, Type, detached_in};
 use crate::command::Reply;
 use trilith_store::db;
 use trilith_store::halt::Halt;
@@ -53,6 +53,11 @@ impl Value {
         self.is_whole_string() && self.bytes.len() <= SHORT_STRING_BYTES
     }
 
+    #[inline]
+    pub(super) fn needs_pruning(&self) -> bool {
+        self.is_large && matches!(detached_in(&self.bytes), Some((_, true)))
+    }
+
     /// The id of its nodes, if it has any.
     #[inline]
     pub(super) fn id(&self) -> Option<u64> {
@@ -73,7 +78,7 @@ impl Value {
         })
     }
 
-    pub(super) fn into_collection(self) -> Stored {
+    pub(in crate::command) fn into_collection(self) -> Stored {
         Stored {
             bytes: self.bytes,
             is_large: self.is_large,

@@ -156,6 +156,9 @@ impl State<'_> {
             self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
             self.count(home, counts_of(new_ms).less(counts_of(old_ms)))?;
         }
+        if new.as_ref().is_some_and(Value::needs_pruning) {
+            self.schedule_pruning(home, key)?;
+        }
         if is_blind {
             self.changes.mark_blind();
         }

@@ -53,12 +53,27 @@ pub(in crate::command) fn xrange(query: Query<'_>, state: &mut State<'_>) -> Res
     let (stream, from) = (stream.into_inner(), query.from);
     let ranks = stream.ranks(state, query.ids)?;
     let len = query.count.min(ranks.end - ranks.start);
-    let mut left = match from {
+    let ranks = match from {
         End::Front => first(ranks, len),
         End::Back => ranks.end - len..ranks.end,
     };
-    long::reply(state, Shape::Array, len, move |nodes: &dyn Nodes| {
-        let page = stream.page(nodes, &mut left, from)?;
-        Ok(page.into_iter().map(entry_reply).collect())
-    })
+    entries_reply(stream, ranks, from, state)
+}
+
+/// The reply with the entries at some ranks, in order from one end.
+pub(super) fn entries_reply(
+    stream: Stream,
+    mut left: std::ops::Range<u64>,
+    from: End,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    long::reply(
+        state,
+        Shape::Array,
+        left.end - left.start,
+        move |nodes: &dyn Nodes| {
+            let page = stream.page(nodes, &mut left, from)?;
+            Ok(page.into_iter().map(entry_reply).collect())
+        },
+    )
 }

@@ -8,8 +8,8 @@ use super::super::number::parse_integer;
 use super::super::state::{Open, Stop};
 use super::super::{Reply, State};
 use super::{CONSUMER_CREATED, entry_reply, first, id_reply, ids, open_group};
-use crate::collection::Stream;
 use crate::collection::stream::{Delivery, Entry, Group, Id};
+use crate::collection::{End, Stream};
 
 const UNBALANCED: Reply = Reply::error(
     "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
@@ -109,15 +109,17 @@ fn check_group_option(name: &str, args: &Args<'_>) -> Result<(), Reply> {
 pub(in crate::command) fn xread(read: Read<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut served = Vec::new();
     for (key, id) in read.keys.iter().zip(read.ids) {
-        let stream = state.open::<Stream>(key)?;
-        let entries = match &id[..] {
+        let stream = state.open::<Stream>(key)?.into_inner();
+        let ranks = match &id[..] {
             b"$" => continue,
             b">" => return Err(UNDELIVERED_WITHOUT_GROUP.into()),
-            id => entries_after(&stream, ids::exact(id)?, read.count, state)?,
+            id => ranks_after(&stream, ids::exact(id)?, read.count, state)?,
         };
-        if !entries.is_empty() {
-            let entries = entries.into_iter().map(entry_reply).collect();
-            served.push((Reply::Bulk(key.clone()), Reply::Array(entries)));
+        if !ranks.is_empty() {
+            served.push((
+                Reply::Bulk(key.clone()),
+                super::range::entries_reply(stream, ranks, End::Front, state)?,
+            ));
         }
     }
     Ok(served_reply(served))
@@ -157,7 +159,10 @@ impl Reader<'_> {
         count: u64,
         state: &mut State<'_>,
     ) -> Result<Vec<Reply>, Stop> {
-        let entries = entries_after(&stream, group.position.last_id, count, state)?;
+        let entries = stream.range(
+            state,
+            ranks_after(&stream, group.position.last_id, count, state)?,
+        )?;
         if entries.is_empty() {
             return Ok(Vec::new());
         }
@@ -220,17 +225,17 @@ impl Reader<'_> {
     }
 }
 
-fn entries_after(
+/// The ranks of the first `count` entries after an ID.
+fn ranks_after(
     stream: &Stream,
     id: Id,
     count: u64,
     state: &State<'_>,
-) -> Result<Vec<Entry>, Stop> {
-    let Some(start) = id.successor() else {
-        return Ok(Vec::new());
-    };
-    let ranks = stream.ranks(state, start..=Id::MAX)?;
-    Ok(stream.range(state, first(ranks, count))?)
+) -> Result<std::ops::Range<u64>, Stop> {
+    match id.successor() {
+        Some(start) => Ok(first(stream.ranks(state, start..=Id::MAX)?, count)),
+        None => Ok(0..0),
+    }
 }
 
 fn served_reply(served: Vec<(Reply, Reply)>) -> Reply {

@@ -12,7 +12,7 @@ pub(super) const ROWS: &[Spec] = &[
     Spec { name: "bitfield_ro", arity: -2, group: Group::Bitmap, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "6.0.0", complexity: "O(N) for N fields", handler: call!(bitfield::read_bitfield_ro, bitfield::bitfield),
         arguments: "key [GET encoding offset ...]", summary: "Read integer fields at arbitrary bit offsets in a string. Accepts only the GET operation of BITFIELD.", ..ROW },
     Spec { name: "bitop", arity: -4, group: Group::Bitmap, flags: &[Write, DenyOom], keys: KEYS_FROM_SECOND, since: "2.6.0", complexity: "O(N) in the total length of the values", handler: call!(bitop::read_bitop, bitop::bitop), uses: &[OVERWRITTEN, READ], event: Some(('$', "set")),
-        arguments: "AND | OR | XOR | NOT destkey key [key ...]", summary: "Apply AND, OR, XOR or NOT to strings and store the result at destkey. Returns the length of the result.", ..ROW },
+        arguments: "AND | OR | XOR | NOT destkey key [key ...]", summary: "Apply AND, OR, XOR or NOT to strings and store the result at destkey. Returns the length of the result.", growth: Growth::Builds, ..ROW },
     Spec { name: "bitpos", arity: -3, group: Group::Bitmap, flags: &[ReadOnly], keys: ONE_KEY, since: "2.8.7", complexity: "O(N) in the length of the value", handler: call!(bits::read_bitpos, bits::bitpos),
         arguments: "key bit [start [end [BYTE | BIT]]]", summary: "Return the offset of the first bit with the given value (0 or 1) in a string.", ..ROW },
     Spec { name: "getbit", arity: 3, group: Group::Bitmap, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: call!(bits::read_getbit, bits::getbit),

@@ -13,5 +13,5 @@ pub(super) use crate::command::routing::{
 pub(super) use crate::command::session::Session;
 pub(super) use crate::command::spec::Flag::*;
 pub(super) use crate::command::spec::Handler::{Session as ForSession, Store};
-pub(super) use crate::command::spec::{Group, ROW, Spec};
+pub(super) use crate::command::spec::{Group, Growth, ROW, Spec};
 pub(super) use crate::command::subcommands::{Subcommand, row};

@@ -14,6 +14,8 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "[SCHEDULE]", summary: "Write an RDB snapshot of this node's keys in the background. If an AOF rewrite is running, SCHEDULE starts the snapshot after it.", ..ROW },
     Spec { name: "command", arity: -1, group: Group::Server, flags: &[Loading, Stale, InConnection], keys: NO_KEY, since: "2.8.13", complexity: "O(N) for N commands", handler: ForSession(Session::Command), tips: &["nondeterministic_output_order"],
         arguments: "[subcommand [argument ...]]", summary: "Describe the supported commands. With no subcommand, returns the arity, flags and key positions of every command.", ..ROW },
+    Spec { name: "compact", arity: 1, group: Group::Server, flags: &[Admin, NoScript, NoMulti], keys: NO_KEY, since: "0.2.0", complexity: "O(N) in the size of the data", handler: ForSession(Session::Compact),
+        arguments: "", summary: "Free the disk space of all deleted and overwritten data on this node, and reply when that is done. Other commands continue meanwhile.", ..ROW },
     Spec { name: "config", arity: -2, group: Group::Server, flags: &[], keys: NO_KEY, since: "2.0.0", complexity: "O(N) for N settings", handler: ForSession(Session::Config),
         arguments: "subcommand [argument ...]", summary: "Read and change this node's settings.", ..ROW },
     Spec { name: "dbsize", arity: 1, group: Group::Server, flags: &[ReadOnly, Fast, InKeyspace], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(keys::parse_dbsize), tips: &["request_policy:all_shards", "response_policy:agg_sum"],

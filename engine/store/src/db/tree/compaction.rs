@@ -1,5 +1,6 @@
 //! Chooses compactions and writes their tables.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
@@ -13,6 +14,7 @@ use crate::db::context::{Options, Policy};
 use crate::lsm::compaction::below::Below;
 use crate::lsm::compaction::cut::Cutter;
 use crate::lsm::compaction::filter::{Retain, Rules, Verdict};
+use crate::lsm::compaction::leveled::reclaim::Reclaim;
 use crate::lsm::compaction::{Choice, CompactionOptions, Merge, State, leveled, manual};
 use crate::lsm::cursor::{Cursor, Direction, Position};
 use crate::lsm::level_cursor::LevelCursor;
@@ -37,6 +39,7 @@ pub(super) struct Compactions {
     /// Nothing was to be compacted when that was last checked.
     is_idle: AtomicBool,
     manual: Mutex<Option<Manual>>,
+    reclaim: Mutex<Reclaim>,
     wanted: Signal,
 }
 
@@ -57,12 +60,20 @@ impl Compactions {
             damaged: Mutex::default(),
             is_idle: AtomicBool::new(false),
             manual: Mutex::default(),
+            reclaim: Mutex::default(),
             wanted: Signal::default(),
         }
     }
 
     pub(super) fn options(&self) -> &CompactionOptions {
         &self.options
+    }
+
+    /// The tables that are scheduled for their dead records. Forgets those that are gone.
+    pub(super) fn scheduled_among(&self, present: &BTreeSet<u64>) -> BTreeSet<u64> {
+        let tables = &mut self.reclaim.lock().tables;
+        tables.retain(|id, _| present.contains(id));
+        tables.keys().copied().collect()
     }
 
     pub(super) fn wake(&self) {
@@ -102,6 +113,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// `complete_upto` is read before the view: what is reserved later is newer, and what was reserved earlier is in
     /// the view or counted there.
     fn choose(&self, complete_upto: u64) -> Choice {
+        // Before the view, which then has the tables that a request was made for.
+        let mut reclaim = self.compactions.reclaim.lock();
         let (view, options) = (self.view(), &self.compactions.options);
         let damaged = self.compactions.damaged.lock().clone();
         let deletes = collect(view.tables.range_deletes());
@@ -125,7 +138,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             self.context.notify();
         }
         drop(requested);
-        leveled::choose(&view.levels, options, &damaged, &state)
+        match leveled::choose(&view.levels, options, &damaged, &state) {
+            Choice::Nothing => reclaim.choose(&view.levels, options, &damaged, &state),
+            choice => choice,
+        }
     }
 
     /// Above this number, tables may still come that are older than tables which exist: ingested ones, and those of
@@ -187,6 +203,32 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             }
             let error = self.obstacle()?;
             *manual.lock() = None;
+            Some(Err(error))
+        };
+        self.context.wait_until(check).await
+    }
+
+    /// Schedules tables whose records are hidden by flushed ones up to `seq`. Also retries what a snapshot has held up.
+    pub(crate) fn schedule_purge(&self, tables: Vec<u64>, seq: u64) {
+        self.compactions
+            .reclaim
+            .lock()
+            .tables
+            .extend(tables.into_iter().map(|id| (id, seq)));
+        self.compactions.wake();
+    }
+
+    /// As [`Self::compact_all`], but level by level and between other compactions.
+    pub(crate) async fn compact_gradually(&self, seq: u64) -> Result<()> {
+        let reclaim = &self.compactions.reclaim;
+        reclaim.lock().full = Some((seq, self.context.next_id()));
+        self.compactions.wake();
+        let check = || {
+            if reclaim.lock().full.is_none() {
+                return Some(Ok(()));
+            }
+            let error = self.obstacle().or(self.context.check_running().err())?;
+            reclaim.lock().full = None;
             Some(Err(error))
         };
         self.context.wait_until(check).await

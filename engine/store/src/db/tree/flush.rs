@@ -67,7 +67,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
                 return Some(Ok(()));
             }
             let error = context.counters.flush_error();
-            error.or_else(|| context.health.failure()).map(Err)
+            error
+                .or_else(|| context.health.failure())
+                .or(context.check_running().err())
+                .map(Err)
         };
         context.wait_until(check).await
     }

@@ -4,6 +4,7 @@
 //! come and go through a [`ManifestEdit`]. It runs flushes and compactions for its caller, and starts no task itself.
 
 mod compaction;
+mod dead;
 mod explain;
 mod flush;
 mod limits;
@@ -66,6 +67,7 @@ pub(crate) struct Tree<S: Storage, R> {
     manifest: Lock<Manifest>,
     garbage: Mutex<manifest::Garbage>,
     compactions: compaction::Compactions,
+    estimates: Mutex<dead::Estimates>,
     pressure: pressure::Pressure,
 }
 
@@ -114,6 +116,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             garbage: Mutex::default(),
             compactions: compaction::Compactions::new(&context.options, context.policy),
             pressure: Default::default(),
+            estimates: Mutex::default(),
             context,
         };
         let levels = Arc::clone(&tree.view().levels);

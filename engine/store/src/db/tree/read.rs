@@ -2,6 +2,7 @@
 //! answer.
 
 mod absent;
+pub(super) mod liveness;
 mod now;
 
 use std::sync::Arc;

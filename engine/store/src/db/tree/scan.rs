@@ -139,20 +139,8 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
     /// # Errors
     /// See [`Scan::next`].
     pub async fn next_until(&mut self) -> Result<Option<(&[u8], &[u8], u64)>> {
-        if self.until_look == 0 {
-            self.look_for_newer_view()?;
-        }
-        self.until_look -= 1;
-        let mut position = self.visible.advance_now()?;
-        if position == Position::Refill {
-            position = self.visible.refill().await?;
-        }
-        if position == Position::End {
+        if !self.advance(false).await? {
             return Ok(None);
-        }
-        if self.until_look == 0 {
-            self.last_key.clear();
-            self.last_key.extend_from_slice(self.visible.record().key);
         }
         if self.visible.record().kind.is_separated() {
             self.fetched = self.fetch().await?;
@@ -168,6 +156,37 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
             ..
         } = self.visible.record();
         Ok(Some((key, value, deadline_ms)))
+    }
+
+    /// The next key of a forward scan and whether it is alive, without fetching its value. Unlike [`Scan::next`], one call
+    /// never passes an unbounded number of deleted keys.
+    #[doc(hidden)]
+    pub async fn next_key(&mut self) -> Result<Option<(&[u8], bool)>> {
+        debug_assert!(!self.range.reverse);
+        let is_alive = self.advance(true).await?.then(|| self.visible.is_alive());
+        Ok(is_alive.map(|is_alive| (self.visible.record().key, is_alive)))
+    }
+
+    /// False at the end.
+    #[inline]
+    async fn advance(&mut self, stops_at_dead: bool) -> Result<bool> {
+        if self.until_look == 0 {
+            self.look_for_newer_view()?;
+        }
+        self.until_look -= 1;
+        self.visible.stops_at_dead = stops_at_dead;
+        let mut position = self.visible.advance_now()?;
+        if position == Position::Refill {
+            position = self.visible.refill().await?;
+        }
+        if position == Position::End {
+            return Ok(false);
+        }
+        if self.until_look == 0 {
+            self.last_key.clear();
+            self.last_key.extend_from_slice(self.visible.record().key);
+        }
+        Ok(true)
     }
 
     /// The key and the value that were returned last.

@@ -6,6 +6,7 @@
 //! so the table that overlaps the least below is merged first.
 
 mod level_0;
+pub mod reclaim;
 
 use std::sync::Arc;
 

@@ -34,6 +34,7 @@ mod properties;
 mod ranges;
 mod read_ahead;
 mod reader;
+pub(crate) mod sample;
 mod verify;
 mod writer;
 

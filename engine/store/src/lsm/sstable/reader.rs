@@ -486,7 +486,7 @@ impl Parts {
     }
 }
 
-async fn read<R: Reader>(reader: &R, id: u64, offset: u64, len: u32) -> Result<Bytes> {
+pub(super) async fn read<R: Reader>(reader: &R, id: u64, offset: u64, len: u32) -> Result<Bytes> {
     let bytes = match reader.read_now(offset, len) {
         Some(bytes) => bytes,
         None => reader.read_at(offset, len).await,

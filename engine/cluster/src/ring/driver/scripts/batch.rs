@@ -1,5 +1,6 @@
 //! Runs a batch of jobs on one overlay. Nothing here is logged.
 
+use std::cell::Cell;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
+    Builds, Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
     effect_payloads,
 };
 use trilith_store::halt::Halt;
@@ -48,6 +49,9 @@ pub(super) struct Ran {
     pub(super) saw_expired: bool,
     /// What a speculative batch has read.
     pub(super) read_set: Vec<u8>,
+    builds: Option<Box<Builds>>,
+    /// The owner of a hold that a command has met.
+    held_by: Option<u64>,
 }
 
 impl<'a> Batch<'a> {
@@ -97,19 +101,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         now_ms: u64,
     ) -> Result<Ran, Reply> {
         if let Some(command) = batch.large_command() {
-            let (reply, reads, payloads) = Box::pin(self.run_on_overlay(command, now_ms)).await?;
-            self.counters.note_reads(reads.hits, reads.misses);
-            let progress = Progress {
-                has_written: !payloads.is_empty(),
-                ..Progress::repeat(reply, 1)
-            };
-            return Ok(Ran {
-                progress: vec![progress],
-                payloads,
-                has_completed: true,
-                saw_expired: reads.has_expired,
-                read_set: Vec::new(),
-            });
+            return Box::pin(self.run_large(&batch.jobs[0], command, now_ms)).await;
         }
         let scope = self.scope_of_overlay(now_ms);
         let marks_lengths = self.semantics() >= METERED_SINCE;
@@ -125,7 +117,43 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let read_set = records.encode();
             Ok(Ran { read_set, ..ran })
         };
-        Ok(self.store.overlay().run_on_records(run).await?)
+        let mut overlay = self.store.overlay();
+        let mut ran = overlay.run_on_records(run).await?;
+        if batch.is_slow {
+            self.record_builds(&batch.jobs[0], ran.builds.take(), &overlay);
+            if let Some(owner) = ran.held_by {
+                batch.jobs[0].slow.lock().wait_for(owner);
+            }
+        }
+        Ok(ran)
+    }
+
+    async fn run_large(
+        self: &Arc<Self>,
+        job: &Job,
+        command: &Command,
+        now_ms: u64,
+    ) -> Result<Ran, Reply> {
+        let (mut alone, overlay) = self
+            .run_on_overlay(command, now_ms, job.how, self.builds_of(job))
+            .await?;
+        self.record_builds(job, alone.builds, &overlay);
+        if job.is_forwarded {
+            self.export_pages(&mut alone.reply);
+        }
+        self.counters
+            .note_reads(alone.reads.hits, alone.reads.misses);
+        let progress = Progress {
+            has_written: !alone.payloads.is_empty(),
+            ..Progress::repeat(alone.reply, 1)
+        };
+        Ok(Ran {
+            progress: vec![progress],
+            payloads: alone.payloads,
+            has_completed: true,
+            saw_expired: alone.reads.has_expired,
+            ..Ran::default()
+        })
     }
 
     fn run_scripts(
@@ -143,8 +171,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
         let mut changes = Changes::default();
         let mut state = State::new(records, &mut changes, scope.clone());
+        state.builds = self.builds_of(&batch.jobs[0]).map(Builds::new);
+        let (holds, held_by) = (self.store.holds_on_keys(), Cell::new(None));
+        let is_held = |key: &[u8]| {
+            holds
+                .owner_of(key)
+                .inspect(|&owner| held_by.set(Some(owner)))
+                .is_some()
+        };
         let mut calls = Calls::new(&mut state, self.mode, batch.reach == Reach::All, scanner);
         calls.set_speculative(batch.is_speculative);
+        if holds.is_any() && batch.jobs[0].slow.lock().respects_holds() {
+            calls.set_held(&is_held);
+        }
         let until = self.runtime.monotonic() + BATCH_TIME;
         let mut ran = Ran::default();
         for job in batch.jobs {
@@ -174,6 +213,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .note_reads(state.reads.hits, state.reads.misses);
         ran.saw_expired = state.reads.has_expired;
         ran.payloads = effect_payloads(&state);
+        (ran.builds, ran.held_by) = (state.builds, held_by.get());
         Ok(ran)
     }
 }

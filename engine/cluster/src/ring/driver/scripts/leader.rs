@@ -10,7 +10,7 @@ use super::super::view::Consistency;
 use super::batch::{Batch, Ran};
 use super::{Failure, Progress, REROUTE};
 use crate::ring::effect::{Input, Outcome, Refusal};
-use crate::ring::ids::{RangeId, Term};
+use crate::ring::ids::{NodeId, RangeId, Term};
 use crate::ring::node::NodeInput;
 use trilith_redis::command::{Receipt, no_effects_payload, read_set_holds, with_receipts};
 use trilith_store::{Runtime, Storage};
@@ -157,7 +157,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if !shard.lock().commit_confirms_reads(range, how) {
             self.confirm_leadership(range, term, how).await?;
         }
-        let payload = add_receipts(batch, &ran.progress, effects);
+        let payload = add_receipts(self.id, batch, &ran.progress, effects);
         if is_too_large(payload.len()) {
             return Err(TOO_LARGE.into());
         }
@@ -195,14 +195,14 @@ fn is_unfinished(ran: &Ran) -> bool {
 
 /// Adds the results of forwarded jobs, which would otherwise be lost with this node. A job that has only read can be
 /// repeated instead.
-fn add_receipts(batch: Batch<'_>, progress: &[Progress], effects: Bytes) -> Bytes {
+fn add_receipts(node: NodeId, batch: Batch<'_>, progress: &[Progress], effects: Bytes) -> Bytes {
     let mut receipts = Vec::new();
     for (job, progress) in batch.jobs.iter().zip(progress) {
         if let Some(origin) = job.origin.filter(|_| progress.has_written) {
             let receipt = Receipt {
                 origin: origin.node.0,
                 request: origin.request,
-                result: &job.encode_result(progress),
+                result: &job.encode_result(node, progress),
             };
             receipt.encode(&mut receipts);
         }

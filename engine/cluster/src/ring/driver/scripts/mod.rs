@@ -1,4 +1,5 @@
-//! Runs what needs an overlay: scripts, transactions with watches, and a single node's writes to several slots.
+//! Runs what needs an overlay: scripts, transactions with watches, writes that may be large, and a single node's writes to
+//! several slots.
 //!
 //! They run on the leader of their range, to which other nodes forward them (`remote`). All that wait there run one after
 //! the other on one overlay (`batch`), while other writes are held back, and their effects are logged together. The
@@ -12,6 +13,7 @@ mod follower;
 mod leader;
 mod remote;
 mod single;
+mod slow;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -30,9 +32,8 @@ use crate::ring::node::Origin;
 use batch::Batch;
 use trilith_redis::command::{Command, Reply};
 use trilith_redis::slot::RANGE_COUNT;
-use trilith_store::signal::Signal;
 use trilith_store::turns::Turns;
-use trilith_store::{Runtime, Storage, Work};
+use trilith_store::{Runtime, Storage};
 
 pub(super) use remote::ExportedJob;
 
@@ -67,6 +68,9 @@ struct Job {
     how: Consistency,
     /// Present if another node looks for the job's receipt in the log.
     origin: Option<Origin>,
+    /// Whether its client is connected to another node.
+    is_forwarded: bool,
+    slow: Mutex<slow::SlowJob>,
     ended: Mutex<Option<Result<Progress, Outcome>>>,
 }
 
@@ -123,13 +127,15 @@ impl Scripts {
 }
 
 impl Job {
-    fn new(commands: Vec<Command>, how: Consistency, origin: Option<Origin>) -> Arc<Self> {
-        Arc::new(Self {
+    fn new(commands: Vec<Command>, how: Consistency) -> Self {
+        Self {
             commands,
             how,
-            origin,
+            origin: None,
+            is_forwarded: false,
+            slow: Mutex::default(),
             ended: Mutex::default(),
-        })
+        }
     }
 
     /// Without a result, the task that took the job was dropped on the way.
@@ -157,17 +163,6 @@ impl Progress {
             replies: vec![reply; count],
             ..Self::default()
         }
-    }
-}
-
-/// Tells a waiting task that a slow script's task has ended, or was dropped.
-struct Ends(Arc<(Signal, Mutex<Option<()>>)>);
-
-impl Drop for Ends {
-    fn drop(&mut self) {
-        let (signal, ended) = &*self.0;
-        *ended.lock() = Some(());
-        signal.notify();
     }
 }
 
@@ -215,7 +210,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Reach::Range(range) if self.is_upgraded() && !self.leads(range) => {
                     Box::pin(self.forward_job(range, job, how, is_slow)).await
                 }
-                _ => (self.run_job(reach, Job::new(job.into(), how, None), is_slow)).await,
+                _ => (self.run_job(reach, Arc::new(Job::new(job.into(), how)), is_slow)).await,
             };
             match ended {
                 Ok(progress) => return progress,
@@ -270,27 +265,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if !jobs.is_empty() {
             Box::pin(self.run_jobs(reach, &jobs, false)).await;
         }
-    }
-
-    async fn run_slow(self: &Arc<Self>, reach: Reach, job: &Arc<Job>) {
-        let jobs = [Arc::clone(job)];
-        let script = job.commands.first().and_then(Command::first_script);
-        if script.is_none() && !matches!(reach, Reach::Range(_)) {
-            return self.run_jobs(reach, &jobs, true).await;
-        }
-        let end = Arc::default();
-        let (this, ends) = (Arc::clone(self), Ends(Arc::clone(&end)));
-        let task = Box::pin(async move {
-            this.run_jobs(reach, &jobs, true).await;
-            drop(ends);
-        });
-        match script {
-            Some(script) => script.spawn(task),
-            // On this thread it would delay the leader's heartbeats, and cause an election.
-            None => self.runtime.spawn(Work::Copies, task),
-        }
-        let (signal, ended) = &*end;
-        signal.wait(|| *ended.lock()).await;
     }
 
     /// Runs jobs as one batch, and leaves each its result.

@@ -12,7 +12,7 @@ use super::super::service::{Imported, Service};
 use super::super::view::Consistency;
 use super::{Job, Progress, Reach};
 use crate::ring::effect::{Outcome, Refusal};
-use crate::ring::ids::RangeId;
+use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::Origin;
 use trilith_redis::command::{Command, Reply, Transaction, WatchRegistration};
 use trilith_store::{Runtime, Storage};
@@ -32,8 +32,8 @@ const REPLY_TOO_LARGE: Reply = Reply::error(
 #[derive(Serialize, Deserialize)]
 pub(in crate::ring::driver) struct ExportedJob {
     commands: Vec<Exported>,
-    /// W, R and whether reads are weak.
-    how: (u8, u8, bool),
+    /// W, R, whether reads are weak, and whether long replies may be paged.
+    how: (u8, u8, bool, bool),
     is_slow: bool,
 }
 
@@ -54,6 +54,8 @@ enum Exported {
 enum Returned<R> {
     Ran {
         replies: R,
+        /// The node that has the pages of long replies.
+        node: NodeId,
         /// Those of the scripts in the commands that have replies.
         outputs: Vec<Bytes>,
         is_slow: bool,
@@ -152,11 +154,12 @@ fn export(commands: &[Command], with_code: bool) -> Result<Vec<Exported>, Reply>
 
 impl Job {
     /// Its result, for the node that has forwarded it.
-    pub(super) fn encode_result(&self, progress: &Progress) -> Bytes {
+    pub(super) fn encode_result(&self, node: NodeId, progress: &Progress) -> Bytes {
         let answered = self.commands.iter().take(progress.replies.len());
         let scripts = answered.flat_map(Command::scripts);
         encode(&Returned::Ran {
             replies: &progress.replies,
+            node,
             outputs: scripts.map(|script| script.output()).collect(),
             is_slow: progress.is_slow,
         })
@@ -178,7 +181,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let job = match export(commands, with_code) {
                 Ok(commands) => Procedure::Run(ExportedJob {
                     commands,
-                    how: (how.w, how.r, how.weak),
+                    how: (how.w, how.r, how.weak, how.streams),
                     is_slow,
                 }),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
@@ -186,11 +189,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let returned: Returned<Vec<Reply>> = self.call(range, job, how.w).await?;
             if let Returned::Ran {
                 mut replies,
+                node,
                 outputs,
                 is_slow,
             } = returned
             {
                 replies.truncate(commands.len());
+                replies
+                    .iter_mut()
+                    .for_each(|reply| self.import_pages(node, reply));
                 let scripts = commands.iter().flat_map(Command::scripts);
                 (scripts.zip(outputs)).for_each(|(script, output)| script.set_output(&output));
                 return Ok(Progress {
@@ -218,31 +225,36 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Ok(command) => commands.push(command),
                 Err(_) if !commands.is_empty() => break,
                 Err(None) => return Ok(encode(&Returned::<()>::NeedsCode)),
-                Err(Some(reply)) => return Ok(only_reply(reply)),
+                Err(Some(reply)) => return Ok(only_reply(self.id, reply)),
             }
         }
-        let (w, r, weak) = exported.how;
+        let (w, r, weak, streams) = exported.how;
         let how = Consistency {
             w,
             r,
             weak,
-            streams: false,
+            streams,
         };
-        let job = Job::new(commands, how, origin);
+        let job = Arc::new(Job {
+            origin,
+            is_forwarded: true,
+            ..Job::new(commands, how)
+        });
         let ran = self.run_job(Reach::Range(range), Arc::clone(&job), exported.is_slow);
         let progress = ran.await?;
-        let result = job.encode_result(&progress);
+        let result = job.encode_result(self.id, &progress);
         Ok(match is_too_large(result.len()) && !progress.has_written {
-            true => only_reply(REPLY_TOO_LARGE),
+            true => only_reply(self.id, REPLY_TOO_LARGE),
             false => result,
         })
     }
 }
 
 /// The result of a job whose first command has no effect but this reply.
-fn only_reply(reply: Reply) -> Bytes {
+fn only_reply(node: NodeId, reply: Reply) -> Bytes {
     encode(&Returned::Ran {
         replies: vec![reply],
+        node,
         outputs: Vec::new(),
         is_slow: false,
     })

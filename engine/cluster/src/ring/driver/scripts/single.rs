@@ -6,6 +6,7 @@ use super::super::atomic::Logged;
 use super::super::inner::Inner;
 use super::batch::Batch;
 use super::{Failure, Progress, REROUTE};
+use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
@@ -13,7 +14,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self: &Arc<Self>,
         batch: Batch<'_>,
     ) -> Result<Vec<Progress>, Failure> {
+        // A command that neither scans nor has a script is limited by its quota, so a second run would cost more than it saves.
         if batch.is_slow
+            && batch.large_command().is_none_or(Command::has_scans)
             && let Some(progress) = self.try_on_single_node(batch, false).await?
         {
             return Ok(progress);

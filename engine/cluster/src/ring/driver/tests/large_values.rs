@@ -33,8 +33,8 @@ fn sending_a_large_part() -> (Cluster, usize, usize) {
     let id = cluster.node(follower).id();
     cluster.kill(follower);
     cluster.pass(1_000);
-    let set = format!("SET large {}", "x".repeat(BYTES));
-    assert_eq!(cluster.ask(leader, &set), Reply::OK);
+    let push = format!("RPUSH large {}", "x".repeat(BYTES));
+    assert_eq!(cluster.ask(leader, &push), Reply::Int(1));
     fill(&cluster, leader, 0..500);
     let before = cluster.wire.sent_bytes(id);
     cluster.restart(follower);

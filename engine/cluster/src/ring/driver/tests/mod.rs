@@ -4,6 +4,7 @@ mod alone;
 mod atomic;
 mod backup;
 mod blocking;
+mod builds;
 mod catch_up;
 mod clock;
 mod cluster;
@@ -14,8 +15,10 @@ mod full_disk;
 mod large_values;
 mod map;
 mod memory;
+mod pages;
 mod pipelines;
 mod readiness;
+mod reclaim;
 mod restarts;
 mod scan;
 mod script_host;
@@ -36,7 +39,7 @@ use crate::ring::node::Packet;
 use crate::ring::replica::{self, Mutation};
 use crate::ring::{NodeId, Quorum};
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Parsed, Reply, parse};
+use trilith_redis::command::{Command, Parsed, Reply, Transaction, parse};
 use trilith_store::sim::TestRuntime;
 use trilith_store::storage::faulty::CrashMode;
 use trilith_store::{FaultyStorage, Runtime, Work, db};
@@ -98,6 +101,7 @@ struct Cluster {
     /// The budget of the nodes that are started next.
     memory_bytes: usize,
     wal_retention: u64,
+    has_aof: bool,
     /// The rule that they break.
     mutation: Option<Mutation>,
 }
@@ -112,6 +116,15 @@ fn command(line: &str) -> Command {
     match parse(&mut words) {
         Ok(Parsed::Store(command)) => command,
         other => panic!("{line}: {other:?}"),
+    }
+}
+
+/// A command, or several with `; ` between them as a transaction.
+fn request(text: &str) -> Command {
+    let mut commands: Vec<_> = text.split("; ").map(command).collect();
+    match commands.len() {
+        1 => commands.remove(0),
+        _ => Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
     }
 }
 
@@ -136,6 +149,7 @@ impl Cluster {
             shards,
             memory_bytes: 4 << 20,
             wal_retention: 1 << 30,
+            has_aof: false,
             mutation: None,
         };
         let quorum = Quorum::new(n, w, r).unwrap();
@@ -175,6 +189,10 @@ impl Cluster {
             store: db::Options {
                 memory_bytes: self.memory_bytes,
                 segment_bytes: 256 << 10,
+                archive: trilith_store::archive::ArchiveOptions {
+                    aof: self.has_aof,
+                    ..Default::default()
+                },
                 ..db::Options::default()
             },
             mode: self.mode,

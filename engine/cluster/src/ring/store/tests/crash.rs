@@ -273,11 +273,7 @@ fn check(storage: &FaultyStorage, sync: Sync, notes: &Notes, loses_power: bool, 
         }
     }
     let counted = process.store.dbsize();
-    let keys = |range| {
-        process
-            .do_(process.store.keys(range, 0, None, 100, NOW_MS))
-            .unwrap()
-    };
+    let keys = |range| process.keys(range, NOW_MS);
     // B's snapshot holds A's keys, which are found there only by walking.
     let there = [A, B, C].map(|range| keys(range).len());
     assert_eq!(counted as usize, there.iter().sum::<usize>());

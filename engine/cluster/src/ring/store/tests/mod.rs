@@ -19,8 +19,9 @@ mod warm;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use trilith_redis::collection::{Home, Type};
 
-use super::RangeStore;
+use super::{KeyBudget, RangeStore};
 use crate::ring::Quorum;
 use crate::ring::effect::{HardState, Record};
 use crate::ring::entry::{Content, Entry};
@@ -58,6 +59,23 @@ fn options(sync: Sync) -> Options {
 }
 
 impl Process {
+    fn keys(&self, range: RangeId, now_ms: u64) -> Vec<(Bytes, Type)> {
+        let (home, mut found) = (
+            Home {
+                range: range as u16,
+                database: 0,
+            },
+            Vec::new(),
+        );
+        let add = |key: &[u8], of| found.push((Bytes::copy_from_slice(key), of));
+        self.do_(
+            self.store
+                .keys(home, (b"", None), &mut KeyBudget::of(100), now_ms, add),
+        )
+        .unwrap();
+        found
+    }
+
     fn start(storage: &FaultyStorage) -> Self {
         Self::start_with(storage, options(Sync::EverySecond)).unwrap()
     }

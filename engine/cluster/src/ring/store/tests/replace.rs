@@ -1,5 +1,7 @@
 //! Snapshots, and the end of a replica.
 
+use trilith_redis::command::Paging;
+
 use super::*;
 
 pub(super) fn head(id: u64, at: LogId) -> SnapshotHead {
@@ -183,7 +185,7 @@ fn a_copy_that_was_destroyed_stays_so() {
     let read = Command::Get(key(8, 1));
     assert!(
         process
-            .do_(process.store.read_in(8, &read, 0, || NOW_MS, false))
+            .do_(process.store.read_in(8, &read, 0, || NOW_MS, Paging::Never))
             .is_err()
     );
     assert_eq!(process.store.dbsize(), 1);

@@ -73,11 +73,7 @@ fn time_is_the_readers_and_expired_keys_are_listed_for_removal() {
         due.unwrap().0.pop()
     };
     assert_eq!(expired(NOW_MS + 499), None);
-    let keys = |now_ms| {
-        process
-            .do_(process.store.keys(6, 0, None, 10, now_ms))
-            .unwrap()
-    };
+    let keys = |now_ms| process.keys(6, now_ms);
     assert_eq!(keys(NOW_MS + 499).len(), 2);
     assert_eq!(
         keys(NOW_MS + 500),

@@ -47,6 +47,20 @@ impl Strategy<'_> {
         })
     }
 
+    /// Merges a table into the base level, with those that have to go along.
+    pub(super) fn merge_level_0_group(&self, table: &TableMeta) -> Option<Choice> {
+        let groups = overlapping_groups(self.levels.tables(0));
+        let group = groups
+            .iter()
+            .find(|group| group.iter().any(|other| other.id == table.id))?;
+        self.merge(
+            0,
+            self.come_along(group, &groups),
+            self.targets.base,
+            Reason::Dead,
+        )
+    }
+
     /// A group, and those that lie over the same tables below: these are then rewritten once, and not for each group.
     /// Where ranges arrive whole there are many groups.
     fn come_along(

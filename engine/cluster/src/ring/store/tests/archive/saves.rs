@@ -29,7 +29,7 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
         changes,
     };
     let points = vec![point(3600, 1), point(60, 10)];
-    assert!(store.process.store.archiver().set_save_points(points));
+    assert!(store.process.store.archiver().set_save_points(points, true));
     let change = |store: &mut Archiving, times: u64| {
         (0..times).for_each(|n| store.set(0, n, b"v"));
     };
@@ -47,7 +47,13 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
     change(&mut store, 1);
     store.sleep(Duration::from_secs(3605));
     assert_eq!(store.stats().rdb.saves.done, 3);
-    assert!(store.process.store.archiver().set_save_points(Vec::new()));
+    assert!(
+        store
+            .process
+            .store
+            .archiver()
+            .set_save_points(Vec::new(), false)
+    );
     change(&mut store, 100);
     store.sleep(Duration::from_secs(4000));
     assert_eq!(store.stats().rdb.saves.done, 3);

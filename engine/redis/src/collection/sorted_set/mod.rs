@@ -3,15 +3,16 @@
 //! It is a map from member to score. Packed, the map's entries are in that order. A large one also has a tree whose
 //! keys are `score · member`.
 
+mod remove;
+
 use std::ops::Range;
 
 use bytes::{Buf, Bytes};
 
 use super::buffer::at_most_one;
-use super::deque::splice;
 use super::map::{Layout, Map, find};
 use super::overflow::Contents;
-use super::paging::{split_off, within};
+use super::paging::within;
 use super::run::{Part, Run, Span, order};
 use super::score::Score;
 use super::tree::Tree;
@@ -46,14 +47,18 @@ impl Collection for SortedSet {
         let map = Map::open(context, stored, |rest| {
             Tree::decode(rest).map(|read| tree = read)
         })?;
-        if map.is_large() && map.len() != tree.len() {
+        let has_stale = map.buffer.detached != 0 && map.len() > tree.len();
+        if map.is_large() && map.len() != tree.len() && !has_stale {
             return Err(Damaged.into());
         }
         Ok(Self { map, tree })
     }
 
     fn len(&self) -> u64 {
-        self.map.len()
+        match self.has_stale() {
+            true => self.tree.len(),
+            false => self.map.len(),
+        }
     }
 
     fn bytes(&self) -> u64 {
@@ -65,6 +70,9 @@ impl Collection for SortedSet {
     }
 
     fn save(self, new_id: &mut dyn FnMut() -> Result<u64, Halt>) -> Result<Saved, Halt> {
+        if self.is_empty() {
+            return Ok(self.map.buffer.save_packed(Run::default()));
+        }
         self.map.save(new_id, |header| self.tree.encode(header))
     }
 }
@@ -172,7 +180,15 @@ impl SortedSet {
         count: usize,
     ) -> Result<(u64, Vec<(Bytes, f64)>), Halt> {
         let (cursor, pairs) = self.map.scan(nodes, cursor, count)?;
-        Ok((cursor, scored(pairs)?))
+        if !self.has_stale() {
+            return Ok((cursor, scored(pairs)?));
+        }
+        self.prefetch(nodes, pairs.iter().map(|(member, _)| member))?;
+        let mut elements = Vec::new();
+        for (member, _) in pairs {
+            elements.extend(self.score(nodes, &member)?.map(|score| (member, score)));
+        }
+        Ok((cursor, elements))
     }
 
     /// `count` members with their scores, each equally likely.
@@ -183,7 +199,12 @@ impl SortedSet {
         count: usize,
         picks: Picks,
     ) -> Result<Vec<(Bytes, f64)>, Halt> {
-        scored(self.map.random(nodes, random, count, picks)?)
+        match self.has_stale() {
+            true => picks.by_rank(nodes, self.len(), random, count, |ranks| {
+                self.range(nodes, ranks)
+            }),
+            false => scored(self.map.random(nodes, random, count, picks)?),
+        }
     }
 
     /// Loads the scores of these members, so that their reads do not halt one by one.
@@ -192,7 +213,19 @@ impl SortedSet {
         nodes: &dyn Nodes,
         members: impl IntoIterator<Item = impl AsRef<[u8]>>,
     ) -> Result<(), Halt> {
-        self.map.prefetch(nodes, members)
+        if !self.has_stale() {
+            return self.map.prefetch(nodes, members);
+        }
+        let members: Vec<_> = members.into_iter().collect();
+        self.map.prefetch(nodes, &members)?;
+        let mut keys = Vec::new();
+        for member in members.iter().map(AsRef::as_ref) {
+            keys.extend(
+                self.listed_score(nodes, member)?
+                    .map(|score| score.key(member)),
+            );
+        }
+        self.tree.prefetch(nodes, &self.map.buffer, &keys)
     }
 
     /// Loads what these writes need. Each is a member with its new score, or with `None` for its removal.
@@ -234,51 +267,12 @@ impl SortedSet {
         Ok(old.map(Score::get))
     }
 
-    /// Removes `member`. Returns whether it was there.
-    pub fn remove(&mut self, nodes: &dyn Nodes, member: &[u8]) -> Result<bool, Halt> {
-        if self.map.is_large() {
-            let Some(score) = self.stored_score(nodes, member)? else {
-                return Ok(false);
-            };
-            self.tree
-                .remove(nodes, &mut self.map.buffer, &score.key(member))?;
-        }
-        self.map.remove(nodes, "ZREM", member)
-    }
-
-    /// Removes the members at `ranks`. Returns their number.
-    pub fn remove_range(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Halt> {
-        let ranks = within(&ranks, 0, self.len());
-        let count = ranks.end - ranks.start;
-        if self.is_mostly(&ranks) {
-            self.rebuild_without(nodes, ranks)?;
-        } else {
-            let elements = self.range(nodes, ranks.clone())?;
-            self.cut(nodes, ranks, &elements)?;
-        }
-        Ok(count)
-    }
-
-    /// Removes up to `count` members at one end, and returns them in order from that end.
-    pub fn pop(
-        &mut self,
-        nodes: &dyn Nodes,
-        end: End,
-        count: u64,
-    ) -> Result<Vec<(Bytes, f64)>, Halt> {
-        let (ranks, _) = split_off(0..self.len(), end, count);
-        let mut popped = self.range(nodes, ranks.clone())?;
-        match self.is_mostly(&ranks) {
-            true => self.rebuild_without(nodes, ranks)?,
-            false => self.cut(nodes, ranks, &popped)?,
-        }
-        if end == End::Back {
-            popped.reverse();
-        }
-        Ok(popped)
-    }
-
     fn stored_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Halt> {
+        self.unless_stale(nodes, member, self.listed_score(nodes, member)?)
+    }
+
+    /// The score in the map, which may be stale.
+    fn listed_score(&self, nodes: &dyn Nodes, member: &[u8]) -> Result<Option<Score>, Halt> {
         let stored = self.map.get(nodes, member)?;
         Ok(stored.map(|bytes| Score::decode(&bytes)).transpose()?)
     }
@@ -314,6 +308,8 @@ impl SortedSet {
         let old = table.replace(nodes, buffer, member, score.short(), |buffer, run, old| {
             Ok(Score::decode(&buffer.content(nodes, run, old)?)?)
         })?;
+        let old = self.unless_stale(nodes, member, old)?;
+        let buffer = &mut self.map.buffer;
         if old != Some(score) {
             self.tree.insert(nodes, buffer, &score.key(member), &[])?;
             if let Some(old) = old {
@@ -333,51 +329,6 @@ impl SortedSet {
             }
         }
         Ok(())
-    }
-
-    /// Removes `elements`, which are those at `ranks`.
-    fn cut(
-        &mut self,
-        nodes: &dyn Nodes,
-        ranks: Range<u64>,
-        elements: &[(Bytes, f64)],
-    ) -> Result<(), Halt> {
-        let members = elements.iter().map(|(member, _)| member);
-        if let Layout::Packed(run) = &mut self.map.layout {
-            for member in members {
-                self.map.buffer.journal_variadic(nodes, "ZREM", &[member])?;
-            }
-            return Ok(splice(&mut self.map.buffer, run, ranks, &[])?);
-        }
-        self.prefetch(nodes, members.clone())?;
-        self.tree.remove_range(nodes, &mut self.map.buffer, ranks)?;
-        for member in members {
-            self.map.remove(nodes, "ZREM", member)?;
-        }
-        Ok(())
-    }
-
-    /// Whether `ranks` are so much of a large set that rebuilding it from the others is cheaper than removing them.
-    fn is_mostly(&self, ranks: &Range<u64>) -> bool {
-        self.map.is_large() && (ranks.end - ranks.start) * 4 > self.len() * 3
-    }
-
-    /// Leaves the old nodes to the background sweep, without reading the members at `ranks`.
-    fn rebuild_without(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<(), Halt> {
-        let before = self.range(nodes, 0..ranks.start)?;
-        let after = self.range(nodes, ranks.end..self.len())?;
-        self.map.buffer.abandon_nodes();
-        self.map.layout = Layout::Packed(Run::default());
-        self.tree = Tree::default();
-        for (member, score) in before.iter().chain(&after) {
-            self.put(nodes, member, Score::new(*score))?;
-        }
-        let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
-        self.map.buffer.journal(
-            nodes,
-            "ZREMRANGEBYRANK",
-            &[first.as_bytes(), last.as_bytes()],
-        )
     }
 }
 
@@ -405,7 +356,7 @@ fn put_packed(run: &mut Run, member: &[u8], score: Score) -> Result<Option<Score
     Ok(Some(old))
 }
 
-fn scored(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Halt> {
+pub(super) fn scored(pairs: Vec<(Bytes, Bytes)>) -> Result<Vec<(Bytes, f64)>, Halt> {
     pairs
         .into_iter()
         .map(|(member, score)| Ok((member, Score::decode(&score)?.get())))

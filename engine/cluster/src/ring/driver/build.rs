@@ -1,0 +1,338 @@
+//! Carries out a [`Plan`]: reads a pinned state, and logs the nodes of the result in bounded steps.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::Ordering::SeqCst;
+
+use bytes::Bytes;
+use trilith_redis::collection::{
+    Context, Draft, Home, MapDraft, Merge, NodeKey, NodeWrites, Nodes, Page, ReadPages, Stored,
+    Type,
+};
+use trilith_redis::command::{
+    BuildStep, Built, Content, Plan, Reply, STAMP_NODE, Stamp, WrittenNodes, build_step_payload,
+    internal_key,
+};
+use trilith_store::db::{Pin, Sorted, Sorter};
+use trilith_store::halt::Halt;
+use trilith_store::ranges::Records;
+use trilith_store::signal::Signal;
+use trilith_store::{Error, Runtime, Storage};
+
+use super::clients::Op;
+use super::execute::UNKNOWN;
+use super::inner::Inner;
+use super::view::Consistency;
+
+/// More builds wait, because each takes up to an eighth of a command's memory.
+const MAX_CONCURRENT: usize = 4;
+
+/// What an entry or a node takes in memory besides its bytes.
+const ITEM_BYTES: u64 = 32;
+
+/// Why a build has ended without a result. Nothing of it is visible.
+pub(super) enum Aborted {
+    /// A source has changed, the nodes were removed or the leader has changed. The command has to plan again.
+    Void,
+    /// An element occurs twice.
+    Duplicate,
+    Failed(Reply),
+}
+
+impl From<Error> for Aborted {
+    fn from(error: Error) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+/// Limits the number of builds on a node.
+#[derive(Default)]
+pub(super) struct BuildSlots {
+    used: AtomicUsize,
+    freed: Signal,
+}
+
+pub(super) struct Slot<'a>(&'a BuildSlots);
+
+impl BuildSlots {
+    pub(super) async fn acquire(&self) -> Slot<'_> {
+        let take = |used| (used < MAX_CONCURRENT).then_some(used + 1);
+        self.freed
+            .wait(|| self.used.fetch_update(SeqCst, SeqCst, take).ok())
+            .await;
+        Slot(self)
+    }
+}
+
+impl Drop for Slot<'_> {
+    fn drop(&mut self) {
+        self.0.used.fetch_sub(1, SeqCst);
+        self.0.freed.notify();
+    }
+}
+
+struct Builder<'a, S: Storage, R: Runtime> {
+    driver: &'a Arc<Inner<S, R>>,
+    /// The state that the plan was made on.
+    pin: Pin<S, R>,
+    written: WrittenNodes,
+    sources: Vec<(Home, Bytes)>,
+    draft: Draft,
+    stamp: Stamp,
+}
+
+impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// Builds a value. It is swept unless it is linked while `owner` has its hold.
+    pub(super) async fn build(
+        self: Arc<Self>,
+        plan: Plan,
+        pin: Pin<S, R>,
+        owner: u64,
+    ) -> Result<Built, Aborted> {
+        let context = Context {
+            home: plan.home,
+            limits: self.store.limits(),
+            seed: self.runtime.seed(),
+            ..Context::default()
+        };
+        let mut builder = Builder {
+            driver: &self,
+            pin,
+            written: plan.written,
+            sources: plan.sources,
+            draft: Draft {
+                of: plan.of,
+                context,
+                id: 0,
+                record: None,
+                len: 0,
+            },
+            stamp: Stamp { owner, steps: 0 },
+        };
+        builder.log(Vec::new()).await?;
+        let filled = match (plan.content, plan.of) {
+            (Content::Nodes(home, header), _) => builder.copy(home, header).await,
+            (Content::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
+                builder.fill_map(pages, merge).await
+            }
+            (Content::Pages(pages, _), _) => builder.fill_sequence(pages).await,
+        };
+        let draft = match filled {
+            Err(Aborted::Duplicate) => None,
+            filled => filled.map(|()| Some(builder.draft))?,
+        };
+        Ok(Built {
+            fingerprint: plan.fingerprint,
+            draft,
+            stamp: builder.stamp,
+        })
+    }
+}
+
+impl<S: Storage, R: Runtime> Builder<'_, S, R> {
+    /// The size of an entry. Other writes wait while it is applied.
+    fn entry_bytes(&self) -> u64 {
+        self.draft.context.limits.step_bytes() / 4
+    }
+
+    async fn copy(&mut self, home: Home, header: Stored) -> Result<(), Aborted> {
+        let mut next = Some(NodeKey {
+            home,
+            collection: header.id().unwrap_or(0),
+            node: STAMP_NODE + 1,
+        });
+        while let Some(first) = next.take() {
+            // A scan keeps memtables in memory, so it must not be open while a step waits for a flush.
+            let mut records = self.pin.scan(first.rest_of_value())?;
+            let (mut nodes, mut bytes) = (Vec::new(), 0);
+            while next.is_none()
+                && let Some((key, value)) = records.next().await?
+                && let Some(key) = NodeKey::of(key)
+            {
+                nodes.push((key.node, Some(Bytes::copy_from_slice(value))));
+                bytes += ITEM_BYTES + value.len() as u64;
+                next = (bytes >= self.entry_bytes()).then_some(NodeKey {
+                    node: key.node + 1,
+                    ..key
+                });
+            }
+            drop(records);
+            self.log(nodes).await?;
+        }
+        self.draft.record = Some(header.with_id(self.draft.id));
+        let written = std::mem::take(&mut self.written);
+        self.log(written.into_writes()).await
+    }
+
+    async fn fill_sequence(&mut self, mut read: Box<dyn ReadPages>) -> Result<(), Aborted> {
+        let (mut pages, mut cost) = (Vec::new(), 0);
+        while let Some(page) = self.read(&mut *read).await? {
+            cost += page.cost();
+            pages.push(page);
+            if cost >= self.entry_bytes() {
+                self.append(&std::mem::take(&mut pages)).await?;
+                cost = 0;
+            }
+        }
+        self.append(&pages).await
+    }
+
+    async fn append(&mut self, pages: &[Page]) -> Result<(), Aborted> {
+        let mut draft = self.draft.clone();
+        self.extend(&mut |nodes| draft.append(nodes, pages)).await?;
+        self.draft = draft;
+        Ok(())
+    }
+
+    async fn fill_map(
+        &mut self,
+        mut read: Box<dyn ReadPages>,
+        merge: Option<Merge>,
+    ) -> Result<(), Aborted> {
+        let mut map = MapDraft::new(self.draft.clone());
+        let (mut by_hash, mut by_score) = (self.sorter(), self.sorter());
+        while let Some(page) = self.read(&mut *read).await? {
+            map.entries(&page, |key, value| by_hash.push(key, value));
+            by_hash.spill_if_full().await?;
+        }
+        let mut sorted = by_hash.sorted().await?;
+        while let Some(entries) = self.distinct(&mut sorted, &map, merge).await? {
+            map.count(&entries, |key| by_score.push(key, &[]));
+            by_score.spill_if_full().await?;
+        }
+        drop(sorted);
+        let mut sorted = by_hash.sorted().await?;
+        while let Some(entries) = self.distinct(&mut sorted, &map, merge).await? {
+            match map.may_be_packed() {
+                true => {
+                    self.append(&[map.page_of(&entries).map_err(Halt::into_error)?])
+                        .await?
+                }
+                false => self.log(map.fill_table(&entries)).await?,
+            }
+        }
+        if map.may_be_packed() {
+            return Ok(());
+        }
+        sorted = by_score.sorted().await?;
+        while let Some(entries) = self.distinct(&mut sorted, &map, None).await? {
+            self.extend(&mut |nodes| map.fill_tree(nodes, &entries))
+                .await?;
+        }
+        let nodes;
+        (self.draft, nodes) = map.finish().map_err(Halt::into_error)?;
+        self.log(nodes).await
+    }
+
+    fn sorter(&self) -> Sorter<S, R> {
+        let store = &self.driver.store;
+        let run_bytes = (store.command_bytes() / 16).min(16 * self.entry_bytes());
+        Sorter::new(Arc::clone(store.ranges().context()), run_bytes as usize)
+    }
+
+    /// The entries for the next step, with those of equal keys merged.
+    async fn distinct(
+        &self,
+        sorted: &mut Sorted<'_, S>,
+        map: &MapDraft,
+        merge: Option<Merge>,
+    ) -> Result<Option<Vec<(Bytes, Bytes)>>, Aborted> {
+        self.proceed().await?;
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while bytes < self.entry_bytes()
+            && let Some((key, mut value)) = sorted.next().await?
+        {
+            while sorted.peek() == Some(&key)
+                && let Some((_, other)) = sorted.next().await?
+            {
+                value = map.merge(merge.ok_or(Aborted::Duplicate)?, &value, &other);
+            }
+            bytes += ITEM_BYTES + (key.len() + value.len()) as u64;
+            entries.push((key, value));
+        }
+        Ok((!entries.is_empty()).then_some(entries))
+    }
+
+    async fn read(&self, read: &mut dyn ReadPages) -> Result<Option<Page>, Aborted> {
+        self.proceed().await?;
+        let mut pinned = self.driver.store.ranges().lookups(self.pin.seq());
+        Ok(pinned.run(|nodes| read(&self.written.over(nodes))).await?)
+    }
+
+    /// Logs the nodes that `step` derives from those that were logged before.
+    async fn extend(&mut self, step: &mut Step<'_>) -> Result<(), Aborted> {
+        let (ranges, home) = (self.driver.store.ranges(), self.draft.context.home);
+        let pin = ranges.pin();
+        let nodes = ranges
+            .lookups(pin.seq())
+            .run(|nodes| {
+                self.stamp
+                    .is_on(nodes, home, self.draft.id)?
+                    .then(|| step(nodes))
+                    .transpose()
+            })
+            .await?;
+        drop(pin);
+        self.log(nodes.ok_or(Aborted::Void)?).await
+    }
+
+    async fn log(&mut self, nodes: NodeWrites) -> Result<(), Aborted> {
+        self.proceed().await?;
+        let Home { range, database } = self.draft.context.home;
+        let payload = build_step_payload(&BuildStep {
+            database,
+            id: self.draft.id,
+            stamp: self.stamp,
+            nodes,
+        });
+        match Box::pin(
+            self.driver
+                .run_op(Op::own(range.into(), payload), Consistency::default()),
+        )
+        .await
+        {
+            Reply::Int(id @ 1..) => self.draft.id = id.unsigned_abs(),
+            error if error.is_error() && error != UNKNOWN => return Err(Aborted::Failed(error)),
+            _ => return Err(Aborted::Void),
+        }
+        self.stamp.steps += 1;
+        // Writes that were under way when the hold began arrive during the first steps.
+        match self.stamp.steps.is_power_of_two() && Box::pin(self.has_changed_source()).await? {
+            true => Err(Aborted::Void),
+            false => Ok(()),
+        }
+    }
+
+    /// Yields, and checks that the result is still wanted.
+    async fn proceed(&self) -> Result<(), Aborted> {
+        let driver = self.driver;
+        driver.runtime.breathe().await;
+        let is_wanted = driver.store.holds_on_keys().has_owner(self.stamp.owner)
+            && driver.leads(self.draft.context.home.range.into())
+            && driver.stop_reason().is_none();
+        is_wanted.then_some(()).ok_or(Aborted::Void)
+    }
+
+    async fn has_changed_source(&self) -> Result<bool, Error> {
+        let ranges = self.driver.store.ranges();
+        let present = ranges.pin();
+        for (home, key) in &self.sources {
+            let (key, mut records) = (internal_key(*home, key), Vec::new());
+            for seq in [self.pin.seq(), present.seq()] {
+                records.push(
+                    ranges
+                        .lookups(seq)
+                        .run(|state| state.get(&key))
+                        .await?
+                        .map(|(bytes, _)| bytes),
+                );
+            }
+            if records[0] != records[1] {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+type Step<'a> = dyn FnMut(&dyn Nodes) -> Result<NodeWrites, Halt> + Send + 'a;

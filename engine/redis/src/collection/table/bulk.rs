@@ -1,0 +1,87 @@
+//! Fills a table of a known size bucket by bucket, so that each is written once.
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::Table;
+use crate::collection::buffer::Buffer;
+use crate::collection::run::Run;
+use crate::collection::{End, Limits};
+
+/// A table that gets its entries in the order of [`TableFiller::position`].
+#[derive(Clone)]
+pub(in crate::collection) struct TableFiller {
+    table: Table,
+    /// The bucket that is being filled, and its entries so far.
+    bucket: u64,
+    run: Run,
+}
+
+impl TableFiller {
+    /// The reversed hash of a key. In this order every bucket is an interval, whatever the number of buckets.
+    pub fn position(salt: u64, key: &[u8]) -> [u8; 8] {
+        xxh3_64_with_seed(key, salt).reverse_bits().to_be_bytes()
+    }
+
+    /// About what an entry takes in its bucket.
+    pub fn entry_bytes(limits: Limits, key: &[u8], value: &[u8]) -> u64 {
+        let size = |part: &[u8]| {
+            if part.len() > limits.node_bytes / 4 {
+                12
+            } else {
+                1 + part.len() as u64
+            }
+        };
+        size(key) + size(value)
+    }
+
+    /// A table for `len` entries that take `bytes` in their buckets.
+    pub fn new(buffer: &Buffer, len: u64, bytes: u64) -> Self {
+        let buckets = bytes.div_ceil((buffer.limits().node_bytes as u64 / 4).max(2) - 1);
+        let table = Table {
+            salt: buffer.seed(),
+            len,
+            buckets: buckets.min(len / 2).max(1),
+            bucket_bytes: 0,
+            longest: 0,
+            overflows: false,
+        };
+        Self {
+            table,
+            bucket: 0,
+            run: Run::of(&[]),
+        }
+    }
+
+    pub fn add(&mut self, buffer: &mut Buffer, key: &[u8], value: &[u8]) {
+        let (hash, max_inline) = (self.table.hash(key), buffer.limits().node_bytes / 4);
+        while self.bucket != self.table.bucket(hash) {
+            self.end_bucket(buffer);
+        }
+        self.table.overflows |= key.len().max(value.len()) > max_inline;
+        let (key, value) = (
+            buffer.new_part(key, max_inline, &hash.to_le_bytes()),
+            buffer.new_part(value, max_inline, &[]),
+        );
+        self.run = self
+            .run
+            .splice(self.run.end(End::Back), &[(key.part(), value.part())]);
+    }
+
+    pub fn finish(mut self, buffer: &mut Buffer) -> Table {
+        self.end_bucket(buffer);
+        while self.bucket != 0 {
+            self.end_bucket(buffer);
+        }
+        self.table
+    }
+
+    fn end_bucket(&mut self, buffer: &mut Buffer) {
+        self.table.write(
+            buffer,
+            self.bucket,
+            0,
+            std::mem::replace(&mut self.run, Run::of(&[])),
+        );
+        self.bucket = self.table.next_cursor(self.bucket);
+    }
+}

@@ -1,0 +1,150 @@
+//! Removes any number of adjacent entries in logarithmic time, by detaching whole subtrees.
+//!
+//! ```text
+//! detached = next node varint (0: none) · tree descriptor*
+//! ```
+//!
+//! Detached subtrees are listed in a chain of nodes that starts in the header. The range's leader then has them
+//! [pruned](super::super::prune) in the background.
+
+use std::ops::Range;
+
+use bytes::Bytes;
+use trilith_store::codec::{Decoder, put_varint};
+use trilith_store::halt::Halt;
+
+use super::write::Outcome;
+use super::{Child, Path, Target, Tree};
+use crate::collection::buffer::Buffer;
+use crate::collection::{Damaged, Nodes};
+
+/// One node of the chain.
+struct Detached {
+    next: u64,
+    trees: Vec<Tree>,
+}
+
+impl Detached {
+    fn pop(nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<Self, Halt> {
+        let bytes = buffer.read(nodes, buffer.detached)?;
+        buffer.remove(buffer.detached, bytes.len());
+        let mut decoder = Decoder::new(&bytes);
+        let (next, mut trees) = (decoder.varint().ok_or(Damaged)?, Vec::new());
+        while !decoder.is_empty() {
+            trees.push(Tree::decode(&mut decoder)?);
+        }
+        Ok(Self { next, trees })
+    }
+
+    fn push(self, buffer: &mut Buffer) {
+        buffer.detached = self.next;
+        if !self.trees.is_empty() {
+            let mut bytes = Vec::new();
+            put_varint(&mut bytes, self.next);
+            self.trees.iter().for_each(|tree| tree.encode(&mut bytes));
+            buffer.detached = buffer.add(bytes.into());
+        }
+    }
+}
+
+impl Path {
+    /// The highest node that begins with this leaf and has at most `max_len` entries, with its depth.
+    fn largest_subtree(&self, max_len: u64) -> Option<(usize, Child)> {
+        let inner = self.inner.iter().enumerate().rev();
+        let leading = inner
+            .take_while(|(_, (_, span))| span.index == 0)
+            .map(|(depth, (node, _))| (depth, node.child));
+        let upwards = std::iter::once((self.inner.len(), self.leaf.child)).chain(leading);
+        upwards.take_while(|(_, child)| child.len <= max_len).last()
+    }
+}
+
+impl Tree {
+    /// If `ranks` are many, detaches the leaves that lie wholly within them. Returns the ranks that those had.
+    pub(in crate::collection) fn detach(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        ranks: &Range<u64>,
+    ) -> Result<Range<u64>, Halt> {
+        if ranks.end - ranks.start <= buffer.limits().node_bytes as u64 / 2 || buffer.is_legacy() {
+            return Ok(0..0);
+        }
+        let first = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
+        let start = match first.before == ranks.start {
+            true => ranks.start,
+            false => first.before + first.leaf.child.len,
+        };
+        let (mut end, mut trees) = (start, Vec::new());
+        while end < ranks.end {
+            let mut path = self.descend(nodes, buffer, Target::Rank(start))?;
+            let Some((depth, root)) = path
+                .largest_subtree(ranks.end - end)
+                .filter(|(_, root)| root.len > 0)
+            else {
+                break;
+            };
+            trees.push(Self {
+                root,
+                height: self.height - depth as u64,
+            });
+            path.inner.truncate(depth);
+            self.ascend(
+                nodes,
+                buffer,
+                path.inner,
+                Outcome::Gone,
+                -(root.len as i64),
+                None,
+            )?;
+            end += root.len;
+        }
+        Detached {
+            next: buffer.detached,
+            trees,
+        }
+        .push(buffer);
+        Ok(start..end)
+    }
+
+    /// Frees a bounded part of the subtrees that were detached last. Returns the keys of their entries.
+    pub(in crate::collection) fn prune(
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+    ) -> Result<Vec<Bytes>, Halt> {
+        buffer.is_pruning = true;
+        let mut detached = Detached::pop(nodes, buffer)?;
+        let (mut keys, mut key_bytes) = (Vec::new(), 0);
+        let (max_nodes, max_bytes) = (
+            4 + buffer.limits().node_bytes / 16,
+            buffer.limits().step_bytes(),
+        );
+        for left in (1..=max_nodes).rev() {
+            let upcoming = detached.trees.iter().rev().take(left);
+            buffer.prefetch(nodes, upcoming.map(|tree| tree.root.node))?;
+            let Some(Self { root, height }) = detached.trees.pop_if(|_| key_bytes <= max_bytes)
+            else {
+                break;
+            };
+            let run = buffer.read_run(nodes, root.node)?;
+            for entry in run.entries() {
+                let entry = entry?;
+                if height > 0 {
+                    detached.trees.push(Self {
+                        root: Child::of(&entry)?,
+                        height: height - 1,
+                    });
+                } else {
+                    let key = buffer.content(nodes, &run, entry.key)?;
+                    key_bytes += key.len() as u64;
+                    keys.push(key);
+                }
+                buffer.free(entry.key)?;
+                buffer.free(entry.value)?;
+            }
+            buffer.remove(root.node, run.size());
+        }
+        detached.push(buffer);
+        Ok(keys)
+    }
+}

@@ -1,0 +1,165 @@
+//! Large results, which the host builds in steps while other commands continue.
+//!
+//! A command on an overlay that would write a large value states a [`Plan`] instead, and ends its transaction or script
+//! without an effect. The host builds the value from the pinned state under a fresh id, and runs everything again. If the
+//! command then states the same plan, it *links* the [`Built`] value to its key, which takes one small write.
+//!
+//! Until then the id counts as garbage, so a crash or a failover leaks nothing. Node 0 has a [`Stamp`], which keeps the
+//! sweep away while the owner lives. A sweep or flush removes it first, and thereby fails all later steps and the link.
+
+use bytes::Bytes;
+use trilith_store::codec::Decoder;
+use trilith_store::halt::Halt;
+
+use super::Command;
+use super::spec::Growth;
+use super::state::WrittenNodes;
+use crate::collection::{
+    Draft, Home, Limits, Merge, NodeKey, NodeWrites, Nodes, ReadPages, Stored, Type,
+};
+
+/// The number of the node that has the stamp.
+pub const STAMP_NODE: u64 = 0;
+
+/// A compressed payload of RESTORE may expand about this much in memory.
+pub(super) const RESTORE_EXPANSION: u64 = 16;
+
+/// What the removal of one element by its name may read and write, in units of the node size.
+pub(super) const NODES_PER_REMOVAL: u64 = 4;
+
+/// A value to be built.
+pub struct Plan {
+    /// A hash of everything that the value depends on.
+    pub fingerprint: u128,
+    pub of: Type,
+    pub home: Home,
+    /// The keys that it is computed from. A write to one of them makes it void.
+    pub sources: Vec<(Home, Bytes)>,
+    /// What earlier commands of the transaction or script have changed in their nodes.
+    pub written: WrittenNodes,
+    pub content: Content,
+}
+
+/// What a value is built from.
+pub enum Content {
+    /// The nodes of the value with this header, as they are.
+    Nodes(Home, Stored),
+    /// Pages. Without a way to merge them, two equal fields or members are an error.
+    Pages(Box<dyn ReadPages>, Option<Merge>),
+}
+
+/// The result of a plan.
+#[derive(Clone, Debug)]
+pub struct Built {
+    pub fingerprint: u128,
+    /// `None` if an element occurred twice.
+    pub draft: Option<Draft>,
+    /// That of the last step.
+    pub stamp: Stamp,
+}
+
+/// What a host and the commands on its overlay exchange.
+#[derive(Default)]
+pub struct Builds {
+    /// Values that are yet to be linked.
+    pub built: Vec<Built>,
+    /// The plan at which the commands have stopped.
+    pub wanted: Option<Plan>,
+    /// The ranges in which values were linked.
+    pub(super) linked: Vec<u16>,
+}
+
+impl Builds {
+    pub fn new(built: Vec<Built>) -> Box<Self> {
+        Box::new(Self {
+            built,
+            ..Self::default()
+        })
+    }
+}
+
+/// Who builds a value, and how many steps are stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stamp {
+    pub owner: u64,
+    pub steps: u64,
+}
+
+impl Stamp {
+    pub(super) fn encode(self) -> Bytes {
+        [self.owner.to_le_bytes(), self.steps.to_le_bytes()]
+            .concat()
+            .into()
+    }
+
+    /// Whether the value with this id has this stamp.
+    pub fn is_on(self, nodes: &dyn Nodes, home: Home, collection: u64) -> Result<bool, Halt> {
+        let node = nodes.find(NodeKey {
+            home,
+            collection,
+            node: STAMP_NODE,
+        })?;
+        Ok(node.as_deref().and_then(Self::decode) == Some(self))
+    }
+
+    pub fn decode(node: &[u8]) -> Option<Self> {
+        let mut decoder = Decoder::new(node);
+        Some(Self {
+            owner: decoder.u64()?,
+            steps: decoder.u64()?,
+        })
+    }
+}
+
+/// One step of a build, as it is logged. The first one allocates the id.
+#[derive(Debug, PartialEq, Eq)]
+pub struct BuildStep {
+    pub database: u8,
+    pub id: u64,
+    /// The stamp that the step expects.
+    pub stamp: Stamp,
+    pub nodes: NodeWrites,
+}
+
+impl Command {
+    /// Whether it writes a value whose size does not follow from the size of its arguments, and can build that in steps.
+    pub fn may_build(&self, limits: Limits) -> bool {
+        match self.unwrapped().1 {
+            Self::Copy { .. } => true,
+            Self::Restore(restore) => {
+                restore.of != Type::String
+                    && restore.value.len() as u64 * RESTORE_EXPANSION > limits.step_bytes()
+            }
+            Self::Exec(transaction) => transaction
+                .commands()
+                .iter()
+                .any(|command| command.may_build(limits)),
+            Self::Call(call) => match call.spec().growth {
+                Growth::Builds => true,
+                Growth::RemovesByName => call.arguments().len() > limits.node_bytes,
+                Growth::Bounded | Growth::Searches | Growth::LongReply => false,
+            },
+            _ => false,
+        }
+    }
+
+    /// Whether it may read all of a value. Only a trial can tell whether that is too much for an entry.
+    pub fn may_read_much(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Call(call) => matches!(call.spec().growth, Growth::Searches | Growth::LongReply),
+            _ => false,
+        }
+    }
+
+    /// A quick test that rules out both of the above for most commands, and for a transaction of them.
+    #[inline]
+    pub fn may_be_large(&self) -> bool {
+        match self.unwrapped().1 {
+            Self::Call(call) => call.spec().growth != Growth::Bounded && call.is_write(),
+            command => matches!(
+                command,
+                Self::Copy { .. } | Self::Restore(_) | Self::Exec(_)
+            ),
+        }
+    }
+}

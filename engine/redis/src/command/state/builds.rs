@@ -1,0 +1,312 @@
+//! Plans and links values that are [built in steps](crate::command::build), and applies those steps.
+
+use std::collections::BTreeSet;
+use std::hash::Hash;
+
+use bytes::Bytes;
+use trilith_store::halt::Halt;
+use xxhash_rust::xxh3::Xxh3Default;
+
+use super::collections::{Origin, Target};
+use super::{State, Stop, Value, is_alive};
+use crate::collection::{
+    self, Collection, Draft, Home, Merge, Nodes, Page, ReadPages, Saved, Type,
+};
+use crate::command::build::{BuildStep, Content, NODES_PER_REMOVAL, Plan, STAMP_NODE, Stamp};
+use crate::command::events::SET;
+use crate::command::keyspace::{census_key, garbage_key, internal_key};
+use crate::command::{Census, Placeholder, Reply};
+
+/// The keys that a large result is computed from, with their records.
+pub(in crate::command) struct Sources(pub(super) Vec<(Home, Bytes, Option<Value>)>);
+
+/// A large result that a command computes page by page.
+pub(in crate::command) struct Computed<H, R> {
+    pub of: Type,
+    /// What it depends on besides the command's name and its sources.
+    pub parameters: H,
+    pub pages: R,
+    pub merge: Option<Merge>,
+}
+
+impl State<'_> {
+    /// The sources of a command that handles so many bytes, if it is to run in steps.
+    pub(in crate::command) fn large_sources(
+        &self,
+        bytes: u64,
+        keys: &[Bytes],
+    ) -> Result<Option<Sources>, Halt> {
+        if !self.builds_at(bytes) {
+            return Ok(None);
+        }
+        let mut sources = Vec::new();
+        for key in keys {
+            let home = self.home(key);
+            let record = self.record(&internal_key(home, key))?;
+            let record = record.filter(|(_, meta)| is_alive(meta.deadline_ms, self.scope.now_ms));
+            sources.push((
+                home,
+                key.clone(),
+                record
+                    .map(|(bytes, meta)| Value::stored(bytes, meta))
+                    .transpose()?,
+            ));
+        }
+        self.if_stable(Sources(sources))
+    }
+
+    /// Whether so many bytes are too many for one step, and the host can take several.
+    pub(super) fn builds_at(&self, bytes: u64) -> bool {
+        // A flush on this overlay would remove the built value.
+        self.builds.is_some()
+            && bytes > self.scope.bounds.limits.step_bytes()
+            && !self.changes.clears()
+    }
+
+    /// `None` if a source got its id on this overlay: it would get another one in the next run.
+    pub(super) fn if_stable(&self, sources: Sources) -> Result<Option<Sources>, Halt> {
+        for (home, _, value) in &sources.0 {
+            let census = self.below.get(&census_key(home.range))?;
+            let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
+            if value.as_ref().and_then(Value::id) > Some(last_id) {
+                return Ok(None);
+            }
+        }
+        Ok(Some(sources))
+    }
+
+    /// Replaces whatever `key` has by a large result. Returns the number of its elements.
+    pub(in crate::command) fn store_computed(
+        &mut self,
+        key: &Bytes,
+        deadline_ms: u64,
+        sources: Sources,
+        computed: Computed<impl Hash, impl ReadPages + 'static>,
+    ) -> Result<u64, Stop> {
+        let content = Content::Pages(Box::new(computed.pages), computed.merge);
+        let draft = self.build(
+            self.home(key),
+            computed.of,
+            sources,
+            computed.parameters,
+            content,
+        )?;
+        self.link(key, deadline_ms, &draft)?;
+        Ok(draft.len)
+    }
+
+    /// The memory beyond which a removal rebuilds its collection. That takes much longer than the removal in place.
+    pub(in crate::command) fn max_removal_bytes(&self) -> u64 {
+        let quota = self.meter.quota().filter(|_| self.builds.is_some());
+        quota.map_or(u64::MAX, |quota| {
+            (quota >> 20)
+                .max(1)
+                .saturating_mul(self.scope.bounds.limits.step_bytes())
+                / 4
+        })
+    }
+
+    /// Removes elements by rebuilding their collection, if they are too many to be removed in place. Returns how many
+    /// were there.
+    #[inline]
+    pub(in crate::command) fn remove_many(
+        &mut self,
+        key: &Bytes,
+        from: &impl Collection,
+        names: &[Bytes],
+    ) -> Result<Option<u64>, Stop> {
+        let touched =
+            (names.len() as u64).saturating_mul(self.scope.bounds.limits.node_bytes as u64);
+        if touched.min(from.bytes()) * NODES_PER_REMOVAL <= self.max_removal_bytes() {
+            return Ok(None);
+        }
+        let (mut sorted, mut is_sorted) = (names.to_vec(), false);
+        self.rebuild(key, from.len(), names, move |name| {
+            // Other writes wait while the command runs, but not while the pages are read.
+            if !std::mem::replace(&mut is_sorted, true) {
+                sorted.sort_unstable();
+            }
+            sorted.binary_search(name).is_err()
+        })
+    }
+
+    /// Rebuilds a collection of `len` elements from those that `keeps` selects. Returns how many it has dropped, or `None`
+    /// if it cannot run in steps.
+    fn rebuild(
+        &mut self,
+        key: &Bytes,
+        len: u64,
+        parameters: impl Hash,
+        mut keeps: impl FnMut(&Bytes) -> bool + Send + Sync + 'static,
+    ) -> Result<Option<u64>, Stop> {
+        let Some(value) = self.get(key)? else {
+            return Ok(None);
+        };
+        let mut all = collection::pages(
+            value.of,
+            self.unseeded_context(self.home(key)),
+            value.into_collection(),
+        )?;
+        self.replace_by_rest(key, len, parameters, move |nodes: &dyn Nodes| {
+            let mut page = all(nodes)?;
+            if let Some(Page::Elements(piece)) = &mut page {
+                piece.retain(&mut keeps);
+            }
+            Ok(page)
+        })
+    }
+
+    /// The same, given the pages of the elements that stay.
+    pub(in crate::command) fn replace_by_rest(
+        &mut self,
+        key: &Bytes,
+        len: u64,
+        parameters: impl Hash,
+        rest: impl ReadPages + 'static,
+    ) -> Result<Option<u64>, Stop> {
+        let sources = self.large_sources(u64::MAX, std::slice::from_ref(key))?;
+        let Some((sources, meta)) = sources.zip(self.meta(key)?) else {
+            return Ok(None);
+        };
+        let draft = self.build(
+            self.home(key),
+            meta.of,
+            sources,
+            parameters,
+            Content::Pages(Box::new(rest), None),
+        )?;
+        if draft.len == 0 {
+            let event = self.row.and_then(|row| row.event);
+            self.store(
+                &self.target(key, Origin::Found),
+                meta.of,
+                Saved::default(),
+                event.as_slice(),
+            )?;
+        } else if draft.len < len {
+            self.link(key, meta.deadline_ms, &draft)?;
+        }
+        Ok(Some(len.saturating_sub(draft.len)))
+    }
+
+    /// The value that the host has built for this plan. If there is none, asks for it and ends the run.
+    pub(super) fn build(
+        &mut self,
+        home: Home,
+        of: Type,
+        Sources(sources): Sources,
+        parameters: impl Hash,
+        content: Content,
+    ) -> Result<Draft, Stop> {
+        let ids: BTreeSet<_> = sources
+            .iter()
+            .filter_map(|(home, _, value)| Some((*home, value.as_ref()?.id()?)))
+            .collect();
+        let written = self.written_nodes(|key| ids.contains(&(key.home, key.collection)))?;
+        let mut hasher = Xxh3Default::new();
+        (self.row.map(|row| row.name), home, parameters, &written).hash(&mut hasher);
+        for (home, _, value) in &sources {
+            (
+                home,
+                value
+                    .as_ref()
+                    .map(|value| (value.of as u8, value.is_large, &value.bytes)),
+            )
+                .hash(&mut hasher);
+        }
+        let fingerprint = hasher.digest128();
+        let mut candidates = self
+            .builds
+            .iter()
+            .flat_map(|builds| builds.built.iter().enumerate().rev());
+        if let Some((index, built)) = candidates.find(|(_, built)| built.fingerprint == fingerprint)
+        {
+            let draft = built
+                .draft
+                .clone()
+                .ok_or(Reply::error("ERR Bad data format"))?;
+            if built.stamp.is_on(self, home, draft.id)? {
+                self.builds.get_or_insert_default().built.remove(index);
+                return Ok(draft);
+            }
+        }
+        let sources = sources
+            .into_iter()
+            .map(|(home, key, _)| (home, key))
+            .collect();
+        self.builds.get_or_insert_default().wanted = Some(Plan {
+            fingerprint,
+            of,
+            home,
+            sources,
+            written,
+            content,
+        });
+        Err(Halt::OverQuota.into())
+    }
+
+    /// Replaces whatever `key` has by a built value.
+    pub(super) fn link(
+        &mut self,
+        key: &Bytes,
+        deadline_ms: u64,
+        draft: &Draft,
+    ) -> Result<(), Stop> {
+        let (home, mut saved) = (self.home(key), Saved::default());
+        if let Some(record) = draft.record.clone() {
+            if record.is_large {
+                self.remove_note(home.range, &garbage_key(home, draft.id))?;
+                saved.nodes.push((STAMP_NODE, None));
+            }
+            saved.record = Some(record.clone());
+            saved.journal = Placeholder {
+                key: key.clone(),
+                home,
+                of: draft.of,
+                record,
+            }
+            .encode();
+            self.builds.get_or_insert_default().linked.push(home.range);
+        }
+        let target = Target {
+            deadline_ms,
+            ..self.target(key, Origin::Created)
+        };
+        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
+        self.store(&target, draft.of, saved, &[event])
+    }
+
+    /// Applies a step of a build. Returns the id, or 0 if the build is void.
+    pub(in crate::command) fn apply_build_step(
+        &mut self,
+        range: u16,
+        step: &BuildStep,
+    ) -> Result<u64, Halt> {
+        let (home, mut id) = (
+            Home {
+                range,
+                database: step.database,
+            },
+            step.id,
+        );
+        if step.stamp.steps == 0 {
+            id = self.new_id(range)?;
+            self.add_garbage(home, id)?;
+        } else if !step.stamp.is_on(self, home, id)? {
+            return Ok(0);
+        }
+        let stamp = Stamp {
+            steps: step.stamp.steps.wrapping_add(1),
+            ..step.stamp
+        };
+        self.put_nodes(
+            home,
+            id,
+            step.nodes
+                .iter()
+                .cloned()
+                .chain([(STAMP_NODE, Some(stamp.encode()))]),
+        );
+        Ok(id)
+    }
+}

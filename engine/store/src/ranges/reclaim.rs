@@ -1,0 +1,63 @@
+//! Frees the disk space of deleted records.
+
+use std::sync::atomic::Ordering::SeqCst;
+
+use super::{Machine, RangeDb};
+use crate::Result;
+use crate::{Runtime, Storage, Work};
+
+impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
+    /// About how many of the [stored bytes](Self::stored_bytes) are deleted or overwritten.
+    pub fn dead_bytes(&self) -> u64 {
+        self.core.tree.dead_bytes()
+    }
+
+    /// Looks for dead records in the background, and has their tables compacted. Call it every few seconds.
+    pub fn reclaim(&self) {
+        if self.core.wal.is_replaying() || self.core.layer.is_surveying.swap(true, SeqCst) {
+            return;
+        }
+        let this = self.clone();
+        self.core.context.spawn(Work::Compaction, async move {
+            if let Err(error) = this.survey().await {
+                tracing::debug!(%error, "cannot reclaim disk space");
+            }
+            this.core.layer.is_surveying.store(false, SeqCst);
+        });
+    }
+
+    async fn survey(&self) -> Result<()> {
+        let tables = self.core.tree.survey().await?;
+        let seq = if tables.is_empty() {
+            0
+        } else {
+            self.flush_applied().await?
+        };
+        self.core.tree.schedule_purge(tables, seq);
+        Ok(())
+    }
+
+    /// Compacts all that was written so far, while writes continue.
+    ///
+    /// # Errors
+    /// Those of a flush or compaction that fails meanwhile.
+    pub async fn compact(&self) -> Result<()> {
+        let seq = self.flush_applied().await?;
+        self.core.tree.compact_gradually(seq).await
+    }
+
+    /// Returns the sequence number up to which it has flushed.
+    async fn flush_applied(&self) -> Result<u64> {
+        let (tree, context) = (&self.core.tree, &self.core.context);
+        let seq = tree.visible_seq();
+        // Otherwise one more frozen memtable would stall writes.
+        tree.await_flush_before(seq + 1).await?;
+        context.check_running()?;
+        let freeze = self.between_entries(|applying| {
+            applying.freeze_unless_empty();
+            Ok(applying.applier().writer.seq())
+        });
+        tree.await_flush_before(freeze.await? + 1).await?;
+        Ok(seq)
+    }
+}
