@@ -57,7 +57,7 @@ impl Bringing<'_> {
         let mut said = std::mem::take(&mut installed.remarks);
         let loaded = match (loaded, &carried, &destination) {
             (Ok(report), Some(carried), Destination::Directory { node, .. }) => {
-                let settled = carried.apply_to_node(node, self.carried).await;
+                let settled = carried.apply_to_node(node.node(), self.carried).await;
                 settled
                     .map(|done| {
                         said.extend(done);

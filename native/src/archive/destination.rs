@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use trilith::command::{Command, Reply};
-use trilith::restore::{Libraries, Sink};
+use trilith::restore::{Bulk, Libraries, NewNode, Sink};
 use trilith::ring::Mode;
 
 use super::live::Live;
-use super::node::{self, Draft, Node};
-use crate::last_map;
+use super::node::{self, Draft};
 use crate::operate::{Problem, advice, count, in_words, put_out};
+use crate::{FileStorage, NativeRuntime, last_map};
 
 /// How it is said where something goes.
 pub struct Where {
@@ -41,7 +41,10 @@ impl Where {
         };
         let draft = Draft::of(into)?;
         let node = node::open(draft.path(), self.memory, self.mode.unwrap_or(of_source)).await?;
-        Ok(Destination::Directory { draft, node })
+        Ok(Destination::Directory {
+            draft,
+            node: NewNode::new(node),
+        })
     }
 }
 
@@ -75,7 +78,7 @@ pub enum Destination {
         /// Removed unless it is finished.
         draft: Draft,
         /// The node in it, which is alone.
-        node: Node,
+        node: NewNode<FileStorage, NativeRuntime>,
     },
     /// A server, by one of its nodes if it is a cluster.
     Server(Live),
@@ -87,6 +90,17 @@ impl Sink for Destination {
             Self::Directory { node, .. } => node.run(batch).await,
             Self::Server(live) => live.run(batch).await,
         }
+    }
+
+    fn bulk(&mut self) -> Option<&mut dyn Bulk> {
+        match self {
+            Self::Directory { node, .. } => node.bulk(),
+            Self::Server(_) => None,
+        }
+    }
+
+    fn is_single_node(&self) -> bool {
+        matches!(self, Self::Directory { .. })
     }
 
     fn mode(&self) -> Mode {
@@ -152,7 +166,7 @@ impl Destination {
             Self::Server(live) => super::libraries::load(&mut live.connection, libraries)
                 .map_err(|error| in_words(&error)),
             Self::Directory { node, .. } => {
-                let proposed = node.propose(libraries.proposal()).await;
+                let proposed = node.node().propose(libraries.proposal()).await;
                 proposed
                     .map(|_| Vec::new())
                     .map_err(|error| error.to_string())
@@ -181,10 +195,22 @@ impl Destination {
                 let keys = keys.map_err(|error| unreached(live.address(), &error))?;
                 Ok((loaded, keys))
             }
-            Self::Directory { draft, node } => {
+            Self::Directory {
+                draft,
+                node: mut new,
+            } => {
+                let finished = if loaded.is_ok() {
+                    new.finish().await
+                } else {
+                    Ok(())
+                };
+                let node = new.node().clone();
+                drop(new);
                 let keys = node.store().dbsize();
                 let view = node.view();
-                let closed = node.close().await.map_err(|error| error.to_string());
+                let closed = finished
+                    .and(node.close().await)
+                    .map_err(|error| error.to_string());
                 let loaded = loaded?;
                 // With this file the node knows its users and functions from its first moment on.
                 let write_map =

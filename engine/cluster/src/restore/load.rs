@@ -201,7 +201,7 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
                 } => {
                     if let Some(key) = self.admit(offset, key)? {
                         self.interpreter
-                            .put(key, Bytes::copy_from_slice(value), deadline_ms)
+                            .load_string(key, value, deadline_ms)
                             .await?;
                     }
                 }
@@ -230,19 +230,21 @@ impl<'a, K: Sink, P: FnMut(Progress) + MaybeSend> Loader<'a, K, P> {
         rdb: &mut rdb::Reader<R>,
     ) -> Result<()> {
         let interpreter = &mut self.interpreter;
-        if !interpreter.begin_collection(key, deadline_ms).await? {
+        let Some(in_sink_ms) = interpreter.begin_collection(key, deadline_ms).await? else {
             return Ok(());
-        }
+        };
         let mut pieces = rdb.pieces();
         while let Some(piece) = pieces.next().await? {
             interpreter
-                .add_piece(key, piece, pieces.deadlines())
+                .load_piece(key, piece, pieces.deadlines())
                 .await?;
         }
         if pieces.has_deadlines() {
             interpreter.unsupported(ELEMENT_DEADLINES, &key.to_string())?;
         }
-        interpreter.set_deadline(key, deadline_ms).await
+        interpreter
+            .end_collection(key, deadline_ms, in_sink_ms)
+            .await
     }
 
     /// Counts an item that is not loaded, or refuses it.

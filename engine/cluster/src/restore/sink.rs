@@ -1,6 +1,8 @@
 //! The destination of what is read.
 
+use bytes::Bytes;
 use trilith_redis::Mode;
+use trilith_redis::archive::rdb::Piece;
 use trilith_redis::command::{Command, Reply};
 use trilith_store::{MaybeSend, Result};
 
@@ -15,8 +17,33 @@ pub trait Sink: MaybeSend {
     /// Any error ends the whole load. A command that cannot be carried out is answered with an error instead.
     fn run(&mut self, batch: Vec<Command>) -> impl Future<Output = Result<Vec<Reply>>> + MaybeSend;
 
+    /// A faster way in for the values of a snapshot, which an empty store offers until its first command.
+    fn bulk(&mut self) -> Option<&mut dyn Bulk> {
+        None
+    }
+
+    /// Whether it is known to be a single node, which renames keys across slots.
+    fn is_single_node(&self) -> bool {
+        false
+    }
+
     /// Decides which keys one command may name. The default suits any sink.
     fn mode(&self) -> Mode {
         Mode::Cluster
     }
+}
+
+/// Takes whole values. Each key is a database and a name.
+pub trait Bulk: MaybeSend {
+    /// Sets a key to a string.
+    fn put_string(&mut self, key: (u8, &[u8]), value: &[u8], deadline_ms: u64) -> Result<()>;
+
+    /// Adds the next piece of a collection.
+    fn add_piece(&mut self, key: (u8, &Bytes), piece: Piece) -> Result<()>;
+
+    /// Ends that collection.
+    fn end_collection(&mut self, key: (u8, &Bytes), deadline_ms: u64) -> Result<()>;
+
+    /// Whether its buffers are full. An empty batch for [`Sink::run`] writes them out.
+    fn is_full(&self) -> bool;
 }

@@ -124,9 +124,9 @@ impl Fill for Stream {
     }
 }
 
-/// Adds items until `add` returns false.
+/// Adds all items, and returns whether `add` was true for each.
 fn all<T>(items: &[T], mut add: impl FnMut(&T) -> Result<bool, Halt>) -> Result<bool, Halt> {
     items
         .iter()
-        .try_fold(true, |so_far, item| Ok(so_far && add(item)?))
+        .try_fold(true, |so_far, item| Ok(add(item)? && so_far))
 }

@@ -41,10 +41,7 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
     }
     for (part, commands) in changes.parts() {
         if let Some(out) = payloads.get_mut(&u32::from(part.range)) {
-            out.push(PART);
-            put_signed(out, part.counts.keys);
-            put_signed(out, part.counts.with_deadline);
-            put_bytes(out, commands);
+            put_part(out, part.counts, commands);
         }
     }
     for &range in state.builds.iter().flat_map(|builds| &builds.linked) {
@@ -72,6 +69,25 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
 /// The payload of an entry without effects. It moves the log's time forward.
 pub fn no_effects_payload() -> Bytes {
     Bytes::from_static(&[EFFECTS])
+}
+
+/// The payload that completes a [bulk load](super::bulk) of a range. Any of its keys may be due.
+pub(super) fn load_payload(
+    writes: impl Iterator<Item = (Vec<u8>, Action)>,
+    counts: Counts,
+) -> Bytes {
+    let mut out = vec![EFFECTS];
+    writes.for_each(|(key, action)| put_write(&mut out, &key, &action));
+    put_part(&mut out, counts, &[]);
+    out.extend([END, 0, 0]);
+    out.into()
+}
+
+fn put_part(out: &mut Vec<u8>, counts: Counts, commands: &[u8]) {
+    out.push(PART);
+    put_signed(out, counts.keys);
+    put_signed(out, counts.with_deadline);
+    put_bytes(out, commands);
 }
 
 fn put_write(out: &mut Vec<u8>, key: &[u8], action: &Action) {

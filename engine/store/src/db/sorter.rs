@@ -7,14 +7,14 @@
 //!
 //! The file has the name of a table that no manifest lists, so it is removed after a crash.
 
-use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
 
 use super::Context;
-use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::codec::{Decoder, put_varint};
+use crate::prefetch::prefetch_all;
 use crate::runtime::{Runtime, Work};
 use crate::storage::{Durability, Object, Reader, Storage, Writer};
 use crate::{Error, Result};
@@ -23,7 +23,7 @@ use crate::{Error, Result};
 pub struct Sorter<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
     run_bytes: usize,
-    /// The records of the next run, and for each the first bytes of its key and its offset.
+    /// The records of the next run, and for each a part of its key and its offset.
     records: Vec<u8>,
     index: Vec<(u64, usize)>,
     file: Option<(Object, S::Writer)>,
@@ -35,34 +35,102 @@ pub struct Sorter<S: Storage, R: Runtime> {
 /// One pass over the sorted records.
 pub struct Sorted<'a, S: Storage> {
     reader: Option<S::Reader>,
-    /// For each run, the rest of its current block and the offsets of the others.
-    runs: Vec<(Bytes, &'a [u64])>,
-    heads: BinaryHeap<Reverse<Head>>,
+    heads: BinaryHeap<Box<Head<'a>>>,
+    /// Whether the first of the heads has been returned.
+    is_taken: bool,
 }
 
-/// The next record of a run. The order of the fields is that of the merge.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Head {
-    prefix: u64,
-    key: Bytes,
+/// A run that has records left. The one with the next record is the greatest.
+struct Head<'a> {
     run: usize,
-    value: Bytes,
+    /// The rest of its current block, and the offsets of the others.
+    block: Bytes,
+    offsets: &'a [u64],
+    /// Where the key and the value of the block's first record are.
+    key: std::ops::Range<usize>,
+    value: std::ops::Range<usize>,
 }
 
-/// The key, the value and the length of the first record.
-fn split(records: &[u8]) -> Option<(&[u8], &[u8], usize)> {
-    let mut decoder = Decoder::new(records);
-    Some((
-        decoder.bytes()?,
-        decoder.bytes()?,
-        records.len() - decoder.rest().len(),
-    ))
+impl Head<'_> {
+    fn key(&self) -> &[u8] {
+        &self.block[self.key.clone()]
+    }
+
+    /// Moves to the next record of the block. False if there is none.
+    fn advance(&mut self) -> bool {
+        self.block.advance(self.value.end);
+        let mut decoder = Decoder::new(&self.block);
+        let mut field = || {
+            let len = decoder.bytes().map_or(0, <[u8]>::len);
+            let end = self.block.len() - decoder.rest().len();
+            end - len..end
+        };
+        (self.key, self.value) = (field(), field());
+        !self.block.is_empty()
+    }
+
+    /// Moves to the first record of the next block. False if there is none.
+    async fn refill(&mut self, reader: Option<&impl Reader>) -> Result<bool> {
+        if let (Some(reader), &[start, end, ..]) = (reader, self.offsets) {
+            let len = (end - start) as u32;
+            let mut block = match reader.read_now(start, len) {
+                Some(read) => read?,
+                None => reader.read_at(start, len).await?,
+            };
+            if block.split_off(block.len() - size_of::<u32>()).get_u32_le()
+                != crc32fast::hash(&block)
+            {
+                return Err(Error::corrupt(
+                    "reading a temporary file",
+                    "checksum mismatch",
+                ));
+            }
+            (self.block, self.offsets) = (block, &self.offsets[1..]);
+        }
+        Ok(self.advance())
+    }
 }
+
+impl Ord for Head<'_> {
+    fn cmp(&self, other: &Self) -> std::cmp::Ordering {
+        (other.key(), other.run).cmp(&(self.key(), self.run))
+    }
+}
+
+impl PartialOrd for Head<'_> {
+    fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Head<'_> {
+    fn eq(&self, other: &Self) -> bool {
+        self.run == other.run
+    }
+}
+
+impl Eq for Head<'_> {}
 
 fn prefix_of(key: &[u8]) -> u64 {
     let (mut prefix, len) = ([0; 8], key.len().min(8));
     prefix[..len].copy_from_slice(&key[..len]);
     u64::from_be_bytes(prefix)
+}
+
+/// Sorts records whose keys share their first `depth` bytes, eight bytes at a time. Comparing whole keys would miss the
+/// processor's cache at every step.
+fn sort(records: &[u8], index: &mut [(u64, usize)], depth: usize) {
+    let key = |offset: usize| Decoder::new(&records[offset..]).bytes().unwrap_or_default();
+    if index.len() < 8 || depth > 64 {
+        return index.sort_unstable_by_key(|&(_, offset)| (key(offset), offset));
+    }
+    for (prefix, offset) in &mut *index {
+        *prefix = prefix_of(key(*offset).get(depth..).unwrap_or_default());
+    }
+    index.sort_unstable_by_key(|&(prefix, _)| prefix);
+    for group in index.chunk_by_mut(|one, other| one.0 == other.0) {
+        sort(records, group, depth + 8);
+    }
 }
 
 impl<S: Storage, R: Runtime> Sorter<S, R> {
@@ -79,19 +147,18 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         }
     }
 
-    /// Adds a record whose key consists of these parts. Call [`Self::spill_if_full`] from time to time.
-    pub fn push(&mut self, key: &[&[u8]], value: &[u8]) {
-        let offset = self.records.len();
-        put_varint(
-            &mut self.records,
-            key.iter().map(|part| part.len() as u64).sum(),
-        );
-        let key_start = self.records.len();
-        key.iter()
-            .for_each(|part| self.records.extend_from_slice(part));
-        self.index
-            .push((prefix_of(&self.records[key_start..]), offset));
-        put_bytes(&mut self.records, value);
+    /// Adds a record whose key and value consist of these parts. Call [`Self::spill_if_full`] from time to time.
+    pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) {
+        self.index.push((0, self.records.len()));
+        for parts in [key, value] {
+            put_varint(
+                &mut self.records,
+                parts.iter().map(|part| part.len() as u64).sum(),
+            );
+            parts
+                .iter()
+                .for_each(|part| self.records.extend_from_slice(part));
+        }
     }
 
     fn block_bytes(&self) -> usize {
@@ -103,31 +170,35 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
     /// # Errors
     /// Those of storage.
     pub async fn spill_if_full(&mut self) -> Result<()> {
-        // The merge holds a block of each run.
-        let max_bytes = self.run_bytes.max(self.runs.len() * self.block_bytes());
-        match self.records.len() + size_of_val(&self.index[..]) > max_bytes {
+        match self.is_full() {
             true => self.spill().await,
             false => Ok(()),
         }
     }
 
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        // The merge holds a block of each run.
+        let max_bytes = self.run_bytes.max(self.runs.len() * self.block_bytes());
+        self.records.len() + size_of_val(&self.index[..]) > max_bytes
+    }
+
     fn sort(&mut self) {
-        let key = |offset: usize| (Decoder::new(&self.records[offset..]).bytes(), offset);
-        self.index.sort_unstable_by(|one, other| {
-            one.0
-                .cmp(&other.0)
-                .then_with(|| key(one.1).cmp(&key(other.1)))
-        });
+        sort(&self.records, &mut self.index, 0);
     }
 
     /// Takes the records at the front of `index`, until they have `bytes`.
     fn block(records: &[u8], index: &mut &[(u64, usize)], bytes: usize) -> Vec<u8> {
-        let mut block = Vec::new();
+        let mut block = Vec::with_capacity(records.len().min(bytes) + 256);
         while block.len() <= bytes
             && let Some(&(_, offset)) = index.split_off_first()
         {
-            let (.., len) = split(&records[offset..]).expect("it was pushed");
-            block.extend_from_slice(&records[offset..offset + len]);
+            if let Some(&(_, ahead)) = index.get(8) {
+                prefetch_all(&records[ahead..records.len().min(ahead + 192)]);
+            }
+            let mut decoder = Decoder::new(&records[offset..]);
+            let _record = (decoder.bytes(), decoder.bytes());
+            block.extend_from_slice(&records[offset..records.len() - decoder.rest().len()]);
         }
         block
     }
@@ -163,29 +234,36 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
     /// # Errors
     /// Those of storage.
     pub async fn sorted(&mut self) -> Result<Sorted<'_, S>> {
-        let mut sorted = Sorted {
-            reader: None,
-            runs: Vec::new(),
-            heads: BinaryHeap::new(),
-        };
+        let (mut reader, mut runs, mut heads) = (None, Vec::new(), BinaryHeap::new());
         if let Some(object) = self.file.as_ref().map(|(object, _)| object.clone()) {
             self.spill().await?;
             (self.records, self.index) = Default::default();
-            sorted.reader = Some(self.context.storage().open(object).await?);
-            sorted
-                .runs
-                .extend(self.runs.iter().map(|offsets| (Bytes::new(), &offsets[..])));
+            reader = Some(self.context.storage().open(object).await?);
+            runs.extend(self.runs.iter().map(|offsets| (Bytes::new(), &offsets[..])));
         } else {
             self.sort();
-            sorted.runs.push((
+            runs.push((
                 Self::block(&self.records, &mut &self.index[..], usize::MAX).into(),
                 &[],
             ));
         }
-        for run in 0..sorted.runs.len() {
-            sorted.advance(run).await?;
+        for (run, (block, offsets)) in runs.into_iter().enumerate() {
+            let mut head = Box::new(Head {
+                run,
+                block,
+                offsets,
+                key: 0..0,
+                value: 0..0,
+            });
+            if head.refill(reader.as_ref()).await? {
+                heads.push(head);
+            }
         }
-        Ok(sorted)
+        Ok(Sorted {
+            reader,
+            heads,
+            is_taken: false,
+        })
     }
 }
 
@@ -202,53 +280,27 @@ impl<S: Storage, R: Runtime> Drop for Sorter<S, R> {
 }
 
 impl<S: Storage> Sorted<'_, S> {
-    /// The key that comes next.
-    pub fn peek(&self) -> Option<&Bytes> {
-        self.heads.peek().map(|Reverse(head)| &head.key)
-    }
-
-    /// The next key and value.
+    /// The next key and value, which stay the next until [`Self::consume`] is called.
     ///
     /// # Errors
     /// Those of storage.
-    pub async fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        let Some(Reverse(head)) = self.heads.pop() else {
-            return Ok(None);
-        };
-        self.advance(head.run).await?;
-        Ok(Some((head.key, head.value)))
+    #[inline]
+    pub async fn peek(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        if std::mem::take(&mut self.is_taken)
+            && let Some(mut head) = self.heads.peek_mut()
+            && !head.advance()
+            && !Box::pin(head.refill(self.reader.as_ref())).await?
+        {
+            std::collections::binary_heap::PeekMut::pop(head);
+        }
+        Ok(self
+            .heads
+            .peek()
+            .map(|head| (head.key(), &head.block[head.value.clone()])))
     }
 
-    async fn advance(&mut self, run: usize) -> Result<()> {
-        let (block, offsets) = &mut self.runs[run];
-        if block.is_empty()
-            && let (Some(reader), &[start, end, ..]) = (&self.reader, *offsets)
-        {
-            let len = (end - start) as u32;
-            *block = match reader.read_now(start, len) {
-                Some(read) => read?,
-                None => Box::pin(reader.read_at(start, len)).await?,
-            };
-            *offsets = &offsets[1..];
-            if block.split_off(block.len() - size_of::<u32>()).get_u32_le()
-                != crc32fast::hash(block)
-            {
-                return Err(Error::corrupt(
-                    "reading a temporary file",
-                    "checksum mismatch",
-                ));
-            }
-        }
-        if let Some((key, value, len)) = split(block) {
-            let head = Head {
-                prefix: prefix_of(key),
-                key: block.slice_ref(key),
-                run,
-                value: block.slice_ref(value),
-            };
-            self.heads.push(Reverse(head));
-            block.advance(len);
-        }
-        Ok(())
+    /// Passes the record that [`Self::peek`] has returned.
+    pub fn consume(&mut self) {
+        self.is_taken = true;
     }
 }

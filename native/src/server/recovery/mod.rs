@@ -288,7 +288,7 @@ async fn load(
         store: to_be_loaded(founding.store.clone()),
         ..founding.clone()
     };
-    let mut node = node::open(draft, founding).await?;
+    let node = node::open(draft, founding).await?;
     if let Some(map) = map {
         node.propose(users_of(map)).await?;
     }
@@ -297,7 +297,9 @@ async fn load(
         ..restore::Options::default()
     };
     let loading = async {
-        let mut report = recovery.load(options, &mut node, teller("loading")).await?;
+        let mut sink = restore::NewNode::new(node.clone());
+        let mut report = recovery.load(options, &mut sink, teller("loading")).await?;
+        sink.finish().await?;
         if let Some(map) = map {
             report.libraries = Libraries::of_map(map);
         }

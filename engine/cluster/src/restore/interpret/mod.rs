@@ -8,6 +8,7 @@ mod databases;
 mod deadlines;
 mod elements;
 mod output;
+mod snapshot;
 mod unknown;
 mod values;
 

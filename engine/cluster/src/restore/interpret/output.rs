@@ -23,6 +23,12 @@ pub(super) struct Batch {
     bytes: usize,
 }
 
+impl Batch {
+    pub(super) fn is_empty(&self) -> bool {
+        self.commands.is_empty()
+    }
+}
+
 impl<K: Sink> Interpreter<'_, K> {
     /// Adds a command to the batch. Its database is one that Trilith has.
     pub(super) async fn send(&mut self, database: u64, command: Command) -> Result<()> {

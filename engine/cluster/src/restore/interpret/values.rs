@@ -24,6 +24,16 @@ pub(super) struct Transfer {
     replaces: bool,
 }
 
+impl Hold {
+    /// The least at which the deadline of this string is held.
+    pub(super) fn of_string(value: &[u8]) -> Self {
+        match value.len() {
+            ..=SHORT_STRING_BYTES => Self::Everything,
+            _ => Self::Collections,
+        }
+    }
+}
+
 impl<K: Sink> Interpreter<'_, K> {
     /// Sets a key to a string.
     pub(in crate::restore) async fn put(
@@ -32,11 +42,7 @@ impl<K: Sink> Interpreter<'_, K> {
         value: Bytes,
         deadline_ms: u64,
     ) -> Result<()> {
-        let held_from = match value.len() {
-            ..=SHORT_STRING_BYTES => Hold::Everything,
-            _ => Hold::Collections,
-        };
-        let expiry = match self.deadline_for_sink(&key, deadline_ms, held_from) {
+        let expiry = match self.deadline_for_sink(&key, deadline_ms, Hold::of_string(&value)) {
             None => return self.delete(&key).await,
             Some(0) => Expiry::Clear,
             Some(deadline_ms) => Expiry::Set(at(deadline_ms)),
@@ -53,29 +59,21 @@ impl<K: Sink> Interpreter<'_, K> {
             .await
     }
 
-    /// Removes a key in whose place a collection is to be written. False if that has expired for good.
-    pub(in crate::restore) async fn begin_collection(
+    /// Leaves the expired elements of a piece out, or has them removed after the last command.
+    pub(super) fn expire_elements(
         &mut self,
         key: &Key,
-        deadline_ms: u64,
-    ) -> Result<bool> {
-        self.delete(key).await?;
-        Ok(self
-            .deadline_for_sink(key, deadline_ms, Hold::Collections)
-            .is_some())
-    }
-
-    /// Adds the next piece to a collection. Its expired elements are left out, or removed after the last command.
-    pub(in crate::restore) async fn add_piece(
-        &mut self,
-        key: &Key,
-        mut piece: Piece,
+        piece: &mut Piece,
         deadlines: &[ElementDeadline],
-    ) -> Result<()> {
+    ) {
         match self.hold {
             Hold::Nothing => piece.remove_expired(deadlines, self.now_ms),
-            _ => self.hold_elements(key, &piece, deadlines),
+            _ => self.hold_elements(key, piece, deadlines),
         }
+    }
+
+    /// Adds the next piece to a collection.
+    pub(super) async fn send_piece(&mut self, key: &Key, piece: Piece) -> Result<()> {
         for words in piece.commands(&key.name) {
             let command = self.parsed(words)?;
             self.send(key.database, command).await?;
@@ -138,7 +136,10 @@ impl<K: Sink> Interpreter<'_, K> {
         self.delete(&key).await?;
         loop {
             match pieces.next_piece() {
-                Ok(Some(piece)) => self.add_piece(&key, piece, pieces.deadlines()).await?,
+                Ok(Some(mut piece)) => {
+                    self.expire_elements(&key, &mut piece, pieces.deadlines());
+                    self.send_piece(&key, piece).await?;
+                }
                 // A RESTORE with deadlines of elements has been counted as unsupported already.
                 Ok(None) | Err(NotRestored::Deadlines) => break,
                 Err(why) => return Err(self.unreadable(why)),
@@ -187,8 +188,7 @@ impl<K: Sink> Interpreter<'_, K> {
         Some(transfer)
     }
 
-    /// Applies a transfer. A cluster takes none between slots, and no node one that copies a large collection, so the
-    /// value is read and written anew unless it is renamed within its slot.
+    /// Applies a transfer. A cluster takes none between slots, so there the value is read and written again.
     pub(super) async fn transfer(&mut self, transfer: Transfer) -> Result<()> {
         let Transfer {
             from,
@@ -210,7 +210,8 @@ impl<K: Sink> Interpreter<'_, K> {
             self.drop_unknown(&to).await?;
         } else if removes_source
             && from.database == to.database
-            && self.sink.mode().slot_of(&from.name) == self.sink.mode().slot_of(&to.name)
+            && (self.sink.is_single_node()
+                || self.sink.mode().slot_of(&from.name) == self.sink.mode().slot_of(&to.name))
         {
             self.expiring.extend(expiring.map(|all| (to.clone(), all)));
             return self.rename(from, to).await;

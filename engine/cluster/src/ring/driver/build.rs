@@ -192,7 +192,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         let mut map = MapDraft::new(self.draft.clone());
         let (mut by_hash, mut by_score) = (self.sorter(), self.sorter());
         while let Some(page) = self.read(&mut *read).await? {
-            map.entries(&page, |key, value| by_hash.push(key, value));
+            map.entries(&page, |key, value| by_hash.push(key, &[value]));
             by_hash.spill_if_full().await?;
         }
         let mut sorted = by_hash.sorted().await?;
@@ -240,12 +240,13 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
         self.proceed().await?;
         let (mut entries, mut bytes) = (Vec::new(), 0);
         while bytes < self.entry_bytes()
-            && let Some((key, mut value)) = sorted.next().await?
+            && let Some((key, value)) = sorted.peek().await?
         {
-            while sorted.peek() == Some(&key)
-                && let Some((_, other)) = sorted.next().await?
-            {
-                value = map.merge(merge.ok_or(Aborted::Duplicate)?, &value, &other);
+            let (key, mut value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
+            sorted.consume();
+            while let Some((_, other)) = sorted.peek().await?.filter(|(next, _)| *next == key) {
+                value = map.merge(merge.ok_or(Aborted::Duplicate)?, &value, other);
+                sorted.consume();
             }
             bytes += ITEM_BYTES + (key.len() + value.len()) as u64;
             entries.push((key, value));

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
+use trilith_redis::command::Reply;
 
 use super::Driver;
 use super::clients::Op;
@@ -18,6 +19,13 @@ use trilith_store::{Runtime, Storage};
 const MAX_SWEEP_WAIT_MS: u64 = 30_000;
 
 impl<S: Storage, R: Runtime> Driver<S, R> {
+    /// Logs an entry that is no client's command.
+    pub(crate) async fn log_payload(&self, range: RangeId, payload: Bytes) -> Reply {
+        self.inner
+            .run_op(Op::own(range, payload), Consistency::default())
+            .await
+    }
+
     /// Frees the disk space of everything that was deleted or overwritten on this node.
     ///
     /// # Errors

@@ -13,7 +13,8 @@ use super::view::View;
 use super::writer::IN_MEMTABLE;
 use crate::lsm::compaction::below::Below;
 use crate::lsm::compaction::filter::Retain;
-use crate::lsm::levels::{Deadlines, Edit, Span, TableMeta, ValuesFile, ValuesRef};
+use crate::lsm::compaction::targets;
+use crate::lsm::levels::{Deadlines, Edit, LAST, Span, TableMeta, ValuesFile, ValuesRef};
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::lsm::sstable::{Compression, TableOptions, TableSummary, TableWriter};
 use crate::lsm::values::{ValueRef, ValuesWriter};
@@ -153,7 +154,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
             self.end_table(Some(record.key)).await?;
         }
         if self.table.is_none() {
-            self.table = Some(self.begin_table().await?);
+            self.table = Some(self.begin_table(record.key).await?);
         }
         let rewritten = match record.kind {
             Kind::PutSeparated(_) => self.place_large(record.value, record.seq).await?,
@@ -207,7 +208,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
     async fn end_last(&mut self, end: Option<&[u8]>) -> Result<()> {
         let rest = self.deletes.clip(&self.table_start, end);
         if self.table.is_none() && !rest.is_empty() {
-            self.table = Some(self.begin_table().await?);
+            self.table = Some(self.begin_table(&[]).await?);
         }
         self.end_table(end).await?;
         if let Some((id, values)) = self.values.take() {
@@ -220,13 +221,17 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         Ok(())
     }
 
-    async fn begin_table(&mut self) -> Result<TableWriter<S::Writer>> {
+    async fn begin_table(&mut self, first_key: &[u8]) -> Result<TableWriter<S::Writer>> {
         let id = self.tree.context.new_id();
         let writer = self.tree.context.storage.create(Object::Table(id)).await?;
         self.created.push(Object::Table(id));
         (self.handed, self.breathed) = (0, 0);
         let options = TableOptions {
-            compression: self.compression(),
+            compression: if self.is_short_lived(first_key) {
+                Compression::None
+            } else {
+                self.compression()
+            },
             created_ms: self.tree.context.runtime.wall_ms(),
             creator: match self.level {
                 0 => "flush".into(),
@@ -235,6 +240,20 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
             ..TableOptions::default()
         };
         Ok(TableWriter::new(writer, id, options))
+    }
+
+    /// Whether a table is in one of the two top levels, which are small and rewritten all the time. It must overlap the last
+    /// level, or it could be moved there as it is.
+    fn is_short_lived(&self, first_key: &[u8]) -> bool {
+        if self.tree.context.policy.compresses_top_levels
+            || matches!(self.large, LargeValues::Given(_))
+        {
+            return false;
+        }
+        let (levels, options) = (&self.tree.view().levels, self.tree.compactions.options());
+        self.level <= targets(levels, options).base.min(LAST - 1)
+            && levels.bytes(LAST) > options.base_bytes / 4
+            && levels.holding(first_key).any(|(level, _)| level == LAST)
     }
 
     fn compression(&self) -> Compression {

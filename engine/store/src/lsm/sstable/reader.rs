@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::block::Block;
 use super::block_cursor::BlockCursor;
 use super::cursor::{CursorOptions, TableCursor};
-use super::filter::may_hold;
+use super::filter::{LINE_BYTES, may_hold};
 use super::footer::Footer;
 use super::frame::unseal;
 use super::index::Handle;
@@ -208,6 +208,22 @@ impl<R: Reader> Table<R> {
         let (number, line) = self.0.footer.filter.locate(hash);
         let block = self.0.pins.filter(number);
         block.is_some_and(|block| matches!(may_hold(block, line, hash), Ok(false)))
+    }
+
+    /// Prefetches the line of its filter that a get will ask, if the table keeps that in memory.
+    #[inline]
+    pub(crate) fn prefetch_filter(&self, hash: u64) {
+        let (number, line) = self.0.footer.filter.locate(hash);
+        if let Some(line) = self
+            .0
+            .pins
+            .filter(number)
+            .and_then(|block| block.as_chunks::<LINE_BYTES>().0.get(line))
+        {
+            // Blocks are not aligned, so it may lie in two cache lines.
+            crate::prefetch::prefetch(&line[0]);
+            crate::prefetch::prefetch(&line[LINE_BYTES - 1]);
+        }
     }
 
     /// A cursor over its records.

@@ -30,7 +30,7 @@ use crate::ring::effect::Outcome;
 use crate::ring::ids::RangeId;
 use crate::ring::node::Origin;
 use batch::Batch;
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::{Command, Reply, Task};
 use trilith_redis::slot::RANGE_COUNT;
 use trilith_store::turns::Turns;
 use trilith_store::{Runtime, Storage};
@@ -166,6 +166,11 @@ impl Progress {
     }
 }
 
+/// Boxes a task and hides its type. Otherwise the futures of callers would be nested too deeply for the compiler.
+fn erased<'a>(task: impl Task + 'a) -> std::pin::Pin<Box<dyn Task + 'a>> {
+    Box::pin(task)
+}
+
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Answers commands that need an overlay, in their order, until the backlog is full.
     pub(super) async fn execute_scripts(
@@ -241,7 +246,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         is_slow: bool,
     ) -> Result<Progress, Outcome> {
         match is_slow {
-            true => Box::pin(self.run_slow(reach, &job)).await,
+            true => erased(self.run_slow(reach, &job)).await,
             false => self.run_in_turn(reach, &job).await,
         }
         job.take_result()
@@ -263,7 +268,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
         }
         if !jobs.is_empty() {
-            Box::pin(self.run_jobs(reach, &jobs, false)).await;
+            erased(self.run_jobs(reach, &jobs, false)).await;
         }
     }
 

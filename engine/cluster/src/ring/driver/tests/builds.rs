@@ -25,7 +25,7 @@ impl Cluster {
     }
 
     /// The number of values that have nodes, once the sweep has had time to end.
-    fn values_with_nodes(&self, place: usize) -> usize {
+    pub(super) fn values_with_nodes(&self, place: usize) -> usize {
         self.pass(4_000);
         let mut records = self
             .node(place)

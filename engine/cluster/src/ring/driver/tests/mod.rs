@@ -13,6 +13,7 @@ mod failures;
 mod forwarding;
 mod full_disk;
 mod large_values;
+mod load;
 mod map;
 mod memory;
 mod pages;
