@@ -21,7 +21,7 @@ const TINY: Limits = Limits {
 
 /// For each type: the commands that add element number `#` to the key `k`, and commands that read and change it.
 #[rustfmt::skip]
-pub const COMMANDS: [(&str, &str); 6] = [
+pub const COMMANDS: [(&str, &str); 7] = [
     ("PFADD k e#", "PFCOUNT k; PFADD k a b c; PFMERGE {k}m k; PFCOUNT k {k}m"),
     ("RPUSH k e#", "LRANGE k 0 -1; LINDEX k 7; LPOS k e9 RANK -1; LSET k 3 x; LINSERT k BEFORE e8 y; LPUSH k a b; \
         LREM k -2 e5; LMOVE k k LEFT RIGHT; RPOP k 3; SORT k ALPHA; LTRIM k 2 -3"),
@@ -37,6 +37,7 @@ pub const COMMANDS: [(&str, &str); 6] = [
         XPENDING k g; XPENDING k g - + 10 c; XADD k * f v; XREADGROUP GROUP g d STREAMS k >; \
         XREADGROUP GROUP g c STREAMS k 0; XCLAIM k g d 0 2-1; XDEL k 3-1; XAUTOCLAIM k g e 0 0 COUNT 5; XACK k g 1-1; \
         XTRIM k MAXLEN 4; XGROUP DELCONSUMER k g c; XGROUP DESTROY k g"),
+    ("SETRANGE k #00 e#", "STRLEN k; GETRANGE k 90 2000; BITCOUNT k 0 5000; SETBIT k 9000 1; BITFIELD k INCRBY u9 1020 1; APPEND k x"),
 ];
 
 /// Commands for a key of any type. With another database and a new large collection, they use the census too.

@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use trilith::random::Random;
 
 use crate::differential::template::Template;
-use crate::differential::{collections, keys, scripts, sorted_sets, streams, strings};
+use crate::differential::{collections, keys, large, scripts, sorted_sets, streams, strings};
 
 pub type Words = Vec<Vec<u8>>;
 
@@ -27,6 +27,7 @@ static FAMILIES: LazyLock<Vec<Vec<(usize, Template)>>> = LazyLock::new(|| {
         sorted_sets::GEO,
         streams::TEMPLATES,
         scripts::TEMPLATES,
+        large::TEMPLATES,
     ];
     let parse = |&(weight, text)| (weight, Template::parse(text));
     families
@@ -43,6 +44,7 @@ static RULES: LazyLock<BTreeMap<&str, Template>> = LazyLock::new(|| {
         sorted_sets::RULES,
         streams::RULES,
         scripts::RULES,
+        large::RULES,
     ]
     .concat()
     {

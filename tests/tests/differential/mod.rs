@@ -9,6 +9,7 @@ mod descriptions;
 mod dumps;
 mod generator;
 mod keys;
+mod large;
 mod replies;
 mod run;
 mod scripts;

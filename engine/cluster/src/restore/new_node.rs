@@ -19,7 +19,7 @@ use super::{Bulk, Sink};
 use crate::ring::driver::Driver;
 
 /// The size of a sorted run. Larger ones are sorted more slowly than more of them are merged.
-const MAX_RUN_BYTES: u64 = 32 << 20;
+const MAX_RUN_BYTES: u64 = 16 << 20;
 
 /// A node that is alone, keeps no archive, and has never had a key.
 pub struct NewNode<S: Storage, R: Runtime> {

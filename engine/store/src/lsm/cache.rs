@@ -8,7 +8,7 @@
 //! simulator replays its evictions.
 
 use std::hash::{BuildHasher, Hash, Hasher};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -121,6 +121,10 @@ pub struct BlockCacheStats {
 #[derive(Debug)]
 pub struct BlockCache {
     blocks: Cache<Key, CachedBlock, ByMemory, FixedHasher, DefaultLifecycle<Key, CachedBlock>>,
+    /// Fingerprints of the blocks that were not admitted lately.
+    rejected: Box<[AtomicU16]>,
+    /// The size of the blocks that were offered, until it reaches the capacity.
+    offered_bytes: AtomicU64,
     hits: Striped,
     misses: Striped,
     /// Bytes reserved; changed under the lock of `set_aside`.
@@ -144,6 +148,10 @@ impl BlockCache {
         let lifecycle = DefaultLifecycle::default();
         Self {
             blocks: Cache::with_options(options, ByMemory, FixedHasher::default(), lifecycle),
+            rejected: (0..(expected / 4).clamp(64, 1 << 16))
+                .map(|_| AtomicU16::new(0))
+                .collect(),
+            offered_bytes: AtomicU64::new(0),
             hits: Striped::default(),
             misses: Striped::default(),
             pinned: AtomicU64::new(0),
@@ -225,6 +233,23 @@ impl BlockCache {
 
     pub(crate) fn insert(&self, table: u64, offset: u64, block: CachedBlock) {
         self.blocks.insert(Key { table, offset }, block);
+    }
+
+    /// Inserts a block that is cheap to read again. Once the cache is full, that takes a second offer: random reads would
+    /// otherwise spend their time on evicting blocks that no one has used.
+    pub(crate) fn offer(&self, table: u64, offset: u64, block: &CachedBlock) {
+        let hash = FixedHasher::default().hash_one(Key { table, offset });
+        let (slot, print) = (
+            &self.rejected[(hash >> 32) as usize % self.rejected.len()],
+            hash as u16,
+        );
+        if self.offered_bytes.load(Ordering::Relaxed) < self.capacity() {
+            self.offered_bytes
+                .fetch_add(block.bytes().len() as u64, Ordering::Relaxed);
+        } else if slot.load(Ordering::Relaxed) != print {
+            return slot.store(print, Ordering::Relaxed);
+        }
+        self.insert(table, offset, block.clone());
     }
 
     /// Drops every block of a table that is gone. Looks at every block held: call it once a table, off

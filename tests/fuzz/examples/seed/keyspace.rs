@@ -70,6 +70,8 @@ pub fn payload() -> Vec<Vec<u8>> {
     seeds.extend([
         metered,
         vec![11],
+        vec![13, 64, 0, b'k'],
+        vec![14, 0, 0, 7, 0, 1, 1, 1, b'n', 2, 0],
         b"\x03\x05\x01k\x06\x01x".to_vec(),
         b"\x05\x01\x05\x01k".to_vec(),
         vec![6, 0, 1, 4, 3, 1, 2, 3, 0, 2, 0, 1, 1],

@@ -297,5 +297,8 @@ fn a_deep_tree_and_a_deque_share_a_buffer() {
     assert_eq!(deque.range(n, b, 0..STEPS).unwrap(), model);
     tree.remove_range(n, b, 0..STEPS).unwrap();
     deque.remove_range(n, b, 0..STEPS).unwrap();
+    while b.detached != 0 {
+        Tree::prune(n, b).unwrap();
+    }
     assert_eq!((b.node_bytes(), b.changed_nodes()), (0, 0));
 }

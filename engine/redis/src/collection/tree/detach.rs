@@ -14,8 +14,9 @@ use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
 use super::write::Outcome;
-use super::{Child, Path, Target, Tree};
+use super::{Child, Node, Target, Tree, choose};
 use crate::collection::buffer::Buffer;
+use crate::collection::run::Span;
 use crate::collection::{Damaged, Nodes};
 
 /// One node of the chain.
@@ -47,18 +48,6 @@ impl Detached {
     }
 }
 
-impl Path {
-    /// The highest node that begins with this leaf and has at most `max_len` entries, with its depth.
-    fn largest_subtree(&self, max_len: u64) -> Option<(usize, Child)> {
-        let inner = self.inner.iter().enumerate().rev();
-        let leading = inner
-            .take_while(|(_, (_, span))| span.index == 0)
-            .map(|(depth, (node, _))| (depth, node.child));
-        let upwards = std::iter::once((self.inner.len(), self.leaf.child)).chain(leading);
-        upwards.take_while(|(_, child)| child.len <= max_len).last()
-    }
-}
-
 impl Tree {
     /// If `ranks` are many, detaches the leaves that lie wholly within them. Returns the ranks that those had.
     pub(in crate::collection) fn detach(
@@ -67,7 +56,9 @@ impl Tree {
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<Range<u64>, Halt> {
-        if ranks.end - ranks.start <= buffer.limits().node_bytes as u64 / 2 || buffer.is_legacy() {
+        if ranks.end - ranks.start <= buffer.limits().node_bytes.max(16) as u64 / 2
+            || buffer.is_legacy()
+        {
             return Ok(0..0);
         }
         let first = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
@@ -77,26 +68,14 @@ impl Tree {
         };
         let (mut end, mut trees) = (start, Vec::new());
         while end < ranks.end {
-            let mut path = self.descend(nodes, buffer, Target::Rank(start))?;
-            let Some((depth, root)) = path
-                .largest_subtree(ranks.end - end)
-                .filter(|(_, root)| root.len > 0)
+            let mut path = Vec::new();
+            let Some(tree @ Self { root, .. }) =
+                self.subtree_at(nodes, buffer, start, ranks.end - end, &mut path)?
             else {
                 break;
             };
-            trees.push(Self {
-                root,
-                height: self.height - depth as u64,
-            });
-            path.inner.truncate(depth);
-            self.ascend(
-                nodes,
-                buffer,
-                path.inner,
-                Outcome::Gone,
-                -(root.len as i64),
-                None,
-            )?;
+            trees.push(tree);
+            self.ascend(nodes, buffer, path, Outcome::Gone, -(root.len as i64), None)?;
             end += root.len;
         }
         Detached {
@@ -105,6 +84,29 @@ impl Tree {
         }
         .push(buffer);
         Ok(start..end)
+    }
+
+    /// The largest subtree that begins at `rank` and has at most `max_len` entries. Reads only the `path` above it.
+    fn subtree_at(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        rank: u64,
+        max_len: u64,
+        path: &mut Vec<(Node, Span)>,
+    ) -> Result<Option<Self>, Halt> {
+        let (mut tree, mut before) = (*self, 0);
+        while before != rank || !(1..=max_len).contains(&tree.len()) {
+            let Some(height) = tree.height.checked_sub(1) else {
+                return Ok(None);
+            };
+            let (child, run) = (tree.root, buffer.read_run(nodes, tree.root.node)?);
+            let entry = choose(nodes, buffer, &run, Target::Rank(rank), &mut before)?;
+            let (root, span) = (Child::of(&entry)?, entry.span);
+            path.push((Node { child, run }, span));
+            tree = Self { root, height };
+        }
+        Ok(Some(tree))
     }
 
     /// Frees a bounded part of the subtrees that were detached last. Returns the keys of their entries.

@@ -88,7 +88,7 @@ fn repeated(line: &str, count: usize) -> String {
 fn a_transaction_beyond_its_quota_writes_nothing() {
     let mut store = with_list("list");
     store.quota = Quota::Memory(64 << 10);
-    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 3999 x", 25)));
+    let refused = store.run(&format!("FLUSHALL; {}", repeated("SETRANGE k# 999 x", 100)));
     assert!(
         refused.starts_with("-ERR request needs more than 64 KiB"),
         "{refused}"

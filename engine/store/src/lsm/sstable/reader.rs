@@ -371,7 +371,14 @@ impl<R: Reader> Inner<R> {
         let stored = self.reader.read_now(handle.offset, handle.len)?;
         tell(BlockSource::Storage);
         let stored = stored.map_err(|error| named(error, self.id, handle.offset));
-        Some(stored.and_then(|stored| self.take_in(kind, handle, &stored)))
+        Some(stored.and_then(|stored| {
+            match kind {
+                BlockKind::Data => self
+                    .open_block(kind, handle, &stored)
+                    .inspect(|block| self.cache.offer(self.id, handle.offset, block)),
+                _ => self.take_in(kind, handle, &stored),
+            }
+        }))
     }
 
     async fn block<T: Trace>(

@@ -1,0 +1,179 @@
+//! An external merge sort, for more records than fit in memory.
+//!
+//! ```text
+//! scratch file = block*
+//! block        = (key bytes · value bytes)* · crc u32
+//! ```
+//!
+//! The file has the name of a table that no manifest lists, so it is removed after a crash.
+
+mod merge;
+mod run;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use super::Context;
+use crate::Result;
+use crate::runtime::{Runtime, Work};
+use crate::storage::{Durability, Object, Storage, Writer};
+pub use merge::Sorted;
+use run::Run;
+
+const BLOCKS_PER_RUN: usize = 256;
+
+/// Sorts records by key. Those with equal keys keep their order. After an error it is to be dropped.
+pub struct Sorter<S: Storage, R: Runtime> {
+    context: Arc<Context<S, R>>,
+    block_bytes: usize,
+    run: Run,
+    spilled_runs: usize,
+    /// The file, unless a background task has it, and where that task returns it.
+    file: Option<Scratch<S, R>>,
+    returned: Arc<Mutex<Option<Result<Scratch<S, R>>>>>,
+}
+
+struct Scratch<S: Storage, R: Runtime> {
+    context: Arc<Context<S, R>>,
+    object: Object,
+    writer: S::Writer,
+    len: u64,
+    /// The run that is being written. Afterwards its memory is used again.
+    run: Run,
+    /// For each run in the file, the offsets at which its blocks begin, and its end.
+    runs: Vec<Vec<u64>>,
+}
+
+impl<S: Storage, R: Runtime> Sorter<S, R> {
+    /// A sorter that holds two runs of `run_bytes` in memory. Beyond 256 runs, they grow with the square root of the data.
+    pub fn new(context: Arc<Context<S, R>>, run_bytes: usize) -> Self {
+        Self {
+            context,
+            block_bytes: run_bytes.div_ceil(BLOCKS_PER_RUN),
+            run: Run::default(),
+            spilled_runs: 0,
+            file: None,
+            returned: Arc::default(),
+        }
+    }
+
+    /// Adds a record whose key and value consist of these parts. Call [`Self::spill_if_full`] from time to time.
+    #[inline]
+    pub fn push(&mut self, key: &[&[u8]], value: &[&[u8]]) {
+        self.run.push(key, value);
+    }
+
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        // The merge holds a block of each run.
+        self.run.bytes() > self.block_bytes * self.spilled_runs.max(BLOCKS_PER_RUN)
+    }
+
+    /// Has the records in memory sorted and written in the background, if they are many.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn spill_if_full(&mut self) -> Result<()> {
+        if !self.is_full() {
+            return Ok(());
+        }
+        let (mut file, returned, block_bytes) = (
+            self.take_file().await?,
+            Arc::clone(&self.returned),
+            self.block_bytes,
+        );
+        std::mem::swap(&mut file.run, &mut self.run);
+        self.spilled_runs += 1;
+        self.context.check_running()?;
+        self.context.spawn(Work::Flush, async move {
+            let written = file.write_run(block_bytes).await;
+            *returned.lock() = Some(written.map(|()| file));
+        });
+        Ok(())
+    }
+
+    async fn take_file(&mut self) -> Result<Scratch<S, R>> {
+        match self.file.take() {
+            Some(file) => Ok(file),
+            None if self.spilled_runs == 0 => Scratch::create(Arc::clone(&self.context)).await,
+            None => {
+                self.context
+                    .wait_until(|| self.returned.lock().take())
+                    .await
+            }
+        }
+    }
+
+    /// Begins a pass over all records so far.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn sorted(&mut self) -> Result<Sorted<'_, S>> {
+        if self.spilled_runs == 0 {
+            let all = self
+                .run
+                .sorted_blocks(usize::MAX)
+                .next()
+                .unwrap_or_default();
+            return Sorted::new(None, vec![(all.into(), &[][..])]).await;
+        }
+        let mut file = self.take_file().await?;
+        file.run = std::mem::take(&mut self.run);
+        file.write_run(self.block_bytes).await?;
+        file.run = Run::default();
+        let reader = self.context.storage().open(file.object.clone()).await?;
+        let runs = self
+            .file
+            .insert(file)
+            .runs
+            .iter()
+            .map(|offsets| (Bytes::new(), &offsets[..]))
+            .collect();
+        Sorted::new(Some(reader), runs).await
+    }
+}
+
+impl<S: Storage, R: Runtime> Scratch<S, R> {
+    async fn create(context: Arc<Context<S, R>>) -> Result<Self> {
+        let object = Object::Table(context.new_id());
+        let writer = context.storage().create(object.clone()).await?;
+        Ok(Self {
+            context,
+            object,
+            writer,
+            len: 0,
+            run: Run::default(),
+            runs: Vec::new(),
+        })
+    }
+
+    async fn write_run(&mut self, block_bytes: usize) -> Result<()> {
+        let mut offsets = vec![self.len];
+        for block in self.run.sorted_blocks(block_bytes) {
+            self.writer.append(&block)?;
+            self.len = self.writer.append(&crc32fast::hash(&block).to_le_bytes())?;
+            offsets.push(self.len);
+            // The storage buffers what is appended.
+            if offsets.len().is_multiple_of(16) {
+                self.writer.settle(self.len, Durability::Written).await?;
+            }
+        }
+        self.runs.push(offsets);
+        self.run.clear();
+        self.writer.settle(self.len, Durability::Written).await
+    }
+}
+
+impl<S: Storage, R: Runtime> Drop for Scratch<S, R> {
+    fn drop(&mut self) {
+        if !self.context.is_stopping() {
+            let (context, object) = (Arc::clone(&self.context), self.object.clone());
+            self.context.spawn(
+                Work::Upkeep,
+                async move { context.discard(vec![object]).await },
+            );
+        }
+    }
+}

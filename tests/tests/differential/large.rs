@@ -1,0 +1,21 @@
+//! Values that are large under tiny limits: chunked strings, results that are built in steps, and detached ranges.
+
+#[rustfmt::skip]
+pub const RULES: &[(&str, &str)] = &[
+    ("chunked", "(chunked0|chunked{slot}1|chunked{slot}2)"),
+    ("board", "(board0|board{slot}1|board{slot}2)"),
+];
+
+#[rustfmt::skip]
+pub const TEMPLATES: &[(usize, &str)] = &[
+    (1, "SET $chunked #long~#long~#long [GET] ;"),
+    (6, "(APPEND $chunked #long|SETRANGE $chunked #0..12000 #long|SETBIT $chunked #0..99000 (0|1)) ;"),
+    (2, "BITFIELD $chunked <INCRBY i61 #0..99000 #1..9999> ;"),
+    (8, "(GETRANGE $chunked|BITCOUNT $chunked|BITPOS $chunked (0|1)) #0..9000 #0..13000 ;"),
+    (1, "(BITOP (AND|OR|XOR) @chunked <$chunked>|RENAME $chunked @chunked|COPY $chunked @chunked REPLACE) ; GET @chunked"),
+    (6, "ZADD $board <<<<#0..99 m~#0..400>>>> ;"),
+    (4, "(ZMSCORE|ZREM) $board <<m~#0..400>> ;"),
+    (1, "(ZREMRANGEBYRANK|ZREMRANGEBYSCORE) @board #0..40 #20..99 ; ZRANGE @board 0 -1 WITHSCORES"),
+    (1, "((ZUNIONSTORE|ZINTERSTORE) @board 2 $board $board AGGREGATE MAX|ZDIFFSTORE @board 2 $board $board
+         |ZRANGESTORE @board $board #0..9 -1|RENAME $board @board|COPY $board @board REPLACE) ; ZRANGE @board 0 -1 WITHSCORES"),
+];
