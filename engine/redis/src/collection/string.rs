@@ -143,6 +143,13 @@ impl ByteString {
         if let Some(whole) = &self.whole {
             return Ok(whole.slice(range));
         }
+        let offset = range.start % self.extent_bytes();
+        if offset + range.len() <= self.extent_bytes()
+            && let Some(extent) = self.buffer.find(nodes, self.extent_at(range.start))?
+            && offset + range.len() <= extent.len()
+        {
+            return Ok(extent.slice(offset..offset + range.len()));
+        }
         nodes.charge(range.len() as u64)?;
         self.prefetch(nodes, range.clone())?;
         let mut out = Vec::with_capacity(range.len());

@@ -24,9 +24,6 @@ pub const STAMP_NODE: u64 = 0;
 /// A compressed payload of RESTORE may expand about this much in memory.
 pub(super) const RESTORE_EXPANSION: u64 = 16;
 
-/// What the removal of one element by its name may read and write, in units of the node size.
-pub(super) const NODES_PER_REMOVAL: u64 = 4;
-
 /// A value to be built.
 pub struct Plan {
     /// A hash of everything that the value depends on.

@@ -365,14 +365,14 @@ impl Command {
     }
 
     /// Whether its entry has to state [bounds](super::payload::Bounds): it may save a collection, is in another
-    /// database, can take more memory than its arguments and one value, may move a deadline or may chunk a
+    /// database, can take more memory than its arguments and one value, may move a deadline or may use a chunked
     /// string.
     #[inline]
     pub fn needs_bounds(&self, quota: Quota) -> bool {
         match self {
             Self::Rename { .. } | Self::Copy { .. } | Self::Exec(_) => true,
             Self::Call(_) if matches!(quota, Quota::Memory(_)) => true,
-            _ if (self.sets_deadline() || self.sets_long_string())
+            _ if (self.sets_deadline() || self.may_use_chunks())
                 && matches!(quota, Quota::Memory(_)) =>
             {
                 true
@@ -392,10 +392,11 @@ impl Command {
     }
 
     #[inline]
-    fn sets_long_string(&self) -> bool {
+    fn may_use_chunks(&self) -> bool {
         let is_long = |value: &Bytes| value.len() > 8 << 10;
         match self {
-            Self::Set(set) => is_long(&set.value),
+            Self::Set(set) => set.get || is_long(&set.value),
+            Self::GetEx { .. } => true,
             Self::MSet(pairs) => pairs.iter().any(is_long),
             Self::Restore(restore) => is_long(&restore.value),
             _ => false,

@@ -276,9 +276,9 @@ pub(super) fn length(len: usize) -> Reply {
 }
 
 pub(super) fn incr_by(key: &Bytes, by: i64, state: &mut State<'_>) -> Result<Reply, Stop> {
-    let (old, deadline_ms) = match string(key, state)? {
+    let (old, deadline_ms) = match state.string_record(key)? {
         None => (0, 0),
-        Some(value) => match parse_integer(&value.bytes) {
+        Some(value) => match parse_integer(&value.bytes).filter(|_| !value.is_large) {
             Some(number) => (number, value.deadline_ms),
             None => return Ok(Reply::NOT_AN_INTEGER),
         },

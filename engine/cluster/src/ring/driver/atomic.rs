@@ -139,7 +139,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             reads,
             payloads,
             ..
-        } = self.run_on_overlay(command, now_ms, how, None).await?.0;
+        } = self
+            .run_on_overlay(command, self.scope_of_overlay(now_ms), how, None)
+            .await?
+            .0;
         if let Some(standing) = standing
             && let Logged::Overtaken = self.log_atomic(&standing, payloads, ()).await?
         {
@@ -153,13 +156,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn run_on_overlay(
         self: &Arc<Self>,
         command: &Command,
-        now_ms: u64,
+        scope: Scope,
         how: Consistency,
         built: Option<Vec<Built>>,
     ) -> Result<(RanAlone, Overlay<'_, S, R>), Reply> {
         let scope = Scope {
             paging: Paging::indirect(how.streams),
-            ..self.scope_of_overlay(now_ms)
+            ..scope
         };
         let scans = self.scans_of(command).await?;
         let run = |state: &mut State<'_>| {

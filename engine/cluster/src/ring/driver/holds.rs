@@ -21,15 +21,23 @@ pub(super) struct Hold<'a, S: Storage, R: Runtime> {
 }
 
 impl<'a, S: Storage, R: Runtime> Hold<'a, S, R> {
-    pub fn new(driver: &'a Inner<S, R>, owner: u64) -> Self {
-        Self { driver, owner }
-    }
-
-    pub fn add<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
-        self.driver
+    /// Fails with the owner of a hold on any of the keys. Two builds that replace their source would void each other.
+    pub fn take(driver: &'a Inner<S, R>, owner: u64, keys: &[Bytes]) -> Result<Self, u64> {
+        driver
             .store
             .holds_on_keys()
-            .add(self.owner, keys.map(|key| hash_key(key)), None);
+            .try_add(owner, keys.iter().map(|key| hash_key(key)).collect())?;
+        driver.renew_holds();
+        Ok(Self { driver, owner })
+    }
+
+    /// Adds keys whether or not they are held, because waiting with a hold could deadlock.
+    pub fn extend(&self, keys: &[Bytes]) {
+        self.driver.store.holds_on_keys().add(
+            self.owner,
+            keys.iter().map(|key| hash_key(key)),
+            None,
+        );
         self.driver.renew_holds();
     }
 }

@@ -48,6 +48,23 @@ impl Holds {
             .map(|(&owner, _)| owner)
     }
 
+    /// Creates a hold of this node, unless another one has any of the keys. The error is that one's owner.
+    pub fn try_add(&self, owner: u64, keys: BTreeSet<u64>) -> Result<(), u64> {
+        let mut all = self.all.lock();
+        if let Some((&other, _)) = all.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
+            return Err(other);
+        }
+        all.insert(
+            owner,
+            Hold {
+                keys,
+                lease_ms: None,
+            },
+        );
+        self.is_any.store(true, Relaxed);
+        Ok(())
+    }
+
     /// Creates, extends or renews a hold.
     pub fn add(&self, owner: u64, keys: impl IntoIterator<Item = u64>, lease_ms: Option<u64>) {
         let mut all = self.all.lock();

@@ -145,8 +145,12 @@ impl Stream {
         group: &mut Group,
         consumer: Consumer,
     ) -> Result<(), Halt> {
-        let keys = keys_of(&self.owned(nodes, &consumer, 0..consumer.pending_len())?);
-        group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
+        if consumer.pending_len() == group.pending_len() && !self.buffer.is_legacy() {
+            self.free(nodes, std::mem::take(&mut group.pending))?;
+        } else {
+            let keys = keys_of(&self.owned(nodes, &consumer, 0..consumer.pending_len())?);
+            group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
+        }
         self.free(nodes, consumer.owned)?;
         group
             .consumers

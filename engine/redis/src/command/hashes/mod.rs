@@ -57,17 +57,14 @@ pub(super) fn hdel(
     (key, fields): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut hash = state.open::<Hash>(key)?;
-    if let Some(removed) = state.remove_many(key, &*hash, fields)? {
-        return Ok(count(removed));
-    }
-    hash.prefetch(state, fields)?;
-    let mut removed = 0;
-    for field in fields {
-        removed += i64::from(hash.remove(state, field)?);
-    }
-    state.save(hash)?;
-    Ok(Reply::Int(removed))
+    let removed = state.remove_named::<Hash>(key, fields, |hash, nodes| {
+        hash.prefetch(nodes, fields)?;
+        fields
+            .iter()
+            .map(|field| hash.remove(nodes, field).map(u64::from))
+            .sum()
+    })?;
+    Ok(count(removed))
 }
 
 pub(super) fn read_hincrby<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a Bytes, i64), Reply> {

@@ -112,25 +112,22 @@ pub(super) fn lrem(
     (key, wanted, element): (&Bytes, i64, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut list = state.open::<List>(key)?;
+    let list = state.open::<List>(key)?;
     let count_max = unlimited_if_zero(wanted.unsigned_abs());
     let from = end_by_sign(wanted);
-    // The number of elements that can be searched, and removed, in place.
-    let reach = state.max_removal_bytes() / (list.bytes() / list.len().max(1) * 2 + 100);
-    if list.len() > reach
-        && (count_max > reach
-            || (list
-                .positions(state, element, from, count_max, reach)?
-                .len() as u64)
-                < count_max)
-        && let rest = pages_without(list.clone(), element.clone(), from, count_max)
-        && let Some(removed) = state.replace_by_rest(key, list.len(), (wanted, element), rest)?
-    {
+    if let Some(removed) = state.try_in_place(list, |list, nodes| {
+        list.remove(nodes, element, from, count_max)
+    })? {
         return Ok(count(removed));
     }
-    let removed = list.remove(state, element, from, count_max)?;
-    state.save(list)?;
-    Ok(count(removed))
+    let list = state.open::<List>(key)?.into_inner();
+    let (len, rest) = (
+        list.len(),
+        pages_without(list, element.clone(), from, count_max),
+    );
+    state
+        .replace_by_rest(key, len, (wanted, element), rest)
+        .map(count)
 }
 
 /// The pages of a list without the first `max_count` occurrences of an element, seen from one end.

@@ -30,17 +30,14 @@ pub(super) fn srem(
     (key, members): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut set = state.open::<Set>(key)?;
-    if let Some(removed) = state.remove_many(key, &*set, members)? {
-        return Ok(count(removed));
-    }
-    set.prefetch(state, members)?;
-    let mut removed = 0;
-    for member in members {
-        removed += i64::from(set.remove(state, member)?);
-    }
-    state.save(set)?;
-    Ok(Reply::Int(removed))
+    let removed = state.remove_named::<Set>(key, members, |set, nodes| {
+        set.prefetch(nodes, members)?;
+        members
+            .iter()
+            .map(|member| set.remove(nodes, member).map(u64::from))
+            .sum()
+    })?;
+    Ok(count(removed))
 }
 
 pub(super) fn smove([from, to, member]: [&Bytes; 3], state: &mut State<'_>) -> Result<Reply, Stop> {

@@ -51,16 +51,13 @@ pub fn zrevrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Resul
 }
 
 pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let mut set = state.open::<SortedSet>(key)?;
-    if let Some(removed) = state.remove_many(key, &*set, members)? {
-        return Ok(count(removed));
-    }
-    set.prefetch_writes(state, members.iter().map(|member| (member, None)))?;
-    let mut removed = 0;
-    for member in members {
-        removed += u64::from(set.remove(state, member)?);
-    }
-    state.save(set)?;
+    let removed = state.remove_named::<SortedSet>(key, members, |set, nodes| {
+        set.prefetch_writes(nodes, members.iter().map(|member| (member, None)))?;
+        members
+            .iter()
+            .map(|member| set.remove(nodes, member).map(u64::from))
+            .sum()
+    })?;
     Ok(count(removed))
 }
 

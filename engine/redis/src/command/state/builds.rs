@@ -9,10 +9,8 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::collections::{Origin, Target};
 use super::{State, Stop, Value, is_alive};
-use crate::collection::{
-    self, Collection, Draft, Home, Merge, Nodes, Page, ReadPages, Saved, Type,
-};
-use crate::command::build::{BuildStep, Content, NODES_PER_REMOVAL, Plan, STAMP_NODE, Stamp};
+use crate::collection::{Draft, Home, Merge, ReadPages, Saved, Type};
+use crate::command::build::{BuildStep, Content, Plan, STAMP_NODE, Stamp};
 use crate::command::events::SET;
 use crate::command::keyspace::{census_key, garbage_key, internal_key};
 use crate::command::{Census, Placeholder, Reply};
@@ -52,7 +50,7 @@ impl State<'_> {
                     .transpose()?,
             ));
         }
-        self.if_stable(Sources(sources))
+        Ok(Some(Sources(sources)))
     }
 
     /// Whether so many bytes are too many for one step, and the host can take several.
@@ -63,16 +61,14 @@ impl State<'_> {
             && !self.changes.clears()
     }
 
-    /// `None` if a source got its id on this overlay: it would get another one in the next run.
-    pub(super) fn if_stable(&self, sources: Sources) -> Result<Option<Sources>, Halt> {
-        for (home, _, value) in &sources.0 {
-            let census = self.below.get(&census_key(home.range))?;
-            let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
-            if value.as_ref().and_then(Value::id) > Some(last_id) {
-                return Ok(None);
-            }
-        }
-        Ok(Some(sources))
+    /// The bytes that identify a source's record. An id that it got on this overlay will be another one in the next run.
+    fn identity<'v>(&self, home: Home, value: &'v Value) -> Result<&'v [u8], Halt> {
+        let census = self.below.get(&census_key(home.range))?;
+        let last_id = Census::decode(census.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id;
+        Ok(match value.id() > Some(last_id) {
+            true => &value.bytes[size_of::<u64>()..],
+            false => &value.bytes,
+        })
     }
 
     /// Replaces whatever `key` has by a large result. Returns the number of its elements.
@@ -95,100 +91,6 @@ impl State<'_> {
         Ok(draft.len)
     }
 
-    /// The memory beyond which a removal rebuilds its collection. That takes much longer than the removal in place.
-    pub(in crate::command) fn max_removal_bytes(&self) -> u64 {
-        let quota = self.meter.quota().filter(|_| self.builds.is_some());
-        quota.map_or(u64::MAX, |quota| {
-            (quota >> 20)
-                .max(1)
-                .saturating_mul(self.scope.bounds.limits.step_bytes())
-                / 4
-        })
-    }
-
-    /// Removes elements by rebuilding their collection, if they are too many to be removed in place. Returns how many
-    /// were there.
-    #[inline]
-    pub(in crate::command) fn remove_many(
-        &mut self,
-        key: &Bytes,
-        from: &impl Collection,
-        names: &[Bytes],
-    ) -> Result<Option<u64>, Stop> {
-        let touched =
-            (names.len() as u64).saturating_mul(self.scope.bounds.limits.node_bytes as u64);
-        if touched.min(from.bytes()) * NODES_PER_REMOVAL <= self.max_removal_bytes() {
-            return Ok(None);
-        }
-        let (mut sorted, mut is_sorted) = (names.to_vec(), false);
-        self.rebuild(key, from.len(), names, move |name| {
-            // Other writes wait while the command runs, but not while the pages are read.
-            if !std::mem::replace(&mut is_sorted, true) {
-                sorted.sort_unstable();
-            }
-            sorted.binary_search(name).is_err()
-        })
-    }
-
-    /// Rebuilds a collection of `len` elements from those that `keeps` selects. Returns how many it has dropped, or `None`
-    /// if it cannot run in steps.
-    fn rebuild(
-        &mut self,
-        key: &Bytes,
-        len: u64,
-        parameters: impl Hash,
-        mut keeps: impl FnMut(&Bytes) -> bool + Send + Sync + 'static,
-    ) -> Result<Option<u64>, Stop> {
-        let Some(value) = self.get(key)? else {
-            return Ok(None);
-        };
-        let mut all = collection::pages(
-            value.of,
-            self.unseeded_context(self.home(key)),
-            value.into_collection(),
-        )?;
-        self.replace_by_rest(key, len, parameters, move |nodes: &dyn Nodes| {
-            let mut page = all(nodes)?;
-            if let Some(Page::Elements(piece)) = &mut page {
-                piece.retain(&mut keeps);
-            }
-            Ok(page)
-        })
-    }
-
-    /// The same, given the pages of the elements that stay.
-    pub(in crate::command) fn replace_by_rest(
-        &mut self,
-        key: &Bytes,
-        len: u64,
-        parameters: impl Hash,
-        rest: impl ReadPages + 'static,
-    ) -> Result<Option<u64>, Stop> {
-        let sources = self.large_sources(u64::MAX, std::slice::from_ref(key))?;
-        let Some((sources, meta)) = sources.zip(self.meta(key)?) else {
-            return Ok(None);
-        };
-        let draft = self.build(
-            self.home(key),
-            meta.of,
-            sources,
-            parameters,
-            Content::Pages(Box::new(rest), None),
-        )?;
-        if draft.len == 0 {
-            let event = self.row.and_then(|row| row.event);
-            self.store(
-                &self.target(key, Origin::Found),
-                meta.of,
-                Saved::default(),
-                event.as_slice(),
-            )?;
-        } else if draft.len < len {
-            self.link(key, meta.deadline_ms, &draft)?;
-        }
-        Ok(Some(len.saturating_sub(draft.len)))
-    }
-
     /// The value that the host has built for this plan. If there is none, asks for it and ends the run.
     pub(super) fn build(
         &mut self,
@@ -208,11 +110,12 @@ impl State<'_> {
         for (home, _, value) in &sources {
             (
                 home,
-                value
-                    .as_ref()
-                    .map(|value| (value.of as u8, value.is_large, &value.bytes)),
+                value.as_ref().map(|value| (value.of as u8, value.is_large)),
             )
                 .hash(&mut hasher);
+            if let Some(value) = value {
+                self.identity(*home, value)?.hash(&mut hasher);
+            }
         }
         let fingerprint = hasher.digest128();
         let mut candidates = self

@@ -279,11 +279,8 @@ impl State<'_> {
             Type::String => self.string_of(home, value.clone())?.len(),
             _ => header.total_bytes(),
         };
-        if value.is_large
-            && self.builds_at(bytes)
-            && let Some(sources) =
-                self.if_stable(Sources(vec![(home, from.clone(), Some(value.clone()))]))?
-        {
+        if value.is_large && self.builds_at(bytes) {
+            let sources = Sources(vec![(home, from.clone(), Some(value.clone()))]);
             let draft = self.build(
                 self.home(to),
                 value.of,

@@ -96,6 +96,26 @@ impl Meter {
         self.charge(0)
     }
 
+    /// Runs `work` within a share of the memory that is left. If that is not enough, returns `None` and releases what it
+    /// has read. Only for overlays, as that changes later charges.
+    pub(super) fn attempt<T>(
+        &self,
+        share: impl FnOnce(u64) -> u64,
+        work: impl FnOnce() -> Result<T, Halt>,
+    ) -> Result<Option<T>, Halt> {
+        let (read, scratch) = (self.read.get(), self.scratch.get());
+        let left = self.limit().saturating_sub(read + scratch + self.written);
+        self.scratch.set(scratch + left - share(left));
+        let ended = work();
+        self.scratch.set(scratch);
+        if let Err(Halt::OverQuota) = ended {
+            self.read.set(read);
+            self.shared.take();
+            return Ok(None);
+        }
+        ended.map(Some)
+    }
+
     /// The quota, with what is free.
     #[inline]
     pub(super) fn limit(&self) -> u64 {

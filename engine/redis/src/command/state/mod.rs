@@ -10,6 +10,7 @@ mod databases;
 mod deadlines;
 
 mod meter;
+mod removals;
 mod steps;
 #[cfg(test)]
 mod string_tests;

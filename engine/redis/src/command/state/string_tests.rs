@@ -5,7 +5,7 @@ use trilith_store::random::Random;
 use crate::archive::rdb::{Dumped, read_dump};
 use crate::collection::Limits;
 use crate::command::testing::Store;
-use crate::command::{Command, Reply};
+use crate::command::{Command, Quota, Reply};
 
 const TINY: Limits = Limits {
     packed_bytes: 0,
@@ -106,5 +106,29 @@ fn chunked_strings_survive_dump_and_restore() {
             panic!()
         };
         assert_eq!(value, [&vec![0; offset], text.as_bytes()].concat());
+    }
+}
+
+#[test]
+fn reads_are_charged_for_what_they_allocate() {
+    let mut store = Store::at(1);
+    for key in 0..100 {
+        store.run(&format!(
+            "SET {key} {} EX 9; EXPIRE {key} 10",
+            "x".repeat(5000)
+        ));
+    }
+    store.run("SETBIT sparse 4000000000 1");
+    store.quota = Quota::Memory(600_000);
+    let mget = (0..100).fold("MGET".to_owned(), |line, key| format!("{line} {key}"));
+    assert!(store.run(&mget).len() > 500_000);
+    assert!(store.run("INCR sparse").contains("not an integer"));
+    for line in ["SET sparse 1 GET", "GETEX sparse"] {
+        assert!(
+            crate::command::testing::parse(line)
+                .unwrap()
+                .needs_bounds(store.quota)
+        );
+        assert!(store.run(line).contains("KiB of memory"));
     }
 }

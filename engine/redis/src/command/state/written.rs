@@ -1,6 +1,7 @@
 //! Nodes that are written on an overlay only, for readers that outlive it.
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 use bytes::Bytes;
 use trilith_store::halt::Halt;
@@ -11,7 +12,7 @@ use crate::collection::{NodeKey, NodeWrites, Nodes};
 use crate::command::build::STAMP_NODE;
 
 /// See the module. `None` stands for a deleted node.
-#[derive(Default, Hash)]
+#[derive(Default)]
 pub struct WrittenNodes(BTreeMap<NodeKey, Option<Bytes>>);
 
 struct Layered<'a>(&'a WrittenNodes, &'a dyn Nodes);
@@ -28,6 +29,15 @@ impl WrittenNodes {
             .into_iter()
             .map(|(key, bytes)| (key.node, bytes))
             .collect()
+    }
+}
+
+/// Without the ids, which may differ from run to run.
+impl Hash for WrittenNodes {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.0
+            .iter()
+            .for_each(|(key, bytes)| (key.node, bytes).hash(hasher));
     }
 }
 

@@ -24,6 +24,8 @@ use run::Run;
 
 const BLOCKS_PER_RUN: usize = 256;
 
+type Mailbox<T> = Arc<Mutex<Option<T>>>;
+
 /// Sorts records by key. Those with equal keys keep their order. After an error it is to be dropped.
 pub struct Sorter<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
@@ -32,7 +34,7 @@ pub struct Sorter<S: Storage, R: Runtime> {
     spilled_runs: usize,
     /// The file, unless a background task has it, and where that task returns it.
     file: Option<Scratch<S, R>>,
-    returned: Arc<Mutex<Option<Result<Scratch<S, R>>>>>,
+    returned: Mailbox<Result<Scratch<S, R>>>,
 }
 
 struct Scratch<S: Storage, R: Runtime> {

@@ -103,7 +103,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if let Some(command) = batch.large_command() {
             return Box::pin(self.run_large(&batch.jobs[0], command, now_ms)).await;
         }
-        let scope = self.scope_of_overlay(now_ms);
+        let scope = self.scope_of_job(&batch.jobs[0], now_ms);
         let marks_lengths = self.semantics() >= METERED_SINCE;
         let mut halts = 0;
         let run = |records: &dyn Records| {
@@ -135,7 +135,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         now_ms: u64,
     ) -> Result<Ran, Reply> {
         let (mut alone, overlay) = self
-            .run_on_overlay(command, now_ms, job.how, self.builds_of(job))
+            .run_on_overlay(
+                command,
+                self.scope_of_job(job, now_ms),
+                job.how,
+                self.builds_of(job),
+            )
             .await?;
         self.record_builds(job, alone.builds, &overlay);
         if job.is_forwarded {

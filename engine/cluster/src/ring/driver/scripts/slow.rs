@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::ring::store::Overlay;
 use bytes::Bytes;
 use parking_lot::Mutex;
-use trilith_redis::command::{Builds, Built, Command, Script, Task};
+use trilith_redis::command::{Builds, Built, Command, Scope, Script, Task};
 use trilith_store::signal::Signal;
 use trilith_store::{MaybeSend, Runtime, Storage, Work};
 
@@ -27,6 +27,8 @@ const BACKOFF_MS: u64 = 5;
 pub(super) struct SlowJob {
     /// That of its hold, from its first build on.
     owner: Option<u64>,
+    /// All runs make the same random choices, so that they arrive at the same plans.
+    seed: Option<u64>,
     built: Vec<Built>,
     unused: usize,
     aborted: u64,
@@ -74,7 +76,8 @@ impl Drop for Ends {
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn run_slow(self: &Arc<Self>, reach: Reach, job: &Arc<Job>) {
-        let mut hold = None;
+        job.slow.lock().seed = Some(self.runtime.seed());
+        let mut hold: Option<Hold<'_, S, R>> = None;
         loop {
             self.run_alone(reach, job).await;
             let Some(need) = job.slow.lock().need.take() else {
@@ -97,9 +100,20 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     if job.slow.lock().unused > 0 {
                         sources.extend(job.commands[0].keys().cloned());
                     }
-                    hold.get_or_insert_with(|| Hold::new(self, owner))
-                        .add(sources.iter());
-                    self.run_build(job, task).await;
+                    let held = match &hold {
+                        Some(hold) => {
+                            hold.extend(&sources);
+                            Ok(())
+                        }
+                        None => Hold::take(self, owner, &sources).map(|taken| hold = Some(taken)),
+                    };
+                    match held {
+                        Ok(()) => self.run_build(job, task).await,
+                        Err(other) => {
+                            drop(task);
+                            self.store.holds_on_keys().await_release(other).await;
+                        }
+                    }
                 }
             }
             if job.has_ended() {
@@ -153,6 +167,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let (signal, ended) = &*end;
         signal.wait(|| *ended.lock()).await;
+    }
+
+    pub(super) fn scope_of_job(&self, job: &Job, now_ms: u64) -> Scope {
+        let scope = self.scope_of_overlay(now_ms);
+        Scope {
+            seed: job.slow.lock().seed.unwrap_or(scope.seed),
+            ..scope
+        }
     }
 
     /// What a run of a job starts with; `None` if it has to build everything in memory.

@@ -3,11 +3,9 @@
 use std::collections::BTreeSet;
 
 use trilith_redis::collection::{Limits, NodeKey};
-use trilith_redis::command::testing::{Store, show};
-use trilith_store::random::Random;
+use trilith_redis::command::testing::show;
 
 use super::*;
-use crate::restore;
 
 const TINY: Limits = Limits {
     packed_bytes: 40,
@@ -20,7 +18,7 @@ pub(super) fn each(numbers: std::ops::Range<u64>, form: &str) -> String {
 }
 
 impl Cluster {
-    fn use_tiny_limits(&self) {
+    pub(super) fn use_tiny_limits(&self) {
         self.nodes().for_each(|node| node.store().set_limits(TINY));
     }
 
@@ -40,154 +38,6 @@ impl Cluster {
         }
         values.len()
     }
-}
-
-/// Each type has three keys, of which two share a slot.
-const READS: [(&str, &str); 6] = [
-    ("z", "ZRANGE @ 0 -1 WITHSCORES"),
-    ("s", "SMEMBERS @"),
-    ("h", "HGETALL @"),
-    ("l", "LRANGE @ 0 -1"),
-    ("x", "XRANGE @ - +; XPENDING @ g"),
-    ("b", "GET @"),
-];
-const NAMES: [&str; 3] = ["{a}1", "{a}2", "{b}"];
-
-fn random_line(random: &mut Random, turn: u64) -> (usize, String) {
-    let kind = random.index(8).saturating_sub(2);
-    let (from, len) = (random.below(300), 1 + random.below(250));
-    let many = |form| each(from..from + len, form);
-    let (to, one) = (from + len, random.below(10));
-    let operator = ["UNION", "INTER", "DIFF"][random.index(3)];
-    let line = match (READS[kind].0, random.below(11)) {
-        (_, 0) => "COPY % @ REPLACE".into(),
-        (_, 1) => "RENAME % @".into(),
-        ("z", 2) => format!("Z{operator}STORE @ 2 % {{b}}s"),
-        ("z", 3) => format!(
-            "ZADD % {one} new; ZUNIONSTORE tmp 2 @ % WEIGHTS 1 {one} AGGREGATE MAX; RENAME tmp @"
-        ),
-        ("z", 4) => format!("ZRANGESTORE @ % {one} {to}"),
-        ("z", 5 | 6) => format!(
-            "ZREMRANGEBYRANK @ {one} {}; ZMSCORE @ {}; ZADD @ {}",
-            len / 2,
-            many("m#"),
-            each(from..from + 9, "# m#")
-        ),
-        ("z", 7) => format!("ZREM @ {}", many("m#")),
-        ("z", _) => format!("ZADD @ {}", many("# m# # a-member-that-overflows-#")),
-        ("s", 2..5) => format!("S{operator}STORE @ @ %"),
-        ("s", 5) => format!("SREM @ {}", many("m#")),
-        ("s", _) => format!("SADD @ {}", many("m# a-member-that-overflows-#")),
-        ("h", 2..5) => format!("HDEL @ {}", many("f#")),
-        ("h", _) => format!("HSET @ {}", many("f# a-value-that-overflows-#")),
-        ("l", 2..5) => format!(
-            "LREM @ {} same",
-            [0, len as i64, -(len as i64)][random.index(3)]
-        ),
-        ("l", 5) => format!("LTRIM @ {} -{len}", from / 3),
-        ("l", _) => format!("RPUSH @ {}", many("element-# same")),
-        ("x", 2) => format!("XTRIM @ MAXLEN {len}"),
-        ("x", 3) => "XGROUP DESTROY @ g".into(),
-        ("x", _) => format!(
-            "{} XGROUP CREATE @ g 0; XREADGROUP GROUP g c{one} STREAMS @ >",
-            many(&format!("XADD @ {turn}-# f v;"))
-        ),
-        (_, 2..5) => "BITOP OR @ @ %".into(),
-        _ => format!("SETRANGE @ {} {turn}", from * 50),
-    };
-    (kind, line)
-}
-
-fn sorted(reply: Reply) -> String {
-    match reply {
-        Reply::Set(mut items) => {
-            items.sort_by_cached_key(show);
-            show(&Reply::Set(items))
-        }
-        Reply::Map(mut pairs) => {
-            pairs.sort_by_cached_key(|pair| show(&pair.0));
-            show(&Reply::Map(pairs))
-        }
-        reply => show(&reply),
-    }
-}
-
-fn contents(mut run: impl FnMut(Command) -> Reply) -> Vec<String> {
-    let reads = READS
-        .iter()
-        .flat_map(|(kind, read)| NAMES.map(|name| read.replace('@', &format!("{name}{kind}"))));
-    reads.map(|read| sorted(run(request(&read)))).collect()
-}
-
-/// Compares with a model that does everything in memory and at once.
-fn walk(mut cluster: Cluster, seed: u64) {
-    let (place, mut random) = (cluster.machines.len() - 1, Random::new(seed));
-    cluster.has_aof = true;
-    cluster.restart(place);
-    cluster.pass(3_000);
-    cluster.use_tiny_limits();
-    let mut model = Store::at(1);
-    for turn in 1..250 {
-        cluster.machines[place]
-            .storage
-            .set_cold_reads(random.coin());
-        let (kind, line) = random_line(&mut random, turn);
-        let [key, other] = [(); 2].map(|()| format!("{}{}", NAMES[random.index(3)], READS[kind].0));
-        let line = line.replace('@', &key).replace('%', &other);
-        let command = match model.apply(&command(&format!("DUMP {other}"))) {
-            Reply::Bulk(dumped) if turn % 9 == 0 => restore_command(&key, dumped),
-            _ if line.starts_with("COPY") && key == other => continue,
-            _ => request(&line),
-        };
-        for command in [command, request(&READS[kind].1.replace('@', &key))] {
-            assert_eq!(
-                sorted(model.apply(&command)),
-                sorted(cluster.execute(place, command)),
-                "{turn}: {line:.60}"
-            );
-        }
-        cluster.pass(random.below(40));
-    }
-    let expected = contents(|read| model.apply(&read));
-    cluster.pass(2_000);
-    assert_eq!(contents(|read| cluster.execute(place, read)), expected);
-    let mut loaded = restore::testing::load_newest(
-        cluster.machines[place]
-            .storage
-            .survivor(CrashMode::ProcessKilled),
-    );
-    assert_eq!(contents(|read| loaded.apply(&read)), expected);
-    for (_, key) in model.keyspace.keys().into_keys() {
-        assert_eq!(
-            cluster.execute(place, Command::Del(vec![key])),
-            Reply::Int(1)
-        );
-    }
-    assert_eq!(cluster.values_with_nodes(place), 0);
-}
-
-fn restore_command(key: &str, dumped: bytes::Bytes) -> Command {
-    let mut words = [
-        "RESTORE".into(),
-        key.to_owned().into(),
-        "0".into(),
-        dumped,
-        "REPLACE".into(),
-    ];
-    let Ok(Parsed::Store(command)) = parse(&mut words) else {
-        panic!("the payload is invalid")
-    };
-    command
-}
-
-#[test]
-fn a_single_node_and_its_aof_agree_with_the_model() {
-    walk(Cluster::founded(BALANCED, 1), 1);
-}
-
-#[test]
-fn a_follower_and_its_aof_agree_with_the_model() {
-    walk(Cluster::in_mode(Mode::Standalone, 3, BALANCED), 2);
 }
 
 /// Three nodes with a sorted set of 150 members, and one of a single member to be replaced.
@@ -349,5 +199,75 @@ fn pruning_follows_a_rename_and_is_no_change_for_watch() {
     assert_eq!(mark(), before.0);
     assert!(
         matches!((before.1, size()), (Reply::Int(before), Reply::Int(after)) if after < before / 2)
+    );
+}
+
+impl Cluster {
+    /// Runs `work`, and returns the number of entries that it took.
+    fn entries_of(&self, work: impl FnOnce()) -> u64 {
+        let applied = || {
+            self.node(self.leader_of(0))
+                .store()
+                .ranges()
+                .applied(0)
+                .unwrap()
+                .0
+                .index
+        };
+        let before = applied();
+        work();
+        applied() - before
+    }
+}
+
+#[test]
+fn builds_that_replace_their_source_take_turns() {
+    let (cluster, line) = (with_source(), "ZUNIONSTORE from 1 from WEIGHTS 2");
+    let one = cluster.entries_of(|| drop(cluster.ask(0, line)));
+    let six = cluster.entries_of(|| {
+        let clients =
+            [0, 1, 2, 0, 1, 2].map(|place| cluster.client(place, vec![vec![command(line)]]));
+        cluster.await_that("all have replies", |_| {
+            clients.iter().all(|replies| !replies.lock().is_empty())
+        });
+    });
+    assert!((5 * one..8 * one).contains(&six), "{one} {six}");
+    assert_eq!(show(&cluster.ask(0, "ZSCORE from m1")), "$128");
+}
+
+#[test]
+fn a_transaction_with_a_new_source_and_a_random_choice_builds_once() {
+    let cluster = with_source();
+    let plain = cluster.entries_of(|| drop(cluster.ask(0, "ZUNIONSTORE to 1 from")));
+    let text = format!(
+        "SADD new {}; SPOP new; ZUNIONSTORE to 2 from new",
+        each(0..50, "m#")
+    );
+    let entries = cluster.entries_of(|| drop(cluster.execute(0, request(&text))));
+    assert!(entries.abs_diff(plain) < 5, "{plain} {entries}");
+}
+
+#[test]
+fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
+    let cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    cluster.use_tiny_limits();
+    cluster.run(
+        0,
+        &[
+            &format!("RPUSH l {}", each(0..900, "# x")),
+            &format!("SADD s {}", each(0..2000, "#")),
+        ],
+    );
+    for (line, removed, rebuilds) in [
+        ("LREM l 0 700", 1, false),
+        ("LREM l -898 x", 898, true),
+        (&format!("SREM s {}", each(2..2100, "#")), 1998, true),
+    ] {
+        let entries = cluster.entries_of(|| assert_eq!(cluster.ask(0, line), Reply::Int(removed)));
+        assert_eq!(entries > 1, rebuilds, "{line:.20}");
+    }
+    assert_eq!(
+        show(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
+        "[[$0 $x $1 $x $2 $3] [$0 $1]]"
     );
 }

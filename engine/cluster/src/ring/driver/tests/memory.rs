@@ -57,7 +57,8 @@ fn the_smallest_member_sets_the_quota_of_writes() {
     cluster.kill(0);
     boot_again(&mut cluster, 0);
     cluster.await_that("all ranges are in place", |cluster| cluster.are_in_place(3));
-    let Reply::Error(refusal) = cluster.ask(0, "SETRANGE large 40000000 x") else {
+    cluster.ask(0, "SETRANGE large 40000000 x");
+    let Reply::Error(refusal) = cluster.ask(0, "GETDEL large") else {
         panic!("accepted");
     };
     assert!(refusal.contains("more than 32768 KiB"), "{refusal}");

@@ -5,6 +5,7 @@ mod atomic;
 mod backup;
 mod blocking;
 mod builds;
+mod builds_model;
 mod catch_up;
 mod clock;
 mod cluster;
