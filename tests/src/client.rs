@@ -93,6 +93,15 @@ impl Client {
         read_reply(&mut self.reader)
     }
 
+    /// Reads one reply, or gives up after `max_bytes`, which leaves the connection unusable.
+    pub fn receive_up_to(&mut self, max_bytes: u64) -> io::Result<Option<Reply>> {
+        let mut limited = (&mut self.reader).take(max_bytes);
+        match read_reply(&mut limited) {
+            Err(_) if limited.limit() == 0 => Ok(None),
+            reply => reply.map(Some),
+        }
+    }
+
     /// Sets how long a reply may take. After one that took longer the connection is of no use.
     pub fn set_limit(&mut self, limit: Duration) -> io::Result<()> {
         self.writer.set_read_timeout(Some(limit))

@@ -166,11 +166,18 @@ fn node(root: &Path, name: &str, number: usize) -> PathBuf {
 }
 
 fn all_in(cluster: &Cluster) -> io::Result<Pairs> {
-    let mut pairs = Pairs::new();
-    for node in cluster.running() {
-        pairs.extend(all_of(&mut cluster.connect(node)?)?);
-    }
-    Ok(pairs)
+    // A node lists only the ranges that it leads, so an election hides keys. Two passes in a row have to agree.
+    let mut previous = None;
+    await_some("the same keys twice", LIMIT, || {
+        cluster.await_settled(LIMIT).ok()?;
+        let mut pairs = Pairs::new();
+        for node in cluster.running() {
+            pairs.extend(all_of(&mut cluster.connect(node).ok()?).ok()?);
+        }
+        previous
+            .replace(pairs.clone())
+            .filter(|previous| *previous == pairs)
+    })
 }
 
 #[test]

@@ -83,6 +83,7 @@ pub fn all_of(client: &mut Client) -> io::Result<Pairs> {
 }
 
 /// Fails at the first key that is not as it should be.
+#[track_caller]
 pub fn assert_same(found: &Pairs, expected: &Pairs) {
     for (key, pair) in expected {
         let is = found.get(key);

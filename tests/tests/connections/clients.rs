@@ -67,10 +67,13 @@ fn what_buffers_hold_is_listed() {
     half.expect("+OK\r\n");
     half.send("GET ");
     let value = vec![b'x'; VALUE_BYTES];
-    client.call(&[&b"SET"[..], b"long", &value]).unwrap();
+    // A field is sent in one piece, whereas a long string is streamed.
+    client
+        .call(&[&b"HSET"[..], b"hash", b"long", &value])
+        .unwrap();
     stuck.send("CLIENT SETNAME stuck\r\n");
     stuck.expect("+OK\r\n");
-    stuck.send("GET long\r\n".repeat(4));
+    stuck.send("HGET hash long\r\n".repeat(4));
     await_that("what they hold", || {
         let list = say(&mut client, "CLIENT LIST");
         let of = |name, field| listed(&list, name, field);

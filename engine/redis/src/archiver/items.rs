@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::keys::KeyWalk;
 use crate::archive::rdb::{EncodeOptions, Strings, put_select, value_type};
-use crate::collection::{Context, Dump, Stored, Type};
+use crate::collection::{ByteString, Collection, Context, Dump, Home, Stored, Type};
 use crate::command::Commands;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::RangeDb;
@@ -81,6 +81,25 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             .rest()
             .filter(|_| self.collection.is_none())
             .cloned()
+    }
+
+    /// Reads the whole of a chunked string, given the record that the walk returned for it.
+    pub async fn read_chunked(&mut self, home: Home, record: Bytes) -> Result<Bytes> {
+        let context = Context {
+            home,
+            ..Context::default()
+        };
+        let stored = Stored {
+            bytes: record,
+            is_large: true,
+        };
+        let string = ByteString::open(context, stored).map_err(Halt::into_error)?;
+        let (mut value, mut left) = (Vec::with_capacity(string.size()), 0..string.size());
+        while !left.is_empty() {
+            let mut nodes = self.db.lookups(self.walk.pin.seq());
+            value.extend_from_slice(&nodes.run(|nodes| string.page(nodes, &mut left)).await?);
+        }
+        Ok(value.into())
     }
 
     /// Appends the next string, or begins the next collection. False after the last.

@@ -35,12 +35,28 @@ impl BitOperation {
         }
     }
 
-    fn combine(self, one: u8, other: u8) -> u8 {
+    fn combine(self, result: &mut [u8], value: &[u8]) {
+        let pairs = result.iter_mut().zip(value);
         match self {
-            Self::And => one & other,
-            Self::Or => one | other,
-            Self::Xor | Self::Not => one ^ other,
+            Self::And => pairs.for_each(|(byte, other)| *byte &= other),
+            Self::Or => pairs.for_each(|(byte, other)| *byte |= other),
+            Self::Xor | Self::Not => pairs.for_each(|(byte, other)| *byte ^= other),
         }
+    }
+
+    /// `keys` without the repetitions that do not change the result.
+    fn sources(self, keys: &[Bytes]) -> Vec<Bytes> {
+        let mut keys = keys.to_vec();
+        keys.sort_unstable();
+        let needed = |count: usize| match self {
+            // A pair cancels out, but still counts for the length.
+            Self::Xor => 2 - count % 2,
+            _ => 1,
+        };
+        let runs = keys.chunk_by(|a, b| a == b);
+        runs.flat_map(|run| &run[..needed(run.len())])
+            .cloned()
+            .collect()
     }
 }
 
@@ -69,6 +85,7 @@ pub(super) fn bitop(
         return Ok(Reply::SYNTAX);
     };
     state.reserve(from.len() * HANDLE_BYTES)?;
+    let from = &operation.sources(from);
     let strings = from
         .iter()
         .map(|key| Ok(state.open_string(key)?.into_inner()));
@@ -118,9 +135,7 @@ fn combine(
     let mut combined = vec![if starts_set { 0xff } else { 0 }; range.len()];
     for string in strings {
         let value = string.read(&PageByPage(nodes), range.clone())?;
-        for (byte, other) in combined.iter_mut().zip(&value[..]) {
-            *byte = operation.combine(*byte, *other);
-        }
+        operation.combine(&mut combined, &value);
         // A shorter value is padded with zeros.
         if operation == BitOperation::And {
             combined[value.len()..].fill(0);
@@ -132,6 +147,20 @@ fn combine(
 #[cfg(test)]
 mod tests {
     use super::super::testing::Store;
+
+    #[test]
+    fn a_key_may_be_repeated() {
+        let mut store = Store::at(1_000_000);
+        store.run("MSET a abc b ab");
+        for (arguments, expected) in [
+            ("AND to a b a a", "$ab\0"),
+            ("XOR to a b a a a", "$ab\0"),
+            ("XOR to a b a b a", "$abc"),
+        ] {
+            assert_eq!(store.run(&format!("BITOP {arguments}")), ":3");
+            assert_eq!(store.run("GET to"), expected, "{arguments}");
+        }
+    }
 
     #[test]
     fn values_are_combined_and_the_shorter_ones_go_on_with_zeros() {

@@ -3,7 +3,7 @@
 mod forms;
 
 use std::path::Path;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use trilith::command::table::{Flag, Handler, Spec, TABLE};
 use trilith_tests::client::encode;
@@ -96,15 +96,22 @@ fn repetitions(request: &Request) -> usize {
     }
 }
 
+/// A streamed reply can have gigabytes. It is read well past what the server may hold, and then abandoned.
+fn receive(client: &mut Client) -> std::io::Result<Reply> {
+    let reply = client.receive_up_to(2 * MAX_RESIDENT_BYTES as u64)?;
+    Ok(reply.unwrap_or(Reply::Nil))
+}
+
 fn alone(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
-    client.call(request)
+    client.send(&encode(request))?;
+    receive(client)
 }
 
 fn in_transaction(client: &mut Client, request: &Request) -> std::io::Result<Reply> {
     let mut commands = vec![request.clone(); repetitions(request)];
     commands.insert(0, vec!["MULTI".to_owned()]);
-    commands.push(vec!["EXEC".to_owned()]);
-    Ok(match client.pipeline(&commands)?.pop().unwrap() {
+    client.pipeline(&commands)?;
+    Ok(match alone(client, &vec!["EXEC".to_owned()])? {
         Reply::Array(replies) => replies.into_iter().next().unwrap_or(Reply::Nil),
         refusal => refusal,
     })
@@ -222,7 +229,7 @@ fn every_command_stays_within_the_bound_in_a_script() {
 }
 
 #[test]
-fn a_small_dump_of_a_huge_collection_is_refused() {
+fn a_small_dump_of_a_huge_collection_is_restored_within_the_bound() {
     let directory = tempfile::tempdir().unwrap();
     let server = start(directory.path());
     let mut client = server.connect().unwrap();
@@ -236,12 +243,32 @@ fn a_small_dump_of_a_huge_collection_is_refused() {
     let reply = client
         .call(&[&b"RESTORE"[..], b"copy", b"0", &dump])
         .unwrap();
-    assert!(
-        matches!(&reply, Reply::Error(text) if text.contains("memory")),
-        "{reply:?}"
-    );
-    assert_eq!(say(&mut client, "EXISTS copy"), "0");
+    assert_eq!(reply, Reply::ok());
+    assert_eq!(say(&mut client, "LLEN copy"), "24");
     assert_within_bound(&server, "RESTORE");
+}
+
+#[test]
+fn a_union_of_many_large_members_is_sorted_within_the_bound() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = start(directory.path());
+    let mut client = server.connect().unwrap();
+    // Each member fills a sorted run, and together they exceed the bound.
+    for (key, score) in [("a", "1"), ("b", "2")] {
+        client
+            .call(&["ZADD", key, score, &key.repeat(2 * MIB)])
+            .unwrap();
+    }
+    client.set_limit(Duration::from_secs(120)).unwrap();
+    assert_eq!(
+        say(
+            &mut client,
+            &format!("ZUNIONSTORE c 100{}", " a b".repeat(50))
+        ),
+        "2"
+    );
+    assert_eq!(say(&mut client, "ZCOUNT c 100 100"), "1");
+    assert_within_bound(&server, "ZUNIONSTORE");
 }
 
 #[test]

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use super::{RangeStore, span_of};
 use crate::ring::ids::{LogId, RangeId};
 use trilith_redis::archiver::{KeyWalk, RdbItems, RdbPart};
+use trilith_redis::collection::Type;
 use trilith_redis::command::is_alive;
 use trilith_store::db::{Pin, Range};
 use trilith_store::ranges::{Applied, RangeStatus};
-use trilith_store::record::ValueType;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// A position in a range's log, and when it was written.
@@ -183,17 +183,22 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
             if !is_alive(record.deadline_ms, self.status.applied.time_ms) {
                 continue;
             }
-            if record.of != ValueType::BYTES || record.home.database != 0 {
+            let (home, (of, is_chunked)) = (record.home, Type::of(record.of)?);
+            if of != Type::String || home.database != 0 {
                 return Err(refused(
                     "the range has collections or databases other than 0; use a newer version of trilith backup",
                 ));
             }
-            bytes = bytes.saturating_sub(record.key.len() + record.value.len());
-            part.push(BackedUp {
+            let mut item = BackedUp {
                 key: Bytes::copy_from_slice(record.key),
                 value: Bytes::copy_from_slice(record.value),
                 deadline_ms: record.deadline_ms,
-            });
+            };
+            if is_chunked {
+                item.value = self.items.read_chunked(home, item.value).await?;
+            }
+            bytes = bytes.saturating_sub(item.key.len() + item.value.len());
+            part.push(item);
         }
         self.end_part()?;
         Ok(part)

@@ -110,6 +110,8 @@ struct Operation {
     operator: Operator,
     /// At least one, each with its weight.
     inputs: Vec<(Input, f64)>,
+    /// The weights of the inputs that repeat the first one right after it. Those are not read again.
+    repetitions: Vec<f64>,
     options: Options,
 }
 
@@ -128,14 +130,21 @@ impl Operation {
             .iter()
             .copied()
             .chain(std::iter::repeat(1.0));
-        let mut inputs: Vec<_> = inputs.into_iter().zip(weights).collect();
+        let mut inputs: Vec<_> = inputs.into_iter().zip(weights).zip(operands.keys).collect();
+        let mut repetitions = Vec::new();
         if operator != Operator::Difference {
             // The cheapest order for an intersection. It is also the order in which Redis adds, which decides the rounding.
-            inputs.sort_by_key(|(input, _)| input.len());
+            inputs.sort_by_key(|((input, _), _)| input.len());
+            let equal = inputs
+                .iter()
+                .take_while(|(_, key)| *key == inputs[0].1)
+                .count();
+            repetitions.extend(inputs.drain(1..equal).map(|((_, weight), _)| weight));
         }
         Ok(Self {
             operator,
-            inputs,
+            inputs: inputs.into_iter().map(|(input, _)| input).collect(),
+            repetitions,
             options,
         })
     }
@@ -148,17 +157,26 @@ impl Operation {
         }
     }
 
-    /// What some elements of a scanned input with this weight contribute to the result.
+    /// What some elements of the scanned input at `index` contribute to the result.
     fn select(
         &self,
         nodes: &dyn Nodes,
         mut elements: Vec<Element>,
-        weight: f64,
+        index: usize,
     ) -> Result<Vec<Element>, Halt> {
-        for (_, score) in &mut elements {
-            *score = nan_to_zero(*score * weight);
-        }
         let aggregate = self.options.aggregate.function();
+        let repetitions = if index == 0 {
+            &self.repetitions[..]
+        } else {
+            &[]
+        };
+        for (_, score) in &mut elements {
+            let terms = repetitions.iter().map(|weight| match self.operator {
+                Operator::Union => nan_to_zero(*score * weight),
+                _ => *score * weight,
+            });
+            *score = terms.fold(nan_to_zero(*score * self.inputs[index].1), aggregate);
+        }
         for (input, weight) in &self.inputs[self.scanned().len()..] {
             elements = input.join(nodes, elements, |total, found| match self.operator {
                 Operator::Difference => found.is_none().then_some(total),
@@ -171,8 +189,8 @@ impl Operation {
     /// The whole result, in order.
     fn elements(&self, nodes: &dyn Nodes) -> Result<Vec<Element>, Halt> {
         let (mut elements, mut merged_len) = (Vec::new(), 0);
-        for (index, (input, weight)) in self.scanned().iter().enumerate() {
-            elements.append(&mut self.select(nodes, input.all(nodes)?, *weight)?);
+        for (index, (input, _)) in self.scanned().iter().enumerate() {
+            elements.append(&mut self.select(nodes, input.all(nodes)?, index)?);
             // Merging on the way keeps the memory in proportion to the result, however much the inputs overlap.
             if index > 0 && (elements.len() > 2 * merged_len || index + 1 == self.inputs.len()) {
                 merge(&mut elements, self.options.aggregate);
@@ -191,7 +209,7 @@ impl Operation {
     fn into_pages(self) -> impl ReadPages {
         let (mut index, mut at) = (0, super::input::Position::default());
         move |nodes: &dyn Nodes| {
-            let Some((input, weight)) = self.scanned().get(index) else {
+            let Some((input, _)) = self.scanned().get(index) else {
                 return Ok(None);
             };
             let (page, next) = input.page(nodes, at)?;
@@ -200,7 +218,7 @@ impl Operation {
             } else {
                 (index, next)
             };
-            let selected = self.select(nodes, page, *weight)?;
+            let selected = self.select(nodes, page, index)?;
             (index, at) = next;
             Ok(Some(Page::Elements(Piece::SortedSet(selected))))
         }
@@ -281,7 +299,7 @@ pub fn zintercard(operands: Operands<'_>, state: &mut State<'_>) -> Result<Reply
     let (mut found, mut cursor, mut batch) = (0, 0, usize::try_from(limit).unwrap_or(usize::MAX));
     loop {
         let (next, elements) = smallest.scan(state, cursor, batch)?;
-        found += operation.select(state, elements, 1.0)?.len() as u64;
+        found += operation.select(state, elements, 0)?.len() as u64;
         if next == 0 || found >= limit {
             return Ok(count(found.min(limit)));
         }

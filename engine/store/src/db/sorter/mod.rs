@@ -23,6 +23,7 @@ pub use merge::Sorted;
 use run::Run;
 
 const BLOCKS_PER_RUN: usize = 256;
+const BLOCKS_PER_WRITE: usize = 16;
 
 type Mailbox<T> = Arc<Mutex<Option<T>>>;
 
@@ -69,8 +70,12 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
 
     #[inline]
     pub fn is_full(&self) -> bool {
+        self.run.bytes() > self.run_bytes()
+    }
+
+    fn run_bytes(&self) -> usize {
         // The merge holds a block of each run.
-        self.run.bytes() > self.block_bytes * self.spilled_runs.max(BLOCKS_PER_RUN)
+        self.block_bytes * self.spilled_runs.max(BLOCKS_PER_RUN)
     }
 
     /// Has the records in memory sorted and written in the background, if they are many.
@@ -125,16 +130,38 @@ impl<S: Storage, R: Runtime> Sorter<S, R> {
         file.run = std::mem::take(&mut self.run);
         file.write_run(self.block_bytes).await?;
         file.run = Run::default();
-        let reader = self.context.storage().open(file.object.clone()).await?;
-        let runs = self
-            .file
-            .insert(file)
-            .runs
-            .iter()
-            .map(|offsets| (Bytes::new(), &offsets[..]))
-            .collect();
-        Sorted::new(Some(reader), runs).await
+        // Large records make large blocks, so that one of each run may not fit.
+        let merge_bytes = 2 * self.run_bytes() as u64;
+        while fan_in(&file.runs, merge_bytes) < file.runs.len() {
+            file = Box::pin(file.with_longer_runs(merge_bytes, self.block_bytes)).await?;
+        }
+        let file = self.file.insert(file);
+        merge(&self.context, &file.object, &file.runs).await
     }
+}
+
+/// How many of the first runs can be merged at once in `bytes`. Never fewer than eight, which keeps the passes few.
+fn fan_in(runs: &[Vec<u64>], mut bytes: u64) -> usize {
+    let fitting = runs.iter().map_while(|offsets| {
+        let largest = offsets.windows(2).map(|block| block[1] - block[0]).max();
+        bytes
+            .checked_sub(largest.unwrap_or(0))
+            .map(|left| bytes = left)
+    });
+    fitting.count().max(8).min(runs.len())
+}
+
+async fn merge<'a, S: Storage, R: Runtime>(
+    context: &Context<S, R>,
+    file: &Object,
+    runs: &'a [Vec<u64>],
+) -> Result<Sorted<'a, S>> {
+    let reader = context.storage().open(file.clone()).await?;
+    let runs = runs
+        .iter()
+        .map(|offsets| (Bytes::new(), &offsets[..]))
+        .collect();
+    Sorted::new(Some(reader), runs).await
 }
 
 impl<S: Storage, R: Runtime> Scratch<S, R> {
@@ -151,18 +178,45 @@ impl<S: Storage, R: Runtime> Scratch<S, R> {
         })
     }
 
+    /// Merges neighboring runs into those of a new file.
+    async fn with_longer_runs(self, merge_bytes: u64, block_bytes: usize) -> Result<Self> {
+        let mut longer = Self::create(Arc::clone(&self.context)).await?;
+        let mut left = &self.runs[..];
+        while let Some(runs @ [_, ..]) = left.split_off(..fan_in(left, merge_bytes)) {
+            let mut sorted = merge(&self.context, &self.object, runs).await?;
+            let mut offsets = vec![longer.len];
+            while let Some((key, value)) = sorted.peek().await? {
+                longer.run.push(&[key], &[value]);
+                sorted.consume();
+                if longer.run.bytes() > BLOCKS_PER_WRITE * block_bytes {
+                    self.context.check_running()?;
+                    longer.write_blocks(block_bytes, &mut offsets).await?;
+                }
+            }
+            longer.write_blocks(block_bytes, &mut offsets).await?;
+            longer.runs.push(offsets);
+        }
+        Ok(longer)
+    }
+
     async fn write_run(&mut self, block_bytes: usize) -> Result<()> {
         let mut offsets = vec![self.len];
+        self.write_blocks(block_bytes, &mut offsets).await?;
+        self.runs.push(offsets);
+        Ok(())
+    }
+
+    /// Moves the records in memory to the file, and appends the ends of their blocks to `offsets`.
+    async fn write_blocks(&mut self, block_bytes: usize, offsets: &mut Vec<u64>) -> Result<()> {
         for block in self.run.sorted_blocks(block_bytes) {
             self.writer.append(&block)?;
             self.len = self.writer.append(&crc32fast::hash(&block).to_le_bytes())?;
             offsets.push(self.len);
             // The storage buffers what is appended.
-            if offsets.len().is_multiple_of(16) {
+            if offsets.len().is_multiple_of(BLOCKS_PER_WRITE) {
                 self.writer.settle(self.len, Durability::Written).await?;
             }
         }
-        self.runs.push(offsets);
         self.run.clear();
         self.writer.settle(self.len, Durability::Written).await
     }
