@@ -132,11 +132,12 @@ fn one_large_value_named_many_times_is_refused() {
     let mut store = with_list("list");
     store.run(&format!("SET k {}", "x".repeat(100_000)));
     store.run("HSET h f v; SADD s a b c d e f g h i j k l m n o p");
+    store.run("COPY s t");
     store.quota = Quota::Memory(64 << 10);
     for line in [
         format!("MGET{}", " k".repeat(10)),
         format!("BITOP OR to{}", " k".repeat(1000)),
-        format!("ZUNIONSTORE to 100{}", " s".repeat(100)),
+        format!("ZUNIONSTORE to 100{}", " s t".repeat(50)),
         format!("SORT list ALPHA{} STORE to", " GET #".repeat(100)),
         "HRANDFIELD h -100000".to_owned(),
         "SETBIT new 4000000000 1; GET new".to_owned(),
