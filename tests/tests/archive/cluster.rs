@@ -166,18 +166,11 @@ fn node(root: &Path, name: &str, number: usize) -> PathBuf {
 }
 
 fn all_in(cluster: &Cluster) -> io::Result<Pairs> {
-    // A node lists only the ranges that it leads, so an election hides keys. Two passes in a row have to agree.
-    let mut previous = None;
-    await_some("the same keys twice", LIMIT, || {
-        cluster.await_settled(LIMIT).ok()?;
-        let mut pairs = Pairs::new();
-        for node in cluster.running() {
-            pairs.extend(all_of(&mut cluster.connect(node).ok()?).ok()?);
-        }
-        previous
-            .replace(pairs.clone())
-            .filter(|previous| *previous == pairs)
-    })
+    let mut pairs = Pairs::new();
+    for node in cluster.running() {
+        pairs.extend(all_of(&mut cluster.connect(node)?)?);
+    }
+    Ok(pairs)
 }
 
 #[test]
@@ -241,6 +234,8 @@ fn a_cluster_goes_back_to_a_moment_with_exactly_its_keys_whatever_its_size_then(
     }
     let said: serde_json::Value = serde_json::from_str(&succeeds(&arguments))?;
     assert_eq!(said["keys"], expected.len());
+    // A node lists only the ranges that it leads.
+    into.await_settled(LIMIT)?;
     assert_same(&all_in(&into)?, &expected);
     // A second time there is something that would be mixed with it.
     let refused = fails(&arguments);
