@@ -6,6 +6,7 @@ use super::Archiver;
 use super::job::Kind;
 use super::{KeyWalk, RdbItems, RdbPart};
 use crate::Mode;
+use crate::archive::Appender;
 use crate::archive::aof::names;
 use crate::archive::rdb::{EncodeOptions, Sizes, Writer, Written, library_items};
 use crate::archive::{Batch, LIBRARIES_FIELD, MODE_FIELD, POSITIONS_FIELD, draft_of};
@@ -241,8 +242,21 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         self.check_room().await?;
         let breaks = self.status.lock().breaks;
         let is_on = self.feed.is_on();
+        // The feed starts before it has a file. The writer has to wait for that, or it would drop the feed at a shutdown.
+        let held = if is_on {
+            None
+        } else {
+            Some(self.appender.lock().await)
+        };
         let start = self.between_batches(move |this| this.cut(is_on)).await?;
-        let (first, name, seq) = match self.change_files(&start, is_on).await {
+        let changed = {
+            let mut appender = match held {
+                Some(held) => held,
+                None => self.appender.lock().await,
+            };
+            self.change_files(appender.as_mut(), &start, is_on).await
+        };
+        let (first, name, seq) = match changed {
             Ok(changed) => changed,
             Err(error) => {
                 self.break_archive(error.clone()).await;
@@ -268,9 +282,13 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     /// Sends the effects of entries from now on to another file. Returns its number, and the name and number of the
     /// base before it.
-    async fn change_files(&self, start: &Start<S, R>, is_on: bool) -> Result<(u64, String, u64)> {
-        let mut appender = self.appender.lock().await;
-        let appender = appender.as_mut().ok_or_else(broken_off)?;
+    async fn change_files(
+        &self,
+        appender: Option<&mut Appender<S>>,
+        start: &Start<S, R>,
+        is_on: bool,
+    ) -> Result<(u64, String, u64)> {
+        let appender = appender.ok_or_else(broken_off)?;
         if is_on {
             self.write_out(appender, &mut Batch::default()).await?;
         } else {

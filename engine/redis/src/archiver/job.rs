@@ -48,6 +48,10 @@ impl Jobs {
         stats
     }
 
+    pub(super) fn is_idle(&self) -> bool {
+        self.running.is_none()
+    }
+
     pub(super) fn note_keys(&mut self, kind: Kind, keys: u64, total: u64) {
         let stats = self.of(kind);
         (stats.keys, stats.keys_total) = (keys, total);

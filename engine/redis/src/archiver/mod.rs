@@ -216,3 +216,31 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 fn is_archived(range: u32) -> bool {
     range < u32::from(RANGE_COUNT)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_store_with_few_writes_defers_an_automatic_snapshot() {
+        const GIB: u64 = 1 << 30;
+        for (may_defer, hours, stored, written, defers) in [
+            (true, 1, 10 * GIB, 9 * GIB, true),
+            (true, 1, 10 * GIB, 10 * GIB, false),
+            (true, 24, 10 * GIB, 1, false),
+            (true, 1, GIB / 4, 1, false),
+            (false, 1, 10 * GIB, 1, false),
+        ] {
+            let status = Status {
+                may_defer,
+                saved_logged_bytes: 50 * GIB,
+                ..Status::default()
+            };
+            assert_eq!(
+                status.defers_save(Duration::from_hours(hours), stored, 50 * GIB + written),
+                defers,
+                "{may_defer} {hours} {stored} {written}"
+            );
+        }
+    }
+}

@@ -33,6 +33,14 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         }
     }
 
+    /// If the store is new, waits until its AOF exists or has failed. A node that stopped before would leave no archive.
+    pub async fn await_creation(&self) {
+        if self.progress().is_ok_and(|all| all.is_empty()) {
+            let is_idle = || self.jobs.lock().is_idle().then_some(());
+            self.context.wait_until(is_idle).await;
+        }
+    }
+
     /// Opens the AOF. Returns whether it has to be rewritten.
     async fn open_aof(&self, contents: &Contents, reaches: &SortedMap<u32, Progress>) -> bool {
         let (appender, found) =

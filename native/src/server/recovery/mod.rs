@@ -137,7 +137,9 @@ async fn try_to_open(
         }
         closed?;
     }
-    open(options.clone()).await
+    let store = open(options.clone()).await?;
+    store.await_archive().await;
+    Ok(store)
 }
 
 /// Whether there is anything that a store could be recovered from.

@@ -48,6 +48,11 @@ impl<S: Storage, R: Runtime> Opened<S, R> {
         })
     }
 
+    /// Waits until a new store has its archive.
+    pub async fn await_archive(&self) {
+        self.store.archiver().await_creation().await;
+    }
+
     /// The node's id.
     pub fn id(&self) -> NodeId {
         self.store.node_id()

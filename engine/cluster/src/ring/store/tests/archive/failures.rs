@@ -314,3 +314,41 @@ fn a_snapshot_is_not_begun_where_it_would_take_the_room_that_writes_need() {
         .unwrap();
     store.check();
 }
+
+#[test]
+fn a_shutdown_while_the_aof_is_created_keeps_its_writes() {
+    use trilith_store::Work;
+
+    for seed in 0..8 {
+        let (storage, runtime) = (FaultyStorage::new(), TestRuntime::new(seed));
+        runtime.starve(Work::Ring);
+        let opening = RangeStore::open(storage.clone(), runtime.clone(), archived(Sync::No));
+        let (store, found) = runtime.block_on(opening).unwrap();
+        // The feed starts, and the task that would create its file does not run.
+        runtime.block_on(runtime.sleep(Duration::from_millis(10)));
+        runtime.starve(Work::Archive);
+        runtime.unstarve(Work::Ring);
+        runtime.block_on(runtime.sleep(Duration::from_millis(10)));
+        runtime
+            .block_on(store.found_all(&RANGES, founder(), &alone()))
+            .unwrap();
+        let process = Process {
+            storage,
+            runtime: runtime.clone(),
+            store,
+            found,
+        };
+        let mut store = Archiving {
+            process,
+            model: Model::default(),
+            index: [0; 3],
+        };
+        store.set(0, 1, b"v");
+        runtime.clone().spawn(Work::Ring, async move {
+            runtime.sleep(Duration::from_secs(1)).await;
+            runtime.unstarve(Work::Archive);
+        });
+        store.process.do_(store.process.store.db().close()).unwrap();
+        assert_eq!(store.files().model, store.model);
+    }
+}
