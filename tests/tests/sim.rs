@@ -160,14 +160,15 @@ fn what_asynchronous_ranges_lose_is_found_and_named() {
 /// The price of fast writes: what a leader that was cut off acknowledged alone is lost with its disk.
 #[test]
 fn what_fast_writes_lose_with_a_leaders_disk_is_found() {
-    let first = first_seed().to_string();
-    let args =
-        "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seeds 60 --seed";
-    let args: Vec<&str> = args.split(' ').chain([first.as_str()]).collect();
-    let reports = simulate(&args);
+    let run = |seed: u64| {
+        let args = format!(
+            "--n 3 --w 1 --r 3 --faults disk-swap,partition --beyond --seconds 30 --seed {seed}"
+        );
+        simulate(&Vec::from_iter(args.split(' ')))
+    };
     let is_found =
-        |report: &&Value| count(report, "lost") > 0 && report["linearizable"] == Value::Bool(false);
-    assert!(reports.iter().any(|report| is_found(&report)));
+        |report: Value| count(&report, "lost") > 0 && report["linearizable"] == Value::Bool(false);
+    assert!((first_seed()..).take(60).flat_map(run).any(is_found));
 }
 
 /// The price of the safest writes: none are taken while a replica is away. Nothing else is amiss.
