@@ -22,6 +22,14 @@ const TYPES = {
   '.css': 'text/css',
   '.svg': 'image/svg+xml',
 };
+const DISABLED_FEATURES = [
+  // The address bar's hidden pages and the spare process take more CPU time than most tests.
+  'WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'SpareRendererForSitePerProcess',
+  // This list replaces Playwright's. These contact the network, or interfere with automation.
+  'AimEnabled', 'LensOverlay', 'MediaRouter', 'NetworkTimeServiceQuerying', 'OptimizationHints', 'PreconnectToSearch',
+  'AvoidUnnecessaryBeforeUnloadCheckSync', 'DestroyProfileOnBrowserClose', 'HttpsFirstBalancedModeAutoEnable', 'HttpsUpgrades',
+  'PaintHolding', 'ThirdPartyStoragePartitioning',
+];
 const ARGUMENTS = [
   '--headless',
   '--no-sandbox',
@@ -31,6 +39,7 @@ const ARGUMENTS = [
   '--disable-background-networking',
   '--disable-component-update',
   '--disable-sync',
+  `--disable-features=${DISABLED_FEATURES}`,
 ];
 
 const serve = async (folders) => {

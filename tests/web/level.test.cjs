@@ -7,12 +7,14 @@ const suite = require('../../web/node_modules/abstract-level/test');
 
 const folder = mkdtempSync(path.join(tmpdir(), 'trilith-level-'));
 process.on('exit', () => rmSync(folder, { recursive: true, force: true }));
+// The suite opens a thousand stores. At the default size, each would cost a full garbage collection.
+const MEMORY_BYTES = 2 << 20;
 let count = 0;
 
 import('../../web/dist/level-node.js').then(({ TrilithLevel }) => {
   const storage = process.argv[2] ?? 'files';
   suite({
     test,
-    factory: (options) => new TrilithLevel(path.join(folder, `${(count += 1)}`), { ...options, store: { storage } }),
+    factory: (options) => new TrilithLevel(path.join(folder, `${(count += 1)}`), { ...options, store: { storage, memoryBytes: MEMORY_BYTES } }),
   });
 });

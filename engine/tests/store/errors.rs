@@ -315,7 +315,7 @@ fn strike(
         runtime.block_on(async {
             run.open().await;
             for (at, act) in acts.iter().enumerate() {
-                let _case = Case(format!("act {at}: {act:?}"));
+                let _case = Case(std::fmt::from_fn(move |f| write!(f, "act {at}: {act:?}")));
                 run.act(act).await;
             }
             run.recovers(here).await;

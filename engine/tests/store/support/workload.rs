@@ -162,7 +162,7 @@ pub async fn work(
 ) -> Result<Store> {
     let mut db = open(kind, storage, runtime, sync).await?;
     for (at, act) in acts.iter().enumerate() {
-        let _case = Case(format!("act {at}: {act:?}"));
+        let _case = Case(std::fmt::from_fn(move |f| write!(f, "act {at}: {act:?}")));
         match act {
             Act::Write(changes) => {
                 progress.submitted.set(progress.submitted.get() + 1);
@@ -219,9 +219,9 @@ pub async fn contents(db: &Store) -> Result<State> {
 }
 
 /// Names the case at hand when the test fails within it.
-pub struct Case(pub String);
+pub struct Case<T: std::fmt::Display>(pub T);
 
-impl Drop for Case {
+impl<T: std::fmt::Display> Drop for Case<T> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("in this case: {}", self.0);
