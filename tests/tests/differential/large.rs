@@ -14,6 +14,8 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (8, "(GETRANGE $chunked|BITCOUNT $chunked|BITPOS $chunked (0|1)) #0..9000 #0..13000 ;"),
     (1, "(BITOP (AND|OR|XOR) @chunked <$chunked>|RENAME $chunked @chunked|COPY $chunked @chunked REPLACE) ; GET @chunked"),
     (6, "ZADD $board <<<<#0..99 m~#0..400>>>> ;"),
+    (1, "((ZPOPMIN|ZPOPMAX) $board|ZMPOP 1 $board MAX COUNT) #2..60 ;"),
+    (1, "SORT $board (ALPHA|BY nosort) [DESC] [LIMIT #0..9 #50..300] STORE ranking ; LRANGE ranking 0 -1"),
     (4, "(ZMSCORE|ZREM) $board <<m~#0..400>> ;"),
     (1, "(ZREMRANGEBYRANK|ZREMRANGEBYSCORE) @board #0..40 #20..99 ; ZRANGE @board 0 -1 WITHSCORES"),
     (1, "((ZUNIONSTORE|ZINTERSTORE) @board 2 $board $board AGGREGATE MAX|ZDIFFSTORE @board 2 $board $board

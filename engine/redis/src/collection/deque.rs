@@ -133,18 +133,18 @@ impl Deque {
         Ok(self.tail.visit(tail, visitor)?)
     }
 
-    /// The keys and values at `ranks`.
-    pub(super) fn range(
+    /// The keys and values at `ranks`, before overflow nodes are read.
+    pub(super) fn contents(
         &self,
         nodes: &dyn Nodes,
         buffer: &Buffer,
         ranks: Range<u64>,
-    ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+    ) -> Result<Contents, Halt> {
         let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
         self.visit(nodes, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;
-        contents.finish(nodes, buffer)
+        Ok(contents)
     }
 
     /// Adds an entry at one end. Its key must lie beyond all others, unless all are empty.

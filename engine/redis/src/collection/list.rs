@@ -93,8 +93,16 @@ impl List {
 
     /// The elements at those of `indexes` that the list has.
     pub fn range(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Vec<Bytes>, Halt> {
+        self.elements(nodes, self.contents(nodes, indexes)?)
+    }
+
+    fn contents(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Contents, Halt> {
         let mut contents = Contents::for_ranks(nodes, &indexes, self.len())?;
         self.visit(nodes, indexes, &mut |run, entry| contents.push(run, entry))?;
+        Ok(contents)
+    }
+
+    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Bytes>, Halt> {
         let pairs = contents.finish(nodes, &self.buffer)?;
         Ok(pairs.into_iter().map(|(_, element)| element).collect())
     }
@@ -126,7 +134,12 @@ impl List {
     ) -> Result<Vec<Bytes>, Halt> {
         *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
-        take_page(left, from, len, |indexes| self.range(nodes, indexes))
+        take_page(left, from, len, |indexes| {
+            self.elements(
+                nodes,
+                self.contents(nodes, indexes)?.page(&self.buffer, from),
+            )
+        })
     }
 
     /// The indexes of the first `matches_max` occurrences of `element` among the `compared_max` elements at one end.
@@ -143,9 +156,13 @@ impl List {
         let mut found = Vec::new();
         let mut len = FIRST_SEARCH_LEN;
         while !left.is_empty() && found.len() < matches_max {
-            found.extend(take_page(&mut left, from, len, |indexes| {
-                self.matches(nodes, element, indexes)
-            })?);
+            let indexes;
+            (indexes, left) = split_off(left, from, len);
+            let matches = self.matches(nodes, element, indexes)?;
+            match from {
+                End::Front => found.extend(matches),
+                End::Back => found.extend(matches.into_iter().rev()),
+            }
             len = (2 * len).min(MAX_SEARCH_LEN);
         }
         found.truncate(matches_max);

@@ -9,9 +9,9 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::buffer::Buffer;
-use super::paging::within;
+use super::paging::{MAX_PAGE_BYTES, within};
 use super::run::{Entry, Part, Run, Span};
-use super::{Damaged, Nodes};
+use super::{Damaged, End, Nodes};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
@@ -125,8 +125,15 @@ impl Buffer {
 /// Collects the contents of entries. Overflow nodes are read at the end, so that one halt loads them all.
 pub(super) struct Contents {
     pairs: Vec<(Bytes, Bytes)>,
-    /// The parts still to be read: the index of the pair, whether it is the key, and the node.
-    missing: Vec<(usize, bool, u64)>,
+    missing: Vec<Missing>,
+}
+
+/// A part that is still to be read.
+struct Missing {
+    pair: usize,
+    is_key: bool,
+    node: u64,
+    len: usize,
 }
 
 impl Contents {
@@ -172,8 +179,45 @@ impl Contents {
         let Some(overflow) = part.overflow()? else {
             return Ok(run.bytes().slice_ref(part.bytes));
         };
-        self.missing.push((self.pairs.len(), is_key, overflow.node));
+        self.missing.push(Missing {
+            pair: self.pairs.len(),
+            is_key,
+            node: overflow.node,
+            len: overflow.len,
+        });
         Ok(Bytes::new())
+    }
+
+    /// Keeps only as many entries at one end as a page may load. Legacy entries are charged by the page, and keep theirs.
+    pub(super) fn page(mut self, buffer: &Buffer, from: End) -> Self {
+        let mut bytes = 0_usize;
+        let fills = |part: &&Missing| {
+            bytes = bytes.saturating_add(part.len);
+            bytes >= MAX_PAGE_BYTES
+        };
+        let kept = match from {
+            _ if buffer.is_legacy() => None,
+            End::Front => self.missing.iter().find(fills).map(|last| 0..last.pair + 1),
+            End::Back => self
+                .missing
+                .iter()
+                .rfind(fills)
+                .map(|first| first.pair..self.len()),
+        };
+        if let Some(kept) = kept {
+            self.missing.retain(|part| kept.contains(&part.pair));
+            self.missing
+                .iter_mut()
+                .for_each(|part| part.pair -= kept.start);
+            self.pairs = self.pairs.drain(kept).collect();
+        }
+        self
+    }
+
+    /// Leaves the values in overflow nodes empty.
+    pub(super) fn without_long_values(mut self) -> Self {
+        self.missing.retain(|part| part.is_key);
+        self
     }
 
     pub(super) fn finish(
@@ -181,9 +225,12 @@ impl Contents {
         nodes: &dyn Nodes,
         buffer: &Buffer,
     ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        buffer.prefetch(nodes, self.missing.iter().map(|&(_, _, node)| node))?;
-        for (index, is_key, node) in self.missing {
-            let (key, value) = &mut self.pairs[index];
+        buffer.prefetch(nodes, self.missing.iter().map(|part| part.node))?;
+        for Missing {
+            pair, is_key, node, ..
+        } in self.missing
+        {
+            let (key, value) = &mut self.pairs[pair];
             *(if is_key { key } else { value }) = buffer.read(nodes, node)?;
         }
         Ok(self.pairs)

@@ -32,6 +32,17 @@ impl Page {
         (!elements.is_empty()).then(|| Self::Elements(piece(elements)))
     }
 
+    /// The elements of a list, or the members of a set or sorted set.
+    pub fn into_members(self) -> Vec<Bytes> {
+        match self {
+            Self::Elements(Piece::List(all) | Piece::Set(all)) => all,
+            Self::Elements(Piece::SortedSet(all)) => {
+                all.into_iter().map(|(member, _)| member).collect()
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// About how much memory it takes to add it to a value.
     pub fn cost(&self) -> u64 {
         let size = |bytes: &Bytes| ITEM_BYTES + bytes.len();

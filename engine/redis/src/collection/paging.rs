@@ -10,6 +10,9 @@ use trilith_store::halt::Halt;
 const PAGE_LEN_MAX: u64 = 1000;
 const PAGE_BYTES: u64 = 1 << 20;
 
+/// Pages are sized by the mean element. Among much larger ones they end at this size.
+pub(super) const MAX_PAGE_BYTES: usize = 2 * PAGE_BYTES as usize;
+
 /// The position of a full read of a hash or set that does not change meanwhile. The default is the start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pager {
@@ -22,6 +25,7 @@ pub(super) fn page_len(bytes: u64, len: u64) -> u64 {
 }
 
 /// Reads up to `len` ranks at one end of `left`, starting from that end. Removes them from `left` only on success.
+/// `read` may omit those that are furthest from the end.
 pub(super) fn take_page<T>(
     left: &mut Range<u64>,
     from: End,
@@ -31,17 +35,16 @@ pub(super) fn take_page<T>(
     if left.is_empty() {
         return Ok(Vec::new());
     }
-    let (taken, rest) = split_off(left.clone(), from, len);
-    let mut page = read(taken)?;
+    let mut page = read(split_off(left.clone(), from, len).0)?;
     if from == End::Back {
         page.reverse();
     }
-    *left = rest;
+    *left = split_off(left.clone(), from, page.len() as u64).1;
     Ok(page)
 }
 
 /// Up to `len` ranks at one end, and the others.
-pub(super) fn split_off(
+pub(crate) fn split_off(
     Range { start, end }: Range<u64>,
     from: End,
     len: u64,

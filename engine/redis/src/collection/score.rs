@@ -6,10 +6,10 @@ const SIGN: u64 = 1 << 63;
 
 /// A double, big-endian, with the sign bit flipped if it is positive and all bits flipped if it is negative.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Score([u8; 8]);
+pub(crate) struct Score([u8; 8]);
 
 impl Score {
-    pub(super) fn new(score: f64) -> Self {
+    pub(crate) fn new(score: f64) -> Self {
         // Adding 0 turns -0 into 0: the two are one score.
         let bits = (score + 0.0).to_bits();
         Self(if bits & SIGN == 0 { bits | SIGN } else { !bits }.to_be_bytes())
@@ -46,7 +46,7 @@ impl Score {
     }
 
     /// The key of a member in the tree.
-    pub(super) fn key(self, member: &[u8]) -> Vec<u8> {
+    pub(crate) fn key(self, member: &[u8]) -> Vec<u8> {
         [&self.0, member].concat()
     }
 }

@@ -7,22 +7,29 @@
 //! Until then the id counts as garbage, so a crash or a failover leaks nothing. Node 0 has a [`Stamp`], which keeps the
 //! sweep away while the owner lives. A sweep or flush removes it first, and thereby fails all later steps and the link.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use trilith_store::codec::Decoder;
 use trilith_store::halt::Halt;
 
-use super::Command;
+use super::number::parse_integer;
 use super::spec::Growth;
 use super::state::WrittenNodes;
+use super::{Call, Command};
 use crate::collection::{
-    Draft, Home, Limits, Merge, NodeKey, NodeWrites, Nodes, ReadPages, Stored, Type,
+    Draft, Home, Limits, Merge, NodeKey, NodeWrites, Nodes, ReadPages, Score, Stored, Type,
 };
+use crate::double;
 
 /// The number of the node that has the stamp.
 pub const STAMP_NODE: u64 = 0;
 
 /// A compressed payload of RESTORE may expand about this much in memory.
 pub(super) const RESTORE_EXPANSION: u64 = 16;
+
+/// A pop of so few elements fits any quota, which allows for several copies of the largest.
+const MAX_UNTRIED_POP: i64 = 2;
 
 /// A value to be built.
 pub struct Plan {
@@ -43,13 +50,49 @@ pub enum Content {
     Nodes(Home, Stored),
     /// Pages. Without a way to merge them, two equal fields or members are an error.
     Pages(Box<dyn ReadPages>, Option<Merge>),
+    /// The elements of pages, as a sorted list.
+    Sorted(Box<dyn ReadPages>, ListOrder),
+}
+
+/// How a list is sorted, and which part of it is kept.
+#[derive(Clone, Hash)]
+pub struct ListOrder {
+    pub(super) by: SortBy,
+    pub(super) is_descending: bool,
+    pub ranks: Range<u64>,
+}
+
+#[derive(Clone, Copy, Hash)]
+pub(super) enum SortBy {
+    Number,
+    Bytes,
+    Position,
+}
+
+impl ListOrder {
+    /// A key that sorts as the element at `position` has to. `None` if that should be a number and is not.
+    pub fn key(&self, position: u64, element: &[u8]) -> Option<Vec<u8>> {
+        let key = match self.by {
+            SortBy::Number => Score::new(double::parse_sort_key(element)?).key(element),
+            SortBy::Bytes => element.to_vec(),
+            SortBy::Position => position.to_be_bytes().into(),
+        };
+        if !self.is_descending {
+            return Some(key);
+        }
+        // The terminator sorts a prefix last, so no other pair of bytes may equal it.
+        let inverted = key
+            .iter()
+            .flat_map(|&byte| [!byte, 0].into_iter().take(1 + usize::from(byte == 0)));
+        Some(inverted.chain([0xff, 0xff]).collect())
+    }
 }
 
 /// The result of a plan.
 #[derive(Clone, Debug)]
 pub struct Built {
     pub fingerprint: u128,
-    /// `None` if an element occurred twice.
+    /// `None` if an element occurred twice, or could not be sorted.
     pub draft: Option<Draft>,
     /// That of the last step.
     pub stamp: Stamp,
@@ -132,7 +175,8 @@ impl Command {
                 .iter()
                 .any(|command| command.may_build(limits)),
             Self::Call(call) => match call.spec().growth {
-                Growth::Builds => true,
+                Growth::Builds => call.is_write() && !call.reads_unnamed_keys(),
+                Growth::Pops => pop_count(call) > limits.node_bytes as i64,
                 Growth::RemovesByName => call.arguments().len() > limits.node_bytes,
                 Growth::Bounded | Growth::Searches | Growth::LongReply => false,
             },
@@ -143,7 +187,11 @@ impl Command {
     /// Whether it may read all of a value. Only a trial can tell whether that is too much for an entry.
     pub fn may_read_much(&self) -> bool {
         match self.unwrapped().1 {
-            Self::Call(call) => matches!(call.spec().growth, Growth::Searches | Growth::LongReply),
+            Self::Call(call) => match call.spec().growth {
+                Growth::Searches | Growth::LongReply => true,
+                Growth::Pops => pop_count(call) > MAX_UNTRIED_POP,
+                _ => false,
+            },
             _ => false,
         }
     }
@@ -152,11 +200,22 @@ impl Command {
     #[inline]
     pub fn may_be_large(&self) -> bool {
         match self.unwrapped().1 {
-            Self::Call(call) => call.spec().growth != Growth::Bounded && call.is_write(),
+            Self::Call(call) => {
+                call.spec().growth != Growth::Bounded
+                    && call.is_write()
+                    && call.arguments().len() > 1
+            }
             command => matches!(
                 command,
                 Self::Copy { .. } | Self::Restore(_) | Self::Exec(_)
             ),
         }
+    }
+}
+
+fn pop_count(call: &Call) -> i64 {
+    match call.arguments() {
+        [_, .., last] => parse_integer(last).unwrap_or(1),
+        _ => 1,
     }
 }

@@ -10,6 +10,9 @@ use crate::collection::{Collection, End, Picks};
 
 /// The error for a count that is negative, or no number.
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
+/// The error of SORT for an element that is no number.
+pub(super) const NOT_A_SCORE: Reply =
+    Reply::error("ERR One or more scores can't be converted into double");
 /// What an open collection takes in memory, for commands that keep one for each of their keys.
 pub(super) const HANDLE_BYTES: usize = 256;
 

@@ -125,7 +125,8 @@ fn max_whole_bytes(state: &State<'_>) -> u64 {
     }
 }
 
-fn paged(
+/// As [`reply`], without reading any page now. The scope has to allow paging.
+pub(super) fn paged(
     state: &mut State<'_>,
     shape: Shape,
     len: u64,
@@ -221,7 +222,7 @@ pub(super) fn encoded(
 }
 
 impl Shape {
-    fn of(self, items: Vec<Reply>) -> Reply {
+    pub(super) fn of(self, items: Vec<Reply>) -> Reply {
         let pairs = |items: Vec<Reply>| {
             let (len, mut items) = (items.len() / 2, items.into_iter());
             let mut next = || items.next().unwrap_or(Reply::Null);

@@ -78,7 +78,7 @@ mod words;
 
 pub use crate::collection::{SHORT_STRING_BYTES, Type};
 pub use apply::{apply, step};
-pub use build::{BuildStep, Builds, Built, Content, Plan, STAMP_NODE, Stamp};
+pub use build::{BuildStep, Builds, Built, Content, ListOrder, Plan, STAMP_NODE, Stamp};
 pub use bulk::BulkEncoder;
 pub use call::{Call, Functions};
 pub use categories::CATEGORIES;

@@ -82,6 +82,8 @@ pub enum Growth {
     RemovesByName,
     /// The same for elements that it has to search for.
     Searches,
+    /// It removes as many elements as its last argument says, and sends them in pages.
+    Pops,
     /// Its reply is sent in pages.
     LongReply,
 }

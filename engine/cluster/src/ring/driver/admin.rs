@@ -309,6 +309,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     pub(super) async fn close(self: &Arc<Self>) -> Result<()> {
         self.step_down().await;
+        self.drain_pages().await;
         if self.set_closed() {
             // Appended entries still become durable, so that no task waits in vain.
             self.reclaim_all();

@@ -5,13 +5,14 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 
 use bytes::Bytes;
+use trilith_redis::archive::rdb::Piece;
 use trilith_redis::collection::{
     Context, Draft, Home, MapDraft, Merge, NodeKey, NodeWrites, Nodes, Page, ReadPages, Stored,
     Type,
 };
 use trilith_redis::command::{
-    BuildStep, Built, Content, Plan, Reply, STAMP_NODE, Stamp, WrittenNodes, build_step_payload,
-    internal_key,
+    BuildStep, Built, Content, ListOrder, Plan, Reply, STAMP_NODE, Stamp, WrittenNodes,
+    build_step_payload, internal_key,
 };
 use trilith_store::db::{Pin, Sorted, Sorter};
 use trilith_store::halt::Halt;
@@ -34,8 +35,8 @@ const ITEM_BYTES: u64 = 32;
 pub(super) enum Aborted {
     /// A source has changed, the nodes were removed or the leader has changed. The command has to plan again.
     Void,
-    /// An element occurs twice.
-    Duplicate,
+    /// An element occurs twice, or cannot be sorted.
+    Invalid,
     Failed(Reply),
 }
 
@@ -115,10 +116,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             (Content::Pages(pages, merge), Type::Hash | Type::Set | Type::SortedSet) => {
                 builder.fill_map(pages, merge).await
             }
+            (Content::Sorted(pages, order), _) => builder.fill_sorted(pages, &order).await,
             (Content::Pages(pages, _), _) => builder.fill_sequence(pages).await,
         };
         let draft = match filled {
-            Err(Aborted::Duplicate) => None,
+            Err(Aborted::Invalid) => None,
             filled => filled.map(|()| Some(builder.draft))?,
         };
         Ok(Built {
@@ -175,6 +177,40 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             }
         }
         self.append(&pages).await
+    }
+
+    async fn fill_sorted(
+        &mut self,
+        mut read: Box<dyn ReadPages>,
+        order: &ListOrder,
+    ) -> Result<(), Aborted> {
+        let (mut sorter, mut positions) = (self.sorter(), 0..);
+        while let Some(page) = self.read(&mut *read).await? {
+            for (element, position) in page.into_members().iter().zip(&mut positions) {
+                sorter.push(
+                    &[&order.key(position, element).ok_or(Aborted::Invalid)?],
+                    &[element],
+                );
+            }
+            sorter.spill_if_full().await?;
+        }
+        let (mut sorted, mut elements, mut bytes) = (sorter.sorted().await?, Vec::new(), 0);
+        for rank in 0..order.ranks.end {
+            let (_, element) = sorted.peek().await?.ok_or(Aborted::Void)?;
+            bytes += ITEM_BYTES + element.len() as u64;
+            if rank >= order.ranks.start {
+                elements.push(Bytes::copy_from_slice(element));
+            }
+            sorted.consume();
+            if bytes >= self.entry_bytes() || rank + 1 == order.ranks.end {
+                match std::mem::take(&mut elements) {
+                    skipped if skipped.is_empty() => self.proceed().await?,
+                    page => self.append(&[Page::Elements(Piece::List(page))]).await?,
+                }
+                bytes = 0;
+            }
+        }
+        Ok(())
     }
 
     async fn append(&mut self, pages: &[Page]) -> Result<(), Aborted> {
@@ -245,7 +281,7 @@ impl<S: Storage, R: Runtime> Builder<'_, S, R> {
             let (key, mut value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
             sorted.consume();
             while let Some((_, other)) = sorted.peek().await?.filter(|(next, _)| *next == key) {
-                value = map.merge(merge.ok_or(Aborted::Duplicate)?, &value, other);
+                value = map.merge(merge.ok_or(Aborted::Invalid)?, &value, other);
                 sorted.consume();
             }
             bytes += ITEM_BYTES + (key.len() + value.len()) as u64;

@@ -24,6 +24,9 @@ const LEASE_MS: u64 = 30_000;
 /// Pages are joined up to this size, which saves round trips.
 const PAGE_BYTES: u64 = 512 << 10;
 
+/// How long a node that shuts down continues to serve pages.
+const DRAIN_MS: u64 = 10_000;
+
 const TIMEOUT_MS: u64 = 1_500;
 const MAX_TRIES: usize = 6;
 
@@ -153,6 +156,17 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         drop(replies);
         for (id, node) in imported {
             self.tell(node, Said::Pages(PageRequest::Renew(id)));
+        }
+    }
+
+    /// Lets other nodes finish their replies, which may hold the only copy of what a write has removed.
+    pub(super) async fn drain_pages(&self) {
+        let deadline_ms = self.now_ms() + DRAIN_MS;
+        while !self.remote_replies.lock().exported.is_empty()
+            && self.now_ms() < deadline_ms
+            && self.stop_reason().is_none()
+        {
+            self.sleep_ms(20).await;
         }
     }
 

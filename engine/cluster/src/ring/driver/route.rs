@@ -94,28 +94,41 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// pages. That has to be decided now: once an entry is rejected, the rest of its pipeline has overtaken it.
     #[inline]
     pub(super) fn reroute_large(&self, commands: &[Command], routes: &mut [Route]) {
+        // Whether an earlier command may give a key a large value, which the present state does not show.
+        let mut is_outdated = false;
         for (command, route) in commands.iter().zip(routes) {
+            is_outdated |= parts_of(command)
+                .iter()
+                .any(|part| matches!(part.unwrapped().1, Command::Rename { .. }));
             if command.may_be_large()
                 && let Route::Range(range) = *route
-                && self.is_large(command, range)
+                && self.is_large(command, range, is_outdated)
             {
                 *route = Route::Overlay;
             }
+            is_outdated |= matches!(route, Route::Overlay | Route::Atomic);
         }
     }
 
-    fn is_large(&self, command: &Command, range: RangeId) -> bool {
+    fn is_large(&self, command: &Command, range: RangeId, is_outdated: bool) -> bool {
         let reads_much = |command: &Command| {
             command.may_read_much()
-                && !(self.is_here(range) && self.store.reads_little(command, self.time_of(range)))
-        };
-        let commands = match command {
-            Command::Exec(transaction) => transaction.commands(),
-            command => std::slice::from_ref(command),
+                && (is_outdated
+                    || !self.is_here(range)
+                    || !self.store.reads_little(command, self.time_of(range)))
         };
         command.is_write()
-            && (command.may_build(self.store.limits()) || commands.iter().any(reads_much))
+            && (command.may_build(self.store.limits()) || parts_of(command).iter().any(reads_much))
             && self.is_upgraded()
+    }
+}
+
+/// The commands of a transaction, or the command itself.
+#[inline]
+fn parts_of(command: &Command) -> &[Command] {
+    match command {
+        Command::Exec(transaction) => transaction.commands(),
+        command => std::slice::from_ref(command),
     }
 }
 

@@ -143,21 +143,29 @@ impl SortedSet {
 
     /// The members and scores at those of `ranks` that the set has.
     pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<(Bytes, f64)>, Halt> {
-        if let Layout::Packed(run) = &self.map.layout {
-            let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
-            run.visit(ranks, &mut |run, entry| contents.push(run, entry))?;
-            return scored(contents.finish(nodes, &self.map.buffer)?);
+        self.elements(nodes, self.contents(nodes, ranks)?)
+    }
+
+    fn contents(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Contents, Halt> {
+        let Layout::Packed(run) = &self.map.layout else {
+            return self.tree.contents(nodes, &self.map.buffer, ranks);
+        };
+        let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
+        run.visit(ranks, &mut |run, entry| contents.push(run, entry))?;
+        Ok(contents)
+    }
+
+    fn elements(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<(Bytes, f64)>, Halt> {
+        let pairs = contents.finish(nodes, &self.map.buffer)?;
+        if let Layout::Packed(_) = self.map.layout {
+            return scored(pairs);
         }
         let element = |(mut key, _): (Bytes, Bytes)| {
             let score = Score::decode(key.get(..size_of::<Score>()).ok_or(Damaged)?)?;
             key.advance(size_of::<Score>());
             Ok((key, score.get()))
         };
-        self.tree
-            .range(nodes, &self.map.buffer, ranks)?
-            .into_iter()
-            .map(element)
-            .collect()
+        pairs.into_iter().map(element).collect()
     }
 
     /// Takes a page off one end of the ranks `left`, in order from that end. It is empty once they are used up.
@@ -169,7 +177,12 @@ impl SortedSet {
     ) -> Result<Vec<(Bytes, f64)>, Halt> {
         *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
-        take_page(left, from, len, |ranks| self.range(nodes, ranks))
+        take_page(left, from, len, |ranks| {
+            self.elements(
+                nodes,
+                self.contents(nodes, ranks)?.page(&self.map.buffer, from),
+            )
+        })
     }
 
     /// The next cursor and about `count` members with their scores, as [`Hash::scan`](super::Hash::scan).

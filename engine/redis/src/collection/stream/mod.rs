@@ -30,6 +30,8 @@ pub use records::{Consumer, Group, Pending};
 
 use super::buffer::Buffer;
 use super::deque::Deque;
+use super::overflow::Contents;
+use super::paging::within;
 use super::tree::Tree;
 use super::{Collection, Context, End, Nodes, Saved, Stored, Type, page_len, take_page};
 use crate::archive::rdb::stream::commands::{self, Words};
@@ -115,9 +117,13 @@ impl Stream {
 
     /// The entries with these ranks.
     pub fn range(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Entry>, Halt> {
+        self.decode(nodes, self.entries.contents(nodes, &self.buffer, ranks)?)
+    }
+
+    fn decode(&self, nodes: &dyn Nodes, contents: Contents) -> Result<Vec<Entry>, Halt> {
         records::decode_all(
             nodes,
-            self.entries.range(nodes, &self.buffer, ranks)?,
+            contents.finish(nodes, &self.buffer)?,
             |key, value| records::decode_entry(nodes, key, value),
         )
     }
@@ -129,8 +135,12 @@ impl Stream {
         left: &mut Range<u64>,
         from: End,
     ) -> Result<Vec<Entry>, Halt> {
+        *left = within(left, 0, self.len());
         let len = page_len(self.bytes(), self.len());
-        take_page(left, from, len, |ranks| self.range(nodes, ranks))
+        take_page(left, from, len, |ranks| {
+            let contents = self.entries.contents(nodes, &self.buffer, ranks)?;
+            self.decode(nodes, contents.page(&self.buffer, from))
+        })
     }
 
     /// The first or the last entry.
@@ -202,11 +212,24 @@ impl Stream {
         let removes_first = ranks.start == 0;
         self.entries.remove_range(nodes, &mut self.buffer, ranks)?;
         if removes_first {
-            self.first_id = self
-                .edge(nodes, End::Front)?
-                .map_or(Id::MIN, |entry| entry.id);
+            self.first_id = self.read_first_id(nodes)?.unwrap_or(Id::MIN);
         }
         Ok(())
+    }
+
+    fn read_first_id(&self, nodes: &dyn Nodes) -> Result<Option<Id>, Halt> {
+        // A legacy entry is charged for the fields too.
+        if self.buffer.is_legacy() {
+            return Ok(self.edge(nodes, End::Front)?.map(|entry| entry.id));
+        }
+        let keys = self
+            .entries
+            .contents(nodes, &self.buffer, 0..1)?
+            .without_long_values();
+        let first = keys.finish(nodes, &self.buffer)?.pop();
+        Ok(first
+            .map(|(key, _)| records::decode_key(&key))
+            .transpose()?)
     }
 
     /// Records a change. `commands` gets the key.

@@ -3,6 +3,7 @@
 use super::super::{Collection, Damaged, Nodes};
 use super::{Group, Stream, commands};
 use crate::archive::rdb::stream::Piece;
+use crate::collection::End;
 use trilith_store::halt::Halt;
 
 /// The piece of a stream that is read next. The numbers are ranks.
@@ -75,10 +76,13 @@ impl Stream {
     ) -> Result<Option<Piece>, Halt> {
         let piece;
         (piece, *next) = match *next {
-            NextPiece::Entries(rank) if rank < self.len() => (
-                Piece::Entries(self.range(nodes, rank..rank + len)?),
-                NextPiece::Entries(rank + len),
-            ),
+            NextPiece::Entries(rank) if rank < self.len() => {
+                let mut left = rank..self.len().min(rank + len);
+                (
+                    Piece::Entries(self.page(nodes, &mut left, End::Front)?),
+                    NextPiece::Entries(left.start),
+                )
+            }
             NextPiece::Entries(_) => {
                 let (counters, is_empty) = (self.counters, self.is_empty());
                 (Piece::Counters { counters, is_empty }, NextPiece::Group(0))

@@ -285,11 +285,21 @@ impl Tree {
         buffer: &Buffer,
         ranks: Range<u64>,
     ) -> Result<Vec<(Bytes, Bytes)>, Halt> {
+        self.contents(nodes, buffer, ranks)?.finish(nodes, buffer)
+    }
+
+    /// The same, before overflow nodes are read.
+    pub(super) fn contents(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        ranks: Range<u64>,
+    ) -> Result<Contents, Halt> {
         let mut contents = Contents::for_ranks(nodes, &ranks, self.len())?;
         self.visit(nodes, buffer, ranks, &mut |run, entry| {
             contents.push(run, entry)
         })?;
-        contents.finish(nodes, buffer)
+        Ok(contents)
     }
 }
 

@@ -7,10 +7,12 @@ use bytes::Bytes;
 use super::area::Area;
 use super::query::{Order, Query};
 use super::{distance_reply, grid, position_reply};
-use crate::collection::{Nodes, SortedSet};
+use crate::archive::rdb::Piece;
+use crate::collection::{Collection, End, Nodes, Page, SortedSet, Type};
 use crate::command::args::Args;
-use crate::command::sorted_sets;
+use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
+use crate::command::{elements, sorted_sets};
 use trilith_store::halt::Halt;
 
 /// What the distance, hash and position of a match take in a reply.
@@ -30,8 +32,12 @@ pub fn read_search<'a>(args: &mut Args<'a>) -> Result<Args<'a>, Reply> {
 
 pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let destination = (args.command() == "geosearchstore").then(|| args.word());
-    let set = state.open::<SortedSet>(args.word())?;
+    let source = args.word();
+    let set = state.open::<SortedSet>(source)?;
     let (area, query) = Query::read(&mut args, destination, &set, state)?;
+    if let Some(stored) = store_in_steps((source, &set), area, &query, state)? {
+        return Ok(elements::count(stored));
+    }
     let count = query.count.unwrap_or(usize::MAX);
     let enough = if query.takes_any { count } else { usize::MAX };
     let mut matches = find(&set, state, area, enough)?;
@@ -57,13 +63,63 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
     sorted_sets::store(destination, elements.collect(), state)
 }
 
+/// Stores all matches, if that is asked for and they may be many. Returns their number.
+fn store_in_steps(
+    (source, set): (&Bytes, &SortedSet),
+    area: Area,
+    query: &Query<'_>,
+    state: &mut State<'_>,
+) -> Result<Option<u64>, Stop> {
+    let Some(destination) = query
+        .destination
+        .filter(|_| query.count.is_none() && state.builds_at(set.bytes()))
+    else {
+        return Ok(None);
+    };
+    let mut cells = cell_ranks(set, state, area)?;
+    let candidates: u64 = cells.iter().map(|ranks| ranks.end - ranks.start).sum();
+    let bytes = set.bytes() / set.len().max(1) * candidates;
+    let Some(sources) = state.large_sources(bytes, std::slice::from_ref(source))? else {
+        return Ok(None);
+    };
+    let (set, unit_m) = (set.clone(), query.stores_distance.then_some(query.unit_m));
+    let pages = move |nodes: &dyn Nodes| {
+        let Some(ranks) = cells.iter_mut().find(|ranks| !ranks.is_empty()) else {
+            return Ok(None);
+        };
+        let inside =
+            set.page(nodes, ranks, End::Front)?
+                .into_iter()
+                .filter_map(|(member, score)| {
+                    let distance_m = area.distance_inside_m(grid::point(score))?;
+                    Some((member, unit_m.map_or(score, |unit_m| distance_m / unit_m)))
+                });
+        Ok(Some(Page::Elements(Piece::SortedSet(inside.collect()))))
+    };
+    let computed = Computed {
+        of: Type::SortedSet,
+        parameters: format!("{area:?} {unit_m:?}"),
+        pages,
+        // The cells of a very large area repeat.
+        merge: Some(f64::max),
+    };
+    state
+        .store_computed(destination, 0, sources, computed)
+        .map(Some)
+}
+
+/// The ranks of the members in each cell that an area touches.
+fn cell_ranks(set: &SortedSet, nodes: &dyn Nodes, area: Area) -> Result<Vec<Range<u64>>, Halt> {
+    let rank = |score| set.count_below_score(nodes, score, false);
+    area.cells()
+        .into_iter()
+        .map(|cell| Ok(rank(cell.scores().start)?..rank(cell.scores().end)?))
+        .collect()
+}
+
 /// The members inside an area, cell by cell, until there are `enough`.
 fn find(set: &SortedSet, nodes: &dyn Nodes, area: Area, enough: usize) -> Result<Vec<Match>, Halt> {
-    let mut cells = Vec::new();
-    for cell in area.cells() {
-        let rank = |score| set.count_below_score(nodes, score, false);
-        cells.push(rank(cell.scores().start)?..rank(cell.scores().end)?);
-    }
+    let cells = cell_ranks(set, nodes, area)?;
     let mut matches = Vec::new();
     for ranks in cells
         .into_iter()

@@ -2,9 +2,10 @@
 
 use bytes::Bytes;
 
-use crate::collection::{Collection, End, List};
+use crate::collection::{Collection, End, List, split_off};
 use crate::command::args::Args;
 use crate::command::elements::{MultiPop, NOT_POSITIVE, bulks, count, read_end};
+use crate::command::long::{self, Shape};
 use crate::command::state::Open;
 use crate::command::waits::read_timeout;
 use crate::command::{Reply, State, Stop};
@@ -68,19 +69,22 @@ fn push(
 }
 
 /// Removes up to `count` elements; `None` if the key is absent.
-fn take(
-    key: &Bytes,
-    end: End,
-    count: u64,
-    state: &mut State<'_>,
-) -> Result<Option<Vec<Reply>>, Stop> {
+fn take(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Option<Reply>, Stop> {
     let mut list = state.open::<List>(key)?;
     if !list.exists() {
         return Ok(None);
     }
-    let elements = list.pop(state, end, count)?;
+    let reply = if count > 1 && state.builds_at(list.bytes()) {
+        let (before, (mut taken, kept)) = (list.clone(), split_off(0..list.len(), end, count));
+        list.trim(state, kept)?;
+        long::reply(state, Shape::Array, taken.end - taken.start, move |nodes| {
+            before.page(nodes, &mut taken, end).map(bulks)
+        })?
+    } else {
+        Reply::Array(bulks(list.pop(state, end, count)?))
+    };
     state.save_as(list, &[pop_event(end)])?;
-    Ok(Some(bulks(elements)))
+    Ok(Some(reply))
 }
 
 pub(in crate::command) fn read_pop<'a>(
@@ -109,7 +113,7 @@ pub(in crate::command) fn rpop(
 
 fn pop(key: &Bytes, end: End, count: Option<u64>, state: &mut State<'_>) -> Result<Reply, Stop> {
     if let Some(count) = count {
-        return Ok(take(key, end, count, state)?.map_or(Reply::NullArray, Reply::Array));
+        return Ok(take(key, end, count, state)?.unwrap_or(Reply::NullArray));
     }
     let mut list = state.open::<List>(key)?;
     let element = list.pop_one(state, end)?;
@@ -134,7 +138,7 @@ pub(in crate::command) fn brpop(keys: &[Bytes], state: &mut State<'_>) -> Result
 
 fn pop_any(keys: &[Bytes], end: End, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in keys {
-        if let Some(mut items) = take(key, end, 1, state)? {
+        if let Some(Reply::Array(mut items)) = take(key, end, 1, state)? {
             items.insert(0, Reply::Bulk(key.clone()));
             return Ok(Reply::Array(items));
         }
@@ -156,10 +160,7 @@ pub(in crate::command) fn read_blmpop<'a>(args: &mut Args<'a>) -> Result<MultiPo
 pub(in crate::command) fn lmpop(pop: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     for key in pop.keys {
         if let Some(elements) = take(key, pop.end, pop.count, state)? {
-            return Ok(Reply::Array(vec![
-                Reply::Bulk(key.clone()),
-                Reply::Array(elements),
-            ]));
+            return Ok(Reply::Array(vec![Reply::Bulk(key.clone()), elements]));
         }
     }
     Ok(Reply::NullArray)

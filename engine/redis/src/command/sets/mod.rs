@@ -1,13 +1,14 @@
 //! Commands on sets.
 
 pub(super) mod algebra;
+pub(super) mod pop;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 
 use super::args::Args;
-use super::elements::{NOT_POSITIVE, Sample, Scan, bulks, count};
+use super::elements::{Sample, Scan, bulks, count};
 use super::long::{self, Shape};
 use super::{Reply, State, Stop};
 use crate::collection::{Collection, Nodes, Pager, Picks, Set};
@@ -53,32 +54,6 @@ pub(super) fn smove([from, to, member]: [&Bytes; 3], state: &mut State<'_>) -> R
     state.save_as(source, &[('s', "srem")])?;
     state.save(destination)?;
     Ok(Reply::Int(1))
-}
-
-pub(super) fn read_spop<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, Option<u64>), Reply> {
-    match (args.word(), args.len()) {
-        (key, 0) => Ok((key, None)),
-        (key, 1) => Ok((key, Some(args.at_least(0, NOT_POSITIVE)?))),
-        _ => Err(Reply::SYNTAX),
-    }
-}
-
-pub(super) fn spop(
-    (key, count): (&Bytes, Option<u64>),
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
-    let mut set = state.open::<Set>(key)?;
-    let mut random = state.random().fork();
-    let wanted = count.unwrap_or(1).try_into().unwrap_or(usize::MAX);
-    let mut members = set.random(state, &mut random, wanted, Picks::Distinct)?;
-    for member in &members {
-        set.remove(state, member)?;
-    }
-    state.save(set)?;
-    Ok(match count {
-        Some(_) => Reply::Set(bulks(members)),
-        None => members.pop().map_or(Reply::Null, Reply::Bulk),
-    })
 }
 
 pub(super) fn scard(key: &Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {

@@ -10,11 +10,15 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use super::args::{Args, is};
-use super::elements::count;
+use super::build::{ListOrder, SortBy};
+use super::elements::{NOT_A_SCORE, count};
 use super::{Reply, State, Stop};
 use crate::collection::{Collection, End, List, Set, SortedSet, Type};
 use crate::double;
 use patterns::Pattern;
+
+/// What sorting an element in memory takes besides its bytes, at least.
+const ELEMENT_BYTES: u64 = 32;
 
 /// The options of SORT.
 #[derive(Default)]
@@ -67,6 +71,11 @@ pub(super) fn sort(
     if of == Type::Set && options.keeps_order && options.destination.is_some() {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
+    if let Some(destination) = options.destination
+        && let Some(order) = order_in_steps(key, of, &options, state)?
+    {
+        return state.store_sorted(destination, key, order).map(count);
+    }
     let elements = if options.keeps_order {
         unsorted(key, of, &options, state)?
     } else {
@@ -83,6 +92,43 @@ pub(super) fn sort(
     }
     state.save(list)?;
     Ok(count(values.len() as u64))
+}
+
+/// The order, if the result is to be built in steps. Patterns rule that out: the keys that they name cannot be held.
+fn order_in_steps(
+    key: &Bytes,
+    of: Type,
+    options: &Options<'_>,
+    state: &mut State<'_>,
+) -> Result<Option<ListOrder>, Stop> {
+    fn size(collection: &impl Collection) -> (u64, u64) {
+        (collection.len(), collection.bytes())
+    }
+    if !state.builds_at(u64::MAX)
+        || options.by.is_some()
+        || !matches!(options.get[..], [Pattern::Element])
+    {
+        return Ok(None);
+    }
+    let (len, bytes) = match of {
+        Type::Set => size(&*state.open::<Set>(key)?),
+        Type::SortedSet => size(&*state.open::<SortedSet>(key)?),
+        _ => size(&*state.open::<List>(key)?),
+    };
+    let ranks = options.window(len);
+    let (by, read) = match (options.keeps_order, options.is_alpha) {
+        (true, _) => (SortBy::Position, ranks.end - ranks.start),
+        (false, true) => (SortBy::Bytes, len),
+        (false, false) => (SortBy::Number, len),
+    };
+    let order = ListOrder {
+        by,
+        is_descending: options.is_descending,
+        ranks,
+    };
+    Ok(state
+        .builds_at(read * (bytes / len.max(1) + ELEMENT_BYTES))
+        .then_some(order))
 }
 
 /// The elements at the positions that `choose` returns for the collection's length.
@@ -136,8 +182,6 @@ fn sorted(
     options: &Options<'_>,
     state: &mut State<'_>,
 ) -> Result<Vec<Bytes>, Stop> {
-    const NOT_A_SCORE: Reply =
-        Reply::error("ERR One or more scores can't be converted into double");
     let by = options.by.unwrap_or(Pattern::Element);
     let weights = patterns::look_up(&[by], &elements, state)?;
     if options.is_alpha {

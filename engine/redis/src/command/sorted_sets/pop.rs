@@ -2,10 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Element, elements_reply, flat, pair};
-use crate::collection::{End, SortedSet};
+use super::{Element, flat, pair};
+use crate::collection::{Collection, End, SortedSet, split_off};
 use crate::command::args::Args;
 use crate::command::elements::{MultiPop, NOT_POSITIVE};
+use crate::command::long::{self, Shape};
+use crate::command::state::Open;
 use crate::command::waits::read_timeout;
 use crate::command::{Reply, State, Stop};
 
@@ -52,49 +54,85 @@ pub fn zpop(
     (key, end, count): (&Bytes, End, Option<u64>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let popped = pop(key, end, count.unwrap_or(1), state)?;
-    Ok(match count {
-        Some(_) => elements_reply(popped, true),
-        None => Reply::Array(flat(popped, true)),
-    })
+    let shape = if count.is_some() {
+        Shape::Pairs
+    } else {
+        Shape::Array
+    };
+    pop(
+        state.open(key)?,
+        end,
+        count.unwrap_or(1),
+        (shape, |popped| flat(popped, true)),
+        state,
+    )
 }
 
 pub fn bzpop(wanted: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    pop_first(&wanted, state, |popped| flat(popped, true))
+    Ok(
+        match pop_first(&wanted, |popped| flat(popped, true), state)? {
+            Some([key, Reply::Array(pair)]) => {
+                Reply::Array([key].into_iter().chain(pair).collect())
+            }
+            _ => Reply::NullArray,
+        },
+    )
 }
 
 pub fn zmpop(wanted: MultiPop<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
-    pop_first(&wanted, state, |popped| {
-        let pairs = popped
+    let pairs: Items = |popped| {
+        popped
             .into_iter()
-            .map(|element| Reply::Array(pair(element).into()));
-        vec![Reply::Array(pairs.collect())]
-    })
+            .map(|element| Reply::Array(pair(element).into()))
+            .collect()
+    };
+    Ok(
+        pop_first(&wanted, pairs, state)?
+            .map_or(Reply::NullArray, |both| Reply::Array(both.into())),
+    )
 }
 
-/// Pops from the first key that exists, and answers that key followed by `items`.
+/// Converts members to the items of a reply.
+type Items = fn(Vec<Element>) -> Vec<Reply>;
+
+/// Pops from the first key that exists. Returns that key and an array.
 fn pop_first(
     wanted: &MultiPop<'_>,
+    items: Items,
     state: &mut State<'_>,
-    items: fn(Vec<Element>) -> Vec<Reply>,
-) -> Result<Reply, Stop> {
+) -> Result<Option<[Reply; 2]>, Stop> {
     for key in wanted.keys {
-        let popped = pop(key, wanted.end, wanted.count, state)?;
-        if !popped.is_empty() {
-            let key = std::iter::once(Reply::Bulk(key.clone()));
-            return Ok(Reply::Array(key.chain(items(popped)).collect()));
+        let set = state.open::<SortedSet>(key)?;
+        if set.exists() {
+            return Ok(Some([
+                Reply::Bulk(key.clone()),
+                pop(set, wanted.end, wanted.count, (Shape::Array, items), state)?,
+            ]));
         }
     }
-    Ok(Reply::NullArray)
+    Ok(None)
 }
 
-fn pop(key: &Bytes, end: End, count: u64, state: &mut State<'_>) -> Result<Vec<Element>, Stop> {
-    let mut set = state.open::<SortedSet>(key)?;
-    let popped = set.pop(state, end, count)?;
+fn pop(
+    mut set: Open<SortedSet>,
+    end: End,
+    count: u64,
+    (shape, items): (Shape, Items),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let reply = if count > 1 && state.builds_at(set.bytes()) {
+        let (before, (mut taken, _)) = (set.clone(), split_off(0..set.len(), end, count));
+        let len = set.remove_range(state, taken.clone())?;
+        long::reply(state, shape, len, move |nodes| {
+            before.page(nodes, &mut taken, end).map(items)
+        })?
+    } else {
+        shape.of(items(set.pop(state, end, count)?))
+    };
     let event = match end {
         End::Front => "zpopmin",
         End::Back => "zpopmax",
     };
     state.save_as(set, &[('z', event)])?;
-    Ok(popped)
+    Ok(reply)
 }

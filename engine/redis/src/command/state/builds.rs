@@ -9,8 +9,11 @@ use xxhash_rust::xxh3::Xxh3Default;
 
 use super::collections::{Origin, Target};
 use super::{State, Stop, Value, is_alive};
-use crate::collection::{Draft, Home, Merge, ReadPages, Saved, Type};
+use crate::collection::{self, Draft, Home, Merge, Nodes, ReadPages, Saved, Type};
+use crate::command::ListOrder;
 use crate::command::build::{BuildStep, Content, Plan, STAMP_NODE, Stamp};
+use crate::command::elements::NOT_A_SCORE;
+use crate::command::events::EventKind;
 use crate::command::events::SET;
 use crate::command::keyspace::{census_key, garbage_key, internal_key};
 use crate::command::{Census, Placeholder, Reply};
@@ -54,7 +57,7 @@ impl State<'_> {
     }
 
     /// Whether so many bytes are too many for one step, and the host can take several.
-    pub(super) fn builds_at(&self, bytes: u64) -> bool {
+    pub(in crate::command) fn builds_at(&self, bytes: u64) -> bool {
         // A flush on this overlay would remove the built value.
         self.builds.is_some()
             && bytes > self.scope.bounds.limits.step_bytes()
@@ -91,6 +94,40 @@ impl State<'_> {
         Ok(draft.len)
     }
 
+    /// Replaces whatever `key` has by a list of the elements of `source`. Returns its length.
+    pub(in crate::command) fn store_sorted(
+        &mut self,
+        key: &Bytes,
+        source: &Bytes,
+        order: ListOrder,
+    ) -> Result<u64, Stop> {
+        let (sources, content) = (
+            self.only_source(source)?,
+            Content::Sorted(self.pages_of(source)?, order.clone()),
+        );
+        let draft = self.build(self.home(key), Type::List, sources, order, content)?;
+        self.link(key, 0, &draft)?;
+        Ok(draft.len)
+    }
+
+    /// The sources of a command that is known to [run in steps](Self::builds_at).
+    pub(super) fn only_source(&self, key: &Bytes) -> Result<Sources, Halt> {
+        self.large_sources(u64::MAX, std::slice::from_ref(key))?
+            .ok_or(Halt::OverQuota)
+    }
+
+    /// The pages of the value at `key`.
+    pub(super) fn pages_of(&mut self, key: &Bytes) -> Result<Box<dyn ReadPages>, Halt> {
+        let Some(value) = self.get(key)? else {
+            return Ok(Box::new(|_: &dyn Nodes| Ok(None)));
+        };
+        collection::pages(
+            value.of,
+            self.unseeded_context(self.home(key)),
+            value.into_collection(),
+        )
+    }
+
     /// The value that the host has built for this plan. If there is none, asks for it and ends the run.
     pub(super) fn build(
         &mut self,
@@ -124,10 +161,10 @@ impl State<'_> {
             .flat_map(|builds| builds.built.iter().enumerate().rev());
         if let Some((index, built)) = candidates.find(|(_, built)| built.fingerprint == fingerprint)
         {
-            let draft = built
-                .draft
-                .clone()
-                .ok_or(Reply::error("ERR Bad data format"))?;
+            let draft = built.draft.clone().ok_or(match content {
+                Content::Sorted(..) => NOT_A_SCORE,
+                _ => Reply::error("ERR Bad data format"),
+            })?;
             if built.stamp.is_on(self, home, draft.id)? {
                 self.builds.get_or_insert_default().built.remove(index);
                 return Ok(draft);
@@ -155,6 +192,18 @@ impl State<'_> {
         deadline_ms: u64,
         draft: &Draft,
     ) -> Result<(), Stop> {
+        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
+        self.link_as(key, deadline_ms, draft, &[event])
+    }
+
+    /// As [`Self::link`], with these events.
+    pub(super) fn link_as(
+        &mut self,
+        key: &Bytes,
+        deadline_ms: u64,
+        draft: &Draft,
+        events: &[EventKind],
+    ) -> Result<(), Stop> {
         let (home, mut saved) = (self.home(key), Saved::default());
         if let Some(record) = draft.record.clone() {
             if record.is_large {
@@ -175,8 +224,7 @@ impl State<'_> {
             deadline_ms,
             ..self.target(key, Origin::Created)
         };
-        let event = self.row.and_then(|row| row.event).unwrap_or(SET);
-        self.store(&target, draft.of, saved, &[event])
+        self.store(&target, draft.of, saved, events)
     }
 
     /// Applies a step of a build. Returns the id, or 0 if the build is void.

@@ -7,9 +7,11 @@ use bytes::Bytes;
 use trilith_store::halt::Halt;
 
 use super::collections::Origin;
-use super::{Open, State, Stop};
-use crate::collection::{self, Collection, Limits, Nodes, Page, ReadPages, Saved};
+use super::{Meta, Open, State, Stop};
+use crate::archive::rdb::{Piece, stream};
+use crate::collection::{Collection, Draft, Limits, Nodes, Page, ReadPages, Saved, Stream};
 use crate::command::Content;
+use crate::command::events::EventKind;
 
 impl State<'_> {
     /// Removes the fields or members `names` with `in_place`, which returns how many were there.
@@ -30,38 +32,93 @@ impl State<'_> {
 
     /// Runs a removal and saves it. `None` if it takes too much memory, and the collection can be rebuilt instead.
     #[inline]
-    pub(in crate::command) fn try_in_place<C: Collection>(
+    pub(in crate::command) fn try_in_place<C: Collection, T>(
         &mut self,
         mut collection: Open<C>,
-        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<u64, Halt>,
-    ) -> Result<Option<u64>, Stop> {
-        let removed = if self.builds_at(collection.bytes()) {
-            // Smaller limits scale the share down, so that tests reach it.
-            let scale = Limits::default().step_bytes() / self.scope.bounds.limits.step_bytes();
-            // The rest is for saving.
-            self.meter.attempt(
-                |left| left / scale / 4 * 3,
-                || remove(&mut collection, self),
-            )?
-        } else {
-            Some(remove(&mut collection, self)?)
-        };
+        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Halt>,
+    ) -> Result<Option<T>, Stop> {
+        let removed = self.attempt_removal(&mut *collection, remove)?;
         if removed.is_some() {
             self.save(collection)?;
         }
         Ok(removed)
     }
 
+    /// [`Self::try_in_place`] without saving. After `None` the collection is of no use.
+    #[inline]
+    pub(in crate::command) fn attempt_removal<C: Collection, T>(
+        &self,
+        collection: &mut C,
+        remove: impl FnOnce(&mut C, &dyn Nodes) -> Result<T, Halt>,
+    ) -> Result<Option<T>, Halt> {
+        if !self.builds_at(collection.bytes()) {
+            return remove(collection, self).map(Some);
+        }
+        // Smaller limits scale the share down, so that tests reach it.
+        let scale = Limits::default().step_bytes() / self.scope.bounds.limits.step_bytes();
+        // The rest is for saving.
+        self.meter
+            .attempt(|left| left / scale / 4 * 3, || remove(collection, self))
+    }
+
+    /// Rebuilds a stream from its pieces after `edit`, which returns whether a piece stays. Returns by how much that has
+    /// reduced `size`.
+    #[cold]
+    pub(in crate::command) fn rebuild_stream(
+        &mut self,
+        key: &Bytes,
+        events: &[EventKind],
+        parameters: impl Hash,
+        size: impl Fn(&Stream, &dyn Nodes) -> Result<u64, Halt>,
+        mut edit: impl FnMut(&mut stream::Piece) -> bool + Send + Sync + 'static,
+    ) -> Result<u64, Stop> {
+        let (before, mut all) = (self.open::<Stream>(key)?, self.pages_of(key)?);
+        let rest = move |nodes: &dyn Nodes| {
+            let mut page = all(nodes)?;
+            if let Some(Page::Elements(Piece::Stream(piece))) = &mut page
+                && !edit(piece)
+            {
+                *piece = stream::Piece::Entries(Vec::new());
+            }
+            Ok(page)
+        };
+        let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
+        let after = Stream::open(
+            draft.context.clone(),
+            draft.record.clone().ok_or(Halt::OverQuota)?,
+        )?;
+        let removed = size(&before, self)?.saturating_sub(size(&after, self)?);
+        if removed > 0 {
+            self.link_as(key, meta.deadline_ms, &draft, events)?;
+        }
+        Ok(removed)
+    }
+
+    fn build_rest(
+        &mut self,
+        key: &Bytes,
+        parameters: impl Hash,
+        rest: Box<dyn ReadPages>,
+    ) -> Result<(Draft, Meta), Stop> {
+        let (sources, meta) = (
+            self.only_source(key)?,
+            self.meta(key)?.ok_or(Halt::OverQuota)?,
+        );
+        Ok((
+            self.build(
+                self.home(key),
+                meta.of,
+                sources,
+                parameters,
+                Content::Pages(rest, None),
+            )?,
+            meta,
+        ))
+    }
+
     #[cold]
     fn rebuild_without(&mut self, key: &Bytes, len: u64, names: &[Bytes]) -> Result<u64, Stop> {
-        let Some(value) = self.get(key)? else {
-            return Ok(0);
-        };
-        let mut all = collection::pages(
-            value.of,
-            self.unseeded_context(self.home(key)),
-            value.into_collection(),
-        )?;
+        let mut all = self.pages_of(key)?;
         let (mut sorted, mut is_sorted) = (names.to_vec(), false);
         self.replace_by_rest(key, len, names, move |nodes: &dyn Nodes| {
             // Other writes wait while the command runs, but not while the pages are read.
@@ -84,15 +141,7 @@ impl State<'_> {
         parameters: impl Hash,
         rest: impl ReadPages + 'static,
     ) -> Result<u64, Stop> {
-        let sources = self.large_sources(u64::MAX, std::slice::from_ref(key))?;
-        let (sources, meta) = sources.zip(self.meta(key)?).ok_or(Halt::OverQuota)?;
-        let draft = self.build(
-            self.home(key),
-            meta.of,
-            sources,
-            parameters,
-            Content::Pages(Box::new(rest), None),
-        )?;
+        let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
         if draft.len == 0 {
             let event = self.row.and_then(|row| row.event);
             self.store(

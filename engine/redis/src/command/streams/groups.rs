@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::super::args::{Args, is};
-use super::super::state::Stop;
+use super::super::state::{Open, Stop};
 use super::super::{Reply, State, elements};
-use super::{CONSUMER_CREATED, Subcall, ids};
+use super::{CONSUMER_CREATED, Subcall, ids, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Group, Position};
 
@@ -84,7 +84,7 @@ pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Re
             stream.set_position(state, &mut group, position)?;
             (Reply::OK, ('t', "xgroup-setid"))
         }
-        ("destroy", [name]) => (destroy(&mut stream, name, state)?, ('t', "xgroup-destroy")),
+        ("destroy", [name]) => return destroy((call.key, stream), name, state),
         ("createconsumer", [group, name]) => {
             let group = call.group(&stream, group, state)?;
             let reply = create_consumer(&mut stream, group, name, state)?;
@@ -92,8 +92,7 @@ pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Re
         }
         ("delconsumer", [group, name]) => {
             let group = call.group(&stream, group, state)?;
-            let reply = delete_consumer(&mut stream, group, name, state)?;
-            (reply, ('t', "xgroup-delconsumer"))
+            return delete_consumer((call.key, stream), group, name, state);
         }
         _ => return Ok(call.syntax_error()),
     };
@@ -101,11 +100,15 @@ pub(in crate::command) fn xgroup(call: Subcall<'_>, state: &mut State<'_>) -> Re
     Ok(reply)
 }
 
-fn destroy(stream: &mut Stream, name: &Bytes, state: &State<'_>) -> Result<Reply, Stop> {
+fn destroy(
+    (key, stream): (&Bytes, Open<Stream>),
+    name: &Bytes,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
     let Some(group) = stream.group(state, name)? else {
         return Ok(Reply::Int(0));
     };
-    stream.remove_group(state, group)?;
+    removals::group((key, stream), group, state)?;
     Ok(Reply::Int(1))
 }
 
@@ -123,15 +126,15 @@ fn create_consumer(
 }
 
 fn delete_consumer(
-    stream: &mut Stream,
-    mut group: Group,
+    (key, stream): (&Bytes, Open<Stream>),
+    group: Group,
     name: &Bytes,
-    state: &State<'_>,
+    state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let Some(consumer) = stream.consumer(state, &group, name)? else {
         return Ok(Reply::Int(0));
     };
     let pending = consumer.pending_len();
-    stream.remove_consumer(state, &mut group, consumer)?;
+    removals::consumer((key, stream), group, consumer, state)?;
     Ok(elements::count(pending))
 }

@@ -11,6 +11,7 @@ pub(super) mod info;
 pub(super) mod pending;
 pub(super) mod range;
 pub(super) mod read;
+mod removals;
 #[cfg(test)]
 mod tests;
 pub(super) mod trim;

@@ -8,7 +8,7 @@ use super::super::args::{Args, is};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::{first, id_reply, ids, open_group};
+use super::{first, id_reply, ids, open_group, removals};
 use crate::collection::Stream;
 use crate::collection::stream::{Delivery, Group, Id, Pending};
 
@@ -22,13 +22,11 @@ pub(in crate::command) fn xack(
     (key, group, ids): (&Bytes, &Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut stream = state.open::<Stream>(key)?;
-    let Some(mut group) = stream.group(state, group)? else {
+    let stream = state.open::<Stream>(key)?;
+    let Some(group) = stream.group(state, group)? else {
         return Ok(Reply::Int(0));
     };
-    let acknowledged = stream.acknowledge(state, &mut group, &ids::all_exact(ids)?)?;
-    state.save_as(stream, &[])?;
-    Ok(elements::count(acknowledged))
+    removals::pending((key, stream), group, ids::all_exact(ids)?, state).map(elements::count)
 }
 
 /// Which entries the extended form of XPENDING lists.

@@ -6,7 +6,7 @@ use super::super::args::{Args, is};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::ids;
+use super::{ids, removals};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
 
@@ -134,16 +134,9 @@ pub(in crate::command) fn xdel(
     (key, words): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut stream = state.open::<Stream>(key)?;
+    let stream = state.open::<Stream>(key)?;
     if !stream.exists() {
         return Ok(Reply::Int(0));
     }
-    let ids = ids::all_exact(words)?;
-    stream.prefetch(state, &ids)?;
-    let mut removed = 0;
-    for id in ids {
-        removed += i64::from(stream.remove(state, id)?);
-    }
-    state.save(stream)?;
-    Ok(Reply::Int(removed))
+    removals::entries((key, stream), ids::all_exact(words)?, state).map(elements::count)
 }

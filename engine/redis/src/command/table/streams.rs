@@ -7,7 +7,7 @@ use crate::command::{args, elements};
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
     Spec { name: "xack", arity: -4, group: Group::Stream, flags: &[Write, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(M log N) for M IDs and a stream of N entries", handler: call!(pending::read_xack, pending::xack),
-        arguments: "key group id [id ...]", summary: "Acknowledge entries, removing them from a consumer group's pending list. Returns the number that were pending.", ..ROW },
+        arguments: "key group id [id ...]", summary: "Acknowledge entries, removing them from a consumer group's pending list. Returns the number that were pending.", growth: Growth::RemovesByName, ..ROW },
     Spec { name: "xadd", arity: -5, group: Group::Stream, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[CHANGED_UNSEEN], tips: RANDOM, semantics: 3, complexity: "O(log N + M) for a stream of N entries, M of them trimmed", handler: call!(add::read_xadd, add::xadd), event: Some(('t', "xadd")),
         arguments: "key [NOMKSTREAM] [<MAXLEN | MINID> [= | ~] threshold [LIMIT count]] <* | id> field value [field value ...]", summary: "Append an entry to a stream, optionally trimming it as XTRIM does. Returns the ID of the entry.", ..ROW },
     Spec { name: "xautoclaim", arity: -6, group: Group::Stream, flags: &[Write, Fast], keys: ONE_KEY, since: "6.2.0", uses: &[SHRUNK], tips: RANDOM, semantics: 3, complexity: "O(M log N) for a COUNT of M and a stream of N entries", handler: call!(claim::read_xautoclaim, claim::xautoclaim),
@@ -15,9 +15,9 @@ pub(super) const ROWS: &[Spec] = &[
     Spec { name: "xclaim", arity: -6, group: Group::Stream, flags: &[Write, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[CHANGED_UNSEEN], tips: RANDOM, semantics: 3, complexity: "O(M log N) for M IDs and a stream of N entries", handler: call!(claim::read_xclaim, claim::xclaim),
         arguments: "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID lastid]", summary: "Transfer the given pending entries to a consumer if they have been idle for at least min-idle-time. Returns the claimed entries.", ..ROW },
     Spec { name: "xdel", arity: -3, group: Group::Stream, flags: &[Write, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[SHRUNK], semantics: 3, complexity: "O(M log N) for M IDs and a stream of N entries", handler: call!(elements::read_many, trim::xdel), event: Some(('t', "xdel")),
-        arguments: "key id [id ...]", summary: "Delete stream entries by ID. Returns the number of entries deleted.", ..ROW },
+        arguments: "key id [id ...]", summary: "Delete stream entries by ID. Returns the number of entries deleted.", growth: Growth::RemovesByName, ..ROW },
     Spec { name: "xgroup", arity: -2, group: Group::Stream, flags: &[], keys: SECOND_IS_KEY, since: "5.0.0", semantics: 3, complexity: "O(log N + M) for N groups or consumers and M pending entries removed", handler: call!(read_subcall, groups::xgroup),
-        arguments: "subcommand [argument ...]", summary: "Manage the consumer groups of a stream and their consumers.", ..ROW },
+        arguments: "subcommand [argument ...]", summary: "Manage the consumer groups of a stream and their consumers.", growth: Growth::Searches, ..ROW },
     Spec { name: "xinfo", arity: -2, group: Group::Stream, flags: &[], keys: SECOND_IS_KEY, since: "5.0.0", semantics: 3, complexity: "O(N) in the size of the reply", handler: call!(read_subcall, info::xinfo),
         arguments: "subcommand [argument ...]", summary: "Inspect a stream, its consumer groups or their consumers.", ..ROW },
     Spec { name: "xlen", arity: 2, group: Group::Stream, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[ASKED_ABOUT], semantics: 3, complexity: "O(1)", handler: call!(args::key, range::xlen),

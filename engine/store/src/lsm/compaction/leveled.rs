@@ -21,13 +21,7 @@ pub fn choose(
     busy: &SortedSet<u64>,
     state: &State<'_>,
 ) -> Choice {
-    let strategy = Strategy {
-        levels,
-        options,
-        busy,
-        state,
-        targets: targets(levels, options),
-    };
+    let strategy = Strategy::new(levels, options, busy, state);
     let found = strategy.drop_deleted().or_else(|| strategy.by_size());
     found
         .or_else(|| strategy.dead_records())
@@ -49,7 +43,22 @@ struct Strategy<'a> {
 /// Scores are thousandths: a level with more is due.
 const DUE: u128 = 1000;
 
-impl Strategy<'_> {
+impl<'a> Strategy<'a> {
+    fn new(
+        levels: &'a Levels,
+        options: &'a CompactionOptions,
+        busy: &'a SortedSet<u64>,
+        state: &'a State<'a>,
+    ) -> Self {
+        Self {
+            levels,
+            options,
+            busy,
+            state,
+            targets: targets(levels, options),
+        }
+    }
+
     fn is_busy(&self, table: &TableMeta) -> bool {
         self.busy.contains(&table.id)
     }

@@ -204,7 +204,7 @@ fn pruning_follows_a_rename_and_is_no_change_for_watch() {
 
 impl Cluster {
     /// Runs `work`, and returns the number of entries that it took.
-    fn entries_of(&self, work: impl FnOnce()) -> u64 {
+    pub(super) fn entries_of(&self, work: impl FnOnce()) -> u64 {
         let applied = || {
             self.node(self.leader_of(0))
                 .store()
@@ -270,4 +270,27 @@ fn only_a_removal_that_exceeds_its_quota_rebuilds_the_collection() {
         show(&cluster.execute(0, request("LRANGE l 0 5; SMEMBERS s"))),
         "[[$0 $x $1 $x $2 $3] [$0 $1]]"
     );
+}
+
+#[test]
+fn a_removal_sees_the_size_of_a_list_that_its_own_request_has_renamed() {
+    let cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    cluster.use_tiny_limits();
+    for texts in [
+        &["RENAME new l; LREM l 0 x"][..],
+        &["RENAME new l", "LREM l 0 x"],
+    ] {
+        cluster.run(0, &["DEL l", &format!("RPUSH new {}", each(0..900, "# x"))]);
+        cluster.pass(4_000);
+        let requests = Vec::from_iter(texts.iter().map(|text| request(text)));
+        let entries = cluster.entries_of(|| {
+            drop(
+                cluster
+                    .runtime
+                    .block_on(cluster.node(0).execute(requests, Consistency::default())),
+            )
+        });
+        assert!(entries > 2, "{texts:?} took {entries} entries");
+        assert_eq!(cluster.ask(0, "LLEN l"), Reply::Int(900));
+    }
 }

@@ -24,7 +24,7 @@ fn random_line(random: &mut Random, turn: u64) -> (usize, String) {
     let many = |form| each(from..from + len, form);
     let (to, one) = (from + len, random.below(10));
     let operator = ["UNION", "INTER", "DIFF"][random.index(3)];
-    let line = match (READS[kind].0, random.below(11)) {
+    let line = match (READS[kind].0, random.below(12)) {
         (_, 0) => "COPY % @ REPLACE".into(),
         (_, 1) => "RENAME % @".into(),
         ("z", 2) => format!("Z{operator}STORE @ 2 % {{b}}s"),
@@ -39,6 +39,7 @@ fn random_line(random: &mut Random, turn: u64) -> (usize, String) {
             each(from..from + 9, "# m#")
         ),
         ("z", 7) => format!("ZREM @ {}", many("m#")),
+        ("z", 8) => format!("ZPOPMAX @ {len}; ZMPOP 1 % MIN COUNT {}", 10 * one + 1),
         ("z", _) => format!("ZADD @ {}", many("# m# # a-member-that-overflows-#")),
         ("s", 2..5) => format!("S{operator}STORE @ @ %"),
         ("s", 5) => format!("SREM @ {}", many("m#")),
@@ -50,6 +51,7 @@ fn random_line(random: &mut Random, turn: u64) -> (usize, String) {
             [0, len as i64, -(len as i64)][random.index(3)]
         ),
         ("l", 5) => format!("LTRIM @ {} -{len}", from / 3),
+        ("l", 6) => format!("RPOP @ {len}; LMPOP 1 % LEFT COUNT {}", 10 * one + 1),
         ("l", _) => format!("RPUSH @ {}", many("element-# same")),
         ("x", 2) => format!("XTRIM @ MAXLEN {len}"),
         ("x", 3) => "XGROUP DESTROY @ g".into(),
@@ -153,4 +155,89 @@ fn a_single_node_and_its_aof_agree_with_the_model() {
 #[test]
 fn a_follower_and_its_aof_agree_with_the_model() {
     walk(Cluster::in_mode(Mode::Standalone, 3, BALANCED), 2);
+}
+
+/// Runs each of `lines` after `fill`. It has to take several steps, and to reply as the model does.
+fn check_in_steps(fill: &str, lines: &[&str], read: &str) {
+    for line in lines {
+        let (cluster, mut model) = (
+            Cluster::founded_in(Mode::Standalone, BALANCED, 1),
+            Store::at(1),
+        );
+        cluster.use_tiny_limits();
+        let mut compare = |text: &str| {
+            let command = request(text);
+            assert_eq!(
+                show(&cluster.execute(0, command.clone())),
+                show(&model.apply(&command)),
+                "{line:.50}"
+            );
+        };
+        compare(fill);
+        assert!(cluster.entries_of(|| compare(line)) > 1, "{line:.50}");
+        compare(read);
+        compare("DEL k to");
+        assert_eq!(cluster.values_with_nodes(0), 0);
+    }
+}
+
+#[test]
+fn sorts_in_steps_agree_with_the_model() {
+    let lines = [
+        "SORT k STORE to",
+        "SORT k DESC LIMIT 390 300 STORE to",
+        "SORT k ALPHA DESC STORE to",
+        "SORT k BY none DESC STORE to",
+    ];
+    for (name, form) in [
+        ("RPUSH", "# -# #.0 7"),
+        ("SADD", "# -# #.0"),
+        ("ZADD", "1 # # -# 2 #.0"),
+    ] {
+        check_in_steps(
+            &format!("{name} k {}", each(0..200, form)),
+            &lines,
+            "LRANGE to 0 -1",
+        );
+    }
+    let binary = format!("RPUSH k {}", each(0..200, "# #\0 #\0\0 #\x01"));
+    check_in_steps(
+        &binary,
+        &[lines[2], "RPUSH k word; SORT k STORE to"],
+        "LRANGE to 0 -1",
+    );
+}
+
+#[test]
+fn geo_searches_in_steps_agree_with_the_model() {
+    let lines = [
+        "GEOSEARCHSTORE to k FROMLONLAT 1 1 BYBOX 150 150 km",
+        "GEORADIUS k 1 1 19000 km STOREDIST to",
+    ];
+    check_in_steps(
+        &format!("GEOADD k {}", each(0..300, "1.# 1.0# m#")),
+        &lines,
+        "ZRANGE to 0 -1 WITHSCORES",
+    );
+}
+
+#[test]
+fn rebuilt_streams_agree_with_the_model() {
+    let deliver = "XADD k #-0 f v; XREADGROUP GROUP g one STREAMS k >; XADD k #-1 f v; XREADGROUP GROUP g c# STREAMS k >;";
+    let fill = format!(
+        "XGROUP CREATE k g 0 MKSTREAM; XGROUP CREATE k h 0; {} XREADGROUP GROUP h one STREAMS k >",
+        each(1..500, deliver)
+    );
+    let lines = [
+        &format!("XDEL k {}", each(1..600, "#-0")),
+        &format!("XDEL k {}", each(1..500, "#-1 #-0")),
+        &format!("XACK k g {}", each(9..600, "#-1")),
+        "XGROUP DELCONSUMER k g one",
+        "XGROUP DESTROY k g",
+    ];
+    check_in_steps(
+        &fill,
+        &lines,
+        "XRANGE k - +; XPENDING k g; XPENDING k h; XINFO GROUPS k",
+    );
 }

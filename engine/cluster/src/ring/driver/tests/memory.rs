@@ -161,3 +161,13 @@ fn an_mset_across_slots_that_exceeds_the_quota_writes_nothing() {
     assert!(matches!(&replies[0], Reply::Error(text) if text.contains("of memory")));
     assert_eq!(replies[1], Reply::Int(0));
 }
+
+#[test]
+fn xdel_is_not_charged_for_the_entries_that_become_the_first() {
+    let (cluster, value) = (Cluster::founded(BALANCED, 1), "v".repeat(500_000));
+    for id in 1..=80 {
+        cluster.ask(0, &format!("XADD x {id} f {value}"));
+    }
+    let ids = super::builds::each(1..80, "#");
+    assert_eq!(cluster.ask(0, &format!("XDEL x {ids}")), Reply::Int(79));
+}

@@ -1,5 +1,6 @@
 //! Replies that are read in pages: nested in others, and from other nodes.
 
+use trilith_redis::command::testing::show;
 use trilith_redis::command::{Encoder, Protocol};
 
 use super::builds::each;
@@ -84,4 +85,112 @@ fn a_slow_client_gets_its_reply_unless_the_other_node_is_lost() {
     assert!(cluster.sent(&slow).unwrap().len() > 6_000_000);
     cluster.restart(holder);
     assert!(cluster.sent(&lost).is_err());
+}
+
+#[test]
+fn large_pops_reply_in_pages_with_what_they_remove() {
+    let (cluster, _) = filled();
+    for round in 0..12 {
+        cluster.ask(
+            0,
+            &format!(
+                "ZADD {{k}}z {}",
+                each(
+                    100 * round..100 * round + 100,
+                    &format!("# #{}", "m".repeat(10_000))
+                )
+            ),
+        );
+    }
+    for (place, pop, read) in [
+        (0, "LPOP {k}list 550", "LRANGE {k}list 0 549"),
+        (0, "ZPOPMIN {k}z 550", "ZRANGE {k}z 0 549 WITHSCORES"),
+        (1, "ZPOPMAX {k}z 550", "ZREVRANGE {k}z 0 549 WITHSCORES"),
+    ] {
+        let (expected, reply) = (cluster.ask(0, read), cluster.paged(place, pop));
+        // The sweep frees the elements before they are sent.
+        cluster.pass(2_000);
+        assert!(
+            cluster.sent(&reply).unwrap() == cluster.sent(&expected).unwrap(),
+            "{pop}"
+        );
+    }
+    assert_eq!(
+        show(&cluster.execute(0, request("LLEN {k}list; ZCARD {k}z"))),
+        "[:50 :100]"
+    );
+}
+
+#[test]
+fn a_large_spop_returns_exactly_the_members_that_it_removes() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.use_tiny_limits();
+    cluster.ask(0, &format!("SADD s {}", each(0..3000, "#")));
+    let mut seen = std::collections::BTreeSet::new();
+    for (place, total) in [(0, 1100), (1, 2200), (2, 3000)] {
+        let sent = cluster.sent(&cluster.paged(place, "SPOP s 1100")).unwrap();
+        seen.extend(
+            str::from_utf8(&sent)
+                .unwrap()
+                .lines()
+                .filter_map(|line| line.parse::<u64>().ok()),
+        );
+        assert_eq!(
+            (seen.len() as i64, cluster.ask(0, "SCARD s")),
+            (total, Reply::Int(3000 - total))
+        );
+    }
+    assert_eq!(cluster.values_with_nodes(0), 0);
+}
+
+#[test]
+fn a_node_that_shuts_down_finishes_the_replies_of_other_nodes() {
+    let (cluster, holder) = filled();
+    let reply = cluster.paged(1 - holder, "LPOP {k}list 600");
+    let node = cluster.node(holder).clone();
+    cluster
+        .runtime
+        .spawn(trilith_store::Work::Archive, async move {
+            node.close().await.unwrap()
+        });
+    cluster.pass(6_000);
+    assert!(cluster.sent(&reply).unwrap().len() > 6_000_000);
+}
+
+#[test]
+fn pages_stay_small_among_elements_far_above_the_mean_size() {
+    let (cluster, value) = (Cluster::of(1, (1, 1, 1)), "v".repeat(200_000));
+    for (add, reads) in [
+        ("RPUSH l #@", ["LRANGE l -60 -1", "RPOP l 60"]),
+        ("ZADD z # #@", ["ZRANGE z -60 -1", "ZREVRANGE z 0 59"]),
+        ("XADD x # f #@", ["XRANGE x 1000 +", "XREVRANGE x + 1000"]),
+    ] {
+        cluster.execute(
+            0,
+            request(&format!(
+                "{} GET l{{{}}}",
+                each(1..1000, &add.replace('@', ";")),
+                add.split(' ').nth(1).unwrap()
+            )),
+        );
+        for number in 1000..1060 {
+            cluster.ask(0, &each(number..number + 1, &add.replace('@', &value)));
+        }
+        let Reply::Array(mut expected) = cluster.ask(0, reads[0]) else {
+            panic!("{add}")
+        };
+        for read in reads {
+            let Reply::Long(long) = cluster.paged(0, read) else {
+                panic!("{read}")
+            };
+            let pages = Vec::from_iter(std::iter::from_fn(|| {
+                cluster.runtime.block_on(long.next()).unwrap()
+            }));
+            assert!(
+                pages.iter().all(|page| page.len() < 30) && pages.concat() == expected,
+                "{read}"
+            );
+            expected.reverse();
+        }
+    }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 /// The ID of an entry, written `ms-sequence`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Id {
     /// Milliseconds since 1970, unless the client chose the ID.
     pub ms: u64,

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use super::Strategy;
-use crate::lsm::compaction::{Choice, CompactionOptions, Reason, State, targets};
+use crate::lsm::compaction::{Choice, CompactionOptions, Reason, State};
 use crate::lsm::levels::{LAST, Levels, TableMeta};
 use crate::sorted::{SortedMap, SortedSet};
 
@@ -29,13 +29,7 @@ impl Reclaim {
         busy: &SortedSet<u64>,
         state: &State<'_>,
     ) -> Choice {
-        let strategy = Strategy {
-            levels,
-            options,
-            busy,
-            state,
-            targets: targets(levels, options),
-        };
+        let strategy = Strategy::new(levels, options, busy, state);
         if let Some((seq, first_id)) = self.full {
             let options = &CompactionOptions {
                 garbage_percent: FULL_GARBAGE_PERCENT,

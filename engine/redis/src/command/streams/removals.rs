@@ -1,0 +1,138 @@
+//! Removes scattered parts of a stream: in place if that fits the quota, and otherwise by rebuilding it without them.
+
+use bytes::Bytes;
+
+use crate::archive::rdb::stream::Piece;
+use crate::collection::stream::{Consumer, Group, Id};
+use crate::collection::{Collection, Nodes, Stream};
+use crate::command::state::Open;
+use crate::command::{State, Stop};
+use trilith_store::halt::Halt;
+
+/// Removes entries. Returns how many were there.
+pub(super) fn entries(
+    (key, stream): (&Bytes, Open<Stream>),
+    mut ids: Vec<Id>,
+    state: &mut State<'_>,
+) -> Result<u64, Stop> {
+    let in_place = |stream: &mut Stream, nodes: &dyn Nodes| {
+        stream.prefetch(nodes, &ids)?;
+        ids.iter()
+            .map(|&id| stream.remove(nodes, id).map(u64::from))
+            .sum()
+    };
+    if let Some(removed) = state.try_in_place(stream, in_place)? {
+        return Ok(removed);
+    }
+    ids.sort_unstable();
+    let (mut max_deleted_id, mut has_entries) = (Id::MIN, false);
+    state.rebuild_stream(
+        key,
+        &[('t', "xdel")],
+        ids.clone(),
+        |stream, _| Ok(stream.len()),
+        move |piece| {
+            match piece {
+                Piece::Entries(entries) => {
+                    for entry in
+                        entries.extract_if(.., |entry| ids.binary_search(&entry.id).is_ok())
+                    {
+                        max_deleted_id = entry.id;
+                    }
+                    has_entries |= !entries.is_empty();
+                }
+                Piece::Counters { counters, is_empty } => {
+                    counters.max_deleted_id = counters.max_deleted_id.max(max_deleted_id);
+                    *is_empty = !has_entries;
+                }
+                _ => {}
+            }
+            true
+        },
+    )
+}
+
+/// Removes pending entries of a group. Returns how many were there.
+pub(super) fn pending(
+    (key, stream): (&Bytes, Open<Stream>),
+    mut group: Group,
+    mut ids: Vec<Id>,
+    state: &mut State<'_>,
+) -> Result<u64, Stop> {
+    if let Some(removed) = state.try_in_place(stream, |stream, nodes| {
+        stream.acknowledge(nodes, &mut group, &ids)
+    })? {
+        return Ok(removed);
+    }
+    ids.sort_unstable();
+    let name = group.name.clone();
+    state.rebuild_stream(
+        key,
+        &[],
+        (&name, ids.clone()),
+        size_of_group(&name, Group::pending_len),
+        move |piece| {
+            if let Piece::Consumer {
+                group: name,
+                pending,
+                ..
+            } = piece
+                && *name == group.name
+            {
+                pending.retain(|delivery| ids.binary_search(&delivery.id).is_err());
+            }
+            true
+        },
+    )
+}
+
+/// Removes a consumer with its pending entries.
+pub(super) fn consumer(
+    (key, mut stream): (&Bytes, Open<Stream>),
+    mut group: Group,
+    consumer: Consumer,
+    state: &mut State<'_>,
+) -> Result<(), Stop> {
+    let (events, names) = (
+        [('t', "xgroup-delconsumer")],
+        (group.name.clone(), consumer.name.clone()),
+    );
+    if state
+        .attempt_removal(&mut *stream, |stream, nodes| {
+            stream.remove_consumer(nodes, &mut group, consumer)
+        })?
+        .is_some()
+    {
+        return state.save_as(stream, &events);
+    }
+    state.rebuild_stream(key, &events, names.clone(), size_of_group(&group.name, Group::consumers_len), move |piece| {
+!matches!(piece, Piece::Consumer { group, name, .. } if *group == names.0 && *name == names.1)
+}).map(drop)
+}
+
+/// Removes a group with its consumers.
+pub(super) fn group(
+    (key, mut stream): (&Bytes, Open<Stream>),
+    group: Group,
+    state: &mut State<'_>,
+) -> Result<(), Stop> {
+    let (events, removed) = ([('t', "xgroup-destroy")], group.name.clone());
+    if state
+        .attempt_removal(&mut *stream, |stream, nodes| {
+            stream.remove_group(nodes, group)
+        })?
+        .is_some()
+    {
+        return state.save_as(stream, &events);
+    }
+    state.rebuild_stream(key, &events, removed.clone(), |stream, _| Ok(stream.groups_len()), move |piece| {
+!matches!(piece, Piece::Group { name, .. } | Piece::Consumer { group: name, .. } if *name == removed)
+}).map(drop)
+}
+
+fn size_of_group(
+    name: &Bytes,
+    size: fn(&Group) -> u64,
+) -> impl Fn(&Stream, &dyn Nodes) -> Result<u64, Halt> {
+    move |stream, nodes| Ok(stream.group(nodes, name)?.as_ref().map_or(0, size))
+}
