@@ -79,10 +79,13 @@ impl Ranges {
         }
     }
 
-    /// Whether every voter of every range is at hand and has about all that its leader has: any node may be stopped.
+    /// Whether every replica of every range is at hand and has about all that its leader has: any node may be stopped.
     pub fn are_caught_up(&self) -> bool {
-        let caught_up =
-            |range: &RangeView| range.trouble().is_none() && range.behind() < BEHIND_MOST;
+        let caught_up = |range: &RangeView| {
+            range.trouble().is_none()
+                && range.behind() < BEHIND_MOST
+                && range.learners_have_caught_up()
+        };
         self.lost.is_empty() && self.all.iter().all(caught_up)
     }
 
@@ -278,6 +281,15 @@ impl RangeView {
         last.saturating_sub(least)
     }
 
+    /// With fewer than N nodes, learners are never promoted, so their placement does not show whether they have the data.
+    fn learners_have_caught_up(&self) -> bool {
+        let last = self.told().map_or(0, |told| told.last);
+        let is_near = |copy: &CopyStatus| copy.applied > last.saturating_sub(BEHIND_MOST);
+        self.learners()
+            .iter()
+            .all(|id| self.copies.get(id).is_some_and(is_near))
+    }
+
     fn sum(&self, figure: impl Fn(&CopyStatus) -> u64) -> u64 {
         self.copies.values().map(figure).sum()
     }
@@ -457,6 +469,25 @@ mod tests {
         };
         assert!(with_last(20).are_caught_up());
         assert!(!with_last(5000).are_caught_up());
+    }
+
+    #[test]
+    fn a_learner_without_its_snapshot_is_not_caught_up() {
+        for (applied, is_caught_up) in [(None, false), (Some(0), false), (Some(19), true)] {
+            let ranges = ranges(|answers| {
+                let (mut leader, mut meta) = (copy(0, "master", 20), copy(u32::MAX, "master", 4));
+                leader.learners = leader.voters.split_off(1);
+                meta.voters.truncate(1);
+                answers.insert(NODES[0], Ok(vec![leader, meta]));
+                answers.insert(
+                    NODES[1],
+                    Ok(Vec::from_iter(
+                        applied.map(|applied| copy(0, "learner", applied)),
+                    )),
+                );
+            });
+            assert_eq!(ranges.are_caught_up(), is_caught_up, "{applied:?}");
+        }
     }
 
     #[test]
