@@ -20,7 +20,8 @@ pub const RULES: &[(&str, &str)] = &[
     ("json_junk", r#"$json|{|}|\[|\]|,|:|`"`|`"\x"`|`"\ud83d"`|`"\u12"`|-|+|.|e|0|0x|1f|inf|NaN|tru|` `"#),
     ("byte", "#0..3|#0..255|#128..162|#192..223"),
     // No unknown letters: Redis's `struct.size` skips them, and this server's refuses them as `pack` does.
-    ("struct_format", r"'~[\<|\>|!|!2]~<b|B|h|H|l|L|T|i|I|(i|I)~#1..8|f|d|x|c~[#0..2]|s|(?|!3|i33|` `)>~'"),
+    // No `c0` after a float: Redis converts it to a size, which C leaves undefined if it is out of range.
+    ("struct_format", r"'~[\<|\>|!|!2]~[[[c0]]]~<b|B|h|H|l|L|T|i|I|(i|I)~#1..8|f|d|x|c~[#1..2]|(b|B|h|i|c|s)~[x]~c0|s|(?|!3|i33|` `)>~'"),
 ];
 
 #[rustfmt::skip]
