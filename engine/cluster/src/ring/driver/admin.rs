@@ -256,11 +256,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         ranges
     }
 
+    fn lacks_leader(&self, ranges: &[RangeId]) -> bool {
+        let lacks = |range: &Replica| range.leader().is_none() && ranges.contains(&range.id());
+        self.shards
+            .iter()
+            .any(|shard| shard.lock().node.ranges().any(lacks))
+    }
+
     pub(super) async fn step_down(self: &Arc<Self>) {
         let began_ms = self.now_ms();
         let is_late = || self.now_ms() >= began_ms + LEAVING_MS;
         let mut ranges = self.to_hand_over();
-        let has_led = !ranges.is_empty();
+        let led = ranges.clone();
         while !ranges.is_empty() && !is_late() && self.stop_reason().is_none() {
             for range in ranges {
                 self.hand_over(range, None);
@@ -274,7 +281,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         // Requests already on their way are answered with the new leader; if they were dropped, their outcome would be
         // unknown.
-        if has_led {
+        if !led.is_empty() {
+            // A leader is deposed when the election begins, which a slow disk may prolong.
+            while self.lacks_leader(&led) && !is_late() && self.stop_reason().is_none() {
+                self.sleep_ms(LOOK_MS).await;
+            }
             self.sleep_ms(LINGERING_MS).await;
         }
     }
