@@ -96,6 +96,14 @@ impl List {
         self.elements(nodes, self.contents(nodes, indexes)?)
     }
 
+    /// About the size of the elements at `indexes`.
+    pub fn bytes_at(&self, nodes: &dyn Nodes, indexes: &Range<u64>) -> Result<u64, Halt> {
+        self.buffer
+            .estimate_bytes(self, indexes.end - indexes.start, || {
+                self.contents(nodes, indexes.clone())
+            })
+    }
+
     fn contents(&self, nodes: &dyn Nodes, indexes: Range<u64>) -> Result<Contents, Halt> {
         let mut contents = Contents::for_ranks(nodes, &indexes, self.len())?;
         self.visit(nodes, indexes, &mut |run, entry| contents.push(run, entry))?;

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::buffer::Buffer;
 use super::paging::{MAX_PAGE_BYTES, within};
 use super::run::{Entry, Part, Run, Span};
-use super::{Damaged, End, Nodes};
+use super::{Collection, Damaged, End, Nodes};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
@@ -101,6 +101,26 @@ impl Buffer {
             Some(overflow) => self.read(nodes, overflow.node),
             None => Ok(run.bytes().slice_ref(part.bytes)),
         }
+    }
+
+    /// About the size of `count` elements of `whole`. If their mean size suggests that they fit one step, their `contents`
+    /// have to confirm that.
+    pub(super) fn estimate_bytes(
+        &self,
+        whole: &impl Collection,
+        count: u64,
+        contents: impl FnOnce() -> Result<Contents, Halt>,
+    ) -> Result<u64, Halt> {
+        let by_mean = whole.bytes() / whole.len().max(1) * count;
+        if self.is_legacy() || !(by_mean..whole.bytes()).contains(&self.limits().step_bytes()) {
+            return Ok(by_mean);
+        }
+        let overflow = contents()?
+            .missing
+            .iter()
+            .map(|part| part.len as u64)
+            .fold(0, u64::saturating_add);
+        Ok(by_mean.max(overflow))
     }
 
     /// Removes the part's overflow node, if it has one.

@@ -146,6 +146,15 @@ impl SortedSet {
         self.elements(nodes, self.contents(nodes, ranks)?)
     }
 
+    /// About the size of the elements at `ranks`.
+    pub fn bytes_at(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<u64, Halt> {
+        self.map
+            .buffer
+            .estimate_bytes(self, ranks.end - ranks.start, || {
+                self.contents(nodes, ranks.clone())
+            })
+    }
+
     fn contents(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Contents, Halt> {
         let Layout::Packed(run) = &self.map.layout else {
             return self.tree.contents(nodes, &self.map.buffer, ranks);

@@ -58,7 +58,8 @@ impl SortedSet {
         Ok(popped)
     }
 
-    /// Removes most of `ranks` without reading their members, if they are many. Returns the new ranks of the others.
+    /// Removes most of `ranks` without reading their members, if they are many or long.
+    /// Returns the new ranks of the others.
     fn remove_unread(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Range<u64>, Halt> {
         let removed = match self.map.is_large() {
             false => return Ok(ranks),
@@ -66,17 +67,32 @@ impl SortedSet {
                 self.rebuild_without(nodes, &ranks)?;
                 ranks.clone()
             }
+            true if self.exceeds_step(nodes, &ranks)? => {
+                self.tree
+                    .detach_leaves(nodes, &mut self.map.buffer, &ranks)?
+            }
             true => self.tree.detach(nodes, &mut self.map.buffer, &ranks)?,
         };
         if !removed.is_empty() {
-            let (first, last) = (removed.start.to_string(), (removed.end - 1).to_string());
-            self.map.buffer.journal(
-                nodes,
-                "ZREMRANGEBYRANK",
-                &[first.as_bytes(), last.as_bytes()],
-            )?;
+            self.journal_ranks(nodes, &removed)?;
         }
         Ok(ranks.start..ranks.end - (removed.end - removed.start))
+    }
+
+    fn exceeds_step(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Halt> {
+        let buffer = &self.map.buffer;
+        Ok(ranks.end - ranks.start > 1
+            && !buffer.is_legacy()
+            && self.bytes_at(nodes, ranks)? > buffer.limits().step_bytes())
+    }
+
+    fn journal_ranks(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<(), Halt> {
+        let (first, last) = (ranks.start.to_string(), (ranks.end - 1).to_string());
+        self.map.buffer.journal(
+            nodes,
+            "ZREMRANGEBYRANK",
+            &[first.as_bytes(), last.as_bytes()],
+        )
     }
 
     /// Removes `elements`, which are those at `ranks`.
@@ -94,7 +110,19 @@ impl SortedSet {
             return Ok(splice(&mut self.map.buffer, run, ranks, &[])?);
         }
         self.prefetch(nodes, members.clone())?;
-        self.tree.remove_range(nodes, &mut self.map.buffer, ranks)?;
+        let buffer = &mut self.map.buffer;
+        self.tree.remove_range(nodes, buffer, ranks.clone())?;
+        let bytes: usize = members.clone().map(Bytes::len).sum();
+        // Naming long members in the AOF would take more memory than removing them.
+        if bytes as u64 > buffer.limits().step_bytes()
+            && !buffer.is_legacy()
+            && let Layout::Large(table) = &mut self.map.layout
+        {
+            for member in members {
+                table.remove(nodes, buffer, member)?;
+            }
+            return self.journal_ranks(nodes, &ranks);
+        }
         for member in members {
             self.map.remove(nodes, "ZREM", member)?;
         }

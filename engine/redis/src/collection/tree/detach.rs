@@ -61,6 +61,16 @@ impl Tree {
         {
             return Ok(0..0);
         }
+        self.detach_leaves(nodes, buffer, ranks)
+    }
+
+    /// The same, however few they are.
+    pub(in crate::collection) fn detach_leaves(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        ranks: &Range<u64>,
+    ) -> Result<Range<u64>, Halt> {
         let first = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
         let start = match first.before == ranks.start {
             true => ranks.start,

@@ -77,8 +77,10 @@ fn store_in_steps(
         return Ok(None);
     };
     let mut cells = cell_ranks(set, state, area)?;
-    let candidates: u64 = cells.iter().map(|ranks| ranks.end - ranks.start).sum();
-    let bytes = set.bytes() / set.len().max(1) * candidates;
+    let bytes = cells
+        .iter()
+        .map(|ranks| set.bytes_at(state, ranks))
+        .sum::<Result<u64, _>>()?;
     let Some(sources) = state.large_sources(bytes, std::slice::from_ref(source))? else {
         return Ok(None);
     };

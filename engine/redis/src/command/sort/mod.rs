@@ -116,10 +116,17 @@ fn order_in_steps(
         _ => size(&*state.open::<List>(key)?),
     };
     let ranks = options.window(len);
-    let (by, read) = match (options.keeps_order, options.is_alpha) {
-        (true, _) => (SortBy::Position, ranks.end - ranks.start),
-        (false, true) => (SortBy::Bytes, len),
-        (false, false) => (SortBy::Number, len),
+    let (by, read, bytes) = match (options.keeps_order, options.is_alpha) {
+        (true, _) => {
+            let read = options.unsorted_window(len);
+            let bytes = match of {
+                Type::SortedSet => state.open::<SortedSet>(key)?.bytes_at(state, &read)?,
+                _ => state.open::<List>(key)?.bytes_at(state, &read)?,
+            };
+            (SortBy::Position, read.end - read.start, bytes)
+        }
+        (false, true) => (SortBy::Bytes, len, bytes),
+        (false, false) => (SortBy::Number, len, bytes),
     };
     let order = ListOrder {
         by,
@@ -127,7 +134,7 @@ fn order_in_steps(
         ranks,
     };
     Ok(state
-        .builds_at(read * (bytes / len.max(1) + ELEMENT_BYTES))
+        .builds_at(bytes + read * ELEMENT_BYTES)
         .then_some(order))
 }
 
@@ -167,11 +174,7 @@ fn unsorted(
     if !options.is_descending || of == Type::Set {
         return read(key, of, |len| options.window(len), state);
     }
-    let mirrored = |len| {
-        let window = options.window(len);
-        len - window.end..len - window.start
-    };
-    let mut elements = read(key, of, mirrored, state)?;
+    let mut elements = read(key, of, |len| options.unsorted_window(len), state)?;
     elements.reverse();
     Ok(elements)
 }
@@ -203,6 +206,15 @@ impl Options<'_> {
     fn window(&self, len: u64) -> Range<u64> {
         let start = self.offset.min(len);
         start..start + self.count.unwrap_or(len).min(len - start)
+    }
+
+    /// The positions that LIMIT selects in a collection that keeps its order.
+    fn unsorted_window(&self, len: u64) -> Range<u64> {
+        let window = self.window(len);
+        match self.is_descending {
+            true => len - window.end..len - window.start,
+            false => window,
+        }
     }
 
     /// Sorts no more than LIMIT needs. `ascending` compares two indexes; equal elements keep their order.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::interval::{By, Interval};
 use super::{flat, store};
 use crate::archive::rdb::Piece;
-use crate::collection::{Collection, End, Nodes, Page, SortedSet, Type};
+use crate::collection::{End, Nodes, Page, SortedSet, Type};
 use crate::command::args::{Args, is};
 use crate::command::elements::count;
 use crate::command::long::{self, Shape};
@@ -121,7 +121,7 @@ pub fn zrangestore(
 ) -> Result<Reply, Stop> {
     let set = state.open::<SortedSet>(selection.key)?.into_inner();
     let mut ranks = selection.ranks(&set, state)?;
-    let bytes = set.bytes() / set.len().max(1) * (ranks.end - ranks.start);
+    let bytes = set.bytes_at(state, &ranks)?;
     if let Some(sources) = state.large_sources(bytes, std::slice::from_ref(selection.key))? {
         let computed = Computed {
             of: Type::SortedSet,

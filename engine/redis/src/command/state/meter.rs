@@ -17,6 +17,8 @@ use trilith_store::ranges::Records;
 /// A command may hold this many copies of its arguments, and of the largest value that it reads, beyond its quota.
 /// So any value that could be stored can be read and changed.
 const FREE_COPIES: u64 = 4;
+/// The changes of a command that logs its effects are in memory this many times.
+pub(super) const EFFECT_COPIES: u64 = 3;
 /// The charge for a record besides its key and value.
 const RECORD_BYTES: u64 = 96;
 /// Records are shared between reads once this much has been read. Most commands read less, and are spared the map.
@@ -96,8 +98,8 @@ impl Meter {
         self.charge(0)
     }
 
-    /// Runs `work` within a share of the memory that is left. If that is not enough, returns `None` and releases what it
-    /// has read. Only for overlays, as that changes later charges.
+    /// Runs `work` within a share of the memory that is left. If that is not enough, or its changes could not be saved, returns
+    /// `None` and releases what it has read. Only for overlays, as that changes later charges.
     pub(super) fn attempt<T>(
         &self,
         share: impl FnOnce(u64) -> u64,
@@ -105,8 +107,12 @@ impl Meter {
     ) -> Result<Option<T>, Halt> {
         let (read, scratch) = (self.read.get(), self.scratch.get());
         let left = self.limit().saturating_sub(read + scratch + self.written);
-        self.scratch.set(scratch + left - share(left));
-        let ended = work();
+        let reserved = scratch + left - share(left);
+        self.scratch.set(reserved);
+        let ended = work().and_then(|done| {
+            let changed = self.scratch.replace(scratch) - reserved;
+            self.charge(EFFECT_COPIES * changed).map(|()| done)
+        });
         self.scratch.set(scratch);
         if let Err(Halt::OverQuota) = ended {
             self.read.set(read);

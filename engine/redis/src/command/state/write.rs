@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::meter::EFFECT_COPIES;
 use super::{State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Stored, Type};
@@ -198,7 +199,11 @@ impl State<'_> {
     /// Adds commands for the AOF, if it wants them. Their arguments have `len` bytes.
     #[inline]
     pub(super) fn journal(&mut self, home: Home, len: usize, commands: impl FnOnce(&mut Vec<u8>)) {
-        let copies = if self.scope.logs_effects { 3 } else { 1 };
+        let copies = if self.scope.logs_effects {
+            EFFECT_COPIES
+        } else {
+            1
+        };
         self.journal_bytes += copies * len as u64 + COMMAND_BYTES;
         if !self.scope.journals {
             return;

@@ -105,9 +105,20 @@ pub(super) fn consumer(
     {
         return state.save_as(stream, &events);
     }
-    state.rebuild_stream(key, &events, names.clone(), size_of_group(&group.name, Group::consumers_len), move |piece| {
-!matches!(piece, Piece::Consumer { group, name, .. } if *group == names.0 && *name == names.1)
-}).map(drop)
+    let parameters = names.clone();
+    let stays = move |piece: &mut Piece| match piece {
+        Piece::Consumer { group, name, .. } => *group != names.0 || *name != names.1,
+        _ => true,
+    };
+    state
+        .rebuild_stream(
+            key,
+            &events,
+            parameters,
+            size_of_group(&group.name, Group::consumers_len),
+            stays,
+        )
+        .map(drop)
 }
 
 /// Removes a group with its consumers.
@@ -125,9 +136,20 @@ pub(super) fn group(
     {
         return state.save_as(stream, &events);
     }
-    state.rebuild_stream(key, &events, removed.clone(), |stream, _| Ok(stream.groups_len()), move |piece| {
-!matches!(piece, Piece::Group { name, .. } | Piece::Consumer { group: name, .. } if *name == removed)
-}).map(drop)
+    let parameters = removed.clone();
+    let stays = move |piece: &mut Piece| match piece {
+        Piece::Group { name, .. } | Piece::Consumer { group: name, .. } => *name != removed,
+        _ => true,
+    };
+    state
+        .rebuild_stream(
+            key,
+            &events,
+            parameters,
+            |stream, _| Ok(stream.groups_len()),
+            stays,
+        )
+        .map(drop)
 }
 
 fn size_of_group(

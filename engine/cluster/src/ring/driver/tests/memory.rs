@@ -171,3 +171,36 @@ fn xdel_is_not_charged_for_the_entries_that_become_the_first() {
     let ids = super::builds::each(1..80, "#");
     assert_eq!(cluster.ask(0, &format!("XDEL x {ids}")), Reply::Int(79));
 }
+
+#[test]
+fn a_few_hundred_long_members_are_copied_and_popped() {
+    let (cluster, value) = (
+        Cluster::founded_in(Mode::Standalone, BALANCED, 1),
+        "v".repeat(100_000),
+    );
+    for number in 0..200 {
+        cluster.ask(0, &format!("ZADD z {number} {number}{value}"));
+    }
+    for number in 0..105 {
+        cluster.ask(0, &format!("SADD s {number}{value}"));
+    }
+    cluster.ask(
+        0,
+        &format!("ZADD z {}", super::builds::each(200..9_000, "# #")),
+    );
+    let how = Consistency {
+        streams: true,
+        ..Consistency::default()
+    };
+    for (line, check, len) in [
+        ("ZRANGESTORE part z 0 99", "ZCARD part", 100),
+        ("SORT z BY none LIMIT 0 99 STORE list", "LLEN list", 99),
+        ("ZPOPMIN z 190", "ZCARD z", 8_810),
+        ("SPOP s 100", "SCARD s", 5),
+    ] {
+        cluster
+            .runtime
+            .block_on(cluster.node(0).execute(vec![command(line)], how));
+        assert_eq!(cluster.ask(0, check), Reply::Int(len), "{line}");
+    }
+}
