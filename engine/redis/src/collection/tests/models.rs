@@ -294,7 +294,8 @@ fn a_deep_tree_and_a_deque_share_a_buffer() {
     let mut descriptor = Vec::new();
     tree.encode(&mut descriptor);
     assert!(descriptor.pop().unwrap() >= 5, "the height");
-    assert_eq!(deque.range(n, b, 0..STEPS).unwrap(), model);
+    let contents = deque.contents(n, b, 0..STEPS).unwrap();
+    assert_eq!(contents.finish(n, b).unwrap(), model);
     tree.remove_range(n, b, 0..STEPS).unwrap();
     deque.remove_range(n, b, 0..STEPS).unwrap();
     while b.detached != 0 {
