@@ -13,8 +13,8 @@ use super::table::{Cell, Paint, Table, Tone, plain};
 /// The slots of the ring.
 const SLOTS: u64 = 16384;
 
-/// Entries that a voter may be behind and still count as up to date: some are always on their way.
-const BEHIND_MOST: u64 = 1000;
+/// Entries that a replica may be behind and still count as up to date: some are always on their way.
+const MAX_LAG: u64 = 1000;
 
 /// How many ranges are named one by one.
 const NAMED_MOST: usize = 8;
@@ -82,9 +82,7 @@ impl Ranges {
     /// Whether every replica of every range is at hand and has about all that its leader has: any node may be stopped.
     pub fn are_caught_up(&self) -> bool {
         let caught_up = |range: &RangeView| {
-            range.trouble().is_none()
-                && range.behind() < BEHIND_MOST
-                && range.learners_have_caught_up()
+            range.trouble().is_none() && range.behind() < MAX_LAG && range.learners_have_caught_up()
         };
         self.lost.is_empty() && self.all.iter().all(caught_up)
     }
@@ -284,7 +282,7 @@ impl RangeView {
     /// With fewer than N nodes, learners are never promoted, so their placement does not show whether they have the data.
     fn learners_have_caught_up(&self) -> bool {
         let last = self.told().map_or(0, |told| told.last);
-        let is_near = |copy: &CopyStatus| copy.applied > last.saturating_sub(BEHIND_MOST);
+        let is_near = |copy: &CopyStatus| copy.applied > last.saturating_sub(MAX_LAG);
         self.learners()
             .iter()
             .all(|id| self.copies.get(id).is_some_and(is_near))
