@@ -5,6 +5,7 @@
 //! next server.
 
 mod chart;
+mod page_cache;
 mod report;
 
 use std::io;
@@ -23,6 +24,7 @@ use crate::servers::{
     Comparison, Program, Role, Selection, Server, Setup, Topology, await_idle,
     total_processor_time, turn_order,
 };
+use page_cache::PageCache;
 use report::{Report, Row, Turn};
 
 const DEFAULT_KEYS: u64 = 300_000;
@@ -52,6 +54,15 @@ pub struct Options {
     /// Memory budget in MiB, to measure with more data than memory; compares with Kvrocks only
     #[arg(long, value_name = "MIB", value_parser = value_parser!(u64).range(8..=8_192))]
     memory_mib: Option<u64>,
+
+    /// State of the page cache at the start of each turn
+    #[arg(
+        long,
+        value_name = "STATE",
+        default_value = "warm",
+        requires = "memory_mib"
+    )]
+    page_cache: PageCache,
 
     /// Compare three nodes (N W R 3 2 2) with Redis and two asynchronous replicas; skips multi-slot workloads
     #[arg(long, conflicts_with = "memory_mib")]
@@ -118,7 +129,10 @@ impl Options {
             format!("Three nodes (N W R 3 2 2) {how}, or a primary with two asynchronous replicas")
         };
         let nodes = match (self.setup().topology, self.memory_mib) {
-            (Topology::Single, Some(mib)) => format!("One node with a memory budget of {mib} MiB"),
+            (Topology::Single, Some(mib)) => {
+                let cache = format!("{:?}", self.page_cache).to_lowercase();
+                format!("One node with a memory budget of {mib} MiB and a {cache} page cache")
+            }
             (Topology::Single, None) => "One node".into(),
             (Topology::Cluster, _) => three("in cluster mode"),
             (Topology::Standalone(Role::Leader), _) => three("in standalone mode, at the leader"),
@@ -187,12 +201,12 @@ fn measure(
     for program in programs {
         servers.push(prepare(workload, program, options).map_err(|error| program.blame(&error))?);
     }
-    let duration = Duration::from_millis(options.turn_ms);
+
     let mut turns = vec![Vec::new(); servers.len()];
     for round in 0..options.rounds {
         for index in turn_order(servers.len(), round) {
             let (load, server) = &mut servers[index];
-            let turn = run_turn(load, server, duration);
+            let turn = run_turn(load, server, options);
             turns[index].push(turn.map_err(|error| programs[index].blame(&error))?);
         }
     }
@@ -210,10 +224,13 @@ fn prepare(
     Ok((load, server))
 }
 
-fn run_turn(load: &mut Load, server: &Server, duration: Duration) -> io::Result<Turn> {
+fn run_turn(load: &mut Load, server: &Server, options: &Options) -> io::Result<Turn> {
+    if let (Some(_), Server::Processes(processes)) = (options.memory_mib, server) {
+        options.page_cache.prepare(processes[0].directory())?;
+    }
     let (pids, own_pid) = (server.pids(), std::process::id());
     let (server_before, own_before) = (total_processor_time(&pids)?, processor_time(own_pid)?);
-    let measured = load.run(duration)?;
+    let measured = load.run(Duration::from_millis(options.turn_ms))?;
     let generator_time = processor_time(own_pid)?.saturating_sub(own_before);
     await_idle(&pids)?;
     let server_time = total_processor_time(&pids)?.saturating_sub(server_before);
