@@ -138,6 +138,7 @@ impl TableFile {
             return Ok(file);
         }
         let file = Arc::new(with_descriptor(|| sys::open(&location.path, false))?);
+        sys::skip_access_times(&file);
         OPEN.insert(self.key, Arc::clone(&file));
         Ok(file)
     }

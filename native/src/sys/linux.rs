@@ -6,7 +6,7 @@ use std::os::fd::AsRawFd;
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use rustix::fs::FallocateFlags;
+use rustix::fs::{FallocateFlags, OFlags};
 use rustix::mm::Advice;
 
 /// The bytes, if all of them are in the page cache; `None` if not. `Unsupported` where the kernel or
@@ -48,6 +48,12 @@ pub(crate) fn read_cached(file: &File, offset: u64, len: usize) -> io::Result<Op
     // SAFETY: the kernel has filled exactly `len` bytes, which is within the capacity.
     unsafe { bytes.set_len(len) };
     Ok(Some(bytes))
+}
+
+/// Saves each read the check whether to update the file's access time.
+pub(crate) fn skip_access_times(file: &File) {
+    // Only the file's owner may ask for it, and reads work either way.
+    let _ = rustix::fs::fcntl_setfl(file, OFlags::NOATIME);
 }
 
 /// Sets space aside and moves the end of the file behind it, so that later writes change no metadata.

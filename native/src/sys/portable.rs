@@ -62,3 +62,6 @@ impl Turns {
 /// A child does not end with this thread: the code that starts it has to end it.
 #[cfg(all(unix, feature = "operate"))]
 pub(crate) fn end_with_this_thread(_command: &mut std::process::Command) {}
+
+/// Not possible for a single file.
+pub(crate) fn skip_access_times(_file: &File) {}

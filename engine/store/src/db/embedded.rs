@@ -47,7 +47,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
         has_jitter: false,
         ingests_tables: false,
         drops_expired: true,
-        compresses_top_levels: true,
+        saves_space: true,
     };
 
     fn begin_replay(&self, manifest: &mut Manifest, _: &Contents) -> Result<(u64, u64)> {

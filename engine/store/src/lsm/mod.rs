@@ -3,6 +3,7 @@
 pub mod cache;
 pub mod compaction;
 pub mod cursor;
+pub(crate) mod directory;
 pub(crate) mod level_cursor;
 pub mod levels;
 pub mod manifest;

@@ -2,6 +2,7 @@
 
 use hashbrown::HashMap;
 
+use super::directory::Directory;
 use super::levels::Levels;
 use super::sstable::Table;
 use crate::record::RangeDelete;
@@ -13,6 +14,7 @@ pub(crate) type IdMap<T> = HashMap<u64, T, foldhash::fast::FixedState>;
 /// See the module. Immutable; a change makes a new one.
 pub(crate) struct OpenTables<R> {
     by_id: IdMap<Table<R>>,
+    pub directory: Directory<R>,
     /// Every scan needs these, and they are few among many.
     with_range_deletes: Vec<Table<R>>,
 }
@@ -21,6 +23,7 @@ impl<R> Default for OpenTables<R> {
     fn default() -> Self {
         Self {
             by_id: IdMap::default(),
+            directory: Directory::default(),
             with_range_deletes: Vec::new(),
         }
     }
@@ -34,11 +37,12 @@ impl<R: Reader> OpenTables<R> {
             .map(|table| (table.id(), table))
             .collect();
         let mut next = Self::default();
-        for (_, meta) in levels.all() {
+        for (level, meta) in levels.all() {
             let table = opened.get(&meta.id).or_else(|| self.by_id.get(&meta.id));
             debug_assert!(table.is_some(), "every live table is open");
             let Some(table) = table else { continue };
             next.by_id.insert(meta.id, table.clone());
+            next.directory.push(level, meta, table);
             if meta.range_deletes > 0 {
                 next.with_range_deletes.push(table.clone());
             }

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 
 use super::region::Region;
 use crate::Result;
+use crate::prefetch::prefetch;
 
 pub(super) struct Doorkeeper {
     seen: Region<AtomicU16>,
@@ -20,14 +21,27 @@ impl Doorkeeper {
         })
     }
 
-    /// Whether the key with this hash was seen recently. Records that it is seen now.
-    pub(super) fn admits(&self, hash: u64) -> bool {
+    /// The slot and the fingerprint of a key.
+    #[inline]
+    fn locate(&self, hash: u64) -> Option<(&AtomicU16, u16)> {
         // Other bits than those the table takes its bucket and tag from.
         let mixed = (hash ^ (hash >> 29)).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let place = (u128::from(mixed) * self.seen.len() as u128) >> 64;
         // Never zero, which marks an empty place.
         let print = (mixed as u16) | 1;
-        let Some(entry) = self.seen.get(place as usize) else {
+        Some((self.seen.get(place as usize)?, print))
+    }
+
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        if let Some((entry, _)) = self.locate(hash) {
+            prefetch(entry.as_ptr().cast_const().cast());
+        }
+    }
+
+    /// Whether the key with this hash was seen recently. Records that it is seen now.
+    pub(super) fn admits(&self, hash: u64) -> bool {
+        let Some((entry, print)) = self.locate(hash) else {
             return false;
         };
         let admits = entry.load(Ordering::Relaxed) == print;

@@ -26,6 +26,12 @@ impl Memory {
         filled
     }
 
+    /// Prefetches what [`Self::fill`] reads to decide about a key.
+    #[inline]
+    pub(crate) fn prefetch_admission(&self, hash: u64) {
+        self.doorkeeper.prefetch(hash);
+    }
+
     fn try_fill(&self, hash: u64, record: &Record<'_>, read_seq: u64) -> Option<()> {
         let words = self.arena.words_of(record)?;
         if record.kind == Kind::Delete || record.seq > read_seq || self.is_stale(read_seq) {

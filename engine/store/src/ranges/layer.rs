@@ -82,7 +82,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
         ingests_tables: true,
         // Keys are removed by entries only, or their counts would be wrong.
         drops_expired: false,
-        compresses_top_levels: false,
+        saves_space: false,
     };
 
     fn begin_replay(&self, manifest: &mut Manifest, contents: &Contents) -> Result<RangesReplay> {

@@ -42,7 +42,7 @@ fn a_write_changes_few_bytes() {
     assert_writes(
         "ZADD",
         &mut filled(Limits::default(), LEN, add),
-        (2000, 6.5),
+        (1700, 6.5),
         add,
     );
 }

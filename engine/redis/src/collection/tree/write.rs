@@ -27,6 +27,19 @@ fn inner_bytes_max(buffer: &Buffer) -> usize {
     buffer.limits().node_bytes / 8 * 3
 }
 
+/// Whether a leaf has to be split after `added` were put into it.
+///
+/// Keys that arrive out of order, as a sorted set's do, each rewrite another leaf. Those leaves are split at half the size.
+fn is_overfull(buffer: &Buffer, leaf: &Run, added: &[Pair<'_>], grows_at: Option<End>) -> bool {
+    let max_bytes = buffer.limits().node_bytes;
+    let is_member = |(key, value): &Pair<'_>| !key.bytes.is_empty() && value.bytes.is_empty();
+    let splits_early = grows_at.is_none()
+        && added.iter().any(is_member)
+        && leaf.len() >= max_bytes / 128
+        && !buffer.is_legacy();
+    leaf.len() >= 2 && leaf.size() > max_bytes >> u8::from(splits_early)
+}
+
 /// The part for a key of a tree.
 pub(in crate::collection) fn new_key<'a>(buffer: &mut Buffer, key: &'a [u8]) -> NewPart<'a> {
     let inline_max = inline_max(buffer);
@@ -180,7 +193,7 @@ impl Tree {
         buffer.free_entries(&leaf.run, span)?;
         let run = leaf.run.splice(span, pairs);
         let len = run.len() as u64;
-        let outcome = if run.size() > buffer.limits().node_bytes && len >= 2 {
+        let outcome = if is_overfull(buffer, &run, pairs, grows_at) {
             let (left, right) = split(&run, grows_at)?;
             let separator = separator(nodes, buffer, &left, &right)?;
             let right_len = right.len() as u64;

@@ -35,8 +35,9 @@ pub struct Policy {
     pub(crate) ingests_tables: bool,
     /// Whether compaction drops records that have expired by the host's clock.
     pub(crate) drops_expired: bool,
-    /// Whether tables that will soon be merged again are compressed too, which saves space and costs time.
-    pub(crate) compresses_top_levels: bool,
+    /// Whether tables are small rather than fast: all have blocks of full size, and those that will soon be merged again are
+    /// compressed too.
+    pub(crate) saves_space: bool,
 }
 
 /// What happens to entries for which the log has no space.

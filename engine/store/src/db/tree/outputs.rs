@@ -232,6 +232,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
             } else {
                 self.compression()
             },
+            small_blocks: !self.tree.context.policy.saves_space,
             created_ms: self.tree.context.runtime.wall_ms(),
             creator: match self.level {
                 0 => "flush".into(),
@@ -245,9 +246,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
     /// Whether a table is in one of the two top levels, which are small and rewritten all the time. It must overlap the last
     /// level, or it could be moved there as it is.
     fn is_short_lived(&self, first_key: &[u8]) -> bool {
-        if self.tree.context.policy.compresses_top_levels
-            || matches!(self.large, LargeValues::Given(_))
-        {
+        if self.tree.context.policy.saves_space || matches!(self.large, LargeValues::Given(_)) {
             return false;
         }
         let (levels, options) = (&self.tree.view().levels, self.tree.compactions.options());

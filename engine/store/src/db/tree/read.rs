@@ -15,6 +15,7 @@ use super::explain::DbTrace;
 use super::snapshot::ScopedPin;
 use super::view::View;
 use super::writer::IN_MEMTABLE;
+use crate::lsm::directory::Listed;
 use crate::lsm::levels::TableMeta;
 use crate::lsm::sstable::{self, Table};
 use crate::lsm::values::ValueRef;
@@ -277,12 +278,12 @@ impl<'a> Search<'a> {
         tree: &Tree<S, R>,
         view: &View<S>,
     ) -> Option<Result<Option<Found>>> {
-        for (level, meta) in view.levels.holding(self.key) {
-            let table = match view.tables.get(meta.id) {
-                Ok(table) => table,
-                Err(error) => return Some(Err(error)),
-            };
-            if !self.enter(table, meta, level, &mut ()) {
+        tree.memory.prefetch_admission(self.hash);
+        for Listed {
+            level, meta, table, ..
+        } in view.tables.directory.candidates(self.hash, self.key)
+        {
+            if !self.enter(table, meta, *level, &mut ()) {
                 break;
             }
             match table.get_now(self.hash, self.key, self.seq_max, &mut ())? {

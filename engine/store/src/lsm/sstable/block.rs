@@ -32,6 +32,24 @@ const HAS_DEADLINE: u8 = 0x80;
 
 const OUT_OF_BOUNDS: Damage = Damage("entry extends past its block");
 
+/// Where blocks end.
+#[derive(Clone, Copy)]
+pub(crate) struct BlockSize {
+    pub(crate) bytes: usize,
+    /// A block with this many entries aims at half the size.
+    pub(crate) halved_from: Option<usize>,
+}
+
+impl BlockSize {
+    #[inline]
+    pub(crate) fn target(self, block: &BlockBuilder) -> usize {
+        match self.halved_from {
+            Some(entries) if block.entries() >= entries => self.bytes / 2,
+            _ => self.bytes,
+        }
+    }
+}
+
 /// Builds one block after another in the same buffers.
 pub(crate) struct BlockBuilder {
     bytes: Vec<u8>,
@@ -54,6 +72,11 @@ impl BlockBuilder {
 
     pub(crate) fn is_empty(&self) -> bool {
         self.restarts.is_empty()
+    }
+
+    fn entries(&self) -> usize {
+        (self.restarts.len() * self.interval as usize)
+            - (self.interval - self.since_restart) as usize
     }
 
     /// Bytes of the block if it were finished now.
@@ -231,7 +254,7 @@ impl Block {
         &self.bytes
     }
 
-    /// Prefetches a data block that is about to be searched. Each entry says where the next begins, so the search
+    /// Prefetches a block that is about to be searched. Each entry says where the next begins, so the search
     /// would otherwise wait for one cache line after another.
     pub(crate) fn prefetch(&self) {
         if self.bytes.len() <= MAX_PREFETCHED_BYTES {

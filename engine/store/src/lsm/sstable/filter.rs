@@ -119,7 +119,8 @@ pub(crate) fn may_hold(block: &[u8], line: usize, hash: u64) -> Result<bool, Dam
     let line = block
         .get(at..at + LINE_BYTES)
         .ok_or(Damage("truncated filter block"))?;
-    Ok(bits(hash).all(|bit| line[bit / 8] >> (bit % 8) & 1 == 1))
+    // Without an early exit, which would be mispredicted for most absent keys.
+    Ok(bits(hash).fold(1, |all, bit| all & line[bit / 8] >> (bit % 8)) == 1)
 }
 
 #[inline]

@@ -17,7 +17,7 @@
 use std::ops::Range;
 
 use super::Damage;
-use super::block::{BlockBuilder, common_prefix};
+use super::block::{BlockBuilder, BlockSize, common_prefix};
 use crate::codec::{Decoder, put_varint};
 use crate::record::{Kind, Record};
 
@@ -74,7 +74,7 @@ pub(crate) fn shorten(key: &mut Vec<u8>, next: &[u8]) -> bool {
 
 /// Collects separators and builds the two levels.
 pub(crate) struct IndexBuilder {
-    block_bytes: usize,
+    size: BlockSize,
     current: BlockBuilder,
     last_seq: u64,
     done: Vec<IndexBlock>,
@@ -90,9 +90,9 @@ pub(crate) struct IndexBlock {
 }
 
 impl IndexBuilder {
-    pub(crate) fn new(block_bytes: usize) -> Self {
+    pub(crate) fn new(size: BlockSize) -> Self {
         Self {
-            block_bytes,
+            size,
             current: BlockBuilder::new(INDEX_RESTART_INTERVAL),
             last_seq: 0,
             done: Vec::new(),
@@ -104,7 +104,7 @@ impl IndexBuilder {
     pub(crate) fn add(&mut self, separator: &[u8], seq: u64, handle: Handle) {
         push(&mut self.current, &mut self.handle, separator, seq, handle);
         self.last_seq = seq;
-        if self.current.len() >= self.block_bytes {
+        if self.current.len() >= self.size.target(&self.current) {
             self.cut();
         }
     }

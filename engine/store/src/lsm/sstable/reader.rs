@@ -202,12 +202,14 @@ impl<R: Reader> Table<R> {
         }
     }
 
-    /// Whether a filter block that the table keeps in memory shows that it has no key with this hash.
+    /// Whether the table has no range deletes, and a filter block that it keeps in memory shows that it has no key with
+    /// this hash.
     #[inline]
     pub(crate) fn rules_out(&self, hash: u64) -> bool {
         let (number, line) = self.0.footer.filter.locate(hash);
         let block = self.0.pins.filter(number);
-        block.is_some_and(|block| matches!(may_hold(block, line, hash), Ok(false)))
+        self.0.ranges.is_empty()
+            && block.is_some_and(|block| matches!(may_hold(block, line, hash), Ok(false)))
     }
 
     /// Prefetches the line of its filter that a get will ask, if the table keeps that in memory.
@@ -318,6 +320,7 @@ impl<R: Reader> Inner<R> {
 
     /// The block, of the given kind, that an index block at offset `at` leads to.
     fn follow(&self, lookup: &Lookup<'_>, block: &Block, at: u64, kind: BlockKind) -> Result<Next> {
+        block.prefetch();
         let hit = block
             .search(lookup.key, lookup.seq_max)
             .map_err(|damage| damage.error(READING, self.id, at))?;

@@ -185,11 +185,13 @@ proptest! {
         fill_cache: bool,
         read_ahead_bytes in prop_oneof![Just(0u32), Just(1 << 18)],
         block_bytes in 50usize..600,
+        halves: bool,
         filter_bits_per_key in prop_oneof![Just(0u32), Just(10), 1u32..20],
     ) {
         let records = sorted(records);
         let options = TableOptions {
             block_bytes,
+            small_blocks: halves,
             filter_bits_per_key,
             compression: if packed { Compression::Lz4 } else { Compression::None },
             ..small_blocks()

@@ -3,7 +3,7 @@
 //! A table is complete and synced when [`TableWriter::finish`] has returned, and not before: until then nothing may
 //! refer to it.
 
-use super::block::{BlockBuilder, ENTRY_HEAD_BYTES_MAX, common_prefix};
+use super::block::{BlockBuilder, BlockSize, ENTRY_HEAD_BYTES_MAX, common_prefix};
 use super::block_cursor::RESTART_INTERVAL_MAX;
 use super::filter::FilterBuilder;
 use super::footer::Footer;
@@ -17,11 +17,19 @@ use crate::{Error, ErrorKind, Result};
 
 const DOING: &str = "writing an SSTable";
 
+/// The fewest entries of a small block. Large values need each other to compress, and long separators would inflate the
+/// top index, which stays in memory.
+const MIN_DATA_ENTRIES: usize = 5;
+const MIN_INDEX_ENTRIES: usize = 64;
+
 /// How a table is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TableOptions {
     /// Target of data and index blocks, uncompressed.
     pub block_bytes: usize,
+    /// Whether blocks of small entries end at half of that. Point reads then copy and decompress less, at the cost of a
+    /// larger index and less compression.
+    pub small_blocks: bool,
     /// How data and index blocks are compressed.
     pub compression: Compression,
     /// Bits of filter for each key; 0 for no filter.
@@ -38,11 +46,21 @@ impl Default for TableOptions {
     fn default() -> Self {
         Self {
             block_bytes: 4096,
+            small_blocks: false,
             compression: Compression::default(),
             filter_bits_per_key: 10,
             restart_interval: 16,
             created_ms: 0,
             creator: "".into(),
+        }
+    }
+}
+
+impl TableOptions {
+    fn block_size(&self, min_entries: usize) -> BlockSize {
+        BlockSize {
+            bytes: self.block_bytes,
+            halved_from: self.small_blocks.then_some(min_entries),
         }
     }
 }
@@ -92,7 +110,7 @@ impl<W: Writer> TableWriter<W> {
             last_seq: 0,
             pending: None,
             separator: Vec::new(),
-            index: IndexBuilder::new(options.block_bytes),
+            index: IndexBuilder::new(options.block_size(MIN_INDEX_ENTRIES)),
             filter: FilterBuilder::new(options.filter_bits_per_key),
             tally: Tally::default(),
             ranges: Vec::new(),
@@ -122,7 +140,8 @@ impl<W: Writer> TableWriter<W> {
             return Err(self.invalid(damage.0));
         }
         let more = ENTRY_HEAD_BYTES_MAX / 4 + record.key.len() - common + record.value.len();
-        if !self.data.is_empty() && self.data.len() + more > self.options.block_bytes {
+        let target = self.options.block_size(MIN_DATA_ENTRIES).target(&self.data);
+        if !self.data.is_empty() && self.data.len() + more > target {
             self.cut_block()?;
         }
         if self.pending.is_some() {

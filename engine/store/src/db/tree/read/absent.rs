@@ -44,9 +44,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(super) fn rules_out(&self, hash: u64, key: &[u8]) -> bool {
         self.memory.prefetch_bucket(hash);
         let view = self.view.borrow();
-        let lacks_key = |id| view.tables.get(id).is_ok_and(|table| table.rules_out(hash));
-        let is_absent = view.levels.holding(key).all(|(_, meta)| lacks_key(meta.id))
-            && self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
+        let is_absent = view.tables.directory.candidates(hash, key).next().is_none()&& self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
             // Otherwise the key may have been flushed and evicted between the two checks.
             && self.view.borrow().generation == view.generation;
         if is_absent {

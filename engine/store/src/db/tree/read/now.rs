@@ -10,8 +10,6 @@ use crate::db::tree::{Meta, Tree};
 use crate::record::{SEQ_MAX, hash_key};
 use crate::{Result, Runtime, Storage};
 
-const MAX_PREFETCHED_FILTERS: usize = 24;
-
 impl<S: Storage, R: Runtime> Tree<S, R> {
     /// See [`Db::get_now`](crate::Db::get_now). `is_alive` judges what is stored beside the value, or leaves that to a
     /// caller that can wait.
@@ -82,18 +80,6 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     ) -> Option<Result<Option<Found>>> {
         let mut search = Search::begin(self, hash, key, seq_max);
         let view = self.view.borrow();
-        // Under writes, most reads ask many filters in level 0. This overlaps their cache misses.
-        for meta in view
-            .levels
-            .tables(0)
-            .iter()
-            .skip(1)
-            .take(MAX_PREFETCHED_FILTERS)
-        {
-            if let Ok(table) = view.tables.get(meta.id) {
-                table.prefetch_filter(hash);
-            }
-        }
         let found = match search.ask_memtables(&view, memtables, &mut ()).transpose() {
             Some(decided) => Some(decided),
             None => search.tables_now(self, &view),
