@@ -351,6 +351,12 @@ impl Run {
         )
     }
 
+    /// A copy of the entries in `span`.
+    #[must_use]
+    pub(super) fn slice(&self, span: Span) -> Self {
+        Self::assemble(span.len, [&self.bytes[span.start..span.end]], &[], [])
+    }
+
     #[must_use]
     pub(super) fn concat(&self, other: &Self) -> Self {
         let both = [&self.bytes[self.start..], &other.bytes[other.start..]];

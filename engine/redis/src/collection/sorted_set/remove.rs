@@ -69,7 +69,8 @@ impl SortedSet {
             }
             true if self.exceeds_step(nodes, &ranks)? => {
                 self.tree
-                    .detach_leaves(nodes, &mut self.map.buffer, &ranks)?
+                    .detach_exactly(nodes, &mut self.map.buffer, &ranks)?;
+                ranks.clone()
             }
             true => self.tree.detach(nodes, &mut self.map.buffer, &ranks)?,
         };

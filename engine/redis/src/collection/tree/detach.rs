@@ -14,7 +14,7 @@ use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
 
 use super::write::Outcome;
-use super::{Child, Node, Target, Tree, choose};
+use super::{Child, Node, Path, Target, Tree, choose};
 use crate::collection::buffer::Buffer;
 use crate::collection::run::Span;
 use crate::collection::{Damaged, Nodes};
@@ -64,8 +64,44 @@ impl Tree {
         self.detach_leaves(nodes, buffer, ranks)
     }
 
-    /// The same, however few they are.
-    pub(in crate::collection) fn detach_leaves(
+    /// Detaches all of `ranks`, however few they are. Entries that share a leaf with others get a leaf of their own.
+    pub(in crate::collection) fn detach_exactly(
+        &mut self,
+        nodes: &dyn Nodes,
+        buffer: &mut Buffer,
+        ranks: &Range<u64>,
+    ) -> Result<(), Halt> {
+        let whole = self.detach_leaves(nodes, buffer, ranks)?;
+        let mut left = (ranks.end - ranks.start) - (whole.end - whole.start);
+        let mut trees = Vec::new();
+        while left > 0 {
+            let Path {
+                inner,
+                leaf,
+                before,
+                ..
+            } = self.descend(nodes, buffer, Target::Rank(ranks.start))?;
+            let span = leaf.run.span(ranks.start - before, left)?;
+            if span.len == 0 {
+                return Err(Damaged.into());
+            }
+            let (len, kept) = (span.len as u64, leaf.run.splice(span, &[]));
+            let node = buffer.add(leaf.run.slice(span).into_bytes());
+            trees.push(Self {
+                root: Child { node, len },
+                height: 0,
+            });
+            let kept_len = kept.len() as u64;
+            let outcome = leaf.rewrite(buffer, kept, kept_len);
+            self.ascend(nodes, buffer, inner, outcome, -(len as i64), None)?;
+            left -= len;
+        }
+        let next = buffer.detached;
+        Detached { next, trees }.push(buffer);
+        Ok(())
+    }
+
+    fn detach_leaves(
         &mut self,
         nodes: &dyn Nodes,
         buffer: &mut Buffer,

@@ -299,7 +299,7 @@ impl Outcome {
 
 impl Node {
     /// Gives the node the content `run`, with `len` entries in the leaves.
-    fn rewrite(&self, buffer: &mut Buffer, run: Run, len: u64) -> Outcome {
+    pub(super) fn rewrite(&self, buffer: &mut Buffer, run: Run, len: u64) -> Outcome {
         if run.is_empty() {
             buffer.remove(self.child.node, self.run.size());
             return Outcome::Gone;

@@ -204,3 +204,14 @@ fn a_few_hundred_long_members_are_copied_and_popped() {
         assert_eq!(cluster.ask(0, check), Reply::Int(len), "{line}");
     }
 }
+
+#[test]
+fn huge_members_that_share_a_leaf_with_others_are_removed_unread() {
+    let cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    let value = "v".repeat(4_000_000);
+    for number in 0..12 {
+        cluster.ask(0, &format!("ZADD z {number} {number}{value}"));
+    }
+    assert_eq!(cluster.ask(0, "ZREMRANGEBYRANK z 1 10"), Reply::Int(10));
+    assert_eq!(cluster.ask(0, "ZCOUNT z 1 11"), Reply::Int(1));
+}
