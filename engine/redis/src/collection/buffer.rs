@@ -276,9 +276,15 @@ impl Buffer {
         self.changed_bytes = 0;
     }
 
-    /// Whether a command may rebuild the collection from so many bytes that it keeps.
-    pub(super) fn may_rebuild(&self, bytes: u64) -> bool {
-        self.is_legacy() || bytes <= self.limits().step_bytes() / 4
+    /// Whether a command may rebuild the collection from the elements that it keeps. Their size `by_mean` is not enough to
+    /// tell, as they may be the few long ones.
+    pub(super) fn may_rebuild(
+        &self,
+        by_mean: u64,
+        overflow_bytes: impl FnOnce() -> Result<u64, Halt>,
+    ) -> Result<bool, Halt> {
+        let max_bytes = self.limits().step_bytes() / 4;
+        Ok(self.is_legacy() || (by_mean <= max_bytes && overflow_bytes()? <= max_bytes))
     }
 
     /// Takes the changed nodes, which the caller stores under this id before the handle reads any.

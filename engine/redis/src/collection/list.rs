@@ -383,9 +383,10 @@ impl List {
         let removed = len - kept;
         // Removing costs a few bytes of tombstones an element, and rebuilding costs the bytes that stay.
         let kept_bytes = kept * (self.bytes() / len);
+        let overflow_bytes = || Ok(self.contents(nodes, keep.clone())?.overflow_bytes());
         if removed >= REBUILD_LEN_MIN
             && kept_bytes < removed * 4
-            && self.buffer.may_rebuild(kept_bytes)
+            && self.buffer.may_rebuild(kept_bytes, overflow_bytes)?
         {
             let elements = self.range(nodes, keep)?;
             self.buffer.abandon_nodes();

@@ -115,12 +115,7 @@ impl Buffer {
         if self.is_legacy() || !(by_mean..whole.bytes()).contains(&self.limits().step_bytes()) {
             return Ok(by_mean);
         }
-        let overflow = contents()?
-            .missing
-            .iter()
-            .map(|part| part.len as u64)
-            .fold(0, u64::saturating_add);
-        Ok(by_mean.max(overflow))
+        Ok(by_mean.max(contents()?.overflow_bytes()))
     }
 
     /// Removes the part's overflow node, if it has one.
@@ -176,6 +171,14 @@ impl Contents {
 
     pub(super) fn len(&self) -> usize {
         self.pairs.len()
+    }
+
+    /// The size of the long parts, which have not been read yet.
+    pub(super) fn overflow_bytes(&self) -> u64 {
+        self.missing
+            .iter()
+            .map(|part| part.len as u64)
+            .fold(0, u64::saturating_add)
     }
 
     pub(super) fn push(&mut self, run: &Run, entry: Entry<'_>) -> Result<(), Damaged> {

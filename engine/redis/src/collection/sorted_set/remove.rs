@@ -63,21 +63,35 @@ impl SortedSet {
     fn remove_unread(&mut self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Range<u64>, Halt> {
         let removed = match self.map.is_large() {
             false => return Ok(ranks),
-            true if self.is_mostly(&ranks) => {
+            true if self.is_mostly(nodes, &ranks)? => {
                 self.rebuild_without(nodes, &ranks)?;
                 ranks.clone()
             }
-            true if self.exceeds_step(nodes, &ranks)? => {
-                self.tree
-                    .detach_exactly(nodes, &mut self.map.buffer, &ranks)?;
-                ranks.clone()
-            }
+            true if self.exceeds_step(nodes, &ranks)? => self.detach_long(nodes, &ranks)?,
             true => self.tree.detach(nodes, &mut self.map.buffer, &ranks)?,
         };
         if !removed.is_empty() {
             self.journal_ranks(nodes, &removed)?;
         }
         Ok(ranks.start..ranks.end - (removed.end - removed.start))
+    }
+
+    /// Detaches the leaves within `ranks`, and the members beside them too if those are long. Returns their ranks.
+    fn detach_long(&mut self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<Range<u64>, Halt> {
+        let leaves = self
+            .tree
+            .detach_leaves(nodes, &mut self.map.buffer, ranks)?;
+        let ends = ranks.start..ranks.end - (leaves.end - leaves.start);
+        if self.overflow_bytes(nodes, ends.clone())? <= self.map.buffer.limits().step_bytes() {
+            return Ok(leaves);
+        }
+        self.tree
+            .detach_entries(nodes, &mut self.map.buffer, &ends)?;
+        Ok(ranks.clone())
+    }
+
+    fn overflow_bytes(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<u64, Halt> {
+        Ok(self.contents(nodes, ranks)?.overflow_bytes())
     }
 
     fn exceeds_step(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Halt> {
@@ -131,13 +145,16 @@ impl SortedSet {
     }
 
     /// Whether `ranks` are so much of a large set that rebuilding it from the others is cheaper than removing them.
-    fn is_mostly(&self, ranks: &Range<u64>) -> bool {
+    fn is_mostly(&self, nodes: &dyn Nodes, ranks: &Range<u64>) -> Result<bool, Halt> {
         let kept = self.len() - (ranks.end - ranks.start);
-        kept * 4 < self.len()
-            && self
-                .map
-                .buffer
-                .may_rebuild(kept * (self.bytes() / self.map.len()))
+        if kept * 4 >= self.len() {
+            return Ok(false);
+        }
+        let by_mean = kept * (self.bytes() / self.map.len());
+        self.map.buffer.may_rebuild(by_mean, || {
+            let before = self.overflow_bytes(nodes, 0..ranks.start)?;
+            Ok(before.saturating_add(self.overflow_bytes(nodes, ranks.end..self.len())?))
+        })
     }
 
     /// Leaves the old nodes to the background sweep, without reading the members at `ranks`.

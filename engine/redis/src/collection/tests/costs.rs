@@ -108,3 +108,59 @@ fn long_commands_on_cold_nodes_halt_a_few_times() {
     key.run(|set, n| set.remove_range(n, 5..u64::MAX));
     assert!(key.halts < 8 && key.written_records == 1);
 }
+
+fn long_element(number: u64) -> Vec<u8> {
+    [name(number), vec![b'v'; 600_000]].concat()
+}
+
+/// Runs a command without the step of pruning that [`Key::run`] adds.
+fn run_unpruned<T>(
+    key: &mut Key<SortedSet>,
+    command: impl FnOnce(&mut SortedSet, &dyn Nodes) -> Result<T, Halt>,
+) {
+    let mut set = key.open().unwrap();
+    command(&mut set, &key.disk).unwrap();
+    key.save(set);
+}
+
+#[test]
+fn long_members_are_pruned_a_few_at_a_time_and_small_pops_add_no_backlog() {
+    let mut key = filled(Limits::default(), 11, |set: &mut SortedSet, n, number| {
+        set.insert(n, &long_element(number), number as f64)
+    });
+    run_unpruned(&mut key, |set, n| set.remove_range(n, 0..10));
+    let bytes = |key: &Key<SortedSet>| key.open().unwrap().bytes();
+    let before = bytes(&key);
+    for number in 0..100 {
+        run_unpruned(&mut key, |set, n| {
+            set.insert(n, &name(2 * number), 0.0)?;
+            set.insert(n, &name(2 * number + 1), 0.0)?;
+            set.pop(n, End::Front, 2)
+        });
+    }
+    assert!(bytes(&key) < before + 500);
+    assert!(key.prune());
+    assert!((before / 2..before).contains(&bytes(&key)));
+    key.assert_no_leak(|set, n| drop(set.pop(n, End::Front, 1)));
+}
+
+#[test]
+fn a_trim_does_not_rewrite_the_long_elements_that_it_keeps() {
+    let element = |number| {
+        if number < 2 {
+            long_element(number)
+        } else {
+            name(number)
+        }
+    };
+    let mut set = filled(Limits::default(), 2000, |set: &mut SortedSet, n, number| {
+        set.insert(n, &element(number), number as f64)
+    });
+    let mut list = filled(Limits::default(), 2000, |list: &mut List, n, number| {
+        list.push(n, End::Back, &element(number))
+    });
+    (set.written_bytes, list.written_bytes) = (0, 0);
+    set.run(|set, n| set.remove_range(n, 2..2000));
+    list.run(|list, n| list.trim(n, 0..2));
+    assert!(set.written_bytes + list.written_bytes < 600_000);
+}

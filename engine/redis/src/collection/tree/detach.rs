@@ -16,7 +16,7 @@ use trilith_store::halt::Halt;
 use super::write::Outcome;
 use super::{Child, Node, Path, Target, Tree, choose};
 use crate::collection::buffer::Buffer;
-use crate::collection::run::Span;
+use crate::collection::run::{Run, Span};
 use crate::collection::{Damaged, Nodes};
 
 /// One node of the chain.
@@ -64,15 +64,14 @@ impl Tree {
         self.detach_leaves(nodes, buffer, ranks)
     }
 
-    /// Detaches all of `ranks`, however few they are. Entries that share a leaf with others get a leaf of their own.
-    pub(in crate::collection) fn detach_exactly(
+    /// Detaches entries that share their leaves with others, by moving them to leaves of their own.
+    pub(in crate::collection) fn detach_entries(
         &mut self,
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
         ranks: &Range<u64>,
     ) -> Result<(), Halt> {
-        let whole = self.detach_leaves(nodes, buffer, ranks)?;
-        let mut left = (ranks.end - ranks.start) - (whole.end - whole.start);
+        let mut left = ranks.end - ranks.start;
         let mut trees = Vec::new();
         while left > 0 {
             let Path {
@@ -86,11 +85,7 @@ impl Tree {
                 return Err(Damaged.into());
             }
             let (len, kept) = (span.len as u64, leaf.run.splice(span, &[]));
-            let node = buffer.add(leaf.run.slice(span).into_bytes());
-            trees.push(Self {
-                root: Child { node, len },
-                height: 0,
-            });
+            trees.push(Self::of_leaf(buffer, leaf.run.slice(span)));
             let kept_len = kept.len() as u64;
             let outcome = leaf.rewrite(buffer, kept, kept_len);
             self.ascend(nodes, buffer, inner, outcome, -(len as i64), None)?;
@@ -101,7 +96,8 @@ impl Tree {
         Ok(())
     }
 
-    fn detach_leaves(
+    /// As [`Self::detach`], however few the entries are.
+    pub(in crate::collection) fn detach_leaves(
         &mut self,
         nodes: &dyn Nodes,
         buffer: &mut Buffer,
@@ -130,6 +126,14 @@ impl Tree {
         }
         .push(buffer);
         Ok(start..end)
+    }
+
+    fn of_leaf(buffer: &mut Buffer, run: Run) -> Self {
+        let root = Child {
+            len: run.len() as u64,
+            node: buffer.add(run.into_bytes()),
+        };
+        Self { root, height: 0 }
     }
 
     /// The largest subtree that begins at `rank` and has at most `max_len` entries. Reads only the `path` above it.
@@ -168,6 +172,11 @@ impl Tree {
             buffer.limits().step_bytes(),
         );
         for left in (1..=max_nodes).rev() {
+            // Otherwise frequent small removals would outrun the pruning.
+            if detached.trees.is_empty() && detached.next != 0 {
+                buffer.detached = detached.next;
+                detached = Detached::pop(nodes, buffer)?;
+            }
             let upcoming = detached.trees.iter().rev().take(left);
             buffer.prefetch(nodes, upcoming.map(|tree| tree.root.node))?;
             let Some(Self { root, height }) = detached.trees.pop_if(|_| key_bytes <= max_bytes)
@@ -182,6 +191,11 @@ impl Tree {
                         root: Child::of(&entry)?,
                         height: height - 1,
                     });
+                } else if key_bytes > max_bytes {
+                    detached
+                        .trees
+                        .push(Self::of_leaf(buffer, run.split(entry.span).1));
+                    break;
                 } else {
                     let key = buffer.content(nodes, &run, entry.key)?;
                     key_bytes += key.len() as u64;

@@ -44,7 +44,9 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(super) fn rules_out(&self, hash: u64, key: &[u8]) -> bool {
         self.memory.prefetch_bucket(hash);
         let view = self.view.borrow();
-        let is_absent = view.tables.directory.candidates(hash, key).next().is_none()&& self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
+        let mut tables = view.tables.directory.candidates(hash, key);
+        let is_absent = tables.next().is_none()
+            && self.memory.probe(hash, key, SEQ_MAX, &mut ()) == Probe::Missing
             // Otherwise the key may have been flushed and evicted between the two checks.
             && self.view.borrow().generation == view.generation;
         if is_absent {
