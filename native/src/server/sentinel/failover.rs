@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use trilith::ErrorKind;
 use trilith::command::Reply;
 use trilith::ring::NodeId;
 use trilith::ring::meta::Proposal;
@@ -46,7 +47,7 @@ pub(super) async fn run(member: &Member) -> Reply {
         Ok(successor) => successor,
         Err(reply) => return reply,
     };
-    if let Err(error) = member.propose(Proposal::Prefer(successor)).await {
+    if let Err(error) = prefer(member, successor).await {
         return Reply::from(&error);
     }
     tracing::info!(
@@ -65,6 +66,20 @@ pub(super) async fn run(member: &Member) -> Reply {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     Reply::OK
+}
+
+/// Changes the preferred leader. That is idempotent, so it is repeated while its outcome is unknown, as it is when the
+/// meta range changes its own leader.
+async fn prefer(member: &Member, node: NodeId) -> trilith::Result<()> {
+    let began = Instant::now();
+    loop {
+        match member.propose(Proposal::Prefer(node)).await {
+            Err(error) if error.kind() == ErrorKind::Unknown && began.elapsed() < TIMEOUT => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            outcome => return outcome,
+        }
+    }
 }
 
 /// The nodes that are reachable and can lead.
