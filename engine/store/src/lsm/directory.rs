@@ -1,7 +1,6 @@
 //! Finds the tables that a point read has to ask, with few cache misses.
 //!
-//! `Levels::holding` follows two pointers for each comparison, and its caller then waits for one filter after another.
-//! Here the first bytes of the tables' bounds lie in one array, and the filters of all levels are prefetched together.
+//! The first bytes of the tables' bounds lie in one array, and the filters of all levels are prefetched together.
 
 use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
@@ -71,6 +70,13 @@ impl<R: Reader> Directory<R> {
     /// The tables that may have a version of `key` or a range delete over it, newest first.
     #[inline]
     pub(crate) fn candidates(&self, hash: u64, key: &[u8]) -> impl Iterator<Item = &Listed<R>> {
+        self.holding(hash, key)
+            .filter(move |listed| !listed.table.rules_out(hash))
+    }
+
+    /// The tables whose span has `key`, newest first.
+    #[inline]
+    pub(crate) fn holding(&self, hash: u64, key: &[u8]) -> impl Iterator<Item = &Listed<R>> {
         let (prefix, [level_0, sorted @ ..]) = (prefix(key), &self.0);
         let upper = level_0
             .iter()
@@ -87,9 +93,7 @@ impl<R: Reader> Directory<R> {
         upper
             .chain(lower.into_iter().flatten())
             .filter(move |listed| {
-                !(listed.table.rules_out(hash)
-                    || listed.starts_after(prefix, key)
-                    || listed.ends_before(prefix, key))
+                !(listed.starts_after(prefix, key) || listed.ends_before(prefix, key))
             })
     }
 }
@@ -101,7 +105,7 @@ mod tests {
     use crate::{Db, MemoryStorage, Options};
 
     #[test]
-    fn candidates_match_the_levels_whatever_keys_have_in_common() {
+    fn tables_match_the_levels_whatever_keys_have_in_common() {
         for common in [0, 14, 15, 16, 40] {
             // Trailing zeros look like the padding of a prefix.
             let key = |n: usize| [vec![b'k'; common], vec![(n / 3) as u8], vec![0; n % 3]].concat();
@@ -126,9 +130,9 @@ mod tests {
             runtime.block_on(db.flush()).unwrap();
             let view = db.core().tree.view();
             assert!(view.levels.all().count() > 5);
-            // No read has loaded a filter yet.
+
             for key in (0..620).map(key) {
-                let found = view.tables.directory.candidates(hash_key(&key), &key);
+                let found = view.tables.directory.holding(hash_key(&key), &key);
                 let expected = view.levels.holding(&key).map(|(_, meta)| meta.id);
                 assert!(found.map(|listed| listed.meta.id).eq(expected), "{key:?}");
             }

@@ -153,21 +153,15 @@ impl Levels {
     }
 
     /// The tables that may hold `key`, in the order to ask them: the first that has a version of the key
-    /// has the newest.
-    pub fn holding<'a>(
-        &'a self,
-        key: &'a [u8],
-    ) -> impl Iterator<Item = (usize, &'a Arc<TableMeta>)> {
-        let upper = self.levels[0]
-            .iter()
-            .filter(move |table| table.span().contains(key))
-            .map(|table| (0, table));
-        let lower = (1..LEVELS).filter_map(move |level| Some((level, self.holder(level, key)?)));
-        upper.chain(lower)
+    /// has the newest. The reference for `Directory`, which reads use.
+    #[cfg(test)]
+    pub(crate) fn holding(&self, key: &[u8]) -> impl Iterator<Item = (usize, &Arc<TableMeta>)> {
+        self.all()
+            .filter(move |(_, table)| table.span().contains(key))
     }
 
     /// The one table of a level below 0 that may hold `key`.
-    fn holder(&self, level: usize, key: &[u8]) -> Option<&Arc<TableMeta>> {
+    pub(crate) fn holder(&self, level: usize, key: &[u8]) -> Option<&Arc<TableMeta>> {
         let tables = &self.levels[level];
         let at = tables.partition_point(|table| table.span().ends_before(key));
         tables.get(at).filter(|table| *table.smallest <= *key)

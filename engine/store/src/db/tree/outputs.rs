@@ -252,7 +252,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         let (levels, options) = (&self.tree.view().levels, self.tree.compactions.options());
         self.level <= targets(levels, options).base.min(LAST - 1)
             && levels.bytes(LAST) > options.base_bytes / 4
-            && levels.holding(first_key).any(|(level, _)| level == LAST)
+            && levels.holder(LAST, first_key).is_some()
     }
 
     fn compression(&self) -> Compression {

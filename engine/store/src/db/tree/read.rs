@@ -510,9 +510,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         trace: &mut T,
     ) -> Result<Option<Found>> {
         let (hash, key, seq_max) = (search.hash, search.key, search.seq_max);
-        for (level, meta) in view.levels.holding(key) {
-            let table = view.tables.get(meta.id)?;
-            if !search.enter(table, meta, level, trace) {
+        for Listed {
+            level, meta, table, ..
+        } in view.tables.directory.holding(hash, key)
+        {
+            if !search.enter(table, meta, *level, trace) {
                 break;
             }
             if let Some(found) = table.get(hash, key, seq_max, trace).await? {

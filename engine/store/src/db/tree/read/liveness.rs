@@ -1,6 +1,6 @@
 //! Decides whether a record of a table is still the version that new readers see.
 
-use super::{Search, Visible};
+use super::{Listed, Search, Visible};
 use crate::Result;
 use crate::db::tree::Tree;
 use crate::lsm::sstable::sample::Sample;
@@ -36,9 +36,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         }
         let (mut search, view) = (Search::begin(self, hash, key, SEQ_MAX), self.view());
         search.ask_memtables(&view, false, &mut ())?;
-        for (level, meta) in view.levels.holding(key) {
-            let table = view.tables.get(meta.id)?;
-            if !search.enter(table, meta, level, &mut ()) {
+        for Listed {
+            level, meta, table, ..
+        } in view.tables.directory.holding(hash, key)
+        {
+            if !search.enter(table, meta, *level, &mut ()) {
                 break;
             }
             match table.get(hash, key, SEQ_MAX, &mut ()).await? {
