@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Encoder, Protocol, Reply, State, Stop};
+use super::{DeferredReads, Reply, State, Stop};
 use crate::collection::{ByteString, Nodes};
 use crate::frame;
 use trilith_store::halt::Halt;
@@ -58,6 +58,8 @@ pub enum Shape {
     Pairs,
     /// [`Reply::Bulk`]; its length counts bytes.
     Bulk,
+    /// The whole reply to one of a transaction's [`DeferredReads`]. They share their pages, which have an item for each.
+    Deferred,
 }
 
 /// Reads the next page, which is empty at the end. If it halts, the same page is read again.
@@ -65,7 +67,12 @@ pub trait ReadPage: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend {}
 
 impl<F: FnMut(&dyn Nodes) -> Result<Vec<Reply>, Halt> + MaybeSend> ReadPage for F {}
 
-pub type Pager = Box<dyn ReadPage>;
+/// What the host has to read from the pinned state.
+pub enum Pager {
+    /// The elements of one value.
+    Elements(Box<dyn ReadPage>),
+    Deferred(DeferredReads),
+}
 
 /// Ends a command whose reply has `len` elements or pairs, which `pager` reads.
 pub(super) fn reply(
@@ -134,9 +141,8 @@ pub(super) fn paged(
 ) -> Result<Reply, Stop> {
     // The host pins the state before the transaction.
     let written = state.written_nodes(|_| true)?;
-    state.pagers.push(Box::new(move |nodes: &dyn Nodes| {
-        pager(&written.over(nodes))
-    }));
+    let read = move |nodes: &dyn Nodes| pager(&written.over(nodes));
+    state.pagers.push(Pager::Elements(Box::new(read)));
     Ok(Reply::Paged((shape, len, state.pagers.len() as u64 - 1)))
 }
 
@@ -154,12 +160,18 @@ impl Reply {
 
     /// Replaces each [`Reply::Paged`] in it by a [`Reply::Long`], with the pages that `pages` has for its number.
     pub fn attach_pages(&mut self, pages: &mut dyn FnMut(u64) -> Arc<dyn Pages>) {
+        let mut deferred = None;
         self.for_each_part(&mut |part| {
             if let Self::Paged((shape, len, number)) = *part {
                 *part = Self::Long(Long {
                     shape,
                     len: len as usize,
-                    pages: pages(number),
+                    pages: match shape {
+                        Shape::Deferred => {
+                            Arc::clone(deferred.get_or_insert_with(|| pages(number)))
+                        }
+                        _ => pages(number),
+                    },
                 });
             }
         });
@@ -173,30 +185,6 @@ impl Reply {
             Self::Keyed(pairs) => pairs.iter().any(|(_, value)| value.has_long()),
             reply => matches!(reply, Self::Long(_)),
         }
-    }
-
-    /// Encodes it except for its long parts, which are returned with the bytes that precede each. The last bytes follow them.
-    pub fn split_at_long(&self, protocol: Protocol) -> (Vec<(Vec<u8>, Long)>, Vec<u8>) {
-        let (mut parts, mut bytes, mut left) = (Vec::new(), Vec::new(), vec![(None, self)]);
-        while let Some((key, reply)) = left.pop() {
-            let mut out = Encoder::new(&mut bytes, protocol);
-            if let Some(key) = key {
-                out.key(key);
-            }
-            match reply {
-                Self::Array(items) => {
-                    out.array_header(items.len());
-                    left.extend(items.iter().rev().map(|item| (None, item)));
-                }
-                Self::Keyed(pairs) => {
-                    out.keyed_header(pairs.len());
-                    left.extend(pairs.iter().rev().map(|(key, value)| (Some(key), value)));
-                }
-                Self::Long(long) => parts.push((std::mem::take(&mut bytes), long.clone())),
-                reply => out.reply(reply),
-            }
-        }
-        (parts, bytes)
     }
 }
 
@@ -229,7 +217,7 @@ impl Shape {
             (0..len).map(|_| (next(), next())).collect()
         };
         match self {
-            Self::Array | Self::Bulk => Reply::Array(items),
+            Self::Array | Self::Bulk | Self::Deferred => Reply::Array(items),
             Self::Set => Reply::Set(items),
             Self::Map => Reply::Map(pairs(items)),
             Self::Pairs => Reply::Pairs(pairs(items)),
@@ -256,41 +244,12 @@ pub struct Long {
 }
 
 impl Long {
-    /// Writes what comes before the first page.
-    pub fn header(&self, out: &mut Encoder<'_>) {
-        out.begin(self.shape, self.len);
-    }
-
     /// The next page, if one is left.
     ///
     /// # Errors
     /// Those of storage: the reply cannot be completed.
     pub async fn next(&self) -> Result<Option<Vec<Reply>>> {
         Ok(Some(self.pages.next().await?).filter(|page| !page.is_empty()))
-    }
-
-    /// Writes a page.
-    pub fn write(&self, page: &[Reply], out: &mut Encoder<'_>) {
-        match self.shape {
-            Shape::Pairs => page
-                .chunks_exact(2)
-                .for_each(|pair| out.pair(&pair[0], &pair[1])),
-            Shape::Bulk => {
-                for part in page {
-                    if let Reply::Bulk(bytes) = part {
-                        out.raw(bytes);
-                    }
-                }
-            }
-            _ => page.iter().for_each(|item| out.reply(item)),
-        }
-    }
-
-    /// Writes what comes after the last page.
-    pub fn end(&self, out: &mut Encoder<'_>) {
-        if self.shape == Shape::Bulk {
-            out.raw(b"\r\n");
-        }
     }
 }
 

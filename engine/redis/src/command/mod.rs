@@ -18,6 +18,7 @@ mod census;
 #[expect(clippy::module_inception, reason = "the type that the module is about")]
 mod command;
 mod cursors;
+mod deferred;
 mod dump;
 mod effects;
 mod elements;
@@ -55,6 +56,7 @@ mod receipts;
 mod reply;
 mod reply_quota;
 mod reply_read;
+mod reply_stream;
 mod routing;
 mod script;
 mod session;
@@ -85,6 +87,7 @@ pub use categories::CATEGORIES;
 pub use census::{Census, Databases};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
 pub use cursors::{Cursors, Position, SCAN_HASHES, SCAN_ISSUERS, issuer_of, scan_hash};
+pub use deferred::DeferredReads;
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::{effect_payloads, no_effects_payload};
 pub use encoding::{METERED_SINCE, SEMANTICS};
@@ -97,7 +100,7 @@ pub use keyspace::{
     DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of, garbage_of,
     internal_key, internal_key_kind, keys_of, pruning_of, span_of, split_deadline, split_garbage,
 };
-pub use long::{Long, NextPage, Pager, Pages, Paging, Shape};
+pub use long::{Long, NextPage, Pager, Pages, Paging, ReadPage, Shape};
 pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
@@ -115,6 +118,7 @@ pub use read_set::{ReadSet, read_set_holds};
 pub use receipts::{Receipt, receipts_in, with_receipts};
 pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
+pub use reply_stream::ReplyStream;
 pub use routing::KeyUse;
 pub use script::{Calls, Interrupt, Scanner, Script, SharedScript, Task};
 pub use state::{Meta, Open, Reads, Scope, State, Stop, Value, WrittenNodes, is_alive};

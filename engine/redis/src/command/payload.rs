@@ -65,7 +65,7 @@ impl Quota {
     pub(crate) fn refusal(self) -> Reply {
         let text = match self {
             Self::Memory(bytes) => format!(
-                "ERR request needs more than {} KiB of memory; nothing was written; split it into smaller requests \
+                "{OVER_QUOTA} {} KiB of memory; nothing was written; split it into smaller requests \
                  or raise maxmemory on every node",
                 bytes >> 10
             ),
@@ -76,6 +76,16 @@ impl Quota {
             ),
         };
         Reply::Error(text.into())
+    }
+}
+
+const OVER_QUOTA: &str = "ERR request needs more than";
+
+impl Reply {
+    /// Whether a request has had no effect because it exceeded its [`Quota::Memory`].
+    #[inline]
+    pub fn is_over_quota(&self) -> bool {
+        matches!(self, Self::Error(text) if text.starts_with(OVER_QUOTA))
     }
 }
 

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3Default;
 
+use super::deferred::{defer, should_defer};
 use super::state::Stop;
 use super::{Command, Paging, Reply, State, Type, Value};
 use crate::collection::detached_in;
@@ -192,7 +193,11 @@ pub fn exec(
         with_value: false,
     };
     for command in &transaction.commands {
-        match step(command, state) {
+        let ended = match should_defer(command, state) {
+            true => defer(command, state),
+            false => step(command, state),
+        };
+        match ended {
             Ok(reply) => replies.push(reply),
             // The others still run, to find what they need: a halt for each would take quadratic time.
             Err(Halt::Cold(more)) => {

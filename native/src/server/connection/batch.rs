@@ -2,7 +2,7 @@
 
 use std::io;
 
-use trilith::command::{KEY_EXISTS, Long, Protocol, Reply};
+use trilith::command::{KEY_EXISTS, Protocol, Reply, ReplyStream};
 use trilith::ring::driver::{Batch, Consistency};
 use trilith_session::transaction::NO_REPLY;
 
@@ -117,37 +117,27 @@ impl Connection {
     }
 }
 
-/// Sends a reply that is or contains long ones.
+/// Sends a reply that is or contains long ones, as fast as the client reads it.
 async fn send_paged(reply: Reply, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
     if wire.is_mute {
         return Ok(());
     }
-    let (parts, rest) = reply.split_at_long(protocol);
-    drop(reply);
-    for (before, long) in parts {
-        wire.out.extend_from_slice(&before);
-        send_long(long, protocol, wire).await?;
-    }
-    wire.out.extend_from_slice(&rest);
-    Ok(())
-}
-
-/// Sends a long reply page by page, as fast as the client takes it.
-async fn send_long(long: Long, protocol: Protocol, wire: &mut Wire) -> io::Result<()> {
-    // The header promises all elements, so an error cannot be a reply any more.
     let broken = |error| {
         tracing::warn!(%error, "closing client connection: cannot read the rest of a streamed reply");
         io::Error::other(error)
     };
-    long.header(&mut wire.encoder(protocol));
-    while let Some(page) = long.next().await.map_err(broken)? {
-        long.write(&page, &mut wire.encoder(protocol));
+    let mut stream = ReplyStream::new(reply);
+    while !stream.is_done() {
+        stream
+            .write_some(&mut wire.encoder(protocol))
+            .await
+            .map_err(broken)?;
         if wire.out.len() >= SEND_BYTES {
             wire.send().await?;
         }
         // Pages in memory and a fast client would keep the thread from other connections.
         tokio::task::yield_now().await;
     }
-    long.end(&mut wire.encoder(protocol));
+
     Ok(())
 }

@@ -10,7 +10,7 @@ use super::batch::{Batch, Executed};
 use super::clients::{Kind, Op};
 use super::inner::Inner;
 use super::payloads::PayloadEncoder;
-use super::route::Route;
+use super::route::{Route, ends_run};
 use super::scatter::Scattered;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
@@ -75,13 +75,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let alike = || others.iter().take_while(|next| route.batches_with(**next));
             let done = replies.len();
             let reply = match (batch.executed.pop_front(), self.stop_reason(), route) {
-                (Some(Executed::Reply(reply)), ..) => reply,
+                (Some(Executed::Reply(reply)), ..) => {
+                    backlog.add(&reply);
+                    replies.push(reply);
+                    self.retry_on_overlay(batch, &mut routes, &mut replies);
+                    continue;
+                }
                 (Some(Executed::Read(read)), ..) => read.await,
                 (None, Some(error), _) => has_stopped(&error),
                 (None, None, Route::Range(_) | Route::Scatter | Route::NoKey) => {
-                    let routes = &left[..=alike().count()];
-                    self.execute_run(batch, routes, how, is_all, &mut backlog, &mut replies)
+                    let run = &left[..=alike().count()];
+                    self.execute_run(batch, run, how, is_all, &mut backlog, &mut replies)
                         .await;
+                    self.retry_on_overlay(batch, &mut routes, &mut replies);
                     continue;
                 }
                 (None, None, Route::Overlay) => {
@@ -102,6 +108,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         replies
     }
 
+    /// Takes back the last reply if its write was too large for an entry, and no later command has overtaken it.
+    #[inline]
+    fn retry_on_overlay(&self, batch: &Batch, routes: &mut [Route], replies: &mut Vec<Reply>) {
+        if let Some((reply, before)) = replies.split_last()
+            && reply.is_over_quota()
+            && batch.executed.is_empty()
+            && self.may_fit_overlay(&batch.commands[before.len()], routes[before.len()])
+        {
+            routes[before.len()] = Route::Overlay;
+            replies.pop();
+        }
+    }
+
     /// Runs some of the next commands of a batch, which have these routes to ranges.
     async fn execute_run(
         self: &Arc<Self>,
@@ -119,6 +138,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if is_local && !is_write {
             let commands = batch.commands[first..][..len].iter();
             len = commands.take_while(|command| !command.is_write()).count();
+        }
+        if let Some(last) = batch.commands[first..][..len].iter().position(ends_run) {
+            len = last + 1;
         }
         let is_unknown = |command: &Command| self.has_unknown_reply(command, is_all);
         len = (backlog.window(&batch.commands[first..][..len], is_unknown)).len();

@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
-use trilith_redis::command::{Long, NextPage, Pages, Reply};
+use trilith_redis::command::{Long, NextPage, Pages, Reply, Shape};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -118,19 +118,28 @@ async fn next_pages(long: &Long) -> Result<Vec<Reply>> {
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Keeps the long parts of a reply for another node, and replaces them by their ids.
     pub(super) fn export_pages(&self, reply: &mut Reply) {
+        let mut deferred = None;
         reply.for_each_part(&mut |part| {
             if let Reply::Long(long) = part {
-                let exported = Exported {
-                    long: long.clone(),
-                    lease_ms: self.now_ms() + LEASE_MS,
-                    asked: 0,
-                    last: None,
+                let id = match long.shape {
+                    Shape::Deferred => *deferred.get_or_insert_with(|| self.export(long)),
+                    _ => self.export(long),
                 };
-                let id = self.runtime.seed();
-                self.remote_replies.lock().exported.insert(id, exported);
                 *part = Reply::Paged((long.shape, long.len as u64, id));
             }
         });
+    }
+
+    fn export(&self, long: &Long) -> u64 {
+        let exported = Exported {
+            long: long.clone(),
+            lease_ms: self.now_ms() + LEASE_MS,
+            asked: 0,
+            last: None,
+        };
+        let id = self.runtime.seed();
+        self.remote_replies.lock().exported.insert(id, exported);
+        id
     }
 
     /// Makes the parts of a reply that `node` has kept readable here.
@@ -209,9 +218,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             _ => return Some(Reply::Null),
         };
-        let page = next_pages(&long)
+        let mut page = next_pages(&long)
             .await
             .map_or_else(Reply::from, Reply::Array);
+        // A deferred read may have a long reply itself.
+        self.export_pages(&mut page);
         self.remote_replies.lock().exported.get_mut(&id)?.last = Some(page.clone());
         Some(page)
     }

@@ -13,6 +13,9 @@ pub(super) const CROSSSLOT: Reply =
 /// No part of an MSET or DEL of up to this many words can exceed its quota.
 const MAX_SCATTERED_WORDS: usize = 10_000;
 
+/// A transaction with more commands is long enough to have a round to itself.
+const MAX_SHORT_TRANSACTION: usize = 64;
+
 /// How a command is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Route {
@@ -91,23 +94,40 @@ impl Route {
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Sends the writes that may be too large for one entry to an overlay, from which they can run in steps and reply in
-    /// pages. That has to be decided now: once an entry is rejected, the rest of its pipeline has overtaken it.
+    /// pages. That has to be decided now: once an entry is rejected, the rest of its run has overtaken it.
     #[inline]
     pub(super) fn reroute_large(&self, commands: &[Command], routes: &mut [Route]) {
         // Whether an earlier command may give a key a large value, which the present state does not show.
         let mut is_outdated = false;
-        for (command, route) in commands.iter().zip(routes) {
+        // The arguments of earlier commands are counted only when that matters.
+        let (mut counted, mut argument_bytes) = (0, 0);
+        for (index, (command, route)) in commands.iter().zip(routes).enumerate() {
             is_outdated |= parts_of(command)
                 .iter()
                 .any(|part| matches!(part.unwrapped().1, Command::Rename { .. }));
             if command.may_be_large()
                 && let Route::Range(range) = *route
-                && self.is_large(command, range, is_outdated)
             {
-                *route = Route::Overlay;
+                argument_bytes += commands[counted..index]
+                    .iter()
+                    .map(Command::argument_bytes)
+                    .sum::<usize>();
+                counted = index;
+                is_outdated |= argument_bytes as u64 > self.store.limits().step_bytes();
+                if self.is_large(command, range, is_outdated) {
+                    *route = Route::Overlay;
+                }
             }
             is_outdated |= matches!(route, Route::Overlay | Route::Atomic);
         }
+    }
+
+    /// Whether a write that was too large for an entry may still succeed on an overlay.
+    pub(super) fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
+        matches!(route, Route::Range(_))
+            && command.is_write()
+            && command.may_be_large()
+            && self.is_upgraded()
     }
 
     fn is_large(&self, command: &Command, range: RangeId, is_outdated: bool) -> bool {
@@ -121,6 +141,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             && (command.may_build(self.store.limits()) || parts_of(command).iter().any(reads_much))
             && self.is_upgraded()
     }
+}
+
+/// Whether no later command may be submitted together with this one, so that it can run again if it is too large for an entry.
+#[inline]
+pub(super) fn ends_run(command: &Command) -> bool {
+    matches!(command, Command::Exec(transaction) if transaction.commands().len() > MAX_SHORT_TRANSACTION)
 }
 
 /// The commands of a transaction, or the command itself.

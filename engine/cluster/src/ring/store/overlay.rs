@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use trilith_redis::collection::Nodes;
 
 use super::RangeStore;
-use trilith_redis::command::{Commands, NextPage, Pager, Pages, Reply, Scope, State};
+use trilith_redis::command::{
+    Command, Commands, DeferredReads, NextPage, Pager, Pages, ReadPage, Reply, Scope, State,
+};
 use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
 use trilith_store::{Result, Runtime, Storage};
+
+/// A page of deferred reads ends once their replies take this much memory.
+const PAGE_BYTES: u64 = 64 << 10;
 
 /// See the module.
 pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
@@ -76,26 +80,35 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
 
     /// Makes the long parts of a reply read their pages from this state, which they pin until they are dropped.
     #[inline]
-    pub(crate) fn attach(&self, reply: &mut Reply, mut pagers: Vec<Pager>) {
+    pub(crate) fn attach(&self, reply: &mut Reply, pagers: Vec<Pager>) {
         if pagers.is_empty() {
             return;
         }
-        reply.attach_pages(&mut |number| {
-            let used: Pager = Box::new(|_: &dyn Nodes| Ok(Vec::new()));
-            let pager = Mutex::new(std::mem::replace(&mut pagers[number as usize], used));
-            Arc::new(PinnedPages {
+        let pages = Vec::from_iter(pagers.into_iter().map(|pager| self.pages_of(pager)));
+        reply.attach_pages(&mut |number| Arc::clone(&pages[number as usize]));
+    }
+
+    fn pages_of(&self, pager: Pager) -> Arc<dyn Pages> {
+        match pager {
+            Pager::Elements(read) => Arc::new(PinnedPages {
                 ranges: self.store.ranges().clone(),
                 pin: self.pin(),
-                pager,
-            })
-        });
+                pager: Mutex::new(read),
+            }),
+            Pager::Deferred(DeferredReads { commands, scope }) => Arc::new(PinnedReads {
+                store: self.store.clone(),
+                pin: self.pin(),
+                commands: Mutex::new(commands.into_iter()),
+                scope,
+            }),
+        }
     }
 }
 
 struct PinnedPages<S: Storage, R: Runtime> {
     ranges: RangeDb<S, R, Commands>,
     pin: Pin<S, R>,
-    pager: Mutex<Pager>,
+    pager: Mutex<Box<dyn ReadPage>>,
 }
 
 impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
@@ -103,6 +116,38 @@ impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
         Box::pin(async {
             let mut below = self.ranges.lookups(self.pin.seq());
             below.run(|nodes| self.pager.lock()(nodes)).await
+        })
+    }
+}
+
+struct PinnedReads<S: Storage, R: Runtime> {
+    store: RangeStore<S, R>,
+    pin: Pin<S, R>,
+    commands: Mutex<std::vec::IntoIter<Command>>,
+    scope: Scope,
+}
+
+impl<S: Storage, R: Runtime> Pages for PinnedReads<S, R> {
+    fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
+        Box::pin(async {
+            let (mut page, mut bytes) = (Vec::new(), 0);
+            let next_command = || self.commands.lock().next();
+            while bytes < PAGE_BYTES
+                && let Some(command) = next_command()
+            {
+                let scope = Scope {
+                    seed: self.store.seed_of_read(&command),
+                    ..self.scope.clone()
+                };
+                // A shared overlay would keep every record that it has loaded.
+                let mut overlay = self
+                    .store
+                    .overlay_on(self.store.ranges().share_pin(&self.pin));
+                let (reply, _) = overlay.read(&command, &scope).await?;
+                bytes += reply.logical_bytes();
+                page.push(reply);
+            }
+            Ok(page)
         })
     }
 }

@@ -1,7 +1,7 @@
 //! Replies that are read in pages: nested in others, and from other nodes.
 
 use trilith_redis::command::testing::show;
-use trilith_redis::command::{Encoder, Protocol};
+use trilith_redis::command::{Encoder, Protocol, ReplyStream};
 
 use super::builds::each;
 use super::*;
@@ -22,17 +22,12 @@ impl Cluster {
 
     /// What a client receives.
     fn sent(&self, reply: &Reply) -> trilith_store::Result<Vec<u8>> {
-        let ((parts, rest), mut bytes) = (reply.split_at_long(Protocol::Resp2), Vec::new());
-        for (before, long) in parts {
-            bytes.extend(before);
-            let out = &mut Encoder::new(&mut bytes, Protocol::Resp2);
-            long.header(out);
-            while let Some(page) = self.runtime.block_on(long.next())? {
-                long.write(&page, out);
-            }
-            long.end(out);
+        let (mut stream, mut bytes) = (ReplyStream::new(reply.clone()), Vec::new());
+        while !stream.is_done() {
+            self.runtime
+                .block_on(stream.write_some(&mut Encoder::new(&mut bytes, Protocol::Resp2)))?;
         }
-        Ok([bytes, rest].concat())
+        Ok(bytes)
     }
 }
 
@@ -193,4 +188,59 @@ fn pages_stay_small_among_elements_far_above_the_mean_size() {
             expected.reverse();
         }
     }
+}
+
+#[test]
+fn small_replies_of_a_transaction_may_add_up_to_more_than_its_quota() {
+    let (cluster, _) = filled();
+    let reads = each(0..700, "LRANGE {k}list 10 14; GETRANGE {k} 0 #;");
+    let encoded = |lines: &str| {
+        let mut bytes = Vec::new();
+        lines
+            .split("; ")
+            .for_each(|line| cluster.ask(0, line).encode(&mut bytes));
+        bytes
+    };
+    let first = encoded(reads.trim_end_matches(';'));
+    assert!(first.len() > 32 << 20);
+    for last in [
+        "LRANGE {k}list 0 -1; GET {k}none; GET {k}list",
+        "LSET {k}list 10 new; LINDEX {k}list 10; STRLEN {k}",
+    ] {
+        let (old, replies) = (cluster.ask(0, "LINDEX {k}list 10"), &mut Vec::new());
+        let Reply::Bulk(old) = old else {
+            panic!("{old:?}")
+        };
+        let reset = || cluster.ask(0, &format!("LSET {{k}}list 10 {}", old.escape_ascii()));
+        for place in 0..2 {
+            replies.push(cluster.paged(place, &format!("{reads} {last}")));
+            reset();
+        }
+        let expected = [&b"*1403\r\n"[..], &first, &encoded(last)].concat();
+        cluster.ask(0, "LSET {k}list 10 later");
+        assert!(
+            replies
+                .iter()
+                .all(|reply| cluster.sent(reply).unwrap() == expected),
+            "{last}"
+        );
+        reset();
+    }
+}
+
+#[test]
+fn a_pop_succeeds_after_the_writes_before_it_have_made_it_large() {
+    let cluster = Cluster::of(1, (1, 1, 1));
+    let push = command(&format!("RPUSH l {}", each(0..10, &"v".repeat(100_000))));
+    let mut batch = vec![push; 40];
+    batch.extend(["LPOP l 399", "LLEN l"].map(command));
+    let how = Consistency {
+        streams: true,
+        ..Consistency::default()
+    };
+    let replies = cluster
+        .runtime
+        .block_on(cluster.node(0).execute(batch, how));
+    assert!(cluster.sent(&replies[40]).unwrap().len() > 39_900_000);
+    assert_eq!(replies[41], Reply::Int(1));
 }
