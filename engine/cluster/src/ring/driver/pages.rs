@@ -111,6 +111,10 @@ async fn next_pages(long: &Long) -> Result<Vec<Reply>> {
     {
         bytes += page.iter().map(Reply::logical_bytes).sum::<u64>();
         all.extend(page);
+        // Such pages take more memory and time than their replies show.
+        if long.shape == Shape::Deferred {
+            break;
+        }
     }
     Ok(all)
 }

@@ -13,8 +13,8 @@ pub(super) const CROSSSLOT: Reply =
 /// No part of an MSET or DEL of up to this many words can exceed its quota.
 const MAX_SCATTERED_WORDS: usize = 10_000;
 
-/// A transaction with more commands is long enough to have a round to itself.
-const MAX_SHORT_TRANSACTION: usize = 64;
+/// A transaction with more commands that return values has a round to itself.
+const MAX_PIPELINED_VALUES: usize = 256;
 
 /// How a command is executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -125,7 +125,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Whether a write that was too large for an entry may still succeed on an overlay.
     pub(super) fn may_fit_overlay(&self, command: &Command, route: Route) -> bool {
         matches!(route, Route::Range(_))
-            && command.is_write()
+            && command.needs_entry()
             && command.may_be_large()
             && self.is_upgraded()
     }
@@ -146,7 +146,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 /// Whether no later command may be submitted together with this one, so that it can run again if it is too large for an entry.
 #[inline]
 pub(super) fn ends_run(command: &Command) -> bool {
-    matches!(command, Command::Exec(transaction) if transaction.commands().len() > MAX_SHORT_TRANSACTION)
+    let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();
+    let parts = parts_of(command);
+    parts.len() > MAX_PIPELINED_VALUES
+        && command.needs_entry()
+        && parts.iter().filter(returns_values).count() > MAX_PIPELINED_VALUES
 }
 
 /// The commands of a transaction, or the command itself.

@@ -12,6 +12,7 @@
 //! this one.
 
 mod backup;
+mod deferred;
 mod due;
 mod encode;
 mod history;

@@ -5,16 +5,12 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::RangeStore;
-use trilith_redis::command::{
-    Command, Commands, DeferredReads, NextPage, Pager, Pages, ReadPage, Reply, Scope, State,
-};
+use super::deferred::DeferredPages;
+use trilith_redis::command::{Commands, NextPage, Pager, Pages, ReadPage, Reply, Scope, State};
 use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
 use trilith_store::{Result, Runtime, Storage};
-
-/// A page of deferred reads ends once their replies take this much memory.
-const PAGE_BYTES: u64 = 64 << 10;
 
 /// See the module.
 pub(crate) struct Overlay<'a, S: Storage, R: Runtime> {
@@ -95,12 +91,9 @@ impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
                 pin: self.pin(),
                 pager: Mutex::new(read),
             }),
-            Pager::Deferred(DeferredReads { commands, scope }) => Arc::new(PinnedReads {
-                store: self.store.clone(),
-                pin: self.pin(),
-                commands: Mutex::new(commands.into_iter()),
-                scope,
-            }),
+            Pager::Deferred(reads) => {
+                Arc::new(DeferredPages::new(self.store.clone(), self.pin(), reads))
+            }
         }
     }
 }
@@ -116,38 +109,6 @@ impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
         Box::pin(async {
             let mut below = self.ranges.lookups(self.pin.seq());
             below.run(|nodes| self.pager.lock()(nodes)).await
-        })
-    }
-}
-
-struct PinnedReads<S: Storage, R: Runtime> {
-    store: RangeStore<S, R>,
-    pin: Pin<S, R>,
-    commands: Mutex<std::vec::IntoIter<Command>>,
-    scope: Scope,
-}
-
-impl<S: Storage, R: Runtime> Pages for PinnedReads<S, R> {
-    fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
-        Box::pin(async {
-            let (mut page, mut bytes) = (Vec::new(), 0);
-            let next_command = || self.commands.lock().next();
-            while bytes < PAGE_BYTES
-                && let Some(command) = next_command()
-            {
-                let scope = Scope {
-                    seed: self.store.seed_of_read(&command),
-                    ..self.scope.clone()
-                };
-                // A shared overlay would keep every record that it has loaded.
-                let mut overlay = self
-                    .store
-                    .overlay_on(self.store.ranges().share_pin(&self.pin));
-                let (reply, _) = overlay.read(&command, &scope).await?;
-                bytes += reply.logical_bytes();
-                page.push(reply);
-            }
-            Ok(page)
         })
     }
 }

@@ -204,11 +204,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Overlay<'_, S, R> {
-    pub(super) async fn read(
-        &mut self,
-        command: &Command,
-        scope: &Scope,
-    ) -> Result<(Reply, Reads)> {
+    async fn read(&mut self, command: &Command, scope: &Scope) -> Result<(Reply, Reads)> {
         if command.is_write() {
             return Err(invalid("a write command cannot run as a read"));
         }

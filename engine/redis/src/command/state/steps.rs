@@ -104,7 +104,7 @@ impl State<'_> {
     }
 
     /// The memory that is held for what has been read, written and answered so far.
-    pub(in crate::command) fn retained_bytes(&self) -> u64 {
+    pub fn retained_bytes(&self) -> u64 {
         self.meter.retained()
     }
 

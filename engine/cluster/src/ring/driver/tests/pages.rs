@@ -244,3 +244,39 @@ fn a_pop_succeeds_after_the_writes_before_it_have_made_it_large() {
     assert!(cluster.sent(&replies[40]).unwrap().len() > 39_900_000);
     assert_eq!(replies[41], Reply::Int(1));
 }
+
+/// A standalone cluster with the key `pad`, and reads of it that exceed the quota.
+fn padded() -> (Cluster, String) {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    cluster.ask(0, &format!("SET pad {}", "v".repeat(60_000)));
+    (cluster, each(0..600, "GET pad;"))
+}
+
+#[test]
+fn a_deferred_read_that_is_too_large_does_not_deny_the_writes_of_its_transaction() {
+    let (cluster, reads) = padded();
+    let reply = cluster.paged(0, &format!("{reads} INCR n; MGET {}", each(0..600, "pad")));
+    assert!(
+        cluster
+            .sent(&reply)
+            .unwrap()
+            .ends_with(b"has taken effect; read less at a time\r\n")
+    );
+    assert_eq!(cluster.ask(0, "GET n"), bulk("1"));
+}
+
+#[test]
+fn pages_of_deferred_reads_are_limited_by_what_they_read() {
+    let (cluster, reads) = padded();
+    for place in 0..3 {
+        let text = format!("{reads} {} DBSIZE", each(0..1000, "GETRANGE pad 1 2;"));
+        let Reply::Array(replies) = cluster.paged(place, &text) else {
+            panic!("no array")
+        };
+        let [.., Reply::Long(long), Reply::Int(1)] = &replies[..] else {
+            panic!("not deferred")
+        };
+        let pages = std::iter::from_fn(|| cluster.runtime.block_on(long.next()).unwrap());
+        assert!(pages.map(|page| page.len()).max().unwrap() < 50);
+    }
+}

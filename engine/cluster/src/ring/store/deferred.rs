@@ -1,0 +1,87 @@
+//! Runs a transaction's [`DeferredReads`] on the state before it, as its client receives their replies.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use trilith_redis::command::{Command, DeferredReads, NextPage, Pages, Reply, Scope, State, apply};
+use trilith_store::db::Pin;
+use trilith_store::{Result, Runtime, Storage};
+
+use super::{Overlay, RangeStore};
+
+/// A page ends at this much memory. The records that were read count too, because replies share their buffers.
+const PAGE_BYTES: u64 = 2 << 20;
+/// It also ends after this time, so that a node that has asked for it does not give up.
+const PAGE_TIME: Duration = Duration::from_millis(5);
+
+/// The usual error says that nothing was written.
+const OVER_QUOTA: Reply = Reply::error(
+    "ERR this read exceeds the memory limit of a request; the rest of its transaction has taken effect; read less at a time",
+);
+
+pub(super) struct DeferredPages<S: Storage, R: Runtime> {
+    store: RangeStore<S, R>,
+    pin: Pin<S, R>,
+    commands: Mutex<std::vec::IntoIter<Command>>,
+    scope: Scope,
+}
+
+impl<S: Storage, R: Runtime> DeferredPages<S, R> {
+    pub(super) fn new(store: RangeStore<S, R>, pin: Pin<S, R>, reads: DeferredReads) -> Self {
+        Self {
+            store,
+            pin,
+            commands: Mutex::new(reads.commands.into_iter()),
+            scope: reads.scope,
+        }
+    }
+
+    /// Returns the reply, and the memory that it may hold.
+    async fn read(
+        &self,
+        overlay: &mut Overlay<'_, S, R>,
+        command: &Command,
+    ) -> Result<(Reply, u64)> {
+        let scope = Scope {
+            seed: self.store.seed_of_read(command),
+            ..self.scope.clone()
+        };
+        let read = |state: &mut State<'_>| {
+            let reply = apply(command, state)?;
+            Ok((
+                reply,
+                state.retained_bytes(),
+                std::mem::take(&mut state.pagers),
+            ))
+        };
+        let (mut reply, bytes, pagers) = overlay.run(&scope, read).await?;
+        overlay.attach(&mut reply, pagers);
+        Ok(match reply {
+            reply if reply.is_over_quota() => (OVER_QUOTA, bytes),
+            reply if reply.has_long() => (reply, PAGE_BYTES),
+            reply => (reply, bytes),
+        })
+    }
+}
+
+impl<S: Storage, R: Runtime> Pages for DeferredPages<S, R> {
+    fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
+        Box::pin(async {
+            let runtime = self.store.db().runtime();
+            let mut overlay = self
+                .store
+                .overlay_on(self.store.ranges().share_pin(&self.pin));
+            let (mut page, mut bytes, until) = (Vec::new(), 0, runtime.monotonic() + PAGE_TIME);
+            let next_command = || self.commands.lock().next();
+            while let Some(command) = next_command() {
+                let (reply, held_bytes) = self.read(&mut overlay, &command).await?;
+                page.push(reply);
+                bytes += held_bytes;
+                if bytes >= PAGE_BYTES || runtime.monotonic() >= until {
+                    break;
+                }
+            }
+            Ok(page)
+        })
+    }
+}
