@@ -6,6 +6,7 @@ has() {
     node) command -v npm >/dev/null ;;
     chromium) command -v "${CHROMIUM:-chromium}" >/dev/null ;;
     redis) command -v redis-cli >/dev/null && command -v redis-server >/dev/null ;;
+    oracles) [ -x target/oracles/redis/bin/redis-server ] && [ -x target/oracles/valkey/bin/redis-server ] ;;
     sidekiq) command -v sidekiq >/dev/null ;;
     valgrind) command -v valgrind >/dev/null ;;
     wasm32-*) [ -d "$(rustc --print target-libdir --target "$1")" ] ;;
@@ -18,6 +19,7 @@ obtain() {
   case $1 in
     chromium) install_packages chromium ;;
     redis) install_packages redis-tools redis-server ;;
+    oracles) install_oracle redis redis-server=8.8 && install_oracle valkey valkey-server=9.1 ;;
     sidekiq) install_packages ruby-sidekiq ;;
     valgrind) install_packages valgrind ;;
     wasm32-* | x86_64-*) add_target "$1" ;;
@@ -29,6 +31,7 @@ remedy() {
     node) echo "install Node.js 20 or later, with npm" ;;
     chromium) echo "install chromium, or name a browser of its kind: CHROMIUM=/path/to/chrome" ;;
     redis) echo "install redis-tools and redis-server" ;;
+    oracles) echo "install micromamba, or install Redis 8.8 and Valkey 9.1 with the prefixes target/oracles/{redis,valkey}" ;;
     sidekiq) echo "install ruby-sidekiq" ;;
     valgrind) echo "install valgrind" ;;
     wasm32-* | x86_64-*) echo "rustup target add $1" ;;
@@ -53,6 +56,14 @@ install_packages() {
   # In runlevel 1 no service is started.
   { apt-get update && RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends "$@"; } \
     >>"$LOGS/install.log" 2>&1 || echo "could not install them: see $LOGS/install.log" >&2
+}
+
+# `install_oracle DIRECTORY PACKAGE` installs a server that is newer than Debian's.
+install_oracle() {
+  command -v micromamba >/dev/null || return 0
+  echo "installing $2"
+  micromamba create --yes --prefix "$PWD/target/oracles/$1" --channel conda-forge "$2" >>"$LOGS/install.log" 2>&1 ||
+    echo "could not install it: see $LOGS/install.log" >&2
 }
 
 # Installs these needs, given as lists with commas. Reports at once what cannot be installed, and what to do.

@@ -1,4 +1,4 @@
-//! The system's redis-server as a child process, which never outlives its handle, and the tools that come with it.
+//! A Redis or Valkey server as a child process, which never outlives its handle, and the tools that come with it.
 
 use std::fs::File;
 use std::io;
@@ -9,10 +9,48 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use crate::cluster::await_some;
-use crate::{Client, Reply, skip};
+use crate::{Client, Reply, skip, source};
 
 /// How long it may take to start and to load what is there.
 const START: Duration = Duration::from_secs(60);
+
+/// A current server that tests compare with. tests/needs.sh installs them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Oracle {
+    /// Redis 8.8.
+    Redis,
+    /// Valkey 9.1.
+    Valkey,
+}
+
+impl Oracle {
+    /// The path of one of its programs, by Redis's name for it, such as `redis-cli`.
+    pub fn program(self, name: &str) -> PathBuf {
+        let directory = match self {
+            Self::Redis => "target/oracles/redis/bin",
+            Self::Valkey => "target/oracles/valkey/bin",
+        };
+        source::root().join(directory).join(name)
+    }
+
+    /// Whether it is installed. If not, the test is reported as skipped.
+    pub fn is_installed(self) -> bool {
+        let program = self.program("redis-server");
+        if !program.exists() {
+            skip(format!("{} is not installed", program.display()));
+        }
+        program.exists()
+    }
+
+    /// Starts it as [`RedisServer::start`] starts the system's server.
+    pub fn start<A: AsRef<str>>(
+        self,
+        directory: &Path,
+        arguments: &[A],
+    ) -> io::Result<RedisServer> {
+        RedisServer::spawn(&self.program("redis-server"), directory, arguments)
+    }
+}
 
 /// A running server.
 pub struct RedisServer {
@@ -22,15 +60,19 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Starts one on a free loopback port with its files in `directory`, and waits until it has loaded them. `arguments`
-    /// are those of its command line.
+    /// Starts the system's server on a free loopback port with its files in `directory`, and waits until it has loaded
+    /// them. `arguments` are those of its command line.
     pub fn start<A: AsRef<str>>(directory: &Path, arguments: &[A]) -> io::Result<Self> {
+        Self::spawn(Path::new("redis-server"), directory, arguments)
+    }
+
+    fn spawn<A: AsRef<str>>(program: &Path, directory: &Path, arguments: &[A]) -> io::Result<Self> {
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?
             .local_addr()?
             .port();
         let log = directory.join("redis.log");
         let output = File::create(&log)?;
-        let child = Command::new("redis-server")
+        let child = Command::new(program)
             .args(["--port", &port.to_string()])
             .args(["--bind", "127.0.0.1"])
             .args(["--dir".as_ref(), directory.as_os_str()])

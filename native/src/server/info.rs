@@ -8,12 +8,12 @@ use trilith::command::Databases;
 use trilith::ring::Mode;
 use trilith_session::pubsub::Topic;
 
-use super::archive;
 use super::cluster::Figures;
 use super::live::Setting;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
 use super::stats::{Figure, figures};
 use super::{Member, Stats};
+use super::{archive, replication};
 use crate::resp::REDIS_VERSION;
 
 type Lines = Vec<(&'static str, String)>;
@@ -36,7 +36,7 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
         ("Memory", joined(memory(shared, stats)) + &scripts),
         ("Persistence", joined(persistence(shared, stats))),
         ("Stats", joined(totals(shared, stats))),
-        ("Replication", joined(replication(cluster))),
+        ("Replication", joined(replication::info(shared, cluster))),
         ("CPU", joined(processor())),
         ("Modules", String::new()),
         ("Commandstats", shared.calls.commandstats()),
@@ -257,18 +257,6 @@ fn totals(shared: &Shared, stats: &Stats) -> Lines {
     ];
     let disconnections = shared.disconnections();
     lines.extend(disconnections.map(|counter| (counter.name, counter.value.to_string())));
-    lines
-}
-
-/// Masters alone are announced: a client that reads this finds no replicas to turn to.
-fn replication(cluster: &Figures) -> Lines {
-    // There is no stream of commands as Redis's replicas follow it.
-    let mut lines = vec![
-        ("role", "master".into()),
-        ("connected_slaves", "0".into()),
-        ("master_repl_offset", "0".into()),
-    ];
-    lines.extend(cluster.replication());
     lines
 }
 

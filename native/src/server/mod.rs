@@ -34,6 +34,7 @@ pub(crate) mod mode;
 mod notify;
 mod peers;
 mod recovery;
+mod replication;
 mod room;
 mod scripting;
 mod sensible;
