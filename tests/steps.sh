@@ -344,7 +344,7 @@ web_lints() {
 test_lints() {
   [ -x target/ruff/bin/ruff ] || python3 -m pip install --quiet --target target/ruff ruff==0.17.8
   target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/{libraries,queues,queues/run} tests/follow-timing tests/redis-suite/run \
-    tests/sizes/{rig.py,keys,values}
+    tests/sizes/{rig.py,cache,keys,values}
   web/node_modules/.bin/oxlint --deny-warnings tests/clients/{libraries,queues}
 }
 

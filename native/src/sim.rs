@@ -85,6 +85,14 @@ pub struct SimArgs {
     #[arg(long)]
     pub warm: bool,
 
+    /// Store most of the expiring values as hash fields with a TTL.
+    #[arg(long)]
+    pub field_ttls: bool,
+
+    /// Evict keys with a TTL while a node holds more than this; the seed chooses the policy. 0 disables it.
+    #[arg(long, default_value_t = 0, value_name = "BYTES")]
+    pub max_data: u64,
+
     /// Faults to inject: `all`, `none`, or a comma-separated list of loss, delay, duplicate, reorder, clog, one-way,
     /// partition, pause, crash, power, bit-rot, state-rot, eio, enospc, slow-disk, clock-jump, clock-skew, clock-step,
     /// disk-swap, members, starve. Faults that the quorums cannot tolerate are skipped unless `--beyond` is set.
@@ -188,6 +196,8 @@ impl SimArgs {
             locks: self.locks,
             transactions: self.transactions,
             warm: self.warm,
+            field_ttls: self.field_ttls,
+            max_data: self.max_data,
         })
     }
 }

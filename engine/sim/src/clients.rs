@@ -115,6 +115,7 @@ impl Clients {
                 Keys::new(setup.ranges(), setup.mode),
                 replicas,
                 varies_consistency,
+                setup.field_ttls,
             ),
             history: History::new(),
             requests: Requests::new(),

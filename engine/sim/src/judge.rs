@@ -10,7 +10,7 @@ use super::report::Report;
 use super::requests::Decoder;
 use super::simulation::Simulation;
 use trilith_cluster::ring::RangeId;
-use trilith_redis::command::{Command, Reply};
+use trilith_redis::command::{Command, Commands, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 
 /// Choices that a search for an order may make.
@@ -21,6 +21,7 @@ const LAST_CLIENT: u32 = u32::MAX;
 impl Simulation {
     pub(super) fn judge(mut self, healed_ms: u64) -> Report {
         let last = self.read_everything();
+        self.check_data_sizes();
         let done = self.apps.judge(self.setup.promises(), &mut self.cluster);
         let transactions = self.transactions.judge(&mut self.cluster);
         let history = &self.clients.history;
@@ -47,6 +48,7 @@ impl Simulation {
             .take(10)
             .for_each(|what| self.cluster.invariants.violate(what));
         let invariants = &self.cluster.invariants;
+        let commands = || self.cluster.nodes().map(|node| node.store().commands());
         Report {
             seed: self.setup.seed,
             quorum: self.setup.quorum.to_string(),
@@ -56,6 +58,8 @@ impl Simulation {
             acknowledged: self.clients.acknowledged,
             popped: done.popped,
             locked: done.locked,
+            evicted: commands().map(Commands::evicted).sum(),
+            expired_fields: commands().map(Commands::expired_fields).sum(),
             transactions,
             lost: lost.len() as u64,
             unnamed: unnamed.len() as u64,
@@ -92,6 +96,12 @@ impl Simulation {
         let history = &self.clients.history;
         for fault in expiry::check(history, self.expected_clock()) {
             let ops = match fault {
+                // It may have been evicted.
+                Vanished { key, .. }
+                    if self.setup.max_data != 0 && !self.clients.workload.is_field(key) =>
+                {
+                    continue;
+                }
                 AliveAgain { gone, alive, .. } => [gone, alive],
                 Overdue { write, alive, .. } => [write, alive],
                 Vanished { write, gone, .. } => [write, gone],

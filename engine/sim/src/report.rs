@@ -23,6 +23,10 @@ pub struct Report {
     pub popped: u64,
     /// How often a script has taken a lock.
     pub locked: u64,
+    /// Evictions that the running processes have applied, on all replicas.
+    pub evicted: u64,
+    /// The same for removals of expired hash fields.
+    pub expired_fields: u64,
     /// The results of the clients that run multi-key transactions.
     pub transactions: TransactionCounts,
     /// Acknowledged writes that are gone.

@@ -58,6 +58,10 @@ pub struct Setup {
     pub transactions: u8,
     /// Stores record which keys are in use, and load them after a restart.
     pub warm: bool,
+    /// Most of the values that expire are fields of a hash instead of keys.
+    pub field_ttls: bool,
+    /// Nodes evict keys with a TTL while they hold more bytes than this; 0 for no limit.
+    pub max_data: u64,
 }
 
 impl Default for Setup {
@@ -81,6 +85,8 @@ impl Default for Setup {
             locks: 1,
             transactions: 2,
             warm: false,
+            field_ttls: false,
+            max_data: 0,
         }
     }
 }
@@ -155,6 +161,12 @@ impl Setup {
         }
         if self.warm {
             line.push_str(" --warm");
+        }
+        if self.field_ttls {
+            line.push_str(" --field-ttls");
+        }
+        if self.max_data != 0 {
+            line.push_str(&format!(" --max-data {}", self.max_data));
         }
         if self.beyond {
             line.push_str(" --beyond");

@@ -105,6 +105,7 @@ fn driver_options(setup: &Setup) -> DriverOptions {
             warm_restart_every: setup.warm.then_some(WARM_RESTART_INTERVAL),
             ..db::Options::default()
         },
+        data_limit: super::eviction::limit_of(setup),
         ring: replica::Options {
             // Small, so that replicas that lag need the log on disk, or snapshots.
             keep_bytes: 1 << 10,

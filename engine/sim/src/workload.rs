@@ -39,15 +39,17 @@ pub(super) struct Workload {
     replicas: u8,
     /// Reads may be weak or stronger than configured.
     vary: bool,
+    field_ttls: bool,
 }
 
 impl Workload {
-    pub(super) fn new(keys: Keys, replicas: u8, vary: bool) -> Self {
+    pub(super) fn new(keys: Keys, replicas: u8, vary: bool, field_ttls: bool) -> Self {
         Self {
             keys,
             next_value: 1,
             replicas,
             vary,
+            field_ttls,
         }
     }
 
@@ -72,6 +74,7 @@ impl Workload {
                 let text = format!("{element:0ELEMENT_BYTES$}").into();
                 (Op::Append(key.key, element), key.command("APPEND", [text]))
             }
+            Kind::Fleeting if self.is_field(key.key) => self.draw_field(slot, key.key, random),
             Kind::Fleeting => self.draw_fleeting(key, random),
             _ => (Op::Get(key.key), Command::Get(key.name)),
         };
@@ -173,9 +176,33 @@ impl Workload {
         }
     }
 
+    /// Whether a key that expires is stored as a field of its slot's hash.
+    pub(super) fn is_field(&self, key: Key) -> bool {
+        self.field_ttls && key % 5 >= 2
+    }
+
+    fn draw_field(&mut self, slot: usize, key: Key, random: &mut Random) -> (Op, Command) {
+        let hash = format!("{{{}}}fields", self.keys.slots[slot].tag);
+        let (op, line) = match random.below(10) {
+            0..=2 => {
+                let (value, ttl_ms) = (self.value(), 20 + random.below(1_500));
+                // The second field is never renewed, so that the hash has many deadlines.
+                (
+                    Op::SetWithTtl { key, value, ttl_ms },
+                    format!("HSETEX {hash} PX {ttl_ms} FIELDS 2 {key} {value} other-{value} 0"),
+                )
+            }
+            3..=5 => (Op::Ttl(key), format!("HPTTL {hash} FIELDS 1 {key}")),
+            _ => (Op::Get(key), format!("HGET {hash} {key}")),
+        };
+        (op, parse_line(&line))
+    }
+
     /// Decodes the reply to any operation of this workload. Returns `None` if it does not fit the operation.
     pub(super) fn decode_reply(&mut self, op: &Op, reply: &Reply) -> Option<Seen> {
         Some(match (op, reply) {
+            (Op::SetWithTtl { .. }, Reply::Int(1)) => Seen::Done,
+            (Op::Ttl(_), Reply::Array(fields)) => self.decode(op, fields.first()?)?,
             (Op::Scan, Reply::Array(words)) => Seen::Scan(self.values_of(words)?),
             (Op::Multi(ops), Reply::Simple(_)) => {
                 Seen::Many(ops.iter().map(|_| Seen::Done).collect())

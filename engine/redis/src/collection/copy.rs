@@ -28,10 +28,8 @@ pub fn copy(
     };
     match of {
         Type::Hash => job.run(|source: &Hash, target| {
-            source
-                .all(nodes)?
-                .iter()
-                .try_for_each(|(field, value)| target.insert(nodes, field, value).map(drop))
+            let fields = source.with_deadlines(nodes, source.all(nodes)?)?;
+            target.insert_fields(nodes, &fields).map(drop)
         }),
         Type::Set => job.run(|source: &Set, target| {
             source

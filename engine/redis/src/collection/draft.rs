@@ -111,7 +111,7 @@ impl Fill for Hash {
         let Page::Elements(Piece::Hash(fields)) = page else {
             return Ok(false);
         };
-        all(fields, |(field, value)| self.insert(nodes, field, value))
+        self.insert_fields(nodes, fields)
     }
 }
 

@@ -51,6 +51,7 @@ impl Dump {
             Self::List(..) => value_type::LIST,
             Self::Set(..) => value_type::SET,
             Self::SortedSet(..) => value_type::SORTED_SET,
+            Self::Hash(hash, _) if hash.first_deadline_ms().is_some() => value_type::EXPIRING_HASH,
             Self::Hash(..) => value_type::HASH,
             Self::Stream(..) => value_type::STREAM,
         }
@@ -92,9 +93,10 @@ impl Dump {
             Self::SortedSet(set, _) => {
                 by_rank(set.len(), &|ranks| set.range(nodes, ranks).map(drop))
             }
-            Self::Hash(hash, _) => {
-                by_cursor(&|cursor| Ok(hash.scan(nodes, cursor, PREFETCH_LEN)?.0))
-            }
+            Self::Hash(hash, _) => by_cursor(&|cursor| {
+                let (cursor, pairs) = hash.scan(nodes, cursor, PREFETCH_LEN)?;
+                hash.with_deadlines(nodes, pairs).map(|_| cursor)
+            }),
             Self::Stream(stream, _) => {
                 by_rank(stream.len(), &|ranks| stream.range(nodes, ranks).map(drop))
             }
@@ -107,7 +109,14 @@ impl Dump {
             Self::List(list, _) => put_length(out, list.len()),
             Self::Set(set, _) => put_length(out, set.len()),
             Self::SortedSet(set, _) => put_length(out, set.len()),
-            Self::Hash(hash, _) => put_length(out, hash.len()),
+            Self::Hash(hash, _) => {
+                out.extend(
+                    hash.first_deadline_ms()
+                        .into_iter()
+                        .flat_map(u64::to_le_bytes),
+                );
+                put_length(out, hash.len());
+            }
             Self::String(_) | Self::Stream(..) => {}
         }
     }
@@ -139,9 +148,16 @@ impl Dump {
                 }
             }
             Self::Hash(hash, pager) => {
-                for (field, value) in hash.page(nodes, pager)? {
-                    strings.put(out, &field);
-                    strings.put(out, &value);
+                for field in hash.page_of_fields(nodes, pager)? {
+                    if let Some(first_ms) = hash.first_deadline_ms() {
+                        // 0 is no deadline, and 1 the earliest.
+                        put_length(
+                            out,
+                            field.deadline_ms.saturating_sub(first_ms.saturating_sub(1)),
+                        );
+                    }
+                    strings.put(out, &field.name);
+                    strings.put(out, &field.value);
                 }
             }
             Self::Stream(stream, dump) => {

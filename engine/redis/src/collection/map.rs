@@ -95,8 +95,13 @@ impl Map {
 
     /// Moves the entries of a packed map that is over the limit into a table, and returns them if it did.
     pub(super) fn unpack_if_full(&mut self) -> Result<Option<Run>, Halt> {
+        self.unpack_unless_room(0)
+    }
+
+    /// The same for a record that has `other_bytes` besides the map.
+    pub(super) fn unpack_unless_room(&mut self, other_bytes: usize) -> Result<Option<Run>, Halt> {
         let run = match &mut self.layout {
-            Layout::Packed(run) if run.size() > self.buffer.limits().packed_bytes => {
+            Layout::Packed(run) if run.size() + other_bytes > self.buffer.limits().packed_bytes => {
                 std::mem::take(run)
             }
             _ => return Ok(None),

@@ -1,18 +1,20 @@
 //! Builds a large hash, set or sorted set from sorted entries, so that each node is written once.
 //!
 //! The caller sorts the entries by their position in the table, and passes them twice: to be counted, and to fill the
-//! table. A sorted set's tree is then filled from keys that the caller has sorted too.
+//! table. The tree of a sorted set, or of a hash's deadlines, is then filled from keys that the caller has sorted too.
 
 use bytes::Bytes;
 use trilith_store::halt::Halt;
 
 use super::buffer::Buffer;
+use super::hash::{DEADLINE_BYTES, Deadlines, deadline_in};
+use super::map::Layout;
 use super::run::{Part, Run};
 use super::score::Score;
 use super::table::TableFiller;
 use super::tree::{Tree, new_key};
 use super::{Damaged, Draft, End, NodeWrites, Nodes, Page, Type};
-use crate::archive::rdb::Piece;
+use crate::archive::rdb::{Field, Piece};
 
 /// The length of the position that precedes a field or member in the key of an entry.
 const POSITION_BYTES: usize = 8;
@@ -30,6 +32,24 @@ pub struct MapDraft {
     bucket_bytes: u64,
     table: Option<TableFiller>,
     tree: Tree,
+    deadlines: DeadlineDraft,
+}
+
+/// The counts and the table of the fields that have deadlines.
+#[derive(Clone, Default)]
+struct DeadlineDraft {
+    len: u64,
+    bucket_bytes: u64,
+    first_ms: Option<u64>,
+    table: Option<TableFiller>,
+}
+
+/// The deadline and the stored value in the value of an entry. Only those of a hash begin with a deadline.
+fn split_value(of: Type, value: &[u8]) -> (u64, &[u8]) {
+    match (of, deadline_in(value)) {
+        (Type::Hash, Ok(deadline_ms)) => (deadline_ms, &value[DEADLINE_BYTES..]),
+        _ => (0, value),
+    }
 }
 
 impl MapDraft {
@@ -42,6 +62,7 @@ impl MapDraft {
             bucket_bytes: 0,
             table: None,
             tree: Tree::default(),
+            deadlines: DeadlineDraft::default(),
         }
     }
 
@@ -55,9 +76,12 @@ impl MapDraft {
         };
         match page {
             Page::Elements(Piece::Set(all)) => all.iter().for_each(|member| add(member, &[])),
-            Page::Elements(Piece::Hash(all)) => {
-                all.iter().for_each(|(field, value)| add(field, value))
-            }
+            Page::Elements(Piece::Hash(all)) => all.iter().for_each(|field| {
+                add(
+                    &field.name,
+                    &[&field.deadline_ms.to_be_bytes(), &field.value[..]].concat(),
+                )
+            }),
             Page::Elements(Piece::SortedSet(all)) => all
                 .iter()
                 .for_each(|(member, score)| add(member, Score::new(*score).short())),
@@ -79,6 +103,15 @@ impl MapDraft {
     pub fn count(&mut self, entries: &[(Bytes, Bytes)], mut add: impl FnMut(&[&[u8]])) {
         for (key, value) in entries {
             let name = &key[POSITION_BYTES..];
+            let (deadline_ms, value) = split_value(self.draft.of, value);
+            if deadline_ms != 0 {
+                let (deadlines, stored) = (&mut self.deadlines, deadline_ms.to_be_bytes());
+                deadlines.len += 1;
+                deadlines.bucket_bytes +=
+                    TableFiller::entry_bytes(self.buffer.limits(), name, &stored);
+                deadlines.first_ms = Some(deadline_ms.min(deadlines.first_ms.unwrap_or(u64::MAX)));
+                add(&[&stored, name]);
+            }
             self.draft.len += 1;
             self.bytes += (name.len() + value.len()) as u64;
             self.bucket_bytes += TableFiller::entry_bytes(self.buffer.limits(), name, value);
@@ -101,8 +134,16 @@ impl MapDraft {
         let pairs = entries
             .iter()
             .map(|(key, value)| (key.slice(POSITION_BYTES..), value.clone()));
+        let field = |(name, both): (Bytes, Bytes)| {
+            let (deadline_ms, value) = split_value(Type::Hash, &both);
+            Field {
+                name,
+                value: both.slice_ref(value),
+                deadline_ms,
+            }
+        };
         Ok(Page::Elements(match self.draft.of {
-            Type::Hash => Piece::Hash(pairs.collect()),
+            Type::Hash => Piece::Hash(pairs.map(field).collect()),
             Type::SortedSet => Piece::SortedSet(super::sorted_set::scored(pairs.collect())?),
             _ => Piece::Set(pairs.map(|(member, _)| member).collect()),
         }))
@@ -114,7 +155,16 @@ impl MapDraft {
             TableFiller::new(&self.buffer, self.draft.len, self.bucket_bytes)
         });
         for (key, value) in entries {
-            table.add(&mut self.buffer, &key[POSITION_BYTES..], value);
+            let (name, (deadline_ms, value)) =
+                (&key[POSITION_BYTES..], split_value(self.draft.of, value));
+            table.add(&mut self.buffer, name, value);
+            if deadline_ms != 0 {
+                let (len, bytes) = (self.deadlines.len, self.deadlines.bucket_bytes);
+                let table = self.deadlines.table.get_or_insert_with(|| {
+                    TableFiller::new(&self.buffer, len, bytes).into_second()
+                });
+                table.add(&mut self.buffer, name, &deadline_ms.to_be_bytes());
+            }
         }
         self.buffer.take_changed(self.draft.id)
     }
@@ -160,10 +210,18 @@ impl MapDraft {
             ..
         } = self;
         let table = self.table.ok_or(Damaged)?.finish(&mut buffer);
+        let deadlines = self.deadlines.table.zip(self.deadlines.first_ms);
+        let deadlines = deadlines.map(|(table, first_ms)| Deadlines {
+            first_ms,
+            by_field: Layout::Large(table.finish(&mut buffer)),
+            by_time: tree,
+        });
         let saved = buffer.save_large(&mut || Ok(draft.id), |header| {
             table.encode(header);
             if draft.of == Type::SortedSet {
                 tree.encode(header);
+            } else if let Some(deadlines) = deadlines {
+                deadlines.encode(header);
             }
         })?;
         draft.record = saved.record;

@@ -53,7 +53,7 @@ pub use copy::copy;
 pub use draft::Draft;
 pub(crate) use draft::Fill;
 pub(crate) use dump::Dump;
-pub use hash::Hash;
+pub use hash::{Hash, first_field_deadline};
 pub use list::List;
 pub use map_draft::{MapDraft, Merge};
 pub use pages::{Page, ReadPages, pages};
@@ -105,6 +105,9 @@ impl Type {
     /// The bit of a stored type that marks a header.
     const LARGE: u8 = 1 << 3;
 
+    /// The stored type of a hash whose fields have deadlines. A write has to read such a record before it replaces it.
+    const EXPIRING_HASH: u8 = 6;
+
     /// Its name, as TYPE answers it.
     pub fn name(self) -> &'static str {
         match self {
@@ -126,6 +129,9 @@ impl Type {
         let number = stored.number();
         match Self::ALL.get(usize::from(number & !Self::LARGE)) {
             Some(&of) => Ok((of, number & Self::LARGE != 0)),
+            None if Self::has_field_deadlines(stored) => {
+                Ok((Self::Hash, number & Self::LARGE != 0))
+            }
             _ => {
                 let detail = format!("unknown value type {number}");
                 Err(Error::new(ErrorKind::Newer, "reading a value", detail))
@@ -133,11 +139,27 @@ impl Type {
         }
     }
 
+    /// Whether a record is that of a hash whose fields have deadlines.
+    #[inline]
+    pub fn has_field_deadlines(stored: ValueType) -> bool {
+        stored.number() & !Self::LARGE == Self::EXPIRING_HASH
+    }
+
+    /// How the store keeps a hash whose fields have deadlines.
+    pub fn expiring_hash(is_large: bool) -> ValueType {
+        Self::value_type(Self::EXPIRING_HASH, is_large)
+    }
+
     /// How the store keeps it.
     #[inline]
     pub fn stored(self, is_large: bool) -> ValueType {
+        Self::value_type(self as u8, is_large)
+    }
+
+    #[inline]
+    fn value_type(number: u8, is_large: bool) -> ValueType {
         let large = if is_large { Self::LARGE } else { 0 };
-        ValueType::new(self as u8 | large).unwrap_or_default()
+        ValueType::new(number | large).unwrap_or_default()
     }
 }
 
@@ -339,6 +361,15 @@ pub struct Saved {
     pub journal_bytes: usize,
 }
 
+/// How the elements of a collection depend on the time.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Expiring {
+    /// Whether any are hidden because they have expired.
+    pub has_expired: bool,
+    /// When the next one expires.
+    pub next_ms: Option<u64>,
+}
+
 /// A handle of a collection.
 pub trait Collection: Sized {
     /// The type of its key.
@@ -352,6 +383,12 @@ pub trait Collection: Sized {
     /// # Errors
     /// `Failed`: the record is damaged.
     fn open(context: Context, stored: Stored) -> Result<Self, Halt>;
+
+    /// Hides the elements that have expired by `now_ms`. Only the fields of a hash can expire.
+    #[inline]
+    fn hide_expired(&mut self, _nodes: &dyn Nodes, _now_ms: u64) -> Result<Expiring, Halt> {
+        Ok(Expiring::default())
+    }
 
     /// The number of elements.
     fn len(&self) -> u64;

@@ -54,7 +54,7 @@ impl Page {
             }
             Self::Elements(Piece::Hash(all)) => all
                 .iter()
-                .map(|(field, value)| size(field) + size(value))
+                .map(|field| size(&field.name) + size(&field.value))
                 .sum(),
             Self::Elements(Piece::Stream(piece)) => match piece {
                 stream::Piece::Entries(all) => {
@@ -111,7 +111,10 @@ pub fn pages(of: Type, context: Context, stored: Stored) -> Result<Box<dyn ReadP
         Type::Hash => {
             let hash = Hash::open(context, stored)?;
             Box::new(move |nodes: &dyn Nodes| {
-                Ok(Page::of(Piece::Hash, hash.page(nodes, &mut pager)?))
+                Ok(Page::of(
+                    Piece::Hash,
+                    hash.page_of_fields(nodes, &mut pager)?,
+                ))
             })
         }
         Type::Stream => {

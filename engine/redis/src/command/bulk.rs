@@ -1,7 +1,9 @@
 //! Turns the values of a snapshot into the records of an empty store, without running commands.
 
-use super::keyspace::{census_key, deadline_key, garbage_key, internal_key, split_key};
-use super::{Census, effects};
+use super::keyspace::{
+    census_key, deadline_key, field_deadline_key, garbage_key, internal_key, split_key,
+};
+use super::{Census, Value, effects};
 use crate::Mode;
 use crate::archive::rdb::Piece;
 use crate::collection::{
@@ -140,17 +142,17 @@ impl BulkEncoder {
                 Meta::default(),
             );
         }
-        if let Some(Stored { bytes, is_large }) = saved.record {
-            emit_key(
-                home,
-                key,
-                &bytes,
-                Meta {
-                    of: of.stored(is_large),
-                    deadline_ms,
-                },
-                emit,
-            );
+        if let Some(record) = saved.record {
+            let value = Value::of_record(of, record, deadline_ms);
+            emit_key(home, key, &value.bytes, value.meta(), emit);
+            if let first_ms @ 1.. = value.field_deadline_ms() {
+                self.ranges[usize::from(home.range)].census.field_deadlines |= 1 << home.database;
+                emit(
+                    &field_deadline_key(home, key, first_ms),
+                    &[],
+                    Meta::default(),
+                );
+            }
         }
         Ok(())
     }

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! census   last id varint · garbage varint · (database u8 · keys varint · keys with a deadline varint)*
+//!          · [255 · databases with field deadlines varint]
 //! ```
 //!
 //! The range table counts the keys of all databases together, so database 0 has the rest. A range that has only ever
@@ -17,6 +18,8 @@ use trilith_store::{Error, Result};
 /// The counts of each database.
 pub type Databases = [Counts; DATABASES as usize];
 
+const FIELD_DEADLINES: u8 = u8::MAX;
+
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Census {
@@ -24,6 +27,8 @@ pub struct Census {
     pub last_id: u64,
     /// Large collections whose nodes are yet to be swept, and keys that are yet to be pruned.
     pub garbage: u64,
+    /// A bit for each database in which a field of a hash has ever had a deadline.
+    pub(super) field_deadlines: u16,
     /// Those of database 0 stay 0.
     pub(super) counts: Databases,
 }
@@ -49,6 +54,10 @@ impl Census {
             ..Self::default()
         };
         while let Some(database) = from.u8() {
+            if database == FIELD_DEADLINES {
+                census.field_deadlines = from.varint()?.try_into().ok()?;
+                continue;
+            }
             *census.counts.get_mut(usize::from(database))? = Counts {
                 keys: read_count(&mut from)?,
                 with_deadline: read_count(&mut from)?,
@@ -69,6 +78,10 @@ impl Census {
             put_varint(&mut out, counts.keys as u64);
             put_varint(&mut out, counts.with_deadline as u64);
         }
+        if self.field_deadlines != 0 {
+            out.push(FIELD_DEADLINES);
+            put_varint(&mut out, self.field_deadlines.into());
+        }
         out.into()
     }
 
@@ -77,6 +90,16 @@ impl Census {
         let may_have =
             |&database: &u8| database == 0 || self.counts[usize::from(database)].with_deadline > 0;
         (0..DATABASES).filter(may_have).collect()
+    }
+
+    /// Whether the index of field deadlines may have entries for a database.
+    pub fn has_field_deadlines(&self, database: u8) -> bool {
+        self.field_deadlines >> database & 1 == 1
+    }
+
+    /// Whether no value has ever had records that only its own record leads to.
+    pub(super) fn is_plain(&self) -> bool {
+        self.last_id == 0 && self.field_deadlines == 0
     }
 
     /// The counts of each database, if the range has `all` together.

@@ -5,7 +5,7 @@
 
 use trilith_store::halt::Halt;
 
-use super::{Command, Pager, Paging, Reply, Scope, Shape, State};
+use super::{Command, Meta, Pager, Paging, Reply, Scope, Shape, State};
 
 /// Reads are deferred once their transaction holds the memory of this many steps of a build.
 const MAX_HELD_STEPS: u64 = 8;
@@ -33,7 +33,11 @@ pub(super) fn defer(command: &Command, state: &mut State<'_>) -> Result<Reply, H
     // The host has to know now whether the reply depends on a deadline. Loading cold keys for that would fill memory.
     for key in command.keys() {
         match state.meta(key) {
-            Err(Halt::Cold(_)) => {
+            Err(Halt::Cold(_))
+            | Ok(Some(Meta {
+                has_field_deadlines: true,
+                ..
+            })) => {
                 state.reads.has_expired = true;
                 state.reads.first_deadline_ms = Some(state.now_ms());
             }

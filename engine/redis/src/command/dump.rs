@@ -9,7 +9,8 @@ use super::state::{Computed, Stop};
 use super::words::{fixed, number};
 use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::archive::rdb::{
-    DUMP_VERSION, Dumped, NotRestored, Piece, Strings, dump_string, owned_pieces, read_dump, sealed,
+    Dumped, NotRestored, Piece, Strings, dump_string, dump_version, has_field_deadlines,
+    owned_pieces, read_dump, sealed,
 };
 use crate::collection::{
     Context, Dump, Fill, Hash, List, Nodes, Page, PageByPage, Set, SortedSet, Stored, Stream,
@@ -39,7 +40,11 @@ pub struct Restore {
 impl Restore {
     /// The oldest semantics of programs that can hold the value.
     pub(super) fn semantics(&self) -> u8 {
-        if self.of == Type::String { 2 } else { 3 }
+        match self.of {
+            Type::String => 2,
+            Type::Hash if has_field_deadlines(&self.value) => 4,
+            _ => 3,
+        }
     }
 
     /// Appends the arguments in text form.
@@ -71,7 +76,7 @@ pub(super) fn parse_restore(args: &mut Args<'_>) -> Result<Command, Reply> {
         match (name.as_slice(), args.len()) {
             (b"replace", _) => replace = true,
             (b"absttl", _) => is_absolute = true,
-            // Keys are never evicted, so neither has any effect.
+            // Access times and frequencies are not stored, so neither has any effect.
             (b"idletime", 1..) if !has_frequency => {
                 has_idle = true;
                 if args.integer()? < 0 {
@@ -179,7 +184,9 @@ pub(super) fn dump(key: Bytes, state: &mut State<'_>) -> Result<Reply, Stop> {
     let (mut out, mut strings) = (vec![dump.value_type()], Strings::new(true));
     dump.put_head(&mut out);
     while dump.put_page(&nodes, &mut strings, &mut out)? {}
-    Ok(Reply::Bulk(sealed(out, DUMP_VERSION).into()))
+    Ok(Reply::Bulk(
+        sealed(out, dump_version(dump.value_type())).into(),
+    ))
 }
 
 pub(super) fn restore(restore: &Restore, state: &mut State<'_>) -> Result<Reply, Stop> {
@@ -341,9 +348,9 @@ mod tests {
         for (value, version, said) in [
             (&b"\x1c\x01\x01a"[..], 14, ": type array is not supported"),
             (
-                b"\x16\x01\x01f\x01vdeadline",
-                80,
-                ": TTLs on fields and members are not supported",
+                b"\x23deadline\x01\x01\x01a",
+                17,
+                ": TTLs on set members are not supported",
             ),
             // A type that Valkey does not have; no elements; too few; too many; one twice.
             (b"\x18\x01\x01a", 80, ""),

@@ -173,21 +173,25 @@ pub(super) fn expire(expire: &Expire, state: &mut State<'_>) -> Result<Reply, St
         return Ok(Reply::Int(0));
     };
     let new_ms = expire.deadline.resolve(state.now_ms());
-    if !allows(expire.condition, old.deadline_ms, new_ms) {
+    if !expire
+        .condition
+        .allows(old.deadline_ms, new_ms.unwrap_or(0))
+    {
         return Ok(Reply::Int(0));
     }
     set_deadline(&expire.key, Expiry::Set(expire.deadline), state)?;
     Ok(Reply::Int(1))
 }
 
-/// Whether `condition` allows a deadline to change from `old_ms` (0: never) to `new_ms` (`None`: passed already).
-fn allows(condition: ExpireCondition, old_ms: u64, new_ms: Option<u64>) -> bool {
-    let has_one = old_ms != 0;
-    let new_ms = new_ms.unwrap_or(0);
-    !(condition.absent && has_one
-        || condition.present && !has_one
-        || condition.later && (!has_one || new_ms <= old_ms)
-        || condition.earlier && has_one && new_ms >= old_ms)
+impl ExpireCondition {
+    /// Whether a deadline may change from `old_ms` (0: never) to `new_ms`.
+    pub fn allows(self, old_ms: u64, new_ms: u64) -> bool {
+        let has_one = old_ms != 0;
+        !(self.absent && has_one
+            || self.present && !has_one
+            || self.later && (!has_one || new_ms <= old_ms)
+            || self.earlier && has_one && new_ms >= old_ms)
+    }
 }
 
 /// Gives an existing key another deadline; one that has passed removes the key.

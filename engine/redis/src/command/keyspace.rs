@@ -6,6 +6,7 @@
 //! range u16 · 32                             the range's census
 //! range u16 · 33       · db u8 · id u64      a large collection that is garbage; the value is its next node to sweep
 //! range u16 · 34       · db u8 · key         an empty value: the key may have detached subtrees to prune
+//! range u16 · 48 + db  · deadline u64 · key  an empty value: the first field of the key's hash expires then
 //! range u16 · 64 + db  · id u64 · node u64   a node of a large collection
 //! ```
 //!
@@ -27,6 +28,7 @@ pub const DATABASES: u8 = 16;
 const CENSUS: u8 = 2 * DATABASES;
 const GARBAGE: u8 = CENSUS + 1;
 const PRUNING: u8 = CENSUS + 2;
+const FIELD_DEADLINES: u8 = 48;
 const NODES: u8 = 64;
 
 /// Bytes in front of a key.
@@ -98,8 +100,17 @@ pub fn internal_key(home: Home, key: &[u8]) -> InternalKey {
 
 /// The internal key of the entry that `key` expires at `deadline_ms`.
 pub(super) fn deadline_key(home: Home, key: &[u8], deadline_ms: u64) -> InternalKey {
+    index_key(deadlines_of(home), key, deadline_ms)
+}
+
+/// The internal key of the entry that the first field of `key` expires at `deadline_ms`.
+pub(super) fn field_deadline_key(home: Home, key: &[u8], deadline_ms: u64) -> InternalKey {
+    index_key(field_deadlines_of(home), key, deadline_ms)
+}
+
+fn index_key((prefix, _): Bounds, key: &[u8], deadline_ms: u64) -> InternalKey {
     let mut first = [0; DEADLINE_PREFIX_BYTES];
-    first[..PREFIX_BYTES].copy_from_slice(&deadlines_of(home).0);
+    first[..PREFIX_BYTES].copy_from_slice(&prefix);
     first[PREFIX_BYTES..].copy_from_slice(&deadline_ms.to_be_bytes());
     InternalKey::new(first, key)
 }
@@ -134,6 +145,11 @@ pub fn keys_of(home: Home) -> Bounds {
 /// Bounds of their deadlines.
 pub fn deadlines_of(home: Home) -> Bounds {
     bounds(home.range, 2 * home.database + 1)
+}
+
+/// Bounds of the first deadlines of their fields.
+pub fn field_deadlines_of(home: Home) -> Bounds {
+    bounds(home.range, FIELD_DEADLINES + home.database)
 }
 
 /// Bounds of their nodes.

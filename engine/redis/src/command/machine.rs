@@ -6,12 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::data_size::{DataSize, SizeChange};
 use super::encoding::likely_key;
 use super::events::{self, Recorded, Watcher};
 use super::keyspace::{DATABASES, census_key, internal_key, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
 use super::{
-    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, apply, effects, read_set_holds,
+    Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, Stop, apply, effects,
+    read_set_holds,
 };
 use crate::collection::Home;
 use crate::slot::RANGE_COUNT;
@@ -30,13 +32,16 @@ pub struct Commands {
     keys: AtomicI64,
     with_deadline: AtomicI64,
     expired: AtomicU64,
+    expired_fields: AtomicU64,
+    evicted: AtomicU64,
+    data_size: DataSize,
     /// No key expires before this time, and there is no garbage unless it has passed.
     due_ms: AtomicU64,
     /// The receivers of key changes: the driver's for blocked clients and for watches, and the host's.
     watchers: [OnceLock<Arc<dyn Watcher>>; 3],
     /// Whether the events that the watchers get next include messages. Written under the right to apply.
     has_messages: AtomicBool,
-    /// While the log is replayed: ranges that are known never to have held a large collection.
+    /// While the log is replayed: ranges that are known to be [plain](Census::is_plain).
     plain: Mutex<SortedSet<u16>>,
     /// Tells whether this node, in this incarnation, is the only voter in a configuration.
     votes_alone: Option<VotesAlone>,
@@ -46,22 +51,29 @@ pub struct Commands {
 pub(crate) type VotesAlone = fn(node: u64, incarnation: u128, configuration: &[u8]) -> bool;
 
 /// What an entry changes in the machine itself.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct Tally {
     /// Expired keys that it has removed.
     pub(super) expired: u64,
+    pub(super) expired_fields: u32,
+    pub(super) evicted: u32,
     /// When the first thing that it has left is due to be removed.
     pub(super) due_ms: u64,
     /// The Pub/Sub messages among its events.
     pub(super) messages: usize,
+    /// Present while the size of the data is kept.
+    size_change: Option<Box<SizeChange>>,
 }
 
 impl Default for Tally {
     fn default() -> Self {
         Self {
             expired: 0,
+            expired_fields: 0,
+            evicted: 0,
             due_ms: u64::MAX,
             messages: 0,
+            size_change: None,
         }
     }
 }
@@ -109,6 +121,21 @@ impl Commands {
         self.expired.load(Relaxed)
     }
 
+    /// The number of expired hash fields that were removed.
+    pub fn expired_fields(&self) -> u64 {
+        self.expired_fields.load(Relaxed)
+    }
+
+    /// The number of keys that were evicted.
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Relaxed)
+    }
+
+    /// The logical size of the keys.
+    pub fn data_size(&self) -> &DataSize {
+        &self.data_size
+    }
+
     /// Whether any key may have expired by `now_ms`, or there may be garbage.
     pub fn may_have_expired(&self, now_ms: u64) -> bool {
         self.due_ms.load(Relaxed) <= now_ms
@@ -125,14 +152,14 @@ impl Commands {
         self.due_ms.fetch_min(deadline_ms, Relaxed);
     }
 
-    /// Whether a range has never held a large collection. Only then may a write be blind: it would not notice that the
-    /// nodes of what it replaces are garbage.
+    /// Whether a range is [plain](Census::is_plain). Only then may a write be blind: it would leave behind the nodes or the
+    /// field deadline of what it replaces.
     fn is_plain(&self, range: u16, below: &impl Records) -> Result<bool, Halt> {
         if self.plain.lock().contains(&range) {
             return Ok(true);
         }
         let record = below.get(&census_key(range))?;
-        let is_plain = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.last_id == 0;
+        let is_plain = Census::decode(record.as_ref().map(|(bytes, _)| &bytes[..]))?.is_plain();
         if is_plain {
             self.plain.lock().insert(range);
         }
@@ -174,22 +201,40 @@ impl Machine for Commands {
                 }
             }
             Payload::Prune { node_bytes, .. } => scope.bounds.limits.node_bytes = *node_bytes,
-            Payload::BuildStep(_) | Payload::Expire(..) | Payload::Sweep(_) => {}
+            Payload::ExpireFields { node_bytes, .. } => {
+                // The size of a step bounds its memory.
+                (scope.bounds.quota, scope.semantics) = (Quota::Memory(u64::MAX), METERED_SINCE);
+                scope.bounds.limits.node_bytes = *node_bytes;
+            }
+            Payload::Evict { .. }
+            | Payload::BuildStep(_)
+            | Payload::Expire(..)
+            | Payload::Sweep(_) => {}
             Payload::Effects(read_set, effects) => {
                 if !read_set_holds(read_set, below, entry.time_ms)? {
                     return Ok((Reply::Null, Tally::default()));
                 }
                 self.plain.lock().remove(&range);
                 let tally = effects::read(range, entry.payload(), effects, changes);
-                return Ok((Reply::OK, tally.ok_or_else(malformed)?));
+                let mut tally = tally.ok_or_else(malformed)?;
+                if self.data_size.is_on() {
+                    tally.size_change =
+                        Some(SizeChange::of(range, below, changes, &mut changes.writes())?.into());
+                }
+                return Ok((Reply::OK, tally));
             }
         }
         let mut state = State::new(below, changes, scope);
         let reply = run(&payload, range, &mut state)?;
-        if state.has_new_ids {
+        if state.ends_blind_writes {
             self.plain.lock().remove(&range);
         }
-        Ok((reply, state.tally))
+        let mut tally = state.tally;
+        if self.data_size.is_on() {
+            tally.size_change =
+                Some(SizeChange::of(range, below, changes, &mut changes.last_writes())?.into());
+        }
+        Ok((reply, tally))
     }
 
     #[inline]
@@ -216,6 +261,14 @@ impl Machine for Commands {
         }
         if tally.expired != 0 {
             self.expired.fetch_add(tally.expired, Relaxed);
+        }
+        if tally.expired_fields != 0 || tally.evicted != 0 {
+            self.expired_fields
+                .fetch_add(tally.expired_fields.into(), Relaxed);
+            self.evicted.fetch_add(tally.evicted.into(), Relaxed);
+        }
+        if let Some(change) = &tally.size_change {
+            self.data_size.apply(change);
         }
         if tally.due_ms != u64::MAX {
             self.note_deadline(tally.due_ms);
@@ -249,7 +302,10 @@ impl Machine for Commands {
         }
     }
 
-    fn watched_all(&self, range: u32) {
+    fn replaced(&self, range: u32) {
+        if let Ok(range) = range.try_into() {
+            self.data_size.forget(range);
+        }
         for watcher in self.watchers() {
             if watcher.is_on() {
                 watcher.saw_all(range);
@@ -301,6 +357,20 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
             for &(deadline_ms, key) in keys {
                 removed += i64::from(state.expire(key, deadline_ms)?);
             }
+        }
+        Payload::ExpireFields { database, keys, .. } => {
+            state.select(*database);
+            if let Err(Stop::Halt(halt)) = state.expire_fields(keys) {
+                return Err(halt);
+            }
+        }
+        Payload::Evict {
+            bytes,
+            database,
+            keys,
+        } => {
+            state.select(*database);
+            state.evict(*bytes, keys)?;
         }
         Payload::Sweep(sweeps) => {
             for sweep in sweeps {

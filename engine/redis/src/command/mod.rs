@@ -18,6 +18,7 @@ mod census;
 #[expect(clippy::module_inception, reason = "the type that the module is about")]
 mod command;
 mod cursors;
+mod data_size;
 mod deferred;
 mod dump;
 mod effects;
@@ -87,18 +88,21 @@ pub use categories::CATEGORIES;
 pub use census::{Census, Databases};
 pub use command::{Command, Condition, Deadline, Expire, ExpireCondition, Expiry, ScanArgs, Set};
 pub use cursors::{Cursors, Position, SCAN_HASHES, SCAN_ISSUERS, issuer_of, scan_hash};
+pub use data_size::{DataSize, key_size, stored_size};
 pub use deferred::DeferredReads;
 pub use dump::{KEY_EXISTS, Restore, restored_key};
 pub use effects::{effect_payloads, no_effects_payload};
 pub use encoding::{METERED_SINCE, SEMANTICS};
 pub use events::{Event, EventKind, Message, Watcher};
+pub use hashes::field_args::FieldArgs;
 pub use introspect::{answer_command, markdown};
 pub use keys::explained;
 pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
 pub(crate) use keyspace::split_key;
 pub use keyspace::{
-    DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of, garbage_of,
-    internal_key, internal_key_kind, keys_of, pruning_of, span_of, split_deadline, split_garbage,
+    DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of,
+    field_deadlines_of, garbage_of, internal_key, internal_key_kind, keys_of, pruning_of, span_of,
+    split_deadline, split_garbage,
 };
 pub use long::{Long, NextPage, Pager, Pages, Paging, ReadPage, Shape};
 pub use machine::{Commands, Tally};
@@ -108,7 +112,8 @@ pub use object::memory_usage;
 pub use ordered::{KeyRange, keys_in_order};
 pub use payload::{
     Bounds, Quota, Sweep, bounded_payload, build_step_payload, command_in, command_payload,
-    conditional_payload, expire_payload, prune_payload, put_payload, sweep_payload,
+    conditional_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
+    put_payload, sweep_payload,
 };
 pub use pipeline::{Answer, MAX_SHARED_BYTES, Pipeline, ReadOptions, read_now};
 pub(crate) use placeholder::Placeholder;

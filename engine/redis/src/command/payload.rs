@@ -13,6 +13,8 @@
 //!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
 //!           13 · node bytes varint · database u8 · key   a step of pruning a key
 //!           14 · step                                 a step of building a value
+//!           15 · node bytes varint · database u8 · expired*   hashes with expired fields
+//!           16 · bytes varint · database u8 · expired*        keys to evict until so much is freed; deadline 0: any
 //! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
@@ -42,6 +44,8 @@ const CONDITIONAL: u8 = 8;
 const METERED_COMMAND: u8 = 9;
 const PRUNE: u8 = 13;
 const BUILD_STEP: u8 = 14;
+pub(super) const EXPIRE_FIELDS: u8 = 15;
+const EVICT: u8 = 16;
 
 /// How much a command may take, and in what shape it writes. An entry states them, so that all replicas decide alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,6 +126,16 @@ pub(super) enum Payload<'a> {
     Command(Cow<'a, Command>, Option<Bounds>),
     /// A database, and deadlines with their keys.
     Expire(u8, Vec<(u64, &'a [u8])>),
+    ExpireFields {
+        node_bytes: usize,
+        database: u8,
+        keys: Vec<(u64, &'a [u8])>,
+    },
+    Evict {
+        bytes: u64,
+        database: u8,
+        keys: Vec<(u64, &'a [u8])>,
+    },
     Sweep(Vec<Sweep>),
     Prune {
         node_bytes: usize,
@@ -168,6 +182,16 @@ impl<'a> Payload<'a> {
         Some(match kind {
             EXPIRE => Self::Expire(0, read_all(from, expired)?),
             EXPIRE_IN => Self::Expire(read_database(&mut from)?, read_all(from, expired)?),
+            EXPIRE_FIELDS => Self::ExpireFields {
+                node_bytes: from.varint()?.min(1 << 20) as usize,
+                database: read_database(&mut from)?,
+                keys: read_all(from, expired)?,
+            },
+            EVICT => Self::Evict {
+                bytes: from.varint()?,
+                database: read_database(&mut from)?,
+                keys: read_all(from, expired)?,
+            },
             SWEEP => Self::Sweep(read_all(from, read_sweep)?),
             PRUNE => Self::Prune {
                 node_bytes: from.varint()?.min(1 << 20) as usize,
@@ -311,11 +335,35 @@ pub fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
 
 /// The payload that removes expired keys.
 pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
-    let mut payload = match database {
+    let head = match database {
         0 => vec![EXPIRE],
         _ => vec![EXPIRE_IN, database],
     };
-    for (deadline_ms, key) in expired {
+    with_keys(head, expired)
+}
+
+/// The payload that removes expired fields from hashes.
+pub fn expire_fields_payload(limits: Limits, database: u8, due: &[(u64, Bytes)]) -> Bytes {
+    with_keys(
+        sized_head(EXPIRE_FIELDS, limits.node_bytes as u64, database),
+        due,
+    )
+}
+
+/// The payload that evicts keys until `bytes` are freed. A key that is listed with a deadline has to have that one.
+pub fn evict_payload(bytes: u64, database: u8, keys: &[(u64, Bytes)]) -> Bytes {
+    with_keys(sized_head(EVICT, bytes, database), keys)
+}
+
+fn sized_head(kind: u8, bytes: u64, database: u8) -> Vec<u8> {
+    let mut head = vec![kind];
+    put_varint(&mut head, bytes);
+    head.push(database);
+    head
+}
+
+fn with_keys(mut payload: Vec<u8>, keys: &[(u64, Bytes)]) -> Bytes {
+    for (deadline_ms, key) in keys {
         put_varint(&mut payload, *deadline_ms);
         put_bytes(&mut payload, key);
     }
@@ -324,9 +372,7 @@ pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
 
 /// The payload that prunes a key by one step.
 pub fn prune_payload(limits: Limits, database: u8, key: &[u8]) -> Bytes {
-    let mut payload = vec![PRUNE];
-    put_varint(&mut payload, limits.node_bytes as u64);
-    payload.push(database);
+    let mut payload = sized_head(PRUNE, limits.node_bytes as u64, database);
     payload.extend_from_slice(key);
     payload.into()
 }
@@ -389,7 +435,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_are_read_or_refused(kind in 0_u8..13, rest in prop::collection::vec(0_u8..20, 0..40)) {
+        fn any_bytes_are_read_or_refused(kind in 0_u8..17, rest in prop::collection::vec(0_u8..20, 0..40)) {
             let payload = Bytes::from([&[kind], &rest[..]].concat());
             if let Ok(Payload::Effects(_, bytes)) = Payload::decode(&payload) {
                 let _read = effects::read(0, &payload, bytes, &mut Changes::default());

@@ -12,9 +12,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
-use super::is_alive;
 use super::keyspace::is_node;
 use super::payload::malformed;
+use super::{Value, is_alive};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::db::Meta;
 use trilith_store::halt::Halt;
@@ -59,7 +59,13 @@ fn mark(record: Option<(&[u8], Meta)>, now_ms: u64) -> u128 {
 }
 
 fn mark_of_value(found: Option<&(Bytes, Meta)>, now_ms: u64) -> u128 {
-    mark(found.map(|(value, meta)| (&value[..], *meta)), now_ms)
+    let has_expired_field = found.is_some_and(|(bytes, meta)| {
+        Value::stored(bytes.clone(), *meta)
+            .is_ok_and(|value| !is_alive(value.field_deadline_ms(), now_ms))
+    });
+    // The record does not tell how many have expired, so such a mark holds only at the same time.
+    let time = if has_expired_field { now_ms } else { 0 };
+    mark(found.map(|(value, meta)| (&value[..], *meta)), now_ms) ^ u128::from(time) << 64
 }
 
 fn mark_of_length(found: Option<(u64, Meta)>, now_ms: u64) -> u128 {

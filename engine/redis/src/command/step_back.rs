@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::payload::{EXPIRE, EXPIRE_IN};
+use super::payload::{EXPIRE, EXPIRE_FIELDS, EXPIRE_IN};
 
 pub(super) const STEP_BACK: u8 = 11;
 
@@ -16,7 +16,7 @@ pub fn is_step_back(payload: &[u8]) -> bool {
     payload == [STEP_BACK]
 }
 
-/// Whether a payload only removes expired keys, as has to be done before a step back.
+/// Whether a payload only removes expired keys or fields, as has to be done before a step back.
 pub fn removes_expired(payload: &[u8]) -> bool {
-    matches!(payload.first(), Some(&(EXPIRE | EXPIRE_IN)))
+    matches!(payload.first(), Some(&(EXPIRE | EXPIRE_IN | EXPIRE_FIELDS)))
 }

@@ -75,3 +75,14 @@ fn each_broken_rule_of_the_clock_is_noticed() {
         keeps_its_promise(stepping(seed.expect(mutation), 3, (3, 2, 2)));
     }
 }
+
+#[test]
+fn fields_expire_by_the_same_clock() {
+    for (seed, nodes, row) in [(1, 1, (1, 1, 1)), (2, 3, (3, 2, 2)), (3, 3, (3, 2, 2))] {
+        let report = keeps_its_promise(Setup {
+            field_ttls: true,
+            ..stepping(seed, nodes, row)
+        });
+        assert!(report.expired_fields > 0, "{report:#?}");
+    }
+}

@@ -1,5 +1,6 @@
 mod apps;
 mod clocks;
+mod eviction;
 mod grow;
 mod regressions;
 mod rows;

@@ -31,6 +31,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 pub use crate::lsm::trace::{BlockKind, BlockSource};
+#[doc(hidden)]
+pub use crate::memory::Usage;
 pub use anatomy::{Anatomy, MemtableAnatomy, TableAnatomy};
 pub use apply::Applying;
 pub use batch::Batch;

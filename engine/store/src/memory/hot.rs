@@ -7,7 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use super::Memory;
 use super::bucket::SLOTS;
 use crate::prefetch::prefetch;
-use crate::record::Kind;
+use crate::record::{Kind, hash_key};
 
 /// How many buckets are gone through before fills and evictions may run.
 const BUCKETS_AT_ONCE: usize = 256;
@@ -26,7 +26,30 @@ pub struct Hot<'a> {
     pub record_bytes: usize,
 }
 
+/// How a key that is in memory has been used.
+#[derive(Clone, Copy, Debug)]
+pub struct Usage {
+    /// When it was written.
+    pub seq: u64,
+    /// Whether it has the mark.
+    pub is_marked: bool,
+}
+
 impl Memory {
+    /// How a key has been used, if it is in memory. Unlike a read, this does not mark it.
+    pub fn usage(&self, key: &[u8], clears_mark: bool) -> Option<Usage> {
+        let home = self.table.lock(hash_key(key));
+        let found = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))?;
+        let usage = Usage {
+            seq: self.arena.header(found.held.addr()?).seq(),
+            is_marked: home.is_referenced(found),
+        };
+        if clears_mark {
+            home.unreference(found);
+        }
+        Some(usage)
+    }
+
     /// Calls `each` for the keys of some buckets, from `from` (0 at first) on, whose values are not separated and that
     /// were read since they came, or since they were last spared. Returns where to go on; `None` at the end. The table
     /// has no order: any part of it is a fair sample.

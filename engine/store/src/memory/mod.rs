@@ -64,7 +64,7 @@ use crate::{Error, ErrorKind, Result};
 
 pub use budget::Budget;
 pub use chunk_set::{ChunkSet, Chunks, Overwrite};
-pub use hot::Hot;
+pub use hot::{Hot, Usage};
 pub use layout::Addr;
 pub use probe::{Probe, ValueOut};
 

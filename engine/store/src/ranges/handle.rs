@@ -12,6 +12,7 @@ use super::{
     Applied, ApplyHook, Counts, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
     RangeStatus, Ranges, StoredRange, Submission, blind,
 };
+use crate::db::Usage;
 use crate::db::context::{APPLY, Effect};
 use crate::db::wal::Pending;
 use crate::db::{
@@ -322,6 +323,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     /// Brings the records with these hashes of their keys into the processor's cache.
     pub fn prefetch(&self, hashes: &[u64]) {
         self.core.tree.memory().prefetch(hashes);
+    }
+
+    /// How a key has been used, if it is in memory.
+    pub fn usage(&self, key: &[u8], clears_mark: bool) -> Option<Usage> {
+        self.core.tree.memory().usage(key, clears_mark)
     }
 
     /// The size of all tables and files of large values.

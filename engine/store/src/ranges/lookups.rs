@@ -51,6 +51,20 @@ pub trait Records {
         let _ = (keys, max_bytes);
         Ok(())
     }
+
+    /// Halts at once for all of these keys whose [`meta`](Self::meta) would.
+    fn prefetch_metas(&self, keys: &mut dyn Iterator<Item = Bytes>) -> Result<(), Halt> {
+        let keys: Vec<Bytes> = keys
+            .filter(|key| matches!(self.meta(key), Err(Halt::Cold(_))))
+            .collect();
+        match keys.is_empty() {
+            true => Ok(()),
+            false => Err(Halt::Cold(Cold {
+                keys,
+                with_value: false,
+            })),
+        }
+    }
 }
 
 /// The state at one sequence number, and what was loaded of it.

@@ -95,9 +95,8 @@ pub trait Machine: MaybeSend + MaybeSync + 'static {
     /// Hands back the events of entries that have become visible. Called only while the machine is watched.
     fn watched(&self, events: &[u8]);
 
-    /// Keys of a range have changed by no entry: its state was rekeyd or has left this node. Called only while the
-    /// machine is watched.
-    fn watched_all(&self, range: u32);
+    /// Keys of a range have changed by no entry: its state was replaced or has left this node.
+    fn replaced(&self, range: u32);
 
     /// Whether everything in the log of a range's replica is committed, as no other node votes in its configuration.
     fn commits_alone(&self, range: u32, node: u64, incarnation: u128, configuration: &[u8])

@@ -220,14 +220,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         }
         let (committed, _) = manifest.commit_tables(edit, opened, &[]).await?;
         let change = table.lock().replace(news, reserved);
-        let is_watched = machine.is_watched();
         for new in news {
             if let Some(hook) = hook.get() {
                 hook.replaced(new.range, new.applied.index);
             }
-            if is_watched {
-                machine.watched_all(new.range);
-            }
+            machine.replaced(new.range);
         }
         drop(committed);
         machine.recount(change);

@@ -67,7 +67,7 @@ impl Machine for Plain {
 
     fn watched(&self, _: &[u8]) {}
 
-    fn watched_all(&self, _: u32) {}
+    fn replaced(&self, _: u32) {}
 
     fn commits_alone(&self, _: u32, _: u64, _: u128, _: &[u8]) -> bool {
         true

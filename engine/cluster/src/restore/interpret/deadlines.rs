@@ -13,7 +13,7 @@ use trilith_redis::command::{Command, Deadline, Expire, ExpireCondition, Reply};
 use trilith_store::Result;
 
 /// A deadline that is further off than this does not pass while files are loaded.
-const FAR_MS: u64 = 3600 * 1000;
+pub(super) const FAR_MS: u64 = 3600 * 1000;
 /// The last second of the year 9999.
 const PLACEHOLDER_MS: u64 = 253_402_300_799_000;
 
@@ -83,7 +83,7 @@ impl<K: Sink> Interpreter<'_, K> {
         let (key, deadline_ms) = (self.key(name), self.moment(deadline));
         if condition != ExpireCondition::default() {
             let before_ms = self.deadline(&key).await?;
-            if !before_ms.is_some_and(|before_ms| allows(condition, before_ms, deadline_ms)) {
+            if !before_ms.is_some_and(|before_ms| condition.allows(before_ms, deadline_ms)) {
                 return Ok(());
             }
         }
@@ -134,13 +134,4 @@ fn time_to_live(key: &Key) -> Command {
 /// A deadline in the form that commands take.
 pub(super) fn at(deadline_ms: u64) -> Deadline {
     Deadline::At(i64::try_from(deadline_ms).unwrap_or(i64::MAX))
-}
-
-/// Whether `condition` allows a deadline to change from `before_ms` (0: never) to `deadline_ms`.
-pub(super) fn allows(condition: ExpireCondition, before_ms: u64, deadline_ms: u64) -> bool {
-    let has_one = before_ms != 0;
-    !(condition.absent && has_one
-        || condition.present && !has_one
-        || condition.later && (!has_one || deadline_ms <= before_ms)
-        || condition.earlier && has_one && deadline_ms >= before_ms)
 }

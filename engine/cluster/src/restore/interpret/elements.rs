@@ -1,237 +1,162 @@
-//! Deadlines of hash fields and set members, which Trilith does not store.
+//! Keeps hash fields from expiring while a log is read, as [`deadlines`](super::deadlines) does for keys.
 //!
-//! An element that has expired must not come back. But a later command of a log may renew or overwrite it, so its
-//! deadline is tracked here, and the elements that are still expired at the end are removed. The others never expire.
+//! Trilith does not store deadlines of set members. They are tracked in the same way, only to remove the members that are
+//! still expired at the end.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::deadlines::allows;
+use super::deadlines::FAR_MS;
 use super::{Interpreter, Key, Sink, written_keys};
-use trilith_redis::archive::rdb::{ElementDeadline, NotRestored, Piece, dump_string};
+use trilith_redis::archive::rdb::{
+    ElementDeadline, MAX_FIELD_DEADLINE_MS, Piece, dump_string, field_deadline_commands,
+};
 use trilith_redis::collection::Type;
-use trilith_redis::command::{Command, Deadline, ExpireCondition, Reply, parse_integer};
+use trilith_redis::command::table::Group;
+use trilith_redis::command::{Command, Deadline, ExpireCondition, Expiry, FieldArgs, Reply};
 use trilith_store::Result;
 
-/// The most elements that one command removes.
-const REMOVED_AT_ONCE: usize = 512;
-
-/// The elements of one key that have deadlines.
+/// The true deadlines of one key's elements.
 #[derive(Clone, Default)]
 pub(super) struct Expiring {
     is_set: bool,
-    elements: BTreeMap<Bytes, Tracked>,
-}
-
-#[derive(Clone, Copy)]
-struct Tracked {
-    deadline_ms: u64,
-    /// False if it may not exist: Valkey logs HPEXPIREAT with all fields that the client has named.
-    exists: bool,
-}
-
-impl Expiring {
-    fn insert(&mut self, name: &[u8], deadline_ms: u64, exists: bool) {
-        // A copy, as the name may be a part of a large buffer.
-        let name = Bytes::copy_from_slice(name);
-        self.elements.insert(
-            name,
-            Tracked {
-                deadline_ms,
-                exists,
-            },
-        );
-    }
-}
-
-/// The arguments of HPEXPIREAT, HSETEX and their relatives: `key options... FIELDS count fields...`.
-struct FieldCommand<'a> {
-    key: &'a Bytes,
-    options: &'a [Bytes],
-    /// For HSETEX, each is followed by its value.
-    fields: &'a [Bytes],
-}
-
-impl<'a> FieldCommand<'a> {
-    fn parse(words: &'a [Bytes], words_per_field: usize) -> Option<Self> {
-        let (key, rest) = words.get(1..)?.split_first()?;
-        let is_marker = |word: &Bytes| word.eq_ignore_ascii_case(b"fields");
-        let (options, rest) = rest.split_at(rest.iter().position(is_marker)?);
-        let (count, fields) = rest[1..].split_first()?;
-        let count = usize::try_from(parse_integer(count)?).ok()?;
-        (count > 0 && count.checked_mul(words_per_field)? == fields.len()).then_some(Self {
-            key,
-            options,
-            fields,
-        })
-    }
-
-    fn has(&self, option: &str) -> bool {
-        let mut options = self.options.iter();
-        options.any(|word| word.eq_ignore_ascii_case(option.as_bytes()))
-    }
-
-    fn condition(&self) -> ExpireCondition {
-        ExpireCondition {
-            absent: self.has("nx"),
-            present: self.has("xx"),
-            later: self.has("gt"),
-            earlier: self.has("lt"),
-        }
-    }
-
-    /// The only number among the options. Servers log every deadline in milliseconds since 1970.
-    fn deadline(&self) -> Option<Deadline> {
-        let mut options = self.options.iter();
-        options
-            .find_map(|word| parse_integer(word))
-            .map(Deadline::At)
-    }
+    deadlines: BTreeMap<Bytes, u64>,
 }
 
 impl<K: Sink> Interpreter<'_, K> {
-    /// Tracks the deadlines in a piece that is about to be written.
+    /// Holds back the deadlines in a piece that is about to be written.
     pub(super) fn hold_elements(
         &mut self,
         key: &Key,
-        piece: &Piece,
-        deadlines: &[ElementDeadline],
+        piece: &mut Piece,
+        members: &[ElementDeadline],
     ) {
-        for element in deadlines {
-            let expiring = self.expiring_of(key);
-            expiring.is_set = matches!(piece, Piece::Set(_));
-            expiring.insert(&element.name, element.deadline_ms, true);
+        for member in members {
+            self.hold_element(key, &member.name, member.deadline_ms)
+                .is_set = true;
         }
-    }
-
-    fn expiring_of(&mut self, key: &Key) -> &mut Expiring {
-        let name = Bytes::copy_from_slice(&key.name);
-        self.expiring.entry(Key { name, ..*key }).or_default()
-    }
-
-    /// Applies a refused command as far as possible, if only the deadlines of elements are unsupported in it. Returns
-    /// whether it is such a command.
-    pub(super) async fn without_element_deadlines(
-        &mut self,
-        name: &str,
-        words: &[Bytes],
-        why: &Reply,
-    ) -> Result<bool> {
-        if name == "RESTORE"
-            && *why == Reply::Error(format!("ERR {}", NotRestored::Deadlines).into())
-        {
-            return self.restore_expiring(words.to_vec()).await.map(|()| true);
-        }
-        let Some(command) = FieldCommand::parse(words, if name == "HSETEX" { 2 } else { 1 }) else {
-            return Ok(false);
-        };
-        let key = self.key(command.key.clone());
-        match (name, command.deadline()) {
-            ("HPEXPIREAT", Some(deadline)) => self.expire_fields(&key, &command, deadline),
-            ("HPERSIST", None) => self.forget(&key, command.fields),
-            ("HGETDEL", None) => self.write_fields("HDEL", &command).await?,
-            ("HSETEX", deadline) if deadline.is_some() == command.has("pxat") => {
-                self.set_fields(&key, &command).await?;
-            }
-            _ => return Ok(false),
-        }
-        Ok(true)
-    }
-
-    async fn restore_expiring(&mut self, mut words: Vec<Bytes>) -> Result<()> {
-        // The options are parsed with a payload that is accepted.
-        let payload = std::mem::replace(&mut words[3], dump_string(b"").into());
-        let mut command = self.parsed(words)?;
-        if let Command::Restore(restore) = &mut command {
-            (restore.value, restore.of) = (payload, Type::Hash);
-        }
-        self.write(command).await
-    }
-
-    fn expire_fields(&mut self, key: &Key, command: &FieldCommand<'_>, deadline: Deadline) {
-        if !self.is_known(key) {
-            return;
-        }
-        let (deadline_ms, condition) = (self.moment(deadline), command.condition());
-        let expiring = self.expiring_of(key);
-        for field in command.fields {
-            let before = expiring.elements.get(field).copied();
-            if allows(
-                condition,
-                before.map_or(0, |before| before.deadline_ms),
-                deadline_ms,
-            ) {
-                expiring.insert(
-                    field,
-                    deadline_ms,
-                    before.is_some_and(|before| before.exists),
+        if let Piece::Hash(fields) = piece {
+            for field in fields.iter_mut().filter(|field| field.deadline_ms != 0) {
+                field.deadline_ms = self.field_deadline_for_sink(
+                    key,
+                    std::slice::from_ref(&field.name),
+                    field.deadline_ms,
                 );
             }
         }
     }
 
-    /// Applies an HSETEX. It is only logged if its conditions were met.
-    async fn set_fields(&mut self, key: &Key, command: &FieldCommand<'_>) -> Result<()> {
-        let given_ms = command.deadline().map(|deadline| self.moment(deadline));
-        let mut deadlines = Vec::new();
-        for field in command.fields.iter().step_by(2) {
-            let deadline_ms = match command.has("keepttl") {
-                true => self.kept_deadline(key, field).await?,
-                false => given_ms,
-            };
-            deadlines.extend(deadline_ms.map(|deadline_ms| (field, deadline_ms)));
+    fn field_deadline_for_sink(&mut self, key: &Key, fields: &[Bytes], deadline_ms: u64) -> u64 {
+        if deadline_ms > self.now_ms + FAR_MS {
+            self.forget(key, fields);
+            return deadline_ms;
         }
-        self.write_fields("HSET", command).await?;
-        if self.is_known(key) {
-            for (field, deadline_ms) in deadlines {
-                self.expiring_of(key).insert(field, deadline_ms, true);
-            }
+        for field in fields {
+            self.hold_element(key, field, deadline_ms);
         }
-        Ok(())
+        MAX_FIELD_DEADLINE_MS
     }
 
-    async fn write_fields(&mut self, name: &'static str, command: &FieldCommand<'_>) -> Result<()> {
-        let words = [&[name.into(), command.key.clone()], command.fields].concat();
-        self.write(self.parsed(words)?).await
+    fn hold_element(&mut self, key: &Key, element: &[u8], deadline_ms: u64) -> &mut Expiring {
+        // Copies, as the names may be parts of a large buffer.
+        let name = Bytes::copy_from_slice(&key.name);
+        let expiring = self.expiring.entry(Key { name, ..*key }).or_default();
+        expiring
+            .deadlines
+            .insert(Bytes::copy_from_slice(element), deadline_ms);
+        expiring
     }
 
-    /// The deadline that a field keeps when it is written. One that is created by the write has none.
-    async fn kept_deadline(&mut self, key: &Key, field: &Bytes) -> Result<Option<u64>> {
-        let expiring = self.expiring.get(key);
-        let Some(&Tracked {
-            deadline_ms,
-            exists,
-        }) = expiring.and_then(|all| all.elements.get(field))
-        else {
-            return Ok(None);
+    /// Applies the RESTORE of a set whose members have deadlines.
+    pub(super) async fn restore_expiring_set(&mut self, mut words: Vec<Bytes>) -> Result<()> {
+        // The options are parsed with a payload that is accepted.
+        let payload = std::mem::replace(&mut words[3], dump_string(b"").into());
+        let mut command = self.parsed(words)?;
+        if let Command::Restore(restore) = &mut command {
+            (restore.value, restore.of) = (payload, Type::Set);
+        }
+        self.write(command).await
+    }
+
+    /// Applies a command if it gives fields a deadline. Returns whether it does.
+    pub(super) async fn expire_fields(&mut self, command: &Command) -> Result<bool> {
+        let Command::Call(call) = command else {
+            return Ok(false);
         };
-        if !exists {
-            let read = self.parsed(vec!["HEXISTS".into(), key.name.clone(), field.clone()])?;
-            if self.ask(key.database, read).await? == Reply::Int(0) {
-                self.forget(key, [field]);
-                return Ok(None);
-            }
-            self.expiring_of(key).insert(field, deadline_ms, true);
+        let Some((
+            name,
+            args @ FieldArgs {
+                expiry: Some(Expiry::Set(deadline)),
+                ..
+            },
+        )) = FieldArgs::of(call)
+        else {
+            return Ok(false);
+        };
+        let key = self.key(name.clone());
+        if args.has_values() {
+            // An HSETEX is only logged if its condition was met.
+            self.send_words(&key, [&["HSET".into(), name.clone()], args.words].concat())
+                .await?;
         }
-        Ok(Some(deadline_ms))
+        let fields = self.allowed_fields(&key, &args, deadline).await?;
+        let in_sink_ms = self.field_deadline_for_sink(&key, &fields, self.moment(deadline));
+        for words in field_deadline_commands(name, in_sink_ms, &fields) {
+            self.send_words(&key, words).await?;
+        }
+        Ok(true)
+    }
+
+    /// The fields whose true deadlines meet the condition. Valkey logs all that the client has named.
+    async fn allowed_fields(
+        &mut self,
+        key: &Key,
+        args: &FieldArgs<'_>,
+        deadline: Deadline,
+    ) -> Result<Vec<Bytes>> {
+        let mut fields: Vec<Bytes> = args.fields().cloned().collect();
+        if args.condition == ExpireCondition::default() {
+            return Ok(fields);
+        }
+        let head = [
+            "HPEXPIRETIME".into(),
+            key.name.clone(),
+            "FIELDS".into(),
+            fields.len().to_string().into(),
+        ];
+        let read = self.parsed([&head, &fields[..]].concat())?;
+        let Reply::Array(in_sink) = self.ask(key.database, read).await? else {
+            return Ok(fields);
+        };
+        let (mut in_sink, held) = (in_sink.into_iter(), self.expiring.get(key));
+        fields.retain(|field| {
+            let before_ms = match in_sink.next() {
+                Some(Reply::Int(ms @ 0..)) => held
+                    .and_then(|held| held.deadlines.get(field).copied())
+                    .unwrap_or(ms.unsigned_abs()),
+                _ => 0,
+            };
+            args.condition.allows(before_ms, self.moment(deadline))
+        });
+        Ok(fields)
     }
 
     fn forget<'n>(&mut self, key: &Key, names: impl IntoIterator<Item = &'n Bytes>) {
         if let Some(expiring) = self.expiring.get_mut(key) {
             for name in names {
-                expiring.elements.remove(name);
+                expiring.deadlines.remove(name);
             }
-            if expiring.elements.is_empty() {
+            if expiring.deadlines.is_empty() {
                 self.expiring.remove(key);
             }
         }
     }
 
-    /// Forgets the deadlines that a write removes. To be called before it is sent.
-    pub(super) async fn track_elements(&mut self, command: &Command) -> Result<()> {
+    /// Forgets the deadlines of the elements that a write removes.
+    pub(super) fn track_elements(&mut self, command: &Command) {
         if self.expiring.is_empty() {
-            return Ok(());
+            return;
         }
         let database = self.databases.selected();
         let key = |name: &Bytes| Key {
@@ -246,35 +171,40 @@ impl<K: Sink> Interpreter<'_, K> {
             (Command::Clear, _) => self.expiring.clear(),
             (Command::ClearDatabase, _) => self.expiring.retain(|key, _| key.database != database),
             (Command::Expire(_), _) | (_, ("persist" | "sadd", _)) => {}
-            (_, ("hset" | "hmset" | "hsetnx", [name, pairs @ ..])) => {
-                self.forget(&key(name), pairs.iter().step_by(2));
-            }
-            (_, ("hdel" | "srem", [name, elements @ ..])) => self.forget(&key(name), elements),
+            (
+                _,
+                ("hdel" | "srem", [name, elements @ ..])
+                | ("hgetdel" | "hpersist", [name, _, _, elements @ ..]),
+            ) => self.forget(&key(name), elements),
             (_, ("smove", [name, _, member])) => self.forget(&key(name), [member]),
-            (_, ("hincrby" | "hincrbyfloat", [name, field, _])) => {
-                self.kept_deadline(&key(name), field).await?;
-            }
+            // Whether a field has kept its placeholder is left to the sink.
+            (Command::Call(call), _) if call.spec().group == Group::Hash => {}
             _ => {
                 for name in written_keys(command) {
                     self.expiring.remove(&key(&name));
                 }
             }
         }
-        Ok(())
     }
 
-    /// Removes the elements that have expired, after everything has been read.
-    pub(super) async fn remove_expired_elements(&mut self) -> Result<()> {
+    /// Replaces the placeholders that are left and removes expired members, after everything has been read.
+    pub(super) async fn set_held_element_deadlines(&mut self) -> Result<()> {
         for (key, expiring) in std::mem::take(&mut self.expiring) {
-            let elements = expiring.elements.into_iter();
-            let expired: Vec<Bytes> = elements
-                .filter(|(_, tracked)| tracked.deadline_ms <= self.now_ms)
-                .map(|(name, _)| name)
-                .collect();
-            let name = if expiring.is_set { "SREM" } else { "HDEL" };
-            for some in expired.chunks(REMOVED_AT_ONCE) {
-                let removal = self.parsed([&[name.into(), key.name.clone()], some].concat())?;
-                self.send(key.database, removal).await?;
+            for (name, deadline_ms) in expiring.deadlines {
+                let words = match expiring.is_set {
+                    true if deadline_ms > self.now_ms => continue,
+                    true => vec!["SREM".into(), key.name.clone(), name],
+                    false => vec![
+                        "HPEXPIREAT".into(),
+                        key.name.clone(),
+                        deadline_ms.to_string().into(),
+                        "XX".into(),
+                        "FIELDS".into(),
+                        "1".into(),
+                        name,
+                    ],
+                };
+                self.send_words(&key, words).await?;
             }
         }
         Ok(())

@@ -25,9 +25,10 @@ use super::Libraries;
 use super::report::Report;
 use super::sink::Sink;
 use trilith_redis::archive::aof;
+use trilith_redis::archive::rdb::MAX_FIELD_DEADLINE_MS;
 use trilith_redis::command::table::parse_any;
 use trilith_redis::command::{
-    Command, DATABASES, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply,
+    Command, DATABASES, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply, parse_integer,
 };
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::Object;
@@ -73,7 +74,7 @@ pub(super) struct Interpreter<'a, K> {
     pub(super) hold: Hold,
     /// The true deadlines of keys that have a placeholder in the sink.
     held: BTreeMap<Key, u64>,
-    /// The fields and members that have deadlines, while later commands may change these.
+    /// The same for fields and members.
     expiring: BTreeMap<Key, elements::Expiring>,
     /// Keys whose values are not known, by database and hash: their names could take too much memory.
     unknown: BTreeSet<(u64, u64)>,
@@ -157,7 +158,10 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         let Some(command) = self.known_part(command).await? else {
             return Ok(());
         };
-        self.track_elements(&command).await?;
+        self.track_elements(&command);
+        if self.expire_fields(&command).await? {
+            return Ok(());
+        }
         let command = match command {
             Command::Set(set) => return self.set(set).await,
             Command::Restore(restore) => return self.restore(*restore).await,
@@ -215,7 +219,7 @@ impl<'a, K: Sink> Interpreter<'a, K> {
 
     /// Ends loading, after everything has been read.
     pub(super) async fn finish(mut self, report: &mut Report) -> Result<()> {
-        self.remove_expired_elements().await?;
+        self.set_held_element_deadlines().await?;
         self.set_held_deadlines().await?;
         self.flush().await?;
         report.expired += self.expired;
@@ -232,6 +236,22 @@ pub fn as_clients_send_it(command: &mut aof::Command) {
     }
     if command.is("xadd") || command.is("xtrim") {
         remove_trim_limit(&mut command.args);
+    }
+    if command.is("hpexpireat") || command.is("hsetex") {
+        cap_field_deadline(&mut command.args);
+    }
+}
+
+/// Valkey allows fields to expire later than Redis and Trilith do. The deadline is the only number before FIELDS.
+fn cap_field_deadline(words: &mut [Bytes]) {
+    for word in words
+        .iter_mut()
+        .skip(2)
+        .take_while(|word| !word.eq_ignore_ascii_case(b"fields"))
+    {
+        if parse_integer(word) > Some(MAX_FIELD_DEADLINE_MS as i64) {
+            *word = MAX_FIELD_DEADLINE_MS.to_string().into();
+        }
     }
 }
 

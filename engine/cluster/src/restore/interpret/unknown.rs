@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use super::{Hold, Interpreter, Key, Sink};
+use trilith_redis::archive::rdb::NotRestored;
 use trilith_redis::command::table::find;
 use trilith_redis::command::{
     Command, Condition, DATABASES, KEY_BYTES_MAX, Reply, Set, parse_integer,
@@ -65,7 +66,7 @@ impl<K: Sink> Interpreter<'_, K> {
         Ok(())
     }
 
-    /// Counts a command that Trilith refuses with `why`. Unless it is about the deadlines of elements, the keys that it
+    /// Counts a command that Trilith refuses with `why`. Unless it is about the deadlines of members, the keys that it
     /// may have written are removed.
     pub(super) async fn skip_command(&mut self, words: &[Bytes], why: &Reply) -> Result<()> {
         let name = String::from_utf8_lossy(&words[0]).to_ascii_uppercase();
@@ -74,8 +75,8 @@ impl<K: Sink> Interpreter<'_, K> {
             _ => "invalid arguments",
         };
         self.unsupported(&format!("command {name}"), shown)?;
-        match self.without_element_deadlines(&name, words, why).await? {
-            true => Ok(()),
+        match name == "RESTORE" && shown == format!("ERR {}", NotRestored::Deadlines) {
+            true => self.restore_expiring_set(words.to_vec()).await,
             false => self.drop_all(keys_of_refused(&name, words, why)).await,
         }
     }

@@ -59,7 +59,7 @@ impl<K: Sink> Interpreter<'_, K> {
             .await
     }
 
-    /// Leaves the expired elements of a piece out, or has them removed after the last command.
+    /// Leaves the expired elements of a piece out, or holds their deadlines back until after the last command.
     pub(super) fn expire_elements(
         &mut self,
         key: &Key,
@@ -75,10 +75,14 @@ impl<K: Sink> Interpreter<'_, K> {
     /// Adds the next piece to a collection.
     pub(super) async fn send_piece(&mut self, key: &Key, piece: Piece) -> Result<()> {
         for words in piece.commands(&key.name) {
-            let command = self.parsed(words)?;
-            self.send(key.database, command).await?;
+            self.send_words(key, words).await?;
         }
         Ok(())
+    }
+
+    /// Sends a command in the database of `key`.
+    pub(super) async fn send_words(&mut self, key: &Key, words: Vec<Bytes>) -> Result<()> {
+        self.send(key.database, self.parsed(words)?).await
     }
 
     pub(super) fn parsed(&self, mut words: Vec<Bytes>) -> Result<Command> {
@@ -140,7 +144,7 @@ impl<K: Sink> Interpreter<'_, K> {
                     self.expire_elements(&key, &mut piece, pieces.deadlines());
                     self.send_piece(&key, piece).await?;
                 }
-                // A RESTORE with deadlines of elements has been counted as unsupported already.
+                // A RESTORE with deadlines of members has been counted as unsupported already.
                 Ok(None) | Err(NotRestored::Deadlines) => break,
                 Err(why) => return Err(self.unreadable(why)),
             }

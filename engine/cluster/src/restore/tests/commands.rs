@@ -212,7 +212,7 @@ fn relative_times_count_from_when_they_were_written() {
 fn what_is_not_held_here_is_an_error_that_names_it_and_its_place() {
     for line in [
         "JSON.SET j . 1",
-        "HPEXPIREAT h 99 FIELDS 1 f",
+        "ARSET h 0 f",
         "SETRANGE k",
         "SET k v FOO",
         "MOVE a 16",

@@ -28,7 +28,12 @@ fn fields_after(mut file: Vec<u8>, lines: &str) -> String {
         encode::command(&mut file, &line.split(' ').collect::<Vec<_>>());
     }
     let mut sink = MapSink::at(NOW_MS);
-    load_into(&mut sink, &file, true).unwrap();
+    load_into(&mut sink, &file, false).unwrap();
+    let deadlines = sink.store.run("HPEXPIRETIME h FIELDS 4 a b c d");
+    assert!(
+        !deadlines.contains(":7036") || lines.contains("9999"),
+        "a placeholder is left: {deadlines}"
+    );
     fields(&mut sink)
 }
 
@@ -37,14 +42,15 @@ fn an_expired_field_of_a_snapshot_is_not_loaded() {
     let (storage, object) = (MemoryStorage::new(), Object::Archive("dump.rdb".into()));
     store(&storage, object.clone(), &snapshot());
     let options = Options {
-        skip_unsupported: true,
+        skip_unsupported: false,
         to: None,
         now_ms: NOW_MS,
     };
     let mut sink = MapSink::at(NOW_MS);
     let reader = block_on(storage.open(object.clone())).unwrap();
     let report = block_on(load_rdb(reader, object, options, &mut sink, |_| {})).unwrap();
-    assert_eq!((fields(&mut sink).as_str(), report.lost), ("bc", 1));
+    assert_eq!((fields(&mut sink).as_str(), report.lost), ("bc", 0));
+    assert_eq!(sink.store.run("HPEXPIRETIME h FIELDS 2 b c"), "[:200 :-1]");
 }
 
 #[test]
@@ -82,8 +88,8 @@ fn the_last_deadline_of_a_field_in_a_log_decides() {
         ("RENAME h {h}2; RENAME {h}2 g; COPY g h", "bc"),
         ("MOVE h 1; HINCRBY h a 1", "a"),
         ("HSET g a 1; RENAME g h", "a"),
-        // The effect of a form that no server logs is unknown, so the key is left out.
-        ("HSETEX h EX 5 FIELDS 1 d 1", ""),
+        ("HSETEX h EX 5 FIELDS 1 d 1", "bcd"),
+        ("HPEXPIREAT h 999999999999999999 FIELDS 1 a", "abc"),
     ] {
         assert_eq!(fields_after(snapshot(), lines), expected, "{lines}");
     }

@@ -109,7 +109,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_same = |hold: &Hold| hold.time_ms == first.time_ms;
         let mut cursor = SweepCursor::from_deadline(0);
         while let Some(hold) = self.hold_of(range).filter(is_same) {
-            let (payloads, _) = self.store.expired(range, &mut cursor, hold.time_ms).await?;
+            let (payloads, _) = self
+                .store
+                .expired(range, &mut cursor, hold.time_ms, false)
+                .await?;
             if payloads.is_empty() || skips {
                 self.step(self.shard_of(range), |shard, now| {
                     shard.step(now, NodeInput::Range(range, Input::StepBack(hold)));

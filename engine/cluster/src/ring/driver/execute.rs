@@ -60,6 +60,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if self.store.holds_on_keys().is_any() {
             Box::pin(self.await_holds(&batch.commands)).await;
         }
+        if self.eviction.is_on() {
+            Box::pin(self.await_eviction(&batch.commands)).await;
+        }
         let is_all = self.is_all();
         let route = |command| match is_all && how.w <= 1 && how.r <= 1 {
             true => Route::on_only_member(command, self.mode),

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::blocking::Waiters;
 use super::build::BuildSlots;
 use super::counters::Counters;
+use super::eviction::Eviction;
 use super::job::{Done, Job, perform};
 use super::local::LocalPath;
 use super::map::Known;
@@ -76,6 +77,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     pub(super) open_bytes: AtomicUsize,
     /// Reads in progress for other nodes.
     pub(super) serving: AtomicUsize,
+    pub(super) eviction: Eviction,
     /// Expired keys are not removed.
     pub(super) keeps_expired: AtomicBool,
     /// A sweep for expired keys is in progress.
@@ -110,6 +112,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             remote: Mutex::new(Remote::new(runtime.seed() >> 2)),
             watches: Arc::new(Watches::new(runtime.seed())),
             service: OnceLock::new(),
+            eviction: Eviction::new(options.data_limit),
             runtime,
             store,
             transport,

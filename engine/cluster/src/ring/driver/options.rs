@@ -116,6 +116,8 @@ pub struct DriverOptions {
     pub scrub_every: Duration,
     /// Bytes of the log that are retained on disk, so that a replica that was away needs no snapshot.
     pub wal_retention: u64,
+    /// The limit of its data, until [another is set](super::Driver::set_data_limit).
+    pub data_limit: super::DataLimit,
     /// About how many bytes a part of a snapshot has.
     pub part_bytes: usize,
     /// Observes its ranges: all events if [`replica::Options::trace`] is set, otherwise those that operators have to know
@@ -138,6 +140,7 @@ impl DriverOptions {
             // All 256 ranges in about ten minutes.
             scrub_every: Duration::from_millis(2_500),
             wal_retention: 1 << 30,
+            data_limit: super::DataLimit::default(),
             part_bytes: 256 << 10,
             observer: None,
         }

@@ -85,7 +85,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if payloads.is_empty() {
                 return next_ms;
             }
-            if !self.log_upkeep(range, payloads).await {
+            // After a step back of the clock, the same fields would be due again and again.
+            if !self.log_upkeep(range, payloads).await || self.time_of(range) < now_ms {
                 return Some(from_ms);
             }
             if next_ms.is_none_or(|next_ms| next_ms > now_ms) {
@@ -97,7 +98,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Logs entries of the node's own. Returns whether all of them were applied.
     pub(super) async fn log_upkeep(self: &Arc<Self>, range: RangeId, payloads: Vec<Bytes>) -> bool {
         let ops = payloads.into_iter().map(|payload| Op::own(range, payload));
-        let mut ops: Vec<Op<'_>> = ops.collect();
+        self.log_own(ops.collect()).await
+    }
+
+    /// The same for entries of several ranges.
+    pub(super) async fn log_own(self: &Arc<Self>, mut ops: Vec<Op<'_>>) -> bool {
         let outcomes = self.ask(&mut ops, Consistency::default()).await;
         let is_done = |outcome: &Option<Outcome>| matches!(outcome, Some(Outcome::Done { .. }));
         outcomes.iter().all(is_done)

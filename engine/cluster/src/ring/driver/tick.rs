@@ -59,6 +59,7 @@ pub(super) async fn tick_forever<S: Storage, R: Runtime>(inner: Weak<Inner<S, R>
 impl<S: Storage, R: Runtime> Inner<S, R> {
     fn tick(self: &Arc<Self>, tick: u64, flushes_seen: &AtomicU64) {
         self.look_at_store();
+        self.enforce_data_limit();
         self.maintain_watches(tick.is_multiple_of(RENEW));
         if tick.is_multiple_of(RECLAIM) {
             self.store.ranges().reclaim();

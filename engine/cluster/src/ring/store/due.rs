@@ -1,5 +1,5 @@
-//! Finds what is due to be removed from a range: expired keys, and nodes that no value uses any more. The range's
-//! leader proposes the removal, so that all replicas do the same.
+//! Finds what is due to be removed from a range: expired keys and fields, and nodes that no value uses any more. The
+//! range's leader proposes the removal, so that all replicas do the same.
 
 use bytes::Bytes;
 
@@ -8,8 +8,9 @@ use super::keys::number_of;
 use crate::ring::ids::RangeId;
 use trilith_redis::collection::{Home, NodeKey};
 use trilith_redis::command::{
-    STAMP_NODE, Stamp, Sweep, deadlines_of, expire_payload, garbage_of, prune_payload, pruning_of,
-    split_deadline, split_garbage, sweep_payload,
+    DATABASES, STAMP_NODE, Stamp, Sweep, deadlines_of, expire_fields_payload, expire_payload,
+    field_deadlines_of, garbage_of, prune_payload, pruning_of, split_deadline, split_garbage,
+    sweep_payload,
 };
 use trilith_store::db::Range;
 use trilith_store::sorted::SortedMap;
@@ -18,6 +19,7 @@ use trilith_store::{Result, Runtime, Storage};
 /// The most keys or nodes that one entry removes.
 const AT_ONCE: usize = 512;
 
+const HASHES_AT_ONCE: usize = 128;
 const PRUNED_AT_ONCE: usize = 4;
 
 /// How far a sweep of one range has come. Removed records remain as tombstones until they are compacted, so a sweep that
@@ -27,6 +29,10 @@ pub struct SweepCursor {
     from_ms: u64,
     /// By database, the internal key at which its deadlines continue.
     deadlines: SortedMap<u8, Vec<u8>>,
+    /// The same for the deadlines of fields.
+    fields: SortedMap<u8, Vec<u8>>,
+    /// The earliest field deadline that was left for later because its key is held.
+    held_ms: Option<u64>,
     /// The internal key of the last collection that was swept, which may have more nodes.
     garbage: Option<Vec<u8>>,
 }
@@ -51,7 +57,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// Those of storage.
     pub async fn due(&self, range: RangeId, cursor: &mut SweepCursor, now_ms: u64) -> Result<Due> {
-        let (mut payloads, mut next_ms) = self.expired(range, cursor, now_ms).await?;
+        let (mut payloads, mut next_ms) = self.expired(range, cursor, now_ms, true).await?;
         let range = number_of(range)?;
         if self.census(range).await?.garbage > 0 {
             let sweeps = self.garbage(range, cursor).await?;
@@ -62,22 +68,68 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         Ok((payloads, next_ms))
     }
 
-    /// As [`Self::due`], for expired keys only.
+    /// As [`Self::due`], for expired keys and fields only. Removing fields from a held key voids a build, so a sweep that
+    /// can wait `spares_held` keys.
     pub(crate) async fn expired(
         &self,
         range: RangeId,
         cursor: &mut SweepCursor,
         now_ms: u64,
+        spares_held: bool,
     ) -> Result<Due> {
         let range = number_of(range)?;
         let (mut payloads, mut next_ms) = (Vec::new(), Vec::new());
-        for database in self.census(range).await?.expiring() {
+        let census = self.census(range).await?;
+        for database in census.expiring() {
             let home = Home { range, database };
             let (expired, later_ms) = self.expired_in(home, cursor, now_ms).await?;
             payloads.extend((!expired.is_empty()).then(|| expire_payload(database, &expired)));
             next_ms.extend(later_ms);
         }
+        for database in (0..DATABASES).filter(|&database| census.has_field_deadlines(database)) {
+            let (due, later_ms) = self
+                .hashes_due(Home { range, database }, cursor, now_ms, spares_held)
+                .await?;
+            payloads.extend(
+                (!due.is_empty()).then(|| expire_fields_payload(self.limits(), database, &due)),
+            );
+            next_ms.extend(later_ms.into_iter().chain(cursor.held_ms));
+        }
         Ok((payloads, next_ms.into_iter().min()))
+    }
+
+    /// Some hashes with expired fields, and when to look again. An entry may leave fields of any of them, so the cursor stays at
+    /// the first.
+    async fn hashes_due(
+        &self,
+        home: Home,
+        cursor: &mut SweepCursor,
+        now_ms: u64,
+        spares_held: bool,
+    ) -> Result<(Vec<(u64, Bytes)>, Option<u64>)> {
+        let (prefix, end) = field_deadlines_of(home);
+        let first = || [&prefix[..], &cursor.from_ms.to_be_bytes()].concat();
+        let start = cursor.fields.entry(home.database).or_insert_with(first);
+        let (mut index, mut found, mut next_ms) =
+            (self.scan(Range::between(start, &end))?, Vec::new(), None);
+        while found.len() < HASHES_AT_ONCE
+            && let Some((place, _)) = index.next().await?
+            && let Some((deadline_ms, key)) = split_deadline(place)
+        {
+            if deadline_ms > now_ms {
+                return Ok((found, next_ms.or(Some(deadline_ms))));
+            }
+            if spares_held && self.holds_on_keys().owner_of(key).is_some() {
+                cursor.held_ms = Some(deadline_ms.min(cursor.held_ms.unwrap_or(u64::MAX)));
+                continue;
+            }
+            if found.is_empty() {
+                place.clone_into(start);
+                next_ms = Some(deadline_ms);
+            }
+            found.push((deadline_ms, Bytes::copy_from_slice(key)));
+        }
+        Ok((found, next_ms))
     }
 
     /// Some keys that have expired, with their deadlines, and the next deadline after them.

@@ -20,6 +20,7 @@ mod holds;
 mod incoming;
 mod keys;
 mod lost;
+mod measure;
 mod members;
 mod overlay;
 mod prepare;
@@ -31,6 +32,7 @@ mod room;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod victims;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -69,6 +71,7 @@ pub use riders::{PlacedRider, Rider};
 pub use snapshot::RangeSnapshot;
 pub use trilith_store::db::Ticket;
 pub use trilith_store::ranges::LocalEntry;
+pub(super) use victims::{Hand, Victim};
 
 /// The commands of [`LocalEntry`]s and their answers, which are complete once the append is [finished](RangeDb::finish).
 pub type Submission<S, R> = trilith_store::ranges::Submission<S, R, Commands>;

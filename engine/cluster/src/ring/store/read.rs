@@ -226,7 +226,7 @@ fn tells_time(command: &Command) -> bool {
     match command.unwrapped().1 {
         Command::Call(call) => matches!(
             call.name(),
-            "ttl" | "pttl" | "expiretime" | "pexpiretime" | "xinfo" | "xpending"
+            "ttl" | "pttl" | "httl" | "hpttl" | "expiretime" | "pexpiretime" | "xinfo" | "xpending"
         ),
         Command::Exec(transaction) => transaction.commands().iter().any(tells_time),
         _ => false,

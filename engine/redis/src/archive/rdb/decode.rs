@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::kind::Layout;
 use super::listpack::{self, Element};
 use super::packed::{DAMAGED, Packing};
-use super::piece::{ElementDeadline, PIECE_ELEMENTS, Piece};
+use super::piece::{ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, PIECE_ELEMENTS, Piece};
 use super::scan::{Scan, Stop};
 use super::{ValueKind, stream};
 use crate::double;
@@ -42,6 +42,7 @@ impl Decoder {
                 units_left: None,
                 strings: Vec::new(),
                 scores: Vec::new(),
+                field_deadlines: Vec::new(),
                 bytes: 0,
                 has_deadlines: false,
                 earliest_ms: None,
@@ -57,12 +58,12 @@ impl Decoder {
         }
     }
 
-    /// Whether an element so far had a deadline of its own, which its piece lacks.
+    /// Whether a set's member so far had a deadline of its own, which its piece lacks.
     pub(super) fn has_deadlines(&self) -> bool {
         matches!(self, Self::Elements(elements) if elements.has_deadlines)
     }
 
-    /// The elements of the last piece that have deadlines.
+    /// The members of the last piece that have deadlines.
     pub(super) fn deadlines(&self) -> &[ElementDeadline] {
         match self {
             Self::Elements(elements) => &elements.deadlines,
@@ -94,11 +95,13 @@ pub(super) struct Elements {
     strings: Vec<Bytes>,
     /// In a sorted set, the score of each string.
     scores: Vec<f64>,
+    /// In a hash with deadlines, that of each field.
+    field_deadlines: Vec<u64>,
     bytes: usize,
     has_deadlines: bool,
     /// The earliest deadline of an element, if the head states it.
     earliest_ms: Option<u64>,
-    /// The deadlines in `strings`, or in the last piece until the next unit is read.
+    /// The deadlines of members in `strings`, or in the last piece until the next unit is read.
     deadlines: Vec<ElementDeadline>,
 }
 
@@ -213,7 +216,11 @@ impl Elements {
 
     /// Adds a field and its value, or a member.
     fn add_expiring(&mut self, name: Bytes, value: Option<Bytes>, deadline_ms: Option<u64>) {
-        if let Some(deadline_ms) = deadline_ms {
+        if self.kind == ValueKind::Hash {
+            // Valkey allows later ones, which Redis would not load from our files.
+            self.field_deadlines
+                .push(deadline_ms.map_or(0, |at_ms| at_ms.clamp(1, MAX_FIELD_DEADLINE_MS)));
+        } else if let Some(deadline_ms) = deadline_ms {
             self.has_deadlines = true;
             self.deadlines.push(ElementDeadline {
                 name: name.clone(),
@@ -267,7 +274,15 @@ impl Elements {
         self.bytes = 0;
         let strings = std::mem::take(&mut self.strings);
         match self.kind {
-            ValueKind::Hash => Piece::Hash(pairs(strings.into_iter()).collect()),
+            ValueKind::Hash => {
+                let mut deadlines = self.field_deadlines.drain(..);
+                let field = |(name, value)| Field {
+                    name,
+                    value,
+                    deadline_ms: deadlines.next().unwrap_or(0),
+                };
+                Piece::Hash(pairs(strings.into_iter()).map(field).collect())
+            }
             ValueKind::SortedSet => {
                 Piece::SortedSet(strings.into_iter().zip(self.scores.drain(..)).collect())
             }

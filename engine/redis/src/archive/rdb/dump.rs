@@ -13,8 +13,22 @@ use super::{CHECKSUM_BYTES, ElementDeadline, Piece, ValueKind};
 use crate::archive::crc64;
 
 /// The version that Redis 7.0 writes behind a value; those since read it.
-pub(crate) const DUMP_VERSION: u16 = 10;
+pub(super) const DUMP_VERSION: u16 = 10;
 const VERSION_BYTES: usize = 2;
+
+/// The version to write behind a value of this type: that of the first Redis that reads it.
+pub(crate) fn dump_version(of: u8) -> u16 {
+    if of == value_type::EXPIRING_HASH {
+        12
+    } else {
+        DUMP_VERSION
+    }
+}
+
+/// Whether a dumped hash has one of the types with deadlines, in either dialect.
+pub(crate) fn has_field_deadlines(dumped: &[u8]) -> bool {
+    matches!(dumped, [22..=25, ..])
+}
 
 /// A string as DUMP returns it.
 pub fn dump_string(value: &[u8]) -> Vec<u8> {
@@ -40,7 +54,7 @@ pub enum NotRestored {
     Nonsense,
     /// It is of a type that Trilith does not hold.
     Other(ValueKind),
-    /// Its elements have deadlines of their own.
+    /// It is a set whose members have deadlines of their own.
     Deadlines,
 }
 
@@ -51,7 +65,7 @@ impl fmt::Display for NotRestored {
             Self::Nonsense => f.write_str("Bad data format"),
             Self::Other(kind) => write!(f, "Bad data format: type {kind} is not supported"),
             Self::Deadlines => {
-                f.write_str("Bad data format: TTLs on fields and members are not supported")
+                f.write_str("Bad data format: TTLs on set members are not supported")
             }
         }
     }
@@ -109,7 +123,7 @@ pub struct DumpedPieces<'a> {
 }
 
 impl DumpedPieces<'_> {
-    /// The elements of the last piece that have deadlines of their own.
+    /// The members of the last piece that have deadlines of their own.
     pub fn deadlines(&self) -> &[ElementDeadline] {
         self.decoder.deadlines()
     }

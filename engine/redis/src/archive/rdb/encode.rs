@@ -13,6 +13,8 @@ pub(crate) mod value_type {
     pub(crate) const HASH: u8 = 4;
     pub(crate) const SORTED_SET: u8 = 5;
     pub(crate) const STREAM: u8 = 19;
+    /// A hash whose fields have deadlines. Redis reads it from 7.4 on, whatever version the file states.
+    pub(crate) const EXPIRING_HASH: u8 = 24;
 }
 
 /// Shorter strings are not compressed.

@@ -47,15 +47,15 @@ mod version;
 mod window;
 mod write;
 
-pub(crate) use dump::DUMP_VERSION;
 pub(crate) use dump::owned_pieces;
 pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
+pub(crate) use dump::{dump_version, has_field_deadlines};
 pub use encode::{EncodeOptions, Encoder};
 pub(crate) use encode::{Strings, put_length, put_lzf_head, put_select, put_string, value_type};
 pub use item::{Ending, Item};
 pub use kind::ValueKind;
 pub use libraries::{dump_libraries, library_items, read_libraries};
-pub use piece::{ElementDeadline, Piece};
+pub use piece::{ElementDeadline, Field, MAX_FIELD_DEADLINE_MS, Piece, field_deadline_commands};
 pub use read::{Pieces, Reader};
 pub use version::is_rdb;
 pub use write::{Writer, Written};

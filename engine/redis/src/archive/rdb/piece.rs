@@ -20,15 +20,62 @@ pub enum Piece {
     /// Members of a sorted set, with their scores.
     SortedSet(Vec<(Bytes, f64)>),
     /// Fields of a hash, with their values.
-    Hash(Vec<(Bytes, Bytes)>),
+    Hash(Vec<Field>),
     /// A part of a stream.
     Stream(stream::Piece),
 }
 
-/// When a field of a hash or a member of a set expires.
+/// The latest deadline of a field that Redis accepts, in the year 4199.
+pub const MAX_FIELD_DEADLINE_MS: u64 = (1 << 46) - 1;
+
+/// A field of a hash.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field {
+    /// Its name.
+    pub name: Bytes,
+    /// Its value.
+    pub value: Bytes,
+    /// When it expires, in milliseconds since 1970; 0 is never. It may have passed.
+    pub deadline_ms: u64,
+}
+
+impl Field {
+    /// The names of the fields that expire, in runs with the same deadline.
+    pub(crate) fn by_deadline(
+        fields: &[Self],
+    ) -> impl Iterator<Item = (u64, impl Iterator<Item = &Bytes>)> {
+        fields
+            .chunk_by(|one, next| one.deadline_ms == next.deadline_ms)
+            .filter(|run| run[0].deadline_ms != 0)
+            .map(|run| (run[0].deadline_ms, run.iter().map(|field| &field.name)))
+    }
+}
+
+/// The words of the commands that give fields a deadline, or none for 0.
+pub fn field_deadline_commands(
+    key: &Bytes,
+    deadline_ms: u64,
+    names: &[Bytes],
+) -> impl Iterator<Item = Vec<Bytes>> {
+    names.chunks(PIECE_ELEMENTS).map(move |names| {
+        let mut words = match deadline_ms {
+            0 => vec!["HPERSIST".into(), key.clone()],
+            _ => vec![
+                "HPEXPIREAT".into(),
+                key.clone(),
+                deadline_ms.to_string().into(),
+            ],
+        };
+        words.extend(["FIELDS".into(), names.len().to_string().into()]);
+        words.extend_from_slice(names);
+        words
+    })
+}
+
+/// When a member of a set expires. Trilith does not store that.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElementDeadline {
-    /// The field or the member.
+    /// The member.
     pub name: Bytes,
     /// In milliseconds since 1970. It may have passed.
     pub deadline_ms: u64,
@@ -37,6 +84,9 @@ pub struct ElementDeadline {
 impl Piece {
     /// Removes the fields or members that have expired by `now_ms`.
     pub fn remove_expired(&mut self, deadlines: &[ElementDeadline], now_ms: u64) {
+        if let Self::Hash(fields) = self {
+            return fields.retain(|field| !(1..=now_ms).contains(&field.deadline_ms));
+        }
         let expired: BTreeSet<&Bytes> = deadlines
             .iter()
             .filter(|element| element.deadline_ms <= now_ms)
@@ -48,7 +98,7 @@ impl Piece {
     /// Keeps the fields or members that `keeps` selects.
     pub(crate) fn retain(&mut self, mut keeps: impl FnMut(&Bytes) -> bool) {
         match self {
-            Self::Hash(fields) => fields.retain(|(field, _)| keeps(field)),
+            Self::Hash(fields) => fields.retain(|field| keeps(&field.name)),
             Self::Set(members) => members.retain(keeps),
             Self::SortedSet(members) => members.retain(|(member, _)| keeps(member)),
             Self::List(_) | Self::Stream(_) => {}
@@ -64,7 +114,17 @@ impl Piece {
                 [double::text(*score), member.clone()]
             }),
             Self::Hash(fields) => {
-                commands("HSET", key, fields, |pair| <[Bytes; 2]>::from(pair.clone()))
+                let mut all = commands("HSET", key, fields, |field| {
+                    [field.name.clone(), field.value.clone()]
+                });
+                for (deadline_ms, names) in Field::by_deadline(fields) {
+                    all.extend(field_deadline_commands(
+                        key,
+                        deadline_ms,
+                        &Vec::from_iter(names.cloned()),
+                    ));
+                }
+                all
             }
             Self::Stream(piece) => piece.commands(key),
         }

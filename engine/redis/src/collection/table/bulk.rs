@@ -3,7 +3,7 @@
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::Table;
-use crate::collection::buffer::Buffer;
+use crate::collection::buffer::{Buffer, FIRST_BUCKET};
 use crate::collection::run::Run;
 use crate::collection::{End, Limits};
 
@@ -38,6 +38,7 @@ impl TableFiller {
     pub fn new(buffer: &Buffer, len: u64, bytes: u64) -> Self {
         let buckets = bytes.div_ceil((buffer.limits().node_bytes as u64 / 4).max(2) - 1);
         let table = Table {
+            first_node: FIRST_BUCKET,
             salt: buffer.seed(),
             len,
             buckets: buckets.min(len / 2).max(1),
@@ -49,6 +50,14 @@ impl TableFiller {
             table,
             bucket: 0,
             run: Run::of(&[]),
+        }
+    }
+
+    /// Makes it fill the second table of its collection.
+    pub fn into_second(self) -> Self {
+        Self {
+            table: self.table.into_second(),
+            ..self
         }
     }
 

@@ -25,9 +25,14 @@ pub(super) use bulk::TableFiller;
 /// Cursors are below the number of buckets, rounded up to a power of two, and have to fit a double.
 const BUCKETS_MAX: u64 = 1 << 48;
 
-/// See the module. A collection has at most one.
+/// The first bucket of a collection's second table.
+const SECOND_TABLE: u64 = FIRST_BUCKET + (1 << 62);
+
+/// See the module. A collection has at most two.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Table {
+    /// The number of the node of bucket 0.
+    first_node: u64,
     salt: u64,
     len: u64,
     buckets: u64,
@@ -40,8 +45,35 @@ pub(super) struct Table {
 
 impl Table {
     pub(super) fn new(buffer: &mut Buffer) -> Self {
+        Self::create(buffer, FIRST_BUCKET, buffer.seed())
+    }
+
+    /// An empty second table. It has the same salt, so that a walk of this one visits its buckets in order too.
+    pub(super) fn new_second(&self, buffer: &mut Buffer) -> Self {
+        Self::create(buffer, SECOND_TABLE, self.salt)
+    }
+
+    /// Marks a decoded table as the second one of its collection.
+    pub(super) fn into_second(self) -> Self {
+        Self {
+            first_node: SECOND_TABLE,
+            ..self
+        }
+    }
+
+    /// Removes the buckets of an empty table.
+    pub(super) fn destroy(self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
+        for bucket in 0..self.buckets {
+            let size = self.read(nodes, buffer, bucket)?.size();
+            buffer.remove(self.first_node + bucket, size);
+        }
+        Ok(())
+    }
+
+    fn create(buffer: &mut Buffer, first_node: u64, salt: u64) -> Self {
         let mut table = Self {
-            salt: buffer.seed(),
+            first_node,
+            salt,
             len: 0,
             buckets: 1,
             bucket_bytes: 0,
@@ -54,6 +86,7 @@ impl Table {
 
     pub(super) fn decode(decoder: &mut Decoder<'_>) -> Result<Self, Damaged> {
         let table = Self {
+            first_node: FIRST_BUCKET,
             salt: decoder.u64().ok_or(Damaged)?,
             len: read_count(decoder)?,
             buckets: read_count(decoder)?,
@@ -112,13 +145,13 @@ impl Table {
     fn write(&mut self, buffer: &mut Buffer, bucket: u64, old_size: usize, run: Run) {
         self.bucket_bytes = self.bucket_bytes.saturating_sub(old_size as u64) + run.size() as u64;
         self.longest = self.longest.max(run.len() as u64);
-        buffer.replace(FIRST_BUCKET + bucket, old_size, run.into_bytes());
+        buffer.replace(self.first_node + bucket, old_size, run.into_bytes());
     }
 
     /// The hash of `key`, and the content of its bucket.
     fn look_up(&self, nodes: &dyn Nodes, buffer: &Buffer, key: &[u8]) -> Result<(u64, Run), Halt> {
         let hash = self.hash(key);
-        Ok((hash, read(nodes, buffer, self.bucket(hash))?))
+        Ok((hash, self.read(nodes, buffer, self.bucket(hash))?))
     }
 
     pub(super) fn contains(
@@ -155,19 +188,33 @@ impl Table {
         self.prefetch_hashes(nodes, buffer, &hashes)
     }
 
+    /// Loads the buckets of these keys, but no long values.
+    pub(super) fn prefetch_keys(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        keys: &[Bytes],
+    ) -> Result<(), Halt> {
+        self.prefetch_buckets(
+            nodes,
+            buffer,
+            keys.iter().map(|key| self.bucket(self.hash(key))),
+        )
+    }
+
     fn prefetch_hashes(
         &self,
         nodes: &dyn Nodes,
         buffer: &Buffer,
         hashes: &[u64],
     ) -> Result<(), Halt> {
-        prefetch(nodes, buffer, hashes.iter().map(|&hash| self.bucket(hash)))?;
+        self.prefetch_buckets(nodes, buffer, hashes.iter().map(|&hash| self.bucket(hash)))?;
         if !self.overflows {
             return Ok(());
         }
         let mut wanted = Vec::new();
         for &hash in hashes {
-            for entry in read(nodes, buffer, self.bucket(hash))?.entries() {
+            for entry in self.read(nodes, buffer, self.bucket(hash))?.entries() {
                 let Entry { key, value, .. } = entry?;
                 if (key.overflows || value.overflows) && self.hash_of(key)? == hash {
                     let overflows = key.overflow()?.into_iter().chain(value.overflow()?);
@@ -251,18 +298,19 @@ impl Table {
         self.resize(nodes, buffer)?;
         Ok(true)
     }
-}
 
-fn read(nodes: &dyn Nodes, buffer: &Buffer, bucket: u64) -> Result<Run, Halt> {
-    buffer.read_run(nodes, FIRST_BUCKET + bucket)
-}
+    fn read(&self, nodes: &dyn Nodes, buffer: &Buffer, bucket: u64) -> Result<Run, Halt> {
+        buffer.read_run(nodes, self.first_node + bucket)
+    }
 
-fn prefetch(
-    nodes: &dyn Nodes,
-    buffer: &Buffer,
-    buckets: impl Iterator<Item = u64>,
-) -> Result<(), Halt> {
-    buffer.prefetch(nodes, buckets.map(|bucket| FIRST_BUCKET + bucket))
+    fn prefetch_buckets(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        buckets: impl Iterator<Item = u64>,
+    ) -> Result<(), Halt> {
+        buffer.prefetch(nodes, buckets.map(|bucket| self.first_node + bucket))
+    }
 }
 
 fn find<'a>(

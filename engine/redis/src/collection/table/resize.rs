@@ -1,8 +1,8 @@
 //! Splits and merges buckets, so that their mean size stays the same however the table grows and shrinks.
 
-use super::{Table, prefetch, read};
+use super::Table;
 use crate::collection::Nodes;
-use crate::collection::buffer::{Buffer, FIRST_BUCKET};
+use crate::collection::buffer::Buffer;
 use crate::collection::run::Run;
 use trilith_store::halt::Halt;
 
@@ -35,7 +35,7 @@ impl Table {
     fn split(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
         let new = self.buckets;
         let upcoming = (new..2 * new).map(parent);
-        let run = read_ahead(nodes, buffer, parent(new), upcoming)?;
+        let run = self.read_ahead(nodes, buffer, parent(new), upcoming)?;
         self.buckets += 1;
         let (mut kept, mut moved) = (Vec::with_capacity(run.len()), Vec::with_capacity(run.len()));
         for entry in run.entries() {
@@ -53,27 +53,28 @@ impl Table {
     fn merge(&mut self, nodes: &dyn Nodes, buffer: &mut Buffer) -> Result<(), Halt> {
         let last = self.buckets - 1;
         let upcoming = (1..=last).rev().flat_map(|bucket| [bucket, parent(bucket)]);
-        let moved = read_ahead(nodes, buffer, last, upcoming.clone())?;
-        let kept = read_ahead(nodes, buffer, parent(last), upcoming)?;
+        let moved = self.read_ahead(nodes, buffer, last, upcoming.clone())?;
+        let kept = self.read_ahead(nodes, buffer, parent(last), upcoming)?;
         self.buckets = last;
         self.bucket_bytes = self.bucket_bytes.saturating_sub(moved.size() as u64);
-        buffer.remove(FIRST_BUCKET + last, moved.size());
+        buffer.remove(self.first_node + last, moved.size());
         self.write(buffer, parent(last), kept.size(), kept.concat(&moved));
         Ok(())
     }
-}
 
-/// Reads `bucket`. If it is cold, the halt also asks for `upcoming` ones: the more, the more the command has changed,
-/// so that a long command runs O(log n) times and not once for each split.
-fn read_ahead(
-    nodes: &dyn Nodes,
-    buffer: &Buffer,
-    bucket: u64,
-    upcoming: impl Iterator<Item = u64>,
-) -> Result<Run, Halt> {
-    let run = read(nodes, buffer, bucket);
-    if let Err(Halt::Cold(_)) = run {
-        prefetch(nodes, buffer, upcoming.take(8 + buffer.changed_nodes()))?;
+    /// Reads `bucket`. If it is cold, the halt also asks for `upcoming` ones: the more, the more the command has changed,
+    /// so that a long command runs O(log n) times and not once for each split.
+    fn read_ahead(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        bucket: u64,
+        upcoming: impl Iterator<Item = u64>,
+    ) -> Result<Run, Halt> {
+        let run = self.read(nodes, buffer, bucket);
+        if let Err(Halt::Cold(_)) = run {
+            self.prefetch_buckets(nodes, buffer, upcoming.take(8 + buffer.changed_nodes()))?;
+        }
+        run
     }
-    run
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Table, prefetch, read};
+use super::Table;
 use crate::collection::buffer::Buffer;
 use crate::collection::overflow::Contents;
 use crate::collection::{Damaged, Nodes, Pager, Picks};
@@ -46,7 +46,7 @@ impl Table {
             }
         }
         let mut contents = Contents::for_len(nodes, 0)?;
-        collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
+        self.collect(nodes, buffer, buckets.iter().copied(), &mut contents)?;
         Ok((cursor, contents.finish(nodes, buffer)?))
     }
 
@@ -64,7 +64,7 @@ impl Table {
             let end = self
                 .buckets
                 .min(next + self.buckets_for(len - contents.len() as u64));
-            collect(nodes, buffer, next..end, &mut contents)?;
+            self.collect(nodes, buffer, next..end, &mut contents)?;
             next = end;
         }
         let page = contents.finish(nodes, buffer)?;
@@ -93,10 +93,10 @@ impl Table {
             let draws: Vec<_> = (0..self.buckets_for(missing.saturating_mul(self.longest)))
                 .map(|_| (random.below(self.buckets), random.below(self.longest)))
                 .collect();
-            prefetch(nodes, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
+            self.prefetch_buckets(nodes, buffer, draws.iter().map(|&(bucket, _)| bucket))?;
             empty_rounds += 1;
             for (bucket, index) in draws {
-                let run = read(nodes, buffer, bucket)?;
+                let run = self.read(nodes, buffer, bucket)?;
                 if index < run.len() as u64
                     && (picks == Picks::Repeating || taken.insert((bucket, index)))
                 {
@@ -113,17 +113,18 @@ impl Table {
         }
         contents.finish(nodes, buffer)
     }
-}
 
-fn collect(
-    nodes: &dyn Nodes,
-    buffer: &Buffer,
-    buckets: impl Iterator<Item = u64> + Clone,
-    contents: &mut Contents,
-) -> Result<(), Halt> {
-    prefetch(nodes, buffer, buckets.clone())?;
-    for bucket in buckets {
-        contents.push_all(nodes, &read(nodes, buffer, bucket)?)?;
+    fn collect(
+        &self,
+        nodes: &dyn Nodes,
+        buffer: &Buffer,
+        buckets: impl Iterator<Item = u64> + Clone,
+        contents: &mut Contents,
+    ) -> Result<(), Halt> {
+        self.prefetch_buckets(nodes, buffer, buckets.clone())?;
+        for bucket in buckets {
+            contents.push_all(nodes, &self.read(nodes, buffer, bucket)?)?;
+        }
+        Ok(())
     }
-    Ok(())
 }

@@ -1,5 +1,7 @@
 //! Commands on hashes.
 
+pub(super) mod expiry;
+pub(super) mod field_args;
 #[cfg(test)]
 mod tests;
 
@@ -27,7 +29,7 @@ pub(super) fn read_hset<'a>(args: &mut Args<'a>) -> Result<Assignments<'a>, Repl
 
 pub(super) fn hset((key, pairs): Assignments<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut hash = state.open::<Hash>(key)?;
-    hash.prefetch(state, pairs.iter().map(|[field, _]| field))?;
+    hash.prefetch_writes(state, pairs.iter().map(|[field, _]| field))?;
     let mut added = 0;
     for [field, value] in pairs {
         added += i64::from(hash.insert(state, field, value)?);
@@ -58,7 +60,7 @@ pub(super) fn hdel(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let removed = state.remove_named::<Hash>(key, fields, |hash, nodes| {
-        hash.prefetch(nodes, fields)?;
+        hash.prefetch_writes(nodes, fields)?;
         fields
             .iter()
             .map(|field| hash.remove(nodes, field).map(u64::from))
@@ -82,7 +84,7 @@ pub(super) fn hincrby(
         .ok_or(Reply::error("ERR hash value is not an integer"))?
         .checked_add(by)
         .ok_or(Reply::error("ERR increment or decrement would overflow"))?;
-    hash.insert(state, field, sum.to_string().as_bytes())?;
+    hash.update(state, field, sum.to_string().as_bytes())?;
     state.save(hash)?;
     Ok(Reply::Int(sum))
 }
@@ -109,7 +111,7 @@ pub(super) fn hincrbyfloat(
         .plus(by)
         .ok_or(Reply::error("ERR increment would produce NaN or Infinity"))?
         .format();
-    hash.insert(state, field, sum.as_bytes())?;
+    hash.update(state, field, sum.as_bytes())?;
     state.save(hash)?;
     Ok(Reply::text(sum))
 }

@@ -1,4 +1,4 @@
-//! The replies and events are those of Redis 7.0.
+//! The replies and events are those of Redis 8.8.
 
 use crate::command::elements::assert_replies;
 
@@ -73,5 +73,32 @@ fn a_scan_checks_its_cursor_then_its_key_then_its_options() {
         ("HSCAN h 0 COUNT 0", "-ERR syntax error"),
         ("HSCAN h 0 MATCH", "-ERR syntax error"),
         ("HSCAN h 0 MATCH a* COUNT 99", "[$0 [$ab $1]]"),
+    ]);
+}
+
+#[test]
+fn fields_get_keep_and_lose_their_deadlines() {
+    assert_replies(&[
+        (
+            "HSETEX h FNX PX 1500 FIELDS 2 a 1 b 2",
+            ":1 | h hset h, h hexpire h",
+        ),
+        ("HSETEX h FXX FIELDS 2 a 1 c 3", ":0"),
+        ("HSET h b 2 c 3", ":1 | h hset h"),
+        ("HINCRBY h a 1", ":2 | h hincrby h"),
+        ("HTTL h FIELDS 3 a b x", "[:2 :-1 :-2]"),
+        (
+            "HEXPIRE h 9 NX FIELDS 4 a b b x",
+            "[:0 :1 :0 :-2] | h hexpire h",
+        ),
+        ("HEXPIRE h 5 GT FIELDS 3 a b c", "[:1 :0 :0] | h hexpire h"),
+        ("HPEXPIRETIME h FIELDS 2 a b", "[:1005000 :1009000]"),
+        ("HGETEX h PERSIST FIELDS 1 a", "[$2] | h hpersist h"),
+        ("HPERSIST h FIELDS 2 a x", "[:-1 :-2]"),
+        ("HEXPIREAT h 1 FIELDS 2 a a", "[:2 :-2] | h hdel h"),
+        (
+            "HGETDEL h FIELDS 3 b b c",
+            "[$2 $-1 $3] | h hdel h, g del h",
+        ),
     ]);
 }

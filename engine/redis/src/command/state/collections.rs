@@ -84,12 +84,11 @@ impl State<'_> {
             Some(value) if value.of != C::TYPE => return Err(Reply::WRONG_TYPE.into()),
             Some(value) => {
                 (target.origin, target.deadline_ms) = (Origin::Found, value.deadline_ms);
-                let stored = value.into_collection();
-                target.read = Some(Replaced {
-                    deadline_ms: target.deadline_ms,
-                    collection: stored.id(),
-                });
-                C::open(context, stored)?
+                target.read = Some(Replaced::of(&value));
+                let mut collection = C::open(context, value.into_collection())?;
+                let expiring = collection.hide_expired(self, self.scope.now_ms)?;
+                self.reads.depend_on(expiring.has_expired, expiring.next_ms);
+                collection
             }
         };
         Ok(Open { collection, target })

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::State;
 use crate::collection::Home;
-use crate::command::keyspace::{census_key, deadlines_of, keys_of, nodes_of, split_key};
+use crate::command::keyspace::{
+    census_key, deadlines_of, field_deadlines_of, keys_of, nodes_of, split_key,
+};
 use crate::command::{Census, Command, Reply, events, pattern};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Counts};
@@ -33,7 +35,7 @@ impl State<'_> {
 
     /// An id that no large collection of the range has.
     pub(super) fn new_id(&mut self, range: u16) -> Result<u64, Halt> {
-        self.has_new_ids = true;
+        self.ends_blind_writes = true;
         Ok(self
             .change_census(range, |census| census.last_id += 1)?
             .last_id)
@@ -124,6 +126,10 @@ impl State<'_> {
                 Some(database) => {
                     home.database = database;
                     self.delete_between(&keys_of(home).0, &deadlines_of(home).1);
+                    if census.has_field_deadlines(database) {
+                        let (start, end) = field_deadlines_of(home);
+                        self.delete_between(&start, &end);
+                    }
                     if census.last_id > 0 {
                         self.delete_between(&nodes_of(home).0, &nodes_of(home).1);
                     }

@@ -8,7 +8,8 @@ mod builds;
 mod collections;
 mod databases;
 mod deadlines;
-
+mod eviction;
+mod field_deadlines;
 mod meter;
 mod removals;
 mod steps;
@@ -95,10 +96,21 @@ impl Scope {
 pub struct Reads {
     pub hits: u64,
     pub misses: u64,
-    /// When the first of the keys that were found expires.
+    /// When the first of the keys or fields that were found expires.
     pub first_deadline_ms: Option<u64>,
-    /// Whether a key was not found only because it has expired.
+    /// Whether a key or field was not found only because it has expired.
     pub has_expired: bool,
+}
+
+impl Reads {
+    #[inline]
+    fn depend_on(&mut self, has_expired: bool, deadline_ms: Option<u64>) {
+        self.has_expired |= has_expired;
+        if let Some(deadline_ms @ 1..) = deadline_ms {
+            self.first_deadline_ms =
+                Some(deadline_ms.min(self.first_deadline_ms.unwrap_or(u64::MAX)));
+        }
+    }
 }
 
 /// See the module. Reads see the writes made through the same state. Every error is to be handed on: `?` does.
@@ -115,8 +127,8 @@ pub struct State<'a> {
     meter: Meter,
     /// The size of the commands for the AOF, whether or not it is on.
     journal_bytes: u64,
-    /// Whether a collection has become large.
-    pub(super) has_new_ids: bool,
+    /// Whether a range may have ceased to be [plain](super::Census::is_plain).
+    pub(super) ends_blind_writes: bool,
     pub(super) tally: Tally,
     pub reads: Reads,
     /// The readers of the replies that were left to be read in pages: see [`Reply::Paged`](super::Reply::Paged).
@@ -146,7 +158,7 @@ impl<'a> State<'a> {
             database: 0,
             row: None,
             saved_bytes: 0,
-            has_new_ids: false,
+            ends_blind_writes: false,
             tally: Tally::default(),
             reads: Reads::default(),
             pagers: Vec::new(),
@@ -243,14 +255,10 @@ impl<'a> State<'a> {
     fn note_read(&mut self, deadline_ms: Option<u64>) -> bool {
         let alive = deadline_ms.filter(|&deadline_ms| is_alive(deadline_ms, self.scope.now_ms));
         let reads = &mut self.reads;
-        reads.has_expired |= alive != deadline_ms;
+        reads.depend_on(alive != deadline_ms, alive);
         match alive {
             Some(_) => reads.hits += 1,
             None => reads.misses += 1,
-        }
-        if let Some(deadline_ms @ 1..) = alive {
-            let first_ms = reads.first_deadline_ms.unwrap_or(u64::MAX);
-            reads.first_deadline_ms = Some(first_ms.min(deadline_ms));
         }
         alive.is_some()
     }
@@ -267,6 +275,12 @@ impl<'a> State<'a> {
             range: ranges.start,
             database,
         }
+    }
+
+    /// Has one halt load the records of all these keys.
+    fn prefetch_keys<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) -> Result<(), Halt> {
+        let mut places = keys.map(|key| internal_key(self.home(key), key).to_vec().into());
+        self.below.prefetch(&mut places, self.meter.limit())
     }
 
     fn record(&self, place: &[u8]) -> Result<Option<(Bytes, db::Meta)>, Halt> {

@@ -9,7 +9,9 @@ use trilith_store::halt::Halt;
 use super::collections::Origin;
 use super::{Meta, Open, State, Stop};
 use crate::archive::rdb::{Piece, stream};
-use crate::collection::{Collection, Draft, Limits, Nodes, Page, ReadPages, Saved, Stream};
+use crate::collection::{
+    self, Collection, Draft, Limits, Nodes, Page, ReadPages, Saved, Stream, Type,
+};
 use crate::command::Content;
 use crate::command::events::EventKind;
 
@@ -142,6 +144,7 @@ impl State<'_> {
         rest: impl ReadPages + 'static,
     ) -> Result<u64, Stop> {
         let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;
+        let left = self.visible_len(&draft)?;
         if draft.len == 0 {
             let event = self.row.and_then(|row| row.event);
             self.store(
@@ -150,9 +153,19 @@ impl State<'_> {
                 Saved::default(),
                 event.as_slice(),
             )?;
-        } else if draft.len < len {
+        } else if left < len {
             self.link(key, meta.deadline_ms, &draft)?;
         }
-        Ok(len.saturating_sub(draft.len))
+        Ok(len.saturating_sub(left))
+    }
+
+    /// The number of elements that have not expired. A build keeps the others, so that it does not depend on the time.
+    fn visible_len(&self, draft: &Draft) -> Result<u64, Halt> {
+        let (Type::Hash, Some(record)) = (draft.of, &draft.record) else {
+            return Ok(draft.len);
+        };
+        let mut hash = collection::Hash::open(draft.context.clone(), record.clone())?;
+        hash.hide_expired(self, self.scope.now_ms)?;
+        Ok(hash.len())
     }
 }

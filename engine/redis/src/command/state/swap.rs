@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::{State, Stop};
-use crate::command::keyspace::internal_key;
 use crate::command::{Command, Reply};
 use trilith_store::halt::Halt;
 
@@ -30,11 +29,10 @@ impl State<'_> {
         for database in pair {
             self.select(database);
             // A halt for each key would take quadratic time.
-            let mut places = before.iter().filter_map(|key| match key {
-                Reply::Bulk(key) => Some(internal_key(self.home(key), key).to_vec().into()),
+            self.prefetch_keys(before.iter().filter_map(|key| match key {
+                Reply::Bulk(key) => Some(&key[..]),
                 _ => None,
-            });
-            self.below.prefetch(&mut places, self.meter.limit())?;
+            }))?;
             keys.extend(self.matching(b"*", before)?);
         }
         for key in &keys {

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::collection::{SHORT_STRING_BYTES, Stored, Type, detached_in};
+use crate::collection::{SHORT_STRING_BYTES, Stored, Type, detached_in, first_field_deadline};
 use crate::command::Reply;
 use trilith_store::db;
 use trilith_store::halt::Halt;
@@ -31,7 +31,7 @@ impl Value {
         }
     }
 
-    pub(super) fn of_record(
+    pub(in crate::command) fn of_record(
         of: Type,
         Stored { bytes, is_large }: Stored,
         deadline_ms: u64,
@@ -56,6 +56,28 @@ impl Value {
     #[inline]
     pub(super) fn needs_pruning(&self) -> bool {
         self.is_large && matches!(detached_in(&self.bytes), Some((_, true)))
+    }
+
+    /// When the first field expires, if it is a hash; 0 for never.
+    #[inline]
+    pub(in crate::command) fn field_deadline_ms(&self) -> u64 {
+        match self.of {
+            Type::Hash => first_field_deadline(&self.bytes, self.is_large),
+            _ => 0,
+        }
+    }
+
+    /// What the store keeps besides the bytes.
+    #[inline]
+    pub(in crate::command) fn meta(&self) -> db::Meta {
+        let of = match self.field_deadline_ms() {
+            0 => self.of.stored(self.is_large),
+            _ => Type::expiring_hash(self.is_large),
+        };
+        db::Meta {
+            of,
+            deadline_ms: self.deadline_ms,
+        }
     }
 
     /// The id of its nodes, if it has any.
@@ -93,12 +115,15 @@ pub struct Meta {
     pub of: Type,
     /// When it expires, in milliseconds since the Unix epoch; 0 for never.
     pub deadline_ms: u64,
+    /// Whether it is a hash whose fields have deadlines.
+    pub has_field_deadlines: bool,
 }
 
 impl Meta {
     pub(super) fn stored(meta: db::Meta) -> Result<Self, Halt> {
         Ok(Self {
             of: Type::of(meta.of)?.0,
+            has_field_deadlines: Type::has_field_deadlines(meta.of),
             deadline_ms: meta.deadline_ms,
         })
     }

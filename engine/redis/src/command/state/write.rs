@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::meter::EFFECT_COPIES;
 use super::{State, Value, is_alive};
 use crate::archive::aof::encode;
-use crate::collection::{Home, Stored, Type};
+use crate::collection::{Home, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
 use crate::command::keyspace::internal_key;
 use trilith_store::db;
@@ -21,6 +21,18 @@ pub(super) struct Replaced {
     pub deadline_ms: u64,
     /// The id of its nodes, if it was a header.
     pub collection: Option<u64>,
+    pub field_deadline_ms: u64,
+}
+
+impl Replaced {
+    #[inline]
+    pub(super) fn of(value: &Value) -> Self {
+        Self {
+            deadline_ms: value.deadline_ms,
+            collection: value.id(),
+            field_deadline_ms: value.field_deadline_ms(),
+        }
+    }
 }
 
 impl State<'_> {
@@ -157,6 +169,11 @@ impl State<'_> {
             self.move_deadline(home, key, old_ms.unwrap_or(0), new_ms.unwrap_or(0));
             self.count(home, counts_of(new_ms).less(counts_of(old_ms)))?;
         }
+        let old_field_ms = old.map_or(0, |old| old.field_deadline_ms);
+        let new_field_ms = new.as_ref().map_or(0, Value::field_deadline_ms);
+        if old_field_ms != new_field_ms {
+            self.move_field_deadline(home, key, old_field_ms, new_field_ms)?;
+        }
         if new.as_ref().is_some_and(Value::needs_pruning) {
             self.schedule_pruning(home, key)?;
         }
@@ -165,10 +182,7 @@ impl State<'_> {
         }
         match new {
             Some(new) => {
-                let meta = db::Meta {
-                    of: new.of.stored(new.is_large),
-                    deadline_ms: new.deadline_ms,
-                };
+                let meta = new.meta();
                 self.changes.write(&place, Action::Put(new.bytes, meta));
             }
             None if old.is_some() => self.changes.write(&place, Action::Delete),
@@ -183,10 +197,15 @@ impl State<'_> {
             return Ok(None);
         };
         let (_, is_large) = Type::of(meta.of)?;
-        let header = if is_large { self.record(place)? } else { None };
+        if (is_large || Type::has_field_deadlines(meta.of))
+            && let Some((bytes, meta)) = self.record(place)?
+        {
+            return Ok(Some(Replaced::of(&Value::stored(bytes, meta)?)));
+        }
         Ok(Some(Replaced {
             deadline_ms: meta.deadline_ms,
-            collection: header.and_then(|(bytes, _)| Stored { bytes, is_large }.id()),
+            collection: None,
+            field_deadline_ms: 0,
         }))
     }
 

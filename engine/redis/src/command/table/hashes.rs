@@ -1,7 +1,8 @@
 //! The commands on hashes.
 
 use super::prelude::*;
-use crate::command::{elements, hashes};
+use crate::command::elements;
+use crate::command::hashes::{self, expiry, field_args};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
@@ -9,10 +10,20 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key field [field ...]", summary: "Remove fields from a hash. Returns the number of fields removed.", growth: Growth::RemovesByName, ..ROW },
     Spec { name: "hexists", arity: 3, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.0.0", uses: &[ASKED_ABOUT], semantics: 3, complexity: "O(1)", handler: call!(elements::read_one, hashes::hexists),
         arguments: "key field", summary: "Return 1 if a hash contains a field, otherwise 0.", ..ROW },
+    Spec { name: "hexpire", arity: -6, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "7.4.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hexpire, expiry::hexpire),
+        arguments: "key seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", summary: "Set the TTL of hash fields in seconds. Returns for each field 1 if it was set, 2 if the field was deleted at once, 0 if the condition was not met, or -2 if there is no such field.", ..ROW },
+    Spec { name: "hexpireat", arity: -6, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "7.4.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hexpire, expiry::hexpire),
+        arguments: "key unix-seconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", summary: "Same as HEXPIRE, with a Unix time in seconds.", ..ROW },
+    Spec { name: "hexpiretime", arity: -5, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.4.0", semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::hexpiretime::<1000>),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Same as HTTL, as a Unix time in seconds.", ..ROW },
     Spec { name: "hget", arity: 3, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.0.0", semantics: 3, complexity: "O(1)", handler: call!(elements::read_one, hashes::hget),
         arguments: "key field", summary: "Return the value of one field of a hash, or nil if the field does not exist.", ..ROW },
     Spec { name: "hgetall", arity: 2, group: Group::Hash, flags: &[ReadOnly], keys: ONE_KEY, since: "2.0.0", tips: UNORDERED, semantics: 3, complexity: "O(N) for N fields in the hash", handler: call!(elements::read_key, hashes::hgetall),
         arguments: "key", summary: "Return every field of a hash with its value.", growth: Growth::LongReply, ..ROW },
+    Spec { name: "hgetdel", arity: -5, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "8.0.0", uses: &[TAKEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::hgetdel),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Return the values of hash fields and delete the fields.", ..ROW },
+    Spec { name: "hgetex", arity: -5, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "8.0.0", semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hgetex, expiry::hgetex),
+        arguments: "key [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | PERSIST] FIELDS numfields field [field ...]", summary: "Return the values of hash fields, and optionally set or remove their TTL.", ..ROW },
     Spec { name: "hincrby", arity: 4, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", semantics: 3, complexity: "O(1)", handler: call!(hashes::read_hincrby, hashes::hincrby), event: Some(('h', "hincrby")),
         arguments: "key field increment", summary: "Add an amount to the integer stored in a hash field; a missing field counts as 0. Returns the new value.", ..ROW },
     Spec { name: "hincrbyfloat", arity: 4, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.6.0", semantics: 3, complexity: "O(1)", handler: call!(hashes::read_hincrbyfloat, hashes::hincrbyfloat), event: Some(('h', "hincrbyfloat")),
@@ -25,16 +36,30 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key field [field ...]", summary: "Return the values of several fields of a hash, with nil for each missing field.", ..ROW },
     Spec { name: "hmset", arity: -4, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(N) for N fields given", handler: call!(hashes::read_hset, hashes::hmset), event: Some(('h', "hset")),
         arguments: "key field value [field value ...]", summary: "Same as HSET, but returns OK.", ..ROW },
+    Spec { name: "hpersist", arity: -5, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "7.4.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::hpersist),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Remove the TTL of hash fields. Returns for each field 1 if it had one, -1 if not, or -2 if there is no such field.", ..ROW },
+    Spec { name: "hpexpire", arity: -6, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "7.4.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hexpire, expiry::hexpire),
+        arguments: "key milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", summary: "Same as HEXPIRE, in milliseconds.", ..ROW },
+    Spec { name: "hpexpireat", arity: -6, group: Group::Hash, flags: &[Write, Fast], keys: ONE_KEY, since: "7.4.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hexpire, expiry::hexpire),
+        arguments: "key unix-milliseconds [NX | XX | GT | LT] FIELDS numfields field [field ...]", summary: "Same as HEXPIRE, with a Unix time in milliseconds.", ..ROW },
+    Spec { name: "hpexpiretime", arity: -5, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.4.0", semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::hexpiretime::<1>),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Same as HTTL, as a Unix time in milliseconds.", ..ROW },
+    Spec { name: "hpttl", arity: -5, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.4.0", tips: RANDOM, semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::httl::<1>),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Same as HTTL, in milliseconds.", ..ROW },
     Spec { name: "hrandfield", arity: -2, group: Group::Hash, flags: &[ReadOnly], keys: ONE_KEY, since: "6.2.0", tips: RANDOM, semantics: 3, complexity: "O(N) for N fields returned", handler: call!(hashes::read_hrandfield, hashes::hrandfield),
         arguments: "key [count [WITHVALUES]]", summary: "Return randomly chosen fields of a hash. A negative count allows duplicates and is limited to 1,048,576 fields and 512 MiB.", ..ROW },
     Spec { name: "hscan", arity: -3, group: Group::Hash, flags: &[ReadOnly], keys: ONE_KEY, since: "2.8.0", tips: RANDOM, semantics: 3, complexity: "O(COUNT) per call", handler: call!(elements::read_scan, hashes::hscan),
         arguments: "key cursor [MATCH pattern] [COUNT count]", summary: "Iterate over the fields and values of a hash in batches. Start with cursor 0 and stop when 0 is returned.", ..ROW },
     Spec { name: "hset", arity: -4, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(N) for N fields given", handler: call!(hashes::read_hset, hashes::hset), event: Some(('h', "hset")),
         arguments: "key field value [field value ...]", summary: "Add or update fields of a hash. Returns the number of new fields.", ..ROW },
+    Spec { name: "hsetex", arity: -6, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "8.0.0", uses: &[CHANGED_UNSEEN], semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_hsetex, expiry::hsetex),
+        arguments: "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL] FIELDS numfields field value [field value ...]", summary: "Set hash fields together with their TTL. FNX requires that none of them exists, and FXX that all do. Returns 1 if they were set, otherwise 0.", ..ROW },
     Spec { name: "hsetnx", arity: 4, group: Group::Hash, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", uses: &[EXTENDED], semantics: 3, complexity: "O(1)", handler: call!(elements::read_three, hashes::hsetnx), event: Some(('h', "hset")),
         arguments: "key field value", summary: "Add a field to a hash unless it already exists. Returns 1 if it was added, otherwise 0.", ..ROW },
     Spec { name: "hstrlen", arity: 3, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "3.2.0", uses: &[ASKED_ABOUT], semantics: 3, complexity: "O(1)", handler: call!(elements::read_one, hashes::hstrlen),
         arguments: "key field", summary: "Return the length in bytes of a hash field's value.", ..ROW },
+    Spec { name: "httl", arity: -5, group: Group::Hash, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "7.4.0", tips: RANDOM, semantics: 4, complexity: "O(N log M) for N fields given and M fields with a TTL", handler: call!(field_args::read_fields, expiry::httl::<1000>),
+        arguments: "key FIELDS numfields field [field ...]", summary: "Return the remaining TTL of hash fields in seconds: -1 for a field without a TTL, and -2 for a missing one.", ..ROW },
     Spec { name: "hvals", arity: 2, group: Group::Hash, flags: &[ReadOnly], keys: ONE_KEY, since: "2.0.0", tips: UNORDERED, semantics: 3, complexity: "O(N) for N fields in the hash", handler: call!(elements::read_key, hashes::hvals),
         arguments: "key", summary: "List the values of a hash.", growth: Growth::LongReply, ..ROW },
 ];

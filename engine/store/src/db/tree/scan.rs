@@ -205,6 +205,16 @@ impl<S: Storage, R: Runtime, L> Scan<S, R, L> {
         self.visible.record().deadline_ms
     }
 
+    /// The length of the value of the key that was returned last, which does not have to be fetched for this.
+    #[doc(hidden)]
+    pub fn value_len(&self) -> Result<u64> {
+        let record = self.visible.record();
+        Ok(match record.kind.is_separated() {
+            true => ValueRef::decode_in(record.value, IN_MEMTABLE)?.len,
+            false => record.value.len() as u64,
+        })
+    }
+
     /// The type of the value that was returned last.
     #[doc(hidden)]
     pub fn value_type(&self) -> ValueType {

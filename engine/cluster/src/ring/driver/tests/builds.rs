@@ -33,7 +33,7 @@ impl Cluster {
             .unwrap();
         let mut values = BTreeSet::new();
         while let Some((key, _)) = self.runtime.block_on(records.next()).unwrap() {
-            assert!(!matches!(key[2], 33 | 34), "a note is left");
+            assert!(!matches!(key[2], 33 | 34 | 48..64), "a note is left");
             values.extend(NodeKey::of(key).map(|key| (key.home, key.collection)));
         }
         values.len()

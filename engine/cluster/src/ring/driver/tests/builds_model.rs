@@ -133,7 +133,7 @@ fn walk(mut cluster: Cluster, seed: u64) {
     assert_eq!(cluster.values_with_nodes(place), 0);
 }
 
-fn restore_command(key: &str, dumped: bytes::Bytes) -> Command {
+pub(super) fn restore_command(key: &str, dumped: bytes::Bytes) -> Command {
     let mut words = [
         "RESTORE".into(),
         key.to_owned().into(),

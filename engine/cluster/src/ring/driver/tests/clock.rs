@@ -6,7 +6,7 @@ const HOUR_MS: i64 = 3_600_000;
 const YEAR_MS: i64 = 365 * 24 * HOUR_MS;
 
 impl Cluster {
-    fn step_clocks(&self, places: impl IntoIterator<Item = usize>, by_ms: i64) {
+    pub(super) fn step_clocks(&self, places: impl IntoIterator<Item = usize>, by_ms: i64) {
         for place in places {
             self.machines[place].process.skew_wall(by_ms);
         }

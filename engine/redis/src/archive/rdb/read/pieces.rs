@@ -49,12 +49,12 @@ impl<R: storage::Reader> Pieces<'_, R> {
         Ok(None)
     }
 
-    /// The elements of the last piece that have deadlines of their own.
+    /// The members of the last piece that have deadlines of their own.
     pub fn deadlines(&self) -> &[ElementDeadline] {
         self.decoder.as_ref().map_or(&[], Decoder::deadlines)
     }
 
-    /// Whether a field or a member so far had a deadline of its own, as since Redis 7.4. Pieces lack these.
+    /// Whether a set's member so far had a deadline of its own. Pieces lack these.
     pub fn has_deadlines(&self) -> bool {
         self.decoder.as_ref().is_some_and(Decoder::has_deadlines)
     }

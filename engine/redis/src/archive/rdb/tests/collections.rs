@@ -83,8 +83,8 @@ fn values() -> Vec<(u8, Vec<u8>, &'static str)> {
         (20, listpack("a 1"), "SADD k a 1"),
         (22, b"\x01\0\x01f\x01v".into(), "HSET k f v"),
         (23, listpack("f v 0"), "HSET k f v"),
-        (24, earliest(b"\x02\x01\x01f\x01v\0\x01g\x01w"), "HSET k f v g w !"),
-        (25, earliest(&listpack("f v 99 g w 0")), "HSET k f v g w !"),
+        (24, earliest(b"\x02\x01\x01f\x01v\0\x01g\x01w"), "HSET k f v g w HPEXPIREAT k 70368744177663 FIELDS 1 f"),
+        (25, earliest(&listpack("f v 99 g w 0")), "HSET k f v g w HPEXPIREAT k 99 FIELDS 1 f"),
         (30, listpack("3 v w"), "HSET k f v g w"),
         (32, b"\x03\x01v\x01w".into(), "HSET k f v g w"),
         (34, earliest(&listpack("a 99 b 0")), "SADD k a b !"),
@@ -103,7 +103,10 @@ fn every_encoding_is_decoded_however_its_bytes_arrive() {
             );
         }
     }
-    for (deadline, expected) in [([0xff; 8], "HSET k f v"), ([1; 8], "HSET k f v !")] {
+    for (deadline, expected) in [
+        ([0xff; 8], "HSET k f v"),
+        ([1; 8], "HSET k f v HPEXPIREAT k 70368744177663 FIELDS 1 f"),
+    ] {
         let file = [
             b"VALKEY080\x16\x01k\x01\x01f\x01v",
             &deadline[..],
@@ -174,7 +177,7 @@ fn expired_elements_are_removed_in_every_encoding() {
     .concat();
     let (packed, hash, set) = (
         listpack("a v 50 b v 51 c v 0"),
-        "HSET k b v c v",
+        "HSET k b v c v HPEXPIREAT k 51 FIELDS 1 b",
         "SADD k b c",
     );
     for (file, expected) in [
@@ -206,7 +209,10 @@ fn expired_elements_are_removed_in_every_encoding() {
             file.next().await.unwrap();
             let mut pieces = file.pieces();
             let mut piece = pieces.next().await.unwrap().unwrap();
-            assert_eq!(pieces.deadlines().len(), 2);
+            assert_eq!(
+                pieces.deadlines().len(),
+                if expected == set { 2 } else { 0 }
+            );
             piece.remove_expired(pieces.deadlines(), 50);
             assert_eq!(
                 piece.commands(&"k".into()).concat().join(&b' '),

@@ -1,0 +1,173 @@
+//! Evicts keys from the ranges that are led here, in rounds of one entry for each range and database.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith_redis::collection::Home;
+use trilith_redis::command::evict_payload;
+use trilith_store::{Result, Runtime, Storage};
+
+use super::{DELAY_DATA_PERCENT, EvictionPolicy, percent};
+use crate::ring::driver::clients::Op;
+use crate::ring::driver::inner::Inner;
+use crate::ring::store::{Hand, Victim};
+
+/// The most keys that one round evicts, and about the most bytes of their names.
+const MAX_VICTIMS: u64 = 512;
+const MAX_NAME_BYTES: usize = 128 << 10;
+/// A round frees up to this much more than it has to, so that not every write causes one.
+const MAX_HEADROOM_BYTES: u64 = 256 << 10;
+/// The task ends after so many laps in a row without a victim. With a few keys, a lap often samples none.
+const MAX_EMPTY_LAPS: u32 = 64;
+/// Scans from the start of the index of deadlines pass the tombstones of earlier evictions, and get this part of the time.
+const RESCAN_ONE_IN: u64 = 10;
+
+/// Where the search for victims continues.
+pub(super) struct Evictor {
+    pub policy: EvictionPolicy,
+    hand: Hand,
+    /// For `volatile-ttl`: the deadline to continue at, and when to look for earlier ones again.
+    from_ms: u64,
+    rescan_at_ms: u64,
+}
+
+impl Evictor {
+    pub fn new(policy: EvictionPolicy, seed: u64) -> Self {
+        Self {
+            policy,
+            hand: Hand::new(policy.is_volatile(), policy.spares_used(), seed),
+            from_ms: 0,
+            rescan_at_ms: 0,
+        }
+    }
+}
+
+impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// How much this node has to evict, if anything, and the ranges that it leads.
+    ///
+    /// Those keep their share of the limit. Otherwise the leader that notices first would evict for all the others, until
+    /// its own ranges were empty.
+    pub(super) fn excess(&self) -> Option<(u64, Vec<u16>)> {
+        let (limit, total) = (self.eviction.limit().bytes, self.data_bytes());
+        if limit == 0 || total <= limit || !self.can_evict() {
+            return None;
+        }
+        let sizes = self.store.commands().data_size();
+        let held = self
+            .mode
+            .ranges()
+            .filter(|&range| self.is_here(range))
+            .count();
+        let mut led: Vec<u16> = self
+            .led()
+            .into_iter()
+            .filter_map(|range| range.try_into().ok())
+            .collect();
+        led.sort_unstable();
+        let led_bytes: u64 = led.iter().filter_map(|&range| sizes.of_range(range)).sum();
+        let share = limit.saturating_mul(led.len() as u64) / held.max(1) as u64;
+        let bytes = match self.eviction.limit().policy.is_volatile()
+            && total > percent(limit, DELAY_DATA_PERCENT)
+        {
+            // The other leaders may have no keys with a TTL.
+            true => total - limit,
+            false => (total - limit).min(led_bytes.saturating_sub(share)),
+        };
+        (bytes > 0 && led_bytes > 0).then(|| (bytes + (share / 128).min(MAX_HEADROOM_BYTES), led))
+    }
+
+    /// Evicts until there is no excess, or nothing more can be done for now.
+    pub(super) async fn evict(self: &Arc<Self>, evictor: &mut Evictor) -> Result<()> {
+        let mut empty_laps = 0;
+        while let Some((bytes, led)) = self.excess()
+            && self.eviction.limit().policy == evictor.policy
+            && empty_laps < MAX_EMPTY_LAPS
+        {
+            let homes = self.homes_with_candidates(&led, evictor.policy).await?;
+            let mean_bytes = self.data_bytes() / self.store.commands().keys().max(1);
+            let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
+            let victims = self.choose(evictor, &homes, count).await?;
+            if victims.is_empty() && !homes.is_empty() {
+                empty_laps += u32::from(evictor.hand.is_at_start());
+            } else if !victims.is_empty() && self.log_own(entries(victims, bytes)).await {
+                empty_laps = 0;
+            } else {
+                break;
+            }
+            self.runtime.breathe().await;
+        }
+        Ok(())
+    }
+
+    async fn homes_with_candidates(
+        &self,
+        led: &[u16],
+        policy: EvictionPolicy,
+    ) -> Result<Vec<Home>> {
+        let mut homes = Vec::new();
+        for &range in led {
+            let all = self.store.ranges().counts(range.into());
+            for (database, counts) in (0..).zip(self.store.census(range).await?.databases(all)) {
+                let candidates = if policy.is_volatile() {
+                    counts.with_deadline
+                } else {
+                    counts.keys
+                };
+                homes.extend((candidates > 0).then_some(Home { range, database }));
+            }
+        }
+        Ok(homes)
+    }
+
+    async fn choose(
+        &self,
+        evictor: &mut Evictor,
+        homes: &[Home],
+        count: usize,
+    ) -> Result<Vec<Victim>> {
+        if evictor.policy != EvictionPolicy::VolatileTtl {
+            return self
+                .store
+                .sample_victims(homes, &mut evictor.hand, count)
+                .await;
+        }
+        let began_ms = self.now_ms();
+        let from_ms = if began_ms >= evictor.rescan_at_ms {
+            0
+        } else {
+            evictor.from_ms
+        };
+        let victims = self.store.soonest_victims(homes, from_ms, count).await?;
+        if from_ms == 0 {
+            evictor.rescan_at_ms = began_ms + (self.now_ms() - began_ms) * RESCAN_ONE_IN;
+        }
+        // An entry may leave any of its keys.
+        evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
+        Ok(victims)
+    }
+}
+
+/// The entries that evict these keys, or as many of them as have `bytes`. They were counted by their mean size, and may
+/// be much larger.
+fn entries<'a>(victims: Vec<Victim>, bytes: u64) -> Vec<Op<'a>> {
+    let (bytes_each, mut name_bytes) = (bytes.div_ceil(victims.len() as u64), 0);
+    let mut by_home: BTreeMap<Home, Vec<(u64, Bytes)>> = BTreeMap::new();
+    for victim in victims {
+        name_bytes += victim.key.len();
+        by_home
+            .entry(victim.home)
+            .or_default()
+            .push((victim.listed_ms, victim.key));
+        if name_bytes > MAX_NAME_BYTES {
+            break;
+        }
+    }
+    let entry = |(home, keys): (Home, Vec<_>)| {
+        Op::own(
+            home.range.into(),
+            evict_payload(bytes_each * keys.len() as u64, home.database, &keys),
+        )
+    };
+    by_home.into_iter().map(entry).collect()
+}

@@ -1,0 +1,169 @@
+//! The limit on a node's data: how it is measured, and what each policy evicts.
+
+use std::ops::Range;
+
+use super::builds::each;
+use super::*;
+use crate::ring::driver::{DataLimit, EvictionPolicy};
+
+const LIMIT: u64 = 100_000;
+
+impl Cluster {
+    fn limit_data(&self, bytes: u64, policy: EvictionPolicy) {
+        self.nodes()
+            .for_each(|node| node.set_data_limit(DataLimit { bytes, policy }));
+        self.pass(200);
+    }
+
+    /// Runs `form` for each number; `$` is a value of 100 bytes.
+    fn run_each(&self, numbers: Range<u64>, form: &str) -> Vec<Reply> {
+        let form = form.replace('$', &"v".repeat(100));
+        let lines = Vec::from_iter(numbers.map(|number| form.replace('#', &number.to_string())));
+        self.run(0, &Vec::from_iter(lines.iter().map(String::as_str)))
+    }
+
+    fn existing(&self, numbers: Range<u64>, form: &str) -> usize {
+        let replies = self.run_each(numbers, &format!("EXISTS {form}"));
+        replies
+            .iter()
+            .filter(|&reply| *reply == Reply::Int(1))
+            .count()
+    }
+
+    #[track_caller]
+    fn assert_at_limit(&self, limit: u64) {
+        self.pass(1_000);
+        for node in self.nodes() {
+            assert!(
+                (limit / 10 * 9..=limit).contains(&node.data_bytes()),
+                "{}",
+                node.data_bytes()
+            );
+        }
+    }
+}
+
+#[test]
+fn the_size_that_entries_keep_equals_a_new_measurement() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    cluster.use_tiny_limits();
+    cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
+    for line in [
+        "MSET a 1 b 2 c 3",
+        "EXPIRE a 999",
+        &format!("SET long {}", "v".repeat(9_000)),
+        &format!("ZADD z {}", each(0..300, "# m#")),
+        "COPY z copy DB 2",
+        "ZREMRANGEBYRANK z 9 200",
+        "SET b 22; RENAME b d; APPEND d 333",
+        "HSETEX h PX 10 FIELDS 1 f v",
+        "FLUSHDB; SET a 1",
+    ] {
+        cluster.runtime.block_on(cluster.node(0).compact()).unwrap();
+        assert!(!cluster.execute(0, request(line)).is_error(), "{line}");
+        cluster.pass(2_000);
+        let kept = cluster.node(0).data_bytes();
+        cluster.limit_data(0, EvictionPolicy::NoEviction);
+        cluster.limit_data(u64::MAX, EvictionPolicy::NoEviction);
+        assert!(
+            kept > 0 && kept == cluster.node(0).data_bytes(),
+            "{line:.30}"
+        );
+    }
+    cluster.ask(0, "FLUSHALL");
+    assert_eq!(cluster.node(0).data_bytes(), 0);
+}
+
+#[test]
+fn each_policy_evicts_down_to_the_limit_and_volatile_ones_spare_other_keys() {
+    for policy in &EvictionPolicy::ALL[1..] {
+        let cluster = Cluster::founded(BALANCED, 1);
+        cluster.run_each(0..300, "SET plain# $");
+        cluster.run_each(1000..2500, "SET volatile# $ EX #");
+        cluster.limit_data(0, *policy);
+        assert_eq!(cluster.ask(0, "DBSIZE"), Reply::Int(1800));
+        cluster.limit_data(LIMIT, *policy);
+        cluster.assert_at_limit(LIMIT);
+        let commands = cluster.node(0).store().commands();
+        assert_eq!(commands.keys() + commands.evicted(), 1800);
+        assert_eq!(
+            cluster.existing(0..300, "plain#") == 300,
+            policy.name().starts_with("volatile")
+        );
+        if *policy == EvictionPolicy::VolatileTtl {
+            assert_eq!(
+                [1000..2050, 2200..2500].map(|keys| cluster.existing(keys, "volatile#")),
+                [0, 300]
+            );
+        }
+    }
+}
+
+#[test]
+fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    cluster.run_each(0..1000, "SET # $");
+    for policy in [EvictionPolicy::VolatileLru, EvictionPolicy::NoEviction] {
+        cluster.limit_data(LIMIT, policy);
+        assert!(cluster.node(0).is_full() && cluster.existing(0..1000, "#") == 1000);
+    }
+    cluster.run_each(0..500, "DEL #");
+    assert!(!cluster.node(0).is_full());
+}
+
+#[test]
+fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
+    for (limit, per_turn) in [(LIMIT, 50), (2 << 20, 1000)] {
+        let mut cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+        cluster.memory_bytes = 2 << 20;
+        cluster.restart(0);
+        cluster.limit_data(limit, EvictionPolicy::AllKeysLru);
+        cluster.run_each(0..100, "SET hot# $");
+        for turn in 0..50 {
+            cluster.run_each(0..100, "GET hot#");
+            cluster.run_each(turn * per_turn..(turn + 1) * per_turn, "SET cold# $");
+            cluster.pass(50);
+        }
+        cluster.assert_at_limit(limit);
+        // Random eviction would leave about ten.
+        assert!(cluster.existing(0..100, "hot#") >= 90, "{limit}");
+    }
+}
+
+#[test]
+fn a_few_large_keys_are_not_evicted_as_if_they_were_small() {
+    let cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
+    cluster.run_each(
+        0..100,
+        &format!("RPUSH large# {}", "$ ".repeat(100).trim_end()),
+    );
+    cluster.run_each(0..5000, "SET small# v");
+    cluster.limit_data(1_100_000, EvictionPolicy::AllKeysRandom);
+    cluster.assert_at_limit(1_100_000);
+}
+
+#[test]
+fn leaders_share_the_evictions_and_replicas_agree() {
+    let cluster = Cluster::of(3, BALANCED);
+    cluster.run_each(0..2500, "SET # $");
+    cluster.limit_data(LIMIT, EvictionPolicy::AllKeysRandom);
+    cluster.assert_at_limit(LIMIT);
+    let mut by_leader = [0; 3];
+    for range in 0..256 {
+        let size = |place| {
+            cluster
+                .node(place)
+                .store()
+                .commands()
+                .data_size()
+                .of_range(range)
+                .unwrap()
+        };
+        assert!(size(0) == size(1) && size(1) == size(2));
+        by_leader[cluster.leader_of(range.into())] += size(0);
+    }
+    assert!(
+        by_leader.iter().all(|&bytes| bytes > LIMIT / 5),
+        "{by_leader:?}"
+    );
+}

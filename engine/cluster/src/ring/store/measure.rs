@@ -1,0 +1,60 @@
+//! Measures the [size of a range's data](trilith_redis::command::DataSize) with a scan of its keys.
+
+use trilith_redis::collection::{Home, Type};
+use trilith_redis::command::{DATABASES, key_size, keys_of, stored_size};
+use trilith_store::db::{Pin, Range};
+use trilith_store::{Result, Runtime, Storage};
+
+use super::RangeStore;
+
+/// The scan reports what it has found, and yields, after this many records.
+const RECORDS_PER_STEP: u64 = 1024;
+
+impl<S: Storage, R: Runtime> RangeStore<S, R> {
+    /// Measures a range. Only one task at a time may do so.
+    ///
+    /// # Errors
+    /// Those of storage.
+    pub async fn measure(&self, range: u16) -> Result<()> {
+        let sizes = self.commands().data_size();
+        let pin = {
+            let _applying = self.ranges().begin_apply().await?;
+            sizes.begin(range);
+            self.ranges().pin()
+        };
+        for database in 0..DATABASES {
+            let measured = self.measure_database(&pin, Home { range, database }).await;
+            measured.inspect_err(|_| sizes.forget(range))?;
+        }
+        Ok(())
+    }
+
+    async fn measure_database(&self, pin: &Pin<S, R>, home: Home) -> Result<()> {
+        let (sizes, (start, end)) = (self.commands().data_size(), keys_of(home));
+        let mut scan = pin.scan(Range::between(&start, &end))?;
+        let (mut bytes, mut records) = (0, 0_u64);
+        while let Some((_, is_alive)) = scan.next_key().await? {
+            let (key, _) = scan.current();
+            if is_alive && Type::of(scan.value_type())?.1 {
+                bytes += self
+                    .ranges()
+                    .lookups(pin.seq())
+                    .run(|state| stored_size(state, key))
+                    .await?;
+            } else if is_alive {
+                bytes += key_size(key, scan.value_len()?, scan.deadline_ms());
+            }
+            records += 1;
+            if records.is_multiple_of(RECORDS_PER_STEP) {
+                if !sizes.add_scanned(home, std::mem::take(&mut bytes))
+                    || self.ranges().has_stopped()
+                {
+                    break;
+                }
+                self.ranges().context().runtime().breathe().await;
+            }
+        }
+        sizes.add_scanned(home, bytes);
+        Ok(())
+    }
+}

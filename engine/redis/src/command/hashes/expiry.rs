@@ -1,0 +1,210 @@
+//! Commands on the deadlines of hash fields.
+
+use bytes::Bytes;
+use trilith_store::halt::Halt;
+
+use super::field_args::{FieldArgs, Late};
+use crate::archive::rdb::MAX_FIELD_DEADLINE_MS;
+use crate::collection::{Collection, Hash};
+use crate::command::elements::count;
+use crate::command::events::DELETED;
+use crate::command::{Condition, Deadline, EventKind, Expiry, Reply, State, Stop};
+
+const NO_FIELD: Reply = Reply::Int(-2);
+const NO_DEADLINE: Reply = Reply::Int(-1);
+const NOT_MET: Reply = Reply::Int(0);
+const CHANGED: Reply = Reply::Int(1);
+const REMOVED: Reply = Reply::Int(2);
+
+const HSET: EventKind = ('h', "hset");
+const HDEL: EventKind = ('h', "hdel");
+const HEXPIRE: EventKind = ('h', "hexpire");
+const HPERSIST: EventKind = ('h', "hpersist");
+
+/// The deadline that a command states. It may have passed.
+fn deadline_of(args: &FieldArgs<'_>, state: &State<'_>) -> Result<Option<u64>, Reply> {
+    let deadline_ms = match args.expiry {
+        Some(Expiry::Set(Deadline::In(ms))) => state.now_ms().saturating_add_signed(ms),
+        Some(Expiry::Set(Deadline::At(ms))) => ms.unsigned_abs(),
+        _ => return Ok(None),
+    };
+    match deadline_ms {
+        ..=MAX_FIELD_DEADLINE_MS => Ok(Some(deadline_ms)),
+        _ => Err(Reply::invalid_expire(args.command)),
+    }
+}
+
+/// Gives the fields a deadline, or removes them if it has passed. Returns the event, and the result for each field.
+fn expire(
+    hash: &mut Hash,
+    args: &FieldArgs<'_>,
+    deadline_ms: u64,
+    state: &State<'_>,
+) -> Result<(EventKind, Vec<Reply>), Halt> {
+    let (has_passed, mut results) = (deadline_ms <= state.now_ms(), Vec::new());
+    let mut accepts = |before: Option<u64>| {
+        let is_met = before.map(|before_ms| args.condition.allows(before_ms, deadline_ms));
+        results.push(match is_met {
+            None => NO_FIELD,
+            Some(false) => NOT_MET,
+            Some(true) if has_passed => REMOVED,
+            Some(true) => CHANGED,
+        });
+        is_met == Some(true)
+    };
+    if !has_passed {
+        hash.set_deadlines(state, args.fields(), deadline_ms, accepts)?;
+        return Ok((HEXPIRE, results));
+    }
+    for field in args.fields() {
+        if accepts(hash.deadline(state, field)?) {
+            hash.remove(state, field)?;
+        }
+    }
+    Ok((HDEL, results))
+}
+
+pub(in crate::command) fn hexpire(
+    (key, args): Late<'_, FieldArgs<'_>>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (mut hash, args) = (state.open::<Hash>(key)?, args?);
+    let deadline_ms = deadline_of(&args, state)?.ok_or(Reply::SYNTAX)?;
+    hash.prefetch_writes(state, args.fields())?;
+    let (event, results) = expire(&mut hash, &args, deadline_ms, state)?;
+    state.save_as(hash, &[event])?;
+    Ok(Reply::Array(results))
+}
+
+pub(in crate::command) fn hpersist(
+    (key, fields): Late<'_, &[Bytes]>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (mut hash, fields) = (state.open::<Hash>(key)?, fields?);
+    hash.prefetch_writes(state, fields)?;
+    let mut results = Vec::with_capacity(fields.len());
+    hash.set_deadlines(state, fields.iter(), 0, |before| {
+        results.push(describe(before, |_| CHANGED));
+        before > Some(0)
+    })?;
+    state.save_as(hash, &[HPERSIST])?;
+    Ok(Reply::Array(results))
+}
+
+fn describe(deadline: Option<u64>, reply: impl FnOnce(u64) -> Reply) -> Reply {
+    match deadline {
+        None => NO_FIELD,
+        Some(0) => NO_DEADLINE,
+        Some(deadline_ms) => reply(deadline_ms),
+    }
+}
+
+pub(in crate::command) fn httl<const UNIT_MS: u64>(
+    args: Late<'_, &[Bytes]>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    deadlines(args, state.now_ms(), UNIT_MS, state)
+}
+
+pub(in crate::command) fn hexpiretime<const UNIT_MS: u64>(
+    args: Late<'_, &[Bytes]>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    deadlines(args, 0, UNIT_MS, state)
+}
+
+fn deadlines(
+    (key, fields): Late<'_, &[Bytes]>,
+    since_ms: u64,
+    unit_ms: u64,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (hash, fields) = (state.open::<Hash>(key)?, fields?);
+    hash.prefetch(state, fields)?;
+    let mut results = Vec::with_capacity(fields.len());
+    for field in fields {
+        let in_units = |deadline_ms: u64| count((deadline_ms - since_ms).div_ceil(unit_ms));
+        results.push(describe(hash.deadline(state, field)?, in_units));
+    }
+    Ok(Reply::Array(results))
+}
+
+pub(in crate::command) fn hgetdel(
+    (key, fields): Late<'_, &[Bytes]>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (mut hash, fields) = (state.open::<Hash>(key)?, fields?);
+    let values = values_of(&mut hash, fields, true, state)?;
+    state.save_as(hash, &[HDEL])?;
+    Ok(values)
+}
+
+pub(in crate::command) fn hgetex(
+    (key, args): Late<'_, FieldArgs<'_>>,
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (mut hash, args) = (state.open::<Hash>(key)?, args?);
+    let deadline = deadline_of(&args, state)?;
+    let has_passed = deadline.is_some_and(|deadline_ms| deadline_ms <= state.now_ms());
+    let values = values_of(&mut hash, args.words, has_passed, state)?;
+    if let Some(deadline_ms) = deadline {
+        let (event, _) = expire(&mut hash, &args, deadline_ms, state)?;
+        state.save_as(hash, &[event])?;
+    } else if args.expiry.is_some() {
+        hash.set_deadlines(state, args.fields(), 0, |before| before > Some(0))?;
+        state.save_as(hash, &[HPERSIST])?;
+    }
+    Ok(values)
+}
+
+fn values_of(
+    hash: &mut Hash,
+    fields: &[Bytes],
+    removes: bool,
+    state: &State<'_>,
+) -> Result<Reply, Halt> {
+    hash.prefetch_writes(state, fields)?;
+    let mut values = Vec::with_capacity(fields.len());
+    for field in fields {
+        values.push(hash.get(state, field)?.map_or(Reply::Null, Reply::Bulk));
+        if removes {
+            hash.remove(state, field)?;
+        }
+    }
+    Ok(Reply::Array(values))
+}
+
+pub(in crate::command) fn hsetex(
+    (key, args): (&Bytes, FieldArgs<'_>),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    let (deadline, mut hash) = (deadline_of(&args, state)?, state.open::<Hash>(key)?);
+    hash.prefetch_writes(state, args.fields())?;
+    for field in args
+        .fields()
+        .filter(|_| args.if_fields != Condition::Always)
+    {
+        if hash.contains(state, field)? != (args.if_fields == Condition::Present) {
+            return Ok(NOT_MET);
+        }
+    }
+    for [field, value] in args.words.as_chunks().0 {
+        match args.expiry {
+            Some(Expiry::Keep) => hash.update(state, field, value)?,
+            _ => _ = hash.insert(state, field, value)?,
+        }
+    }
+    let mut events = vec![HSET];
+    if let Some(deadline_ms) = deadline {
+        events.push(expire(&mut hash, &args, deadline_ms, state)?.0);
+    }
+    if hash.exists() || !hash.is_empty() {
+        state.save_as(hash, &events)?;
+    } else {
+        // Redis creates the key and removes it again.
+        for event in [HSET, HDEL, DELETED] {
+            state.notify(key, event, None);
+        }
+    }
+    Ok(CHANGED)
+}

@@ -1,0 +1,39 @@
+//! Eviction and the expiry of hash fields, under all faults.
+
+use super::*;
+use trilith_redis::Mode;
+
+#[test]
+fn only_keys_with_a_ttl_are_evicted_and_replicas_agree() {
+    for (seed, mode) in [
+        (1, Mode::Cluster),
+        (2, Mode::Standalone),
+        (3, Mode::Standalone),
+    ] {
+        let report = keeps_its_promise(Setup {
+            mode,
+            millis: 10_000,
+            field_ttls: mode == Mode::Cluster,
+            max_data: 2_000,
+            ..setup(seed, (3, 2, 2), &FaultKind::ALL)
+        });
+        assert!(report.evicted > 0, "{report:#?}");
+    }
+}
+
+#[test]
+fn fields_of_packed_and_large_hashes_expire_on_time() {
+    for (seed, mode) in [
+        (1, Mode::Standalone),
+        (2, Mode::Cluster),
+        (3, Mode::Cluster),
+    ] {
+        let report = keeps_its_promise(Setup {
+            mode,
+            millis: 10_000,
+            field_ttls: true,
+            ..setup(seed, (3, 2, 2), &FaultKind::ALL)
+        });
+        assert!(report.expired_fields > 0, "{report:#?}");
+    }
+}
