@@ -188,6 +188,9 @@ impl Command {
     pub fn may_read_much(&self) -> bool {
         match self.unwrapped().1 {
             Self::Call(call) => match call.spec().growth {
+                Growth::Searches if call.name() == "xtrim" => {
+                    super::streams::trim::searches(call.arguments())
+                }
                 Growth::Searches | Growth::LongReply => true,
                 Growth::Pops => pop_count(call) > MAX_UNTRIED_POP,
                 _ => false,

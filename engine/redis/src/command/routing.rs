@@ -36,6 +36,7 @@ pub(super) const MADE: KeyUse = used(&["OW", "insert"], false, true);
 pub(super) const REMOVED: KeyUse = used(&["RM", "delete"], false, true);
 pub(super) const TAKEN: KeyUse = used(&["RW", "access", "delete"], true, true);
 pub(super) const SHRUNK: KeyUse = used(&["RW", "delete"], false, true);
+pub(super) const CHANGED_AND_SHRUNK: KeyUse = used(&["RW", "update", "delete"], false, true);
 pub(super) const MERGED_INTO: KeyUse = used(&["RW", "access", "insert"], true, true);
 /// Redis stores what it has computed in the value, which needs no permission to write.
 pub(super) const READ_AND_CACHED: KeyUse = used(&["RW", "access"], true, false);

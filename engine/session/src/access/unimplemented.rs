@@ -15,7 +15,7 @@ const COMMANDS: &str = "
     hotkeys|start hotkeys|stop hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx latency|graph
     migrate module module|help module|list module|load module|loadex module|unload msetex pfdebug pfselftest psync
     replconf replicaof restore-asking script|show slaveof sync trimslots vadd vcard vdim vemb
-    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex
+    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xcfgset
     xidmprecord xnack";
 
 /// All but the first belong to the modules that are distributed with those servers.

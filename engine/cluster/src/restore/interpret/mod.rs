@@ -230,20 +230,5 @@ pub fn as_clients_send_it(command: &mut aof::Command) {
     if command.is("restore-asking") {
         command.args[0] = Bytes::from_static(b"RESTORE");
     }
-    if command.is("xadd") || command.is("xtrim") {
-        remove_trim_limit(&mut command.args);
-    }
-}
-
-/// Redis logs an approximate trim as the exact one that it came to, and leaves a LIMIT in place that it then ignores.
-fn remove_trim_limit(words: &mut Vec<Bytes>) {
-    let mut at = 2;
-    while let [option, next, ..] = words.get(at..).unwrap_or_default() {
-        match &option.to_ascii_lowercase()[..] {
-            b"nomkstream" => at += 1,
-            b"maxlen" | b"minid" if next == "=" => at += 3,
-            b"limit" => drop(words.drain(at..at + 2)),
-            _ => return,
-        }
-    }
+    trilith_redis::archive::rdb::stream::rewrite_logged(&mut command.args);
 }

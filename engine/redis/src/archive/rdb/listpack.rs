@@ -13,6 +13,17 @@ use super::scan::Stop;
 
 const HEADER_BYTES: usize = 6;
 
+/// The form of the length after an element of exactly 2^14 - 1, 2^21 - 1 or 2^28 - 1 bytes. A server accepts the other
+/// form when it loads a stream, and crashes when it reads the element. No encoding suits both.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum BackLength {
+    /// With a leading zero byte, for Redis 7.0.
+    #[default]
+    Padded,
+    /// Without it, for Redis 8.8 and Valkey 9.1.
+    Shortest,
+}
+
 /// An element of a listpack, or of one of the older packed encodings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Element {
@@ -49,11 +60,8 @@ pub(super) fn read(bytes: &Bytes) -> Result<Vec<Element>, Stop> {
     while !cursor.is_at_end_mark() {
         let begin = cursor.at();
         elements.push(element(&mut cursor)?);
-        for expected in back_length(cursor.at() - begin) {
-            if cursor.byte()? != expected {
-                return Err(DAMAGED);
-            }
-        }
+        let len = cursor.at() - begin;
+        skip_back_length(&mut cursor, len)?;
     }
     super::packed::counted(elements, count)
 }
@@ -79,38 +87,67 @@ fn element(cursor: &mut Cursor<'_>) -> Result<Element, Stop> {
     cursor.string(len)
 }
 
-/// The bytes behind an element of `len` bytes: seven bits each, and the eighth set in all but the first.
-fn back_length(len: usize) -> impl Iterator<Item = u8> {
-    // From two bytes on, Redis takes the next width one earlier than the bits require.
-    let width = match len {
-        0..=127 => 1,
-        128..16_383 => 2,
-        16_383..2_097_151 => 3,
-        2_097_151..268_435_455 => 4,
-        _ => 5,
+/// Checks the back-length of an element of `len` bytes, in either form. Only a padded one can begin with zero.
+fn skip_back_length(cursor: &mut Cursor<'_>, len: usize) -> Result<(), Stop> {
+    let first = cursor.byte()?;
+    let form = match first {
+        0 => BackLength::Padded,
+        _ => BackLength::Shortest,
     };
+    let mut expected = back_length(len, form);
+    if expected.next() != Some(first) {
+        return Err(DAMAGED);
+    }
+    for byte in expected {
+        if cursor.byte()? != byte {
+            return Err(DAMAGED);
+        }
+    }
+    Ok(())
+}
+
+/// The bytes after an element of `len` bytes: seven bits each, and the eighth set in all but the first.
+fn back_length(len: usize, form: BackLength) -> impl Iterator<Item = u8> {
+    let is_padded = form == BackLength::Padded && len > 127;
+    let width = (len + usize::from(is_padded)).max(1).ilog2() / 7 + 1;
     (1..=width).map(move |place| {
         let bits = (len >> (7 * (width - place))) as u8 & 0x7f;
         if place == 1 { bits } else { bits | 0x80 }
     })
 }
 
+/// The size of a string of `len` bytes in a listpack.
+pub(super) fn string_bytes(len: usize) -> usize {
+    let element = match len {
+        ..64 => 1 + len,
+        64..4096 => 2 + len,
+        _ => 5 + len,
+    };
+    element + back_length(element, BackLength::Shortest).count()
+}
+
 /// Makes a listpack of less than 4 GiB.
 pub(crate) struct Builder {
     bytes: Vec<u8>,
     count: u16,
+    form: BackLength,
 }
 
 impl Default for Builder {
     fn default() -> Self {
-        Self {
-            bytes: vec![0; HEADER_BYTES],
-            count: 0,
-        }
+        Self::new(BackLength::default())
     }
 }
 
 impl Builder {
+    pub(crate) fn new(form: BackLength) -> Self {
+        Self {
+            bytes: vec![0; HEADER_BYTES],
+            count: 0,
+            form,
+        }
+    }
+
     /// Appends a string as it is.
     pub(crate) fn string(&mut self, string: &[u8]) {
         match string.len() {
@@ -141,7 +178,8 @@ impl Builder {
     fn push(&mut self, head: &[u8], body: &[u8]) {
         self.bytes.extend_from_slice(head);
         self.bytes.extend_from_slice(body);
-        self.bytes.extend(back_length(head.len() + body.len()));
+        self.bytes
+            .extend(back_length(head.len() + body.len(), self.form));
         self.count = self.count.saturating_add(1);
     }
 
@@ -173,6 +211,22 @@ mod tests {
             expected.push(Element::String(vec![END; len].into()));
         }
         assert_eq!(read(&builder.finish().into()), Ok(expected));
+    }
+
+    #[test]
+    fn both_forms_of_a_back_length_are_read() {
+        for (len, form, end) in [
+            (16_378, BackLength::Padded, &b"x\0\xff\xff\xff"[..]),
+            (16_378, BackLength::Shortest, b"x\x7f\xff\xff"),
+            (2_097_146, BackLength::Padded, b"x\0\xff\xff\xff\xff"),
+            (2_097_146, BackLength::Shortest, b"x\x7f\xff\xff\xff"),
+        ] {
+            let (mut builder, string) = (Builder::new(form), vec![b'x'; len]);
+            builder.string(&string);
+            let pack = builder.finish();
+            assert!(pack.ends_with(end), "{len} {form:?}");
+            assert!(read(&pack.into()) == Ok(vec![Element::String(string.into())]));
+        }
     }
 
     #[test]

@@ -3,12 +3,9 @@
 use super::super::{Collection, Damaged, Nodes, page_len};
 use super::{Consumer, Group, Stream};
 use crate::archive::rdb::put_length;
-use crate::archive::rdb::stream::encode;
+use crate::archive::rdb::stream::{BackLength, MAX_BLOCK_BYTES, MAX_BLOCK_ENTRIES, encode};
 use trilith_store::halt::Halt;
 
-/// Redis's default bounds for a listpack of a stream.
-const LISTPACK_ENTRIES_MAX: u64 = 100;
-const LISTPACK_BYTES: u64 = 4096;
 /// The most pending entries in a part.
 const PART_PENDING: u64 = 1000;
 
@@ -27,6 +24,8 @@ enum Next {
 /// The position of a dump in a stream that does not change.
 #[derive(Default)]
 pub struct Dump {
+    /// The form that the server which loads the dump requires.
+    pub back_length: BackLength,
     next: Next,
     group: Group,
     groups_begun: u64,
@@ -47,7 +46,7 @@ impl Dump {
                 put_length(out, stream.len().div_ceil(listpack_len(stream)));
                 Next::Entries(0)
             }
-            Next::Entries(rank) => entries(stream, nodes, rank, out)?,
+            Next::Entries(rank) => entries(stream, nodes, rank, self.back_length, out)?,
             Next::Group if self.groups_begun == stream.groups_len() => return Ok(false),
             Next::Group => self.begin_group(stream, nodes, out)?,
             Next::Pending(rank) if rank < self.group.pending_len() => {
@@ -100,18 +99,24 @@ impl Dump {
         let mut found = stream.consumers(nodes, &self.group, rank..rank + 1)?;
         self.consumer = found.pop().ok_or(Damaged)?;
         self.consumers_begun += 1;
-        encode::consumer(out, &self.consumer.name, self.consumer.seen_ms);
+        encode::consumer(out, &self.consumer.name, self.consumer.activity.seen_ms);
         put_length(out, self.consumer.pending_len());
         Ok(Next::Owned(0))
     }
 }
 
 /// Appends some listpacks, and after the last of them the counters.
-fn entries(stream: &Stream, nodes: &dyn Nodes, rank: u64, out: &mut Vec<u8>) -> Result<Next, Halt> {
+fn entries(
+    stream: &Stream,
+    nodes: &dyn Nodes,
+    rank: u64,
+    form: BackLength,
+    out: &mut Vec<u8>,
+) -> Result<Next, Halt> {
     let len = listpack_len(stream);
     let end = rank + page_len(stream.bytes(), stream.len()).next_multiple_of(len);
     for entries in stream.range(nodes, rank..end)?.chunks(len as usize) {
-        encode::listpack(out, entries);
+        encode::listpack(out, entries, form);
     }
     if end < stream.len() {
         return Ok(Next::Entries(end));
@@ -123,6 +128,6 @@ fn entries(stream: &Stream, nodes: &dyn Nodes, rank: u64, out: &mut Vec<u8>) -> 
 
 /// The number of entries in a listpack. It follows from their mean size, as the number of listpacks is written first.
 fn listpack_len(stream: &Stream) -> u64 {
-    let fitting = stream.len().saturating_mul(LISTPACK_BYTES) / stream.bytes().max(1);
-    fitting.clamp(1, LISTPACK_ENTRIES_MAX)
+    let fitting = stream.len().saturating_mul(MAX_BLOCK_BYTES) / stream.bytes().max(1);
+    fitting.clamp(1, MAX_BLOCK_ENTRIES)
 }

@@ -60,6 +60,7 @@ impl Stream {
         }
         self.free(nodes, group.consumers)?;
         self.free(nodes, group.pending)?;
+        self.free(nodes, group.idle.tree)?;
         self.groups.remove(nodes, &mut self.buffer, &group.name)?;
         self.journal(nodes, |key| {
             [commands::xgroup("DESTROY", key, &group.name, [])]
@@ -83,9 +84,13 @@ impl Stream {
 
     /// The position of a group after it has read `id`, the first entry after `position`.
     pub fn advance(&self, position: Position, id: Id) -> Position {
+        let has_skipped = match self.is_legacy() {
+            true => self.has_gaps_from(id),
+            false => position.last_id < self.first_id || self.has_gaps_from(position.last_id),
+        };
         let entries_read = match position.entries_read {
-            Some(read) if !self.has_gaps_from(id) => Some(read.saturating_add(1)),
-            _ => self.counters.added_up_to(id, self.first_id, self.len()),
+            Some(read) if !has_skipped => Some(read.saturating_add(1)),
+            _ => self.added_up_to(id),
         };
         Position {
             last_id: id,
@@ -93,17 +98,23 @@ impl Stream {
         }
     }
 
-    /// The number of entries after a position, where Redis knows it. Redis goes by the counters alone, so entries that
-    /// were trimmed unread count too.
+    /// The number of entries after a position, where Redis can tell it from the counters.
     pub fn lag(&self, position: Position) -> Option<i64> {
-        let added = self.counters.entries_added;
+        if self.is_empty() || position.last_id.max(self.counters.max_deleted_id) < self.first_id {
+            return self.len().try_into().ok();
+        }
         let read = match position.entries_read {
-            Some(read) if added != 0 && !self.has_gaps_from(position.last_id) => read,
-            _ => self
-                .counters
-                .added_up_to(position.last_id, self.first_id, self.len())?,
+            Some(read) if !self.has_gaps_from(position.last_id) => read,
+            _ => self.added_up_to(position.last_id)?,
         };
-        Some(added.saturating_sub(read))
+        Some(self.counters.entries_added.saturating_sub(read))
+    }
+
+    fn added_up_to(&self, id: Id) -> Option<i64> {
+        if id < self.counters.max_deleted_id && !self.is_legacy() {
+            return None;
+        }
+        self.counters.added_up_to(id, self.first_id, self.len())
     }
 
     /// Whether an entry was deleted at or after `id`, other than from the front.
@@ -147,8 +158,14 @@ impl Stream {
     ) -> Result<(), Halt> {
         if consumer.pending_len() == group.pending_len() && !self.buffer.is_legacy() {
             self.free(nodes, std::mem::take(&mut group.pending))?;
+            self.drop_idle_index(nodes, group)?;
         } else {
-            let keys = keys_of(&self.owned(nodes, &consumer, 0..consumer.pending_len())?);
+            let ids = self.owned(nodes, &consumer, 0..consumer.pending_len())?;
+            if group.idle.is_used() {
+                let owned = self.pending_among(nodes, group, &ids)?;
+                self.unindex(nodes, group, &owned)?;
+            }
+            let keys = keys_of(&ids);
             group.pending.remove_all(nodes, &mut self.buffer, &keys)?;
         }
         self.free(nodes, consumer.owned)?;
@@ -184,7 +201,7 @@ impl Stream {
             .insert(nodes, &mut self.buffer, &consumer.name, &consumer.encode())
     }
 
-    fn free(&mut self, nodes: &dyn Nodes, mut tree: Tree) -> Result<(), Halt> {
+    pub(super) fn free(&mut self, nodes: &dyn Nodes, mut tree: Tree) -> Result<(), Halt> {
         tree.remove_range(nodes, &mut self.buffer, 0..tree.len())
     }
 }

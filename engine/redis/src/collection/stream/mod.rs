@@ -3,10 +3,11 @@
 //! ```text
 //! header     counters · first ID · groups · entries
 //! entries    deque: ID -> fields and values
-//! groups     tree: name -> position · pending · consumers
+//! groups     tree: name -> position · pending · consumers · idle
 //! pending    tree: ID -> time · count · consumer's name
-//! consumers  tree: name -> time seen · owned
+//! consumers  tree: name -> time seen · owned · time active
 //! owned      tree: ID -> nothing
+//! idle       tree: time · ID -> nothing
 //! ```
 //!
 //! A nested tree's descriptor lies in its parent's value, so neither the header nor a write grows with the number of
@@ -14,8 +15,10 @@
 
 mod dump;
 mod groups;
+mod idle;
 mod pending;
 mod records;
+mod references;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -24,7 +27,7 @@ use std::ops::{Range, RangeInclusive};
 
 use bytes::Bytes;
 
-pub use crate::archive::rdb::stream::{Counters, Delivery, Entry, Id, Position};
+pub use crate::archive::rdb::stream::{Activity, Counters, Delivery, Entry, Id, Position};
 pub use dump::Dump;
 pub use records::{Consumer, Group, Pending};
 
@@ -94,6 +97,11 @@ impl Collection for Stream {
 }
 
 impl Stream {
+    /// Whether it was opened for a log entry from before semantics 4, which must keep its results.
+    pub fn is_legacy(&self) -> bool {
+        self.buffer.is_legacy()
+    }
+
     /// What it records about its history.
     pub fn counters(&self) -> Counters {
         self.counters
@@ -160,6 +168,21 @@ impl Stream {
         }
     }
 
+    /// Whether there is an entry with this ID.
+    pub fn contains(&self, nodes: &dyn Nodes, id: Id) -> Result<bool, Halt> {
+        Ok(self.entries.rank(nodes, &self.buffer, &id.to_bytes())?.1)
+    }
+
+    /// The IDs of the entries with these ranks.
+    fn ids(&self, nodes: &dyn Nodes, ranks: Range<u64>) -> Result<Vec<Id>, Halt> {
+        let contents = self.entries.contents(nodes, &self.buffer, ranks)?;
+        let pairs = contents.without_long_values().finish(nodes, &self.buffer)?;
+        pairs
+            .iter()
+            .map(|(key, _)| Ok(records::decode_key(key)?))
+            .collect()
+    }
+
     /// Announces that the entries with these IDs are about to be read or removed.
     pub fn prefetch(&self, nodes: &dyn Nodes, ids: &[Id]) -> Result<(), Halt> {
         self.entries.prefetch(nodes, &self.buffer, &keys_of(ids))
@@ -202,8 +225,37 @@ impl Stream {
         Ok(())
     }
 
+    /// Trims the entries in these ascending runs of ranks. Unlike a deletion, that leaves the counters alone.
+    pub fn trim_runs(&mut self, nodes: &dyn Nodes, runs: &[Range<u64>]) -> Result<(), Halt> {
+        let (front, inner) = match runs {
+            [first, rest @ ..] if first.start == 0 => (first.end, rest),
+            _ => (0, runs),
+        };
+        for run in inner.iter().rev() {
+            let ids = self.ids(nodes, run.clone())?.into_iter();
+            self.remove_ranks(nodes, run.clone())?;
+            self.journal(nodes, |key| {
+                [commands::command("XDEL", key, ids.map(Id::text))]
+            })?;
+        }
+        if !inner.is_empty() {
+            let counters = self.counters;
+            self.journal(nodes, |key| commands::reset_max_deleted_id(key, counters))?;
+        }
+        self.trim(nodes, front)
+    }
+
     /// Replaces the counters, which must cover the entries.
     pub fn set_counters(&mut self, nodes: &dyn Nodes, counters: Counters) -> Result<(), Halt> {
+        if counters.last_id < self.counters.last_id && !self.is_legacy() {
+            // Removed IDs can now be added again, and the indexes may have dropped them.
+            for mut group in self.groups(nodes, 0..u64::MAX)? {
+                if group.idle.is_used() {
+                    self.drop_idle_index(nodes, &mut group)?;
+                    self.put_group(nodes, &group)?;
+                }
+            }
+        }
         self.counters = counters;
         self.journal(nodes, |key| commands::set_counters(key, counters))
     }
@@ -222,14 +274,7 @@ impl Stream {
         if self.buffer.is_legacy() {
             return Ok(self.edge(nodes, End::Front)?.map(|entry| entry.id));
         }
-        let keys = self
-            .entries
-            .contents(nodes, &self.buffer, 0..1)?
-            .without_long_values();
-        let first = keys.finish(nodes, &self.buffer)?.pop();
-        Ok(first
-            .map(|(key, _)| records::decode_key(&key))
-            .transpose()?)
+        Ok(self.ids(nodes, 0..1)?.pop())
     }
 
     /// Records a change. `commands` gets the key.

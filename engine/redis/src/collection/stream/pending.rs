@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::super::{Damaged, Nodes};
 use super::records::{decode_all, decode_key};
-use super::{Consumer, Delivery, Group, Id, Pending, Stream, commands, keys_of, ranks_of};
+use super::{
+    Activity, Consumer, Delivery, Group, Id, Pending, Stream, commands, keys_of, ranks_of,
+};
 use trilith_store::halt::Halt;
 
 impl Stream {
@@ -70,22 +72,29 @@ impl Stream {
         Ok(found)
     }
 
-    /// Notes that a consumer was seen, and makes it the owner of `deliveries`, which may be none. Returns whether the
+    /// Records a consumer's activity, and makes it the owner of `deliveries`, which may be none. Returns whether the
     /// consumer had to be created.
     pub fn deliver(
         &mut self,
         nodes: &dyn Nodes,
         group: &mut Group,
         name: &Bytes,
-        seen_ms: u64,
+        mut activity: Activity,
         deliveries: &[Delivery],
     ) -> Result<bool, Halt> {
         let ids: Vec<Id> = deliveries.iter().map(|delivery| delivery.id).collect();
         let mut taken_over = self.pending_among(nodes, group, &ids)?;
+        self.unindex(nodes, group, &taken_over)?;
+        self.index(nodes, group, deliveries)?;
         taken_over.retain(|pending| pending.consumer != name);
         self.disown(nodes, group, &taken_over)?;
 
-        let mut owned = self.consumer(nodes, group, name)?.unwrap_or_default().owned;
+        let before = self.consumer(nodes, group, name)?.unwrap_or_default();
+        activity.active_ms = match self.is_legacy() {
+            true => Some(activity.seen_ms),
+            false => activity.active_ms.or(before.activity.active_ms),
+        };
+        let mut owned = before.owned;
         let keys = keys_of(&ids);
         let value = |index: usize| Pending::encode(&deliveries[index], name);
         group
@@ -94,7 +103,7 @@ impl Stream {
         owned.insert_all(nodes, &mut self.buffer, &keys, &|_| Vec::new())?;
         let consumer = Consumer {
             name: name.clone(),
-            seen_ms,
+            activity,
             owned,
         };
         let is_new = self.put_consumer(nodes, group, &consumer)?;
@@ -128,6 +137,7 @@ impl Stream {
             return Ok(0);
         }
         self.disown(nodes, group, &found)?;
+        self.unindex(nodes, group, &found)?;
         let ids = || found.iter().map(|pending| pending.delivery.id);
         let keys: Vec<_> = ids().map(Id::to_bytes).collect();
         let before = group.pending.len();

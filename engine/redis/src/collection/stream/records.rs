@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use super::super::Damaged;
 use super::super::tree::Tree;
-use super::{Counters, Delivery, Entry, Id, Position};
+use super::idle::IdleIndex;
+use super::{Activity, Counters, Delivery, Entry, Id, Position};
 use crate::collection::Nodes;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
 use trilith_store::halt::Halt;
@@ -23,6 +24,7 @@ pub struct Group {
     pub position: Position,
     pub(super) pending: Tree,
     pub(super) consumers: Tree,
+    pub(super) idle: IdleIndex,
 }
 
 /// A consumer of a group. It becomes stale when the group changes.
@@ -30,8 +32,8 @@ pub struct Group {
 pub struct Consumer {
     /// Its name.
     pub name: Bytes,
-    /// When it last read or claimed, in milliseconds since 1970.
-    pub seen_ms: u64,
+    /// When it was last seen and active.
+    pub activity: Activity,
     pub(super) owned: Tree,
 }
 
@@ -61,6 +63,10 @@ impl Group {
         put_varint(&mut out, self.position.entries_read.unwrap_or(-1) as u64);
         self.pending.encode(&mut out);
         self.consumers.encode(&mut out);
+        if self.idle.is_used() {
+            put_id(&mut out, self.idle.through);
+            self.idle.tree.encode(&mut out);
+        }
         out
     }
 
@@ -74,6 +80,13 @@ impl Group {
             },
             pending: Tree::decode(decoder)?,
             consumers: Tree::decode(decoder)?,
+            idle: match decoder.is_empty() {
+                true => IdleIndex::default(),
+                false => IdleIndex {
+                    through: take_id(decoder)?,
+                    tree: Tree::decode(decoder)?,
+                },
+            },
         })
     }
 }
@@ -86,17 +99,26 @@ impl Consumer {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(24);
-        put_varint(&mut out, self.seen_ms);
+        let Activity { seen_ms, active_ms } = self.activity;
+        put_varint(&mut out, seen_ms);
         self.owned.encode(&mut out);
+        if active_ms != Some(seen_ms) {
+            put_varint(&mut out, active_ms.map_or(0, |ms| ms.saturating_add(1)));
+        }
         out
     }
 
     pub(super) fn decode(name: &Bytes, value: &Bytes) -> Result<Self, Damaged> {
         let decoder = &mut Decoder::new(value);
+        let (seen_ms, owned) = (take_number(decoder)?, Tree::decode(decoder)?);
+        let active_ms = match decoder.is_empty() {
+            true => Some(seen_ms),
+            false => take_number(decoder)?.checked_sub(1),
+        };
         Ok(Self {
             name: name.clone(),
-            seen_ms: take_number(decoder)?,
-            owned: Tree::decode(decoder)?,
+            activity: Activity { seen_ms, active_ms },
+            owned,
         })
     }
 }

@@ -45,11 +45,11 @@ impl Stream {
             Piece::Consumer {
                 group,
                 name,
-                seen_ms,
+                activity,
                 pending,
             } => {
                 let mut group = self.group(nodes, &group)?.ok_or(Damaged)?;
-                self.deliver(nodes, &mut group, &name, seen_ms, &pending)?;
+                self.deliver(nodes, &mut group, &name, activity, &pending)?;
             }
         }
         Ok(())
@@ -116,7 +116,7 @@ impl Stream {
                 let piece = Piece::Consumer {
                     group: group.name,
                     name: owner.name,
-                    seen_ms: owner.seen_ms,
+                    activity: owner.activity,
                     pending: owned.iter().map(|pending| pending.delivery).collect(),
                 };
                 (piece, next)

@@ -38,10 +38,10 @@ impl Records {
             for number in 1..=len {
                 stream.append(nodes, Id::new(number, 0), &[name(0), name(number)])?;
                 stream.create_group(nodes, &name(number), Position::default())?;
-                stream.deliver(nodes, group, &name(number), 5, &[])?;
+                stream.deliver(nodes, group, &name(number), Activity::at(5, true), &[])?;
             }
             let deliveries: Vec<_> = (1..=len).filter(|ms| ms % 3 > 0).map(delivery).collect();
-            stream.deliver(nodes, group, &name(0), 5, &deliveries)
+            stream.deliver(nodes, group, &name(0), Activity::at(5, true), &deliveries)
         });
         records
     }
@@ -102,7 +102,13 @@ fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
         records.change(|stream, nodes, _| stream.append(nodes, Id::MAX, &[name(1), name(2)])),
         records.change(|stream, nodes, _| stream.remove(nodes, Id::new(2000, 0))),
         records.change(|stream, nodes, group| {
-            stream.deliver(nodes, group, &name(7), 6, &[delivery(100)])
+            stream.deliver(
+                nodes,
+                group,
+                &name(7),
+                Activity::at(6, true),
+                &[delivery(100)],
+            )
         }),
         records.change(|stream, nodes, group| stream.acknowledge(nodes, group, &[Id::new(200, 0)])),
     ];
@@ -114,7 +120,14 @@ fn a_write_is_small_among_thousands_of_entries_groups_and_consumers() {
 fn removing_everything_frees_every_node() {
     let mut records = Records::of(500);
     records.change(|stream, nodes, group| {
-        stream.deliver(nodes, group, &name(7), 6, &[delivery(3), delivery(4)])?;
+        stream.deliver(
+            nodes,
+            group,
+            &name(7),
+            Activity::at(6, true),
+            &[delivery(3), delivery(4)],
+        )?;
+        assert_eq!(stream.find_idle(nodes, group, 6, 1)?, [delivery(1)]);
         let consumer = stream.consumer(nodes, group, &name(0))?.unwrap();
         stream.remove_consumer(nodes, group, consumer)?;
         assert_eq!(group.pending_len(), 2);
@@ -151,7 +164,7 @@ fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
         let owner = name(random.below(2));
         records.change(|stream, nodes, group| {
             if random.coin() {
-                stream.deliver(nodes, group, &owner, 5, &batch)?;
+                stream.deliver(nodes, group, &owner, Activity::at(5, true), &batch)?;
                 owners.extend(ids.iter().map(|&id| (id, owner.clone())));
             } else {
                 let removed = ids.iter().filter_map(|id| owners.remove(id)).count();
@@ -174,5 +187,32 @@ fn batches_of_deliveries_and_acknowledgements_agree_with_a_map() {
             );
             Ok(())
         });
+    }
+}
+
+#[test]
+fn a_legacy_entry_keeps_its_records_and_its_count_of_entries_read() {
+    let records = Records::of(9);
+    for (is_legacy, consumer_bytes, entries_read) in [(true, 4, 3), (false, 5, 8)] {
+        let context = Context {
+            is_legacy,
+            ..Context::default()
+        };
+        let mut stream = Stream::open(context, records.header.clone().unwrap()).unwrap();
+        let mut group = stream.group(&records, &GROUP).unwrap().unwrap();
+        stream
+            .deliver(&records, &mut group, &name(1), Activity::at(6, false), &[])
+            .unwrap();
+        let consumer = stream.consumer(&records, &group, &name(1)).unwrap();
+        assert_eq!(consumer.unwrap().encode().len(), consumer_bytes);
+        stream.trim(&records, 7).unwrap();
+        let position = Position {
+            last_id: Id::new(2, 0),
+            entries_read: Some(2),
+        };
+        assert_eq!(
+            stream.advance(position, Id::new(8, 0)).entries_read,
+            Some(entries_read)
+        );
     }
 }

@@ -56,7 +56,7 @@ pub(in crate::command) fn xadd(add: Add<'_>, state: &mut State<'_>) -> Result<Re
     }
     let id = add.id.resolve(stream.counters().last_id, state.now_ms())?;
     stream.append(state, id, add.fields)?;
-    match add.trim.apply(&mut stream, state)? {
+    match add.trim.after_append(&mut stream, add.fields, state)? {
         0 => state.save(stream)?,
         _ => state.save_as(stream, &[('t', "xadd"), ('t', "xtrim")])?,
     }
@@ -68,11 +68,13 @@ pub(in crate::command) struct SetId<'a> {
     last_id: Id,
     entries_added: Option<i64>,
     max_deleted_id: Option<Id>,
+    /// Whether MAXDELETEDID is repeated, as in an AOF or an import: see `archive::rdb::stream::commands`.
+    restores: bool,
 }
 
 pub(in crate::command) fn read_xsetid<'a>(args: &mut Args<'a>) -> Result<SetId<'a>, Reply> {
     let (key, last_id) = (args.word(), ids::exact(args.word())?);
-    let (mut entries_added, mut max_deleted_id) = (None, None);
+    let (mut entries_added, mut max_deleted_id, mut repeats) = (None, None, 0);
     while let Some(word) = args.next_word() {
         if is(word, "entriesadded") {
             let count = args.option_integer()?;
@@ -87,7 +89,8 @@ pub(in crate::command) fn read_xsetid<'a>(args: &mut Args<'a>) -> Result<SetId<'
                     "ERR The ID specified in XSETID is smaller than the provided max_deleted_entry_id",
                 ));
             }
-            max_deleted_id = (id != Id::MIN).then_some(id);
+            max_deleted_id = (id != Id::MIN || max_deleted_id.is_some()).then_some(id);
+            repeats += 1;
         } else {
             return Err(Reply::SYNTAX);
         }
@@ -97,29 +100,36 @@ pub(in crate::command) fn read_xsetid<'a>(args: &mut Args<'a>) -> Result<SetId<'
         last_id,
         entries_added,
         max_deleted_id,
+        restores: repeats > 1,
     })
 }
 
 pub(in crate::command) fn xsetid(set: SetId<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
     let mut stream = open_existing(set.key, state)?;
+    let (old, is_legacy) = (stream.counters(), stream.is_legacy());
+    if set.last_id < old.max_deleted_id && !set.restores && !is_legacy {
+        return Ok(Reply::error(
+            "ERR The ID specified in XSETID is smaller than current max_deleted_entry_id",
+        ));
+    }
     let last = stream.edge(state, End::Back)?;
     if last.is_some_and(|entry| set.last_id < entry.id) {
         return Ok(Reply::error(
             "ERR The ID specified in XSETID is smaller than the target stream top item",
         ));
     }
-    let old = stream.counters();
     let entries_added = set.entries_added.unwrap_or(old.entries_added);
     if entries_added.unsigned_abs() < stream.len() {
         return Ok(Reply::error(
             "ERR The entries_added specified in XSETID is smaller than the target stream length",
         ));
     }
+    let max_deleted_id = set.max_deleted_id.filter(|&id| id != Id::MIN || !is_legacy);
     stream.set_counters(
         state,
         Counters {
             last_id: set.last_id,
-            max_deleted_id: set.max_deleted_id.unwrap_or(old.max_deleted_id),
+            max_deleted_id: max_deleted_id.unwrap_or(old.max_deleted_id),
             entries_added,
         },
     )?;

@@ -11,7 +11,7 @@ use super::super::{Reply, State};
 use super::pending::idle_ms;
 use super::{CONSUMER_CREATED, entry_reply, first, id_reply, ids, open_group, shown};
 use crate::collection::Stream;
-use crate::collection::stream::{Delivery, Entry, Group, Id, Pending, Position};
+use crate::collection::stream::{Activity, Delivery, Entry, Group, Id, Pending, Position};
 
 /// XAUTOCLAIM looks at this many pending entries for each that it may claim.
 const ATTEMPTS_PER_CLAIM: u64 = 10;
@@ -121,8 +121,10 @@ impl Outcome {
         state: &mut State<'_>,
     ) -> Result<(), Stop> {
         stream.acknowledge(state, &mut group, &self.deleted)?;
-        let is_new = !self.claimed.is_empty()
-            && stream.deliver(state, &mut group, consumer, state.now_ms(), &self.claimed)?;
+        let activity = Activity::at(state.now_ms(), !self.claimed.is_empty());
+        let is_seen = !self.claimed.is_empty() || !stream.is_legacy();
+        let is_new =
+            is_seen && stream.deliver(state, &mut group, consumer, activity, &self.claimed)?;
         state.save_as(stream, if is_new { &[CONSUMER_CREATED] } else { &[] })
     }
 }

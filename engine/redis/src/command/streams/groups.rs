@@ -7,7 +7,7 @@ use super::super::state::{Open, Stop};
 use super::super::{Reply, State, elements};
 use super::{CONSUMER_CREATED, Subcall, ids, removals};
 use crate::collection::Stream;
-use crate::collection::stream::{Group, Position};
+use crate::collection::stream::{Activity, Group, Position};
 
 const NO_KEY: Reply = Reply::error(
     "ERR The XGROUP subcommand requires the key to exist. Note that for CREATE you may want to use the MKSTREAM \
@@ -57,9 +57,13 @@ impl Options {
             (_, "setid") => ids::bound(id, 0)?,
             _ => ids::exact(id)?,
         };
+        let max_read = match stream.is_legacy() {
+            true => i64::MAX,
+            false => stream.counters().entries_added,
+        };
         Ok(Position {
             last_id,
-            entries_read: self.entries_read,
+            entries_read: self.entries_read.map(|read| read.min(max_read)),
         })
     }
 }
@@ -121,7 +125,13 @@ fn create_consumer(
     if stream.consumer(state, &group, name)?.is_some() {
         return Ok(Reply::Int(0));
     }
-    stream.deliver(state, &mut group, name, state.now_ms(), &[])?;
+    stream.deliver(
+        state,
+        &mut group,
+        name,
+        Activity::at(state.now_ms(), false),
+        &[],
+    )?;
     Ok(Reply::Int(1))
 }
 

@@ -4,13 +4,14 @@ use super::super::args::is;
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::trim::BLOCK_ENTRIES;
 use super::{Subcall, entry_reply, id_reply, open_existing};
-use crate::collection::stream::{Consumer, Group, Pending};
+use crate::archive::rdb::stream::MAX_BLOCK_ENTRIES;
+use crate::collection::stream::{Activity, Consumer, Group, Pending};
 use crate::collection::{Collection, End, Stream};
 
 /// The most entries, and pending entries of each list, that FULL shows without a COUNT.
 const DEFAULT_COUNT: u64 = 10;
+const NEVER: Reply = Reply::Int(-1);
 
 type Field = (&'static str, Reply);
 
@@ -40,11 +41,13 @@ struct Info<'a, 's> {
 impl Info<'_, '_> {
     fn consumers(&self, group: &Group) -> Result<Reply, Stop> {
         self.each_consumer(group, |consumer| {
-            let idle_ms = self.state.now_ms().saturating_sub(consumer.seen_ms);
+            let Activity { seen_ms, active_ms } = consumer.activity;
+            let since = |ms| elements::count(self.state.now_ms().saturating_sub(ms));
             Ok(map([
                 ("name", Reply::Bulk(consumer.name.clone())),
                 ("pending", elements::count(consumer.pending_len())),
-                ("idle", elements::count(idle_ms)),
+                ("idle", since(seen_ms)),
+                ("inactive", active_ms.map_or(NEVER, since)),
             ]))
         })
     }
@@ -81,9 +84,11 @@ impl Info<'_, '_> {
 
     fn full_group(&self, group: &Group, count: u64) -> Result<Reply, Stop> {
         let consumers = self.each_consumer(group, |consumer| {
+            let Activity { seen_ms, active_ms } = consumer.activity;
             Ok(map([
                 ("name", Reply::Bulk(consumer.name.clone())),
-                ("seen-time", elements::count(consumer.seen_ms)),
+                ("seen-time", elements::count(seen_ms)),
+                ("active-time", active_ms.map_or(NEVER, elements::count)),
                 ("pel-count", elements::count(consumer.pending_len())),
                 ("pending", self.pending(group, Some(consumer), count)?),
             ]))
@@ -117,7 +122,7 @@ impl Info<'_, '_> {
     fn counters(&self) -> Vec<Field> {
         let counters = self.stream.counters();
         // There is no radix tree. Clients expect its fields, so they get an estimate of Redis's.
-        let blocks = self.stream.len().div_ceil(BLOCK_ENTRIES);
+        let blocks = self.stream.len().div_ceil(MAX_BLOCK_ENTRIES);
         vec![
             ("length", elements::count(self.stream.len())),
             ("radix-tree-keys", elements::count(blocks)),

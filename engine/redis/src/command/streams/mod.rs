@@ -5,6 +5,8 @@
 
 pub(super) mod add;
 pub(super) mod claim;
+pub(super) mod delete;
+mod deliver;
 pub(super) mod groups;
 mod ids;
 pub(super) mod info;
@@ -28,6 +30,17 @@ use crate::collection::Stream;
 use crate::collection::stream::{Entry, Group, Id};
 
 const CONSUMER_CREATED: (char, &str) = ('t', "xgroup-createconsumer");
+
+/// Rejects an option that came with semantics 4 in an older log entry. Members that do not know it reject it too.
+fn check_upgraded(stream: &Stream, option: &str) -> Result<(), Reply> {
+    if !stream.is_legacy() {
+        return Ok(());
+    }
+    let text = format!(
+        "ERR cannot use {option} until every node of the cluster is upgraded; nothing was written"
+    );
+    Err(Reply::Error(text.into()))
+}
 
 /// A subcommand of XGROUP or XINFO.
 pub(super) struct Subcall<'a> {

@@ -29,6 +29,14 @@ pub(in crate::command) fn xack(
     removals::pending((key, stream), group, ids::all_exact(ids)?, state).map(elements::count)
 }
 
+/// The forms of XPENDING.
+pub(in crate::command) enum Query<'a> {
+    Summary,
+    List(Filter<'a>),
+    /// `CLAIMABLE min-idle-time`, the internal probe of a blocked XREADGROUP with CLAIM: 1 if it should try, otherwise 0.
+    Claimable(u64),
+}
+
 /// Which entries the extended form of XPENDING lists.
 pub(in crate::command) struct Filter<'a> {
     min_idle_ms: i64,
@@ -39,11 +47,15 @@ pub(in crate::command) struct Filter<'a> {
 
 pub(in crate::command) fn read_xpending<'a>(
     args: &mut Args<'a>,
-) -> Result<(&'a Bytes, &'a Bytes, Option<Filter<'a>>), Reply> {
+) -> Result<(&'a Bytes, &'a Bytes, Query<'a>), Reply> {
     let (key, group) = (args.word(), args.word());
     let integer = |word: &[u8]| parse_integer(word).ok_or(Reply::NOT_AN_INTEGER);
     let (min_idle_ms, words) = match args.words() {
-        [] => return Ok((key, group, None)),
+        [] => return Ok((key, group, Query::Summary)),
+        [option, idle] if is(option, "claimable") => {
+            let min_idle_ms = u64::try_from(integer(idle)?).unwrap_or(0);
+            return Ok((key, group, Query::Claimable(min_idle_ms)));
+        }
         words if !(3..=6).contains(&words.len()) => return Err(Reply::SYNTAX),
         [option, idle, rest @ ..] if is(option, "idle") => (integer(idle)?, rest),
         words => (0, words),
@@ -57,18 +69,22 @@ pub(in crate::command) fn read_xpending<'a>(
         ids: ids::interval(low, high)?,
         consumer: rest.first(),
     };
-    Ok((key, group, Some(filter)))
+    Ok((key, group, Query::List(filter)))
 }
 
 pub(in crate::command) fn xpending(
-    (key, group, filter): (&Bytes, &Bytes, Option<Filter<'_>>),
+    (key, group, query): (&Bytes, &Bytes, Query<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (stream, group) = open_group(key, group, "", state)?;
-    Ok(Reply::Array(match filter {
-        None => summary(&stream, &group, state)?,
-        Some(filter) => list(&stream, &group, filter, state)?,
-    }))
+    Ok(match query {
+        Query::Summary => Reply::Array(summary(&stream, &group, state)?),
+        Query::List(filter) => Reply::Array(list(&stream, &group, filter, state)?),
+        Query::Claimable(min_idle_ms) => {
+            let before_ms = idle_before_ms(min_idle_ms, state);
+            Reply::Int(stream.may_have_idle(state, &group, before_ms)?.into())
+        }
+    })
 }
 
 fn summary(stream: &Stream, group: &Group, state: &State<'_>) -> Result<Vec<Reply>, Stop> {
@@ -134,4 +150,13 @@ fn list(
 /// The time since a delivery.
 pub(super) fn idle_ms(delivery: &Delivery, state: &State<'_>) -> i64 {
     i64::try_from(state.now_ms().saturating_sub(delivery.time_ms)).unwrap_or(i64::MAX)
+}
+
+/// Entries that were delivered before this time have been idle for at least `min_idle_ms`.
+pub(super) fn idle_before_ms(min_idle_ms: u64, state: &State<'_>) -> u64 {
+    match min_idle_ms {
+        // An imported delivery time may be ahead of this clock.
+        0 => u64::MAX,
+        _ => state.now_ms().saturating_sub(min_idle_ms - 1),
+    }
 }

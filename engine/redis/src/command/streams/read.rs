@@ -1,23 +1,17 @@
-//! XREAD and XREADGROUP. Each tries once; the driver does the waiting. A try that finds nothing must write nothing, or
-//! waiting clients would wake each other for ever.
+//! XREAD and XREADGROUP. Each tries once; the driver does the waiting. An XREADGROUP that finds nothing still records
+//! that its consumer was seen, so waiting clients must probe with reads, or they would wake each other for ever.
 
 use bytes::Bytes;
 
 use super::super::args::{Args, is};
 use super::super::number::parse_integer;
-use super::super::state::{Open, Stop};
+use super::super::state::Stop;
 use super::super::{Reply, State};
-use super::{CONSUMER_CREATED, entry_reply, first, id_reply, ids, open_group};
-use crate::collection::stream::{Delivery, Entry, Group, Id};
-use crate::collection::{End, Stream};
+use super::deliver::Reader;
+use super::{check_upgraded, first, ids, open_group};
+use crate::collection::stream::Id;
+use crate::collection::{Collection, End, Stream};
 
-const UNBALANCED: Reply = Reply::error(
-    "ERR Unbalanced XREAD list of streams: for each stream key an ID or '$' must be specified.",
-);
-const LAST_ID_IN_GROUP: Reply = Reply::error(
-    "ERR The $ ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
-     specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty result set.",
-);
 const UNDELIVERED_WITHOUT_GROUP: Reply = Reply::error(
     "ERR The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> option.",
 );
@@ -30,13 +24,6 @@ pub(in crate::command) struct Read<'a> {
     ids: &'a [Bytes],
     /// The most entries of each stream.
     count: u64,
-}
-
-/// The options that only XREADGROUP has.
-pub(in crate::command) struct Reader<'a> {
-    group: &'a Bytes,
-    consumer: &'a Bytes,
-    acknowledges: bool,
 }
 
 pub(in crate::command) fn read_xread<'a>(args: &mut Args<'a>) -> Result<Read<'a>, Reply> {
@@ -53,6 +40,7 @@ pub(in crate::command) fn read_xreadgroup<'a>(
 
 fn read_options<'a>(args: &mut Args<'a>) -> Result<(Read<'a>, Option<Reader<'a>>), Reply> {
     let (mut count, mut names, mut acknowledges) = (u64::MAX, None, true);
+    let mut min_idle_ms = None;
     loop {
         let word = args.next_word().ok_or(Reply::SYNTAX)?;
         if is(word, "streams") && args.len() > 0 {
@@ -67,6 +55,9 @@ fn read_options<'a>(args: &mut Args<'a>) -> Result<(Read<'a>, Option<Reader<'a>>
         } else if is(word, "group") && args.len() >= 2 {
             check_group_option("GROUP", args)?;
             names = Some((args.word(), args.word()));
+        } else if is(word, "claim") && args.len() > 0 {
+            check_group_option("CLAIM", args)?;
+            min_idle_ms = Some(read_min_idle(args.word())?);
         } else if is(word, "noack") {
             check_group_option("NOACK", args)?;
             acknowledges = false;
@@ -77,14 +68,41 @@ fn read_options<'a>(args: &mut Args<'a>) -> Result<(Read<'a>, Option<Reader<'a>>
     let words = args.words();
     let (keys, ids) = words.split_at(words.len() / 2);
     if keys.len() != ids.len() {
-        return Err(UNBALANCED);
+        return Err(unbalanced(args.command()));
     }
     let reader = names.map(|(group, consumer)| Reader {
         group,
         consumer,
         acknowledges,
+        min_idle_ms,
     });
     Ok((Read { keys, ids, count }, reader))
+}
+
+fn unbalanced(command: &str) -> Reply {
+    let expected = match command {
+        "xread" => "ID, '+', or '$'",
+        _ => "ID or '>'",
+    };
+    let text = format!(
+        "ERR Unbalanced '{command}' list of streams: for each stream key an {expected} must be specified."
+    );
+    Reply::Error(text.into())
+}
+
+fn meaningless_in_group(id: char) -> Reply {
+    let text = format!(
+        "ERR The {id} ID is meaningless in the context of XREADGROUP: you want to read the history of this consumer by \
+         specifying a proper ID, or use the > ID to get new messages. The {id} ID would just return an empty result set."
+    );
+    Reply::Error(text.into())
+}
+
+fn read_min_idle(word: &[u8]) -> Result<u64, Reply> {
+    let ms = parse_integer(word).ok_or(Reply::error(
+        "ERR min-idle-time is not an integer or out of range",
+    ))?;
+    u64::try_from(ms).map_err(|_| Reply::error("ERR min-idle-time must be a positive integer"))
 }
 
 fn check_timeout(word: &[u8]) -> Result<(), Reply> {
@@ -112,6 +130,7 @@ pub(in crate::command) fn xread(read: Read<'_>, state: &mut State<'_>) -> Result
         let stream = state.open::<Stream>(key)?.into_inner();
         let ranks = match &id[..] {
             b"$" => continue,
+            b"+" => stream.len().saturating_sub(1)..stream.len(),
             b">" => return Err(UNDELIVERED_WITHOUT_GROUP.into()),
             id => ranks_after(&stream, ids::exact(id)?, read.count, state)?,
         };
@@ -127,20 +146,27 @@ pub(in crate::command) fn xread(read: Read<'_>, state: &mut State<'_>) -> Result
 
 /// An error at a later key undoes the deliveries from earlier ones.
 pub(in crate::command) fn xreadgroup(
-    (read, reader): (Read<'_>, Reader<'_>),
+    (read, mut reader): (Read<'_>, Reader<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let mut served = Vec::new();
     for (key, id) in read.keys.iter().zip(read.ids) {
         let (stream, group) =
             open_group(key, reader.group, " in XREADGROUP with GROUP option", state)?;
+        if reader.min_idle_ms.is_some() {
+            check_upgraded(&stream, "CLAIM")?;
+        }
         let after = match &id[..] {
-            b"$" => return Err(LAST_ID_IN_GROUP.into()),
+            &[id @ (b'$' | b'+')] => return Err(meaningless_in_group(id.into()).into()),
             b">" => UNDELIVERED,
             id => ids::exact(id)?,
         };
         let entries = match after.successor() {
-            Some(start) => reader.deliver_again(stream, group, start, read.count, state)?,
+            Some(start) => {
+                // Redis ignores CLAIM for the remaining streams too.
+                reader.min_idle_ms = None;
+                reader.deliver_again(stream, group, start, read.count, state)?
+            }
             None => reader.deliver_new(stream, group, read.count, state)?,
         };
         if after != UNDELIVERED || !entries.is_empty() {
@@ -150,83 +176,8 @@ pub(in crate::command) fn xreadgroup(
     Ok(served_reply(served))
 }
 
-impl Reader<'_> {
-    /// Delivers entries after the group's position.
-    fn deliver_new(
-        &self,
-        mut stream: Open<Stream>,
-        mut group: Group,
-        count: u64,
-        state: &mut State<'_>,
-    ) -> Result<Vec<Reply>, Stop> {
-        let entries = stream.range(
-            state,
-            ranks_after(&stream, group.position.last_id, count, state)?,
-        )?;
-        if entries.is_empty() {
-            return Ok(Vec::new());
-        }
-        let (mut position, mut deliveries) = (group.position, Vec::new());
-        for &Entry { id, .. } in &entries {
-            position = stream.advance(position, id);
-            if self.acknowledges {
-                deliveries.push(Delivery {
-                    id,
-                    time_ms: state.now_ms(),
-                    count: 1,
-                });
-            }
-        }
-        stream.set_position(state, &mut group, position)?;
-        self.save(stream, group, &deliveries, state)?;
-        Ok(entries.into_iter().map(entry_reply).collect())
-    }
-
-    /// Delivers the consumer's pending entries from `start` on. A deleted one is answered without fields.
-    fn deliver_again(
-        &self,
-        stream: Open<Stream>,
-        group: Group,
-        start: Id,
-        count: u64,
-        state: &mut State<'_>,
-    ) -> Result<Vec<Reply>, Stop> {
-        let owner = stream
-            .consumer(state, &group, self.consumer)?
-            .unwrap_or_default();
-        let ranks = stream.pending_ranks(state, &group, Some(&owner), start..=Id::MAX)?;
-        let owned = stream.pending_range(state, &group, Some(&owner), first(ranks, count))?;
-        let ids: Vec<Id> = owned.iter().map(|pending| pending.delivery.id).collect();
-        stream.prefetch(state, &ids)?;
-        let (mut replies, mut deliveries) = (Vec::new(), Vec::new());
-        for Delivery { id, count, .. } in owned.into_iter().map(|pending| pending.delivery) {
-            let Some(entry) = stream.get(state, id)? else {
-                replies.push(Reply::Array(vec![id_reply(id), Reply::NullArray]));
-                continue;
-            };
-            let (time_ms, count) = (state.now_ms(), count.saturating_add(1));
-            deliveries.push(Delivery { id, time_ms, count });
-            replies.push(entry_reply(entry));
-        }
-        self.save(stream, group, &deliveries, state)?;
-        Ok(replies)
-    }
-
-    fn save(
-        &self,
-        mut stream: Open<Stream>,
-        mut group: Group,
-        deliveries: &[Delivery],
-        state: &mut State<'_>,
-    ) -> Result<(), Stop> {
-        let is_new =
-            stream.deliver(state, &mut group, self.consumer, state.now_ms(), deliveries)?;
-        state.save_as(stream, if is_new { &[CONSUMER_CREATED] } else { &[] })
-    }
-}
-
 /// The ranks of the first `count` entries after an ID.
-fn ranks_after(
+pub(super) fn ranks_after(
     stream: &Stream,
     id: Id,
     count: u64,

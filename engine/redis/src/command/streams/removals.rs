@@ -1,7 +1,10 @@
 //! Removes scattered parts of a stream: in place if that fits the quota, and otherwise by rebuilding it without them.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
+use super::delete::References;
 use crate::archive::rdb::stream::Piece;
 use crate::collection::stream::{Consumer, Group, Id};
 use crate::collection::{Collection, Nodes, Stream};
@@ -49,6 +52,69 @@ pub(super) fn entries(
             }
             true
         },
+    )
+}
+
+/// Trims ascending runs of ranks, and returns the number of their entries.
+pub(super) fn trim_in_place(
+    stream: &mut Stream,
+    runs: &[Range<u64>],
+    references: References,
+    nodes: &dyn Nodes,
+) -> Result<u64, Halt> {
+    if let (References::Delete, [front]) = (references, runs) {
+        stream.acknowledge_front(nodes, front.end)?;
+    }
+    stream.trim_runs(nodes, runs)?;
+    Ok(runs.iter().map(|run| run.end - run.start).sum())
+}
+
+/// [`trim_in_place`], or a rebuild. With DELREF, a rebuild also drops references to entries that were deleted from among the
+/// trimmed ones earlier.
+pub(super) fn trim(
+    (key, stream): (&Bytes, Open<Stream>),
+    runs: Vec<Range<u64>>,
+    references: References,
+    state: &mut State<'_>,
+) -> Result<u64, Stop> {
+    let in_place =
+        |stream: &mut Stream, nodes: &dyn Nodes| trim_in_place(stream, &runs, references, nodes);
+    if let Some(removed) = state.try_in_place(stream, in_place)? {
+        return Ok(removed);
+    }
+    let acknowledged = match (references, &runs[..]) {
+        (References::Delete, [front]) => {
+            Some(state.open::<Stream>(key)?.span(state, front.clone())?)
+        }
+        _ => None,
+    };
+    let parameters = (runs.clone(), acknowledged.clone());
+    let (mut rank, mut has_entries) = (0, false);
+    let edit = move |piece: &mut Piece| {
+        match (piece, &acknowledged) {
+            (Piece::Entries(entries), _) => {
+                entries.retain(|_| {
+                    let next = runs.get(runs.partition_point(|run| run.end <= rank));
+                    let stays = next.is_none_or(|run| rank < run.start);
+                    rank += 1;
+                    stays
+                });
+                has_entries |= !entries.is_empty();
+            }
+            (Piece::Counters { is_empty, .. }, _) => *is_empty = !has_entries,
+            (Piece::Consumer { pending, .. }, Some(ids)) => {
+                pending.retain(|delivery| !ids.contains(&delivery.id))
+            }
+            _ => {}
+        }
+        true
+    };
+    state.rebuild_stream(
+        key,
+        &[('t', "xtrim")],
+        parameters,
+        |stream, _| Ok(stream.len()),
+        edit,
     )
 }
 

@@ -1,6 +1,8 @@
 //! What a comparison with Redis cannot show: time, approximate trimming, events and the journal.
 
-use super::super::testing::Store;
+use super::super::Quota;
+use super::super::testing::{Store, words};
+use crate::archive::rdb::stream::rewrite_logged;
 use crate::collection::Limits;
 use trilith_store::random::Random;
 
@@ -74,7 +76,10 @@ fn only_idle_entries_are_claimed() {
     store.run("XREADGROUP GROUP g a STREAMS s >");
     store.now_ms += 20;
     let lines = [
-        ("XINFO CONSUMERS s g", "[{$name=$a $pending=:3 $idle=:20}]"),
+        (
+            "XINFO CONSUMERS s g",
+            "[{$name=$a $pending=:3 $idle=:20 $inactive=:20}]",
+        ),
         ("XPENDING s g IDLE 50 (1 + 9", "[[$2-0 $a :50 :1]]"),
         ("XCLAIM s g b 51 1 2 3", "[]"),
         ("XCLAIM s g b 50 1 1 3 IDLE 7", "[[$1-0 [$f $v]]]"),
@@ -117,18 +122,72 @@ fn lag_is_unknown_while_a_deleted_entry_lies_ahead() {
 }
 
 #[test]
-fn a_read_that_finds_nothing_or_fails_writes_nothing() {
+fn a_read_that_fails_writes_nothing() {
     let mut store = stream_of(1);
-    store.run("XGROUP CREATE s late $");
-    for line in [
-        "XREADGROUP GROUP late a BLOCK 5 STREAMS s >",
-        "XREADGROUP GROUP g a STREAMS s missing > >",
+    let before = store.run("XINFO STREAM s FULL");
+    store.run("XREADGROUP GROUP g a STREAMS s missing > >");
+    assert_eq!(store.events() + &store.journal(), "");
+    assert_eq!(store.run("XINFO STREAM s FULL"), before);
+}
+
+#[test]
+fn every_attempt_resets_idle_and_only_a_new_pending_entry_resets_inactive() {
+    let mut store = stream_of(2);
+    for (line, inactive) in [
+        ("XREADGROUP GROUP g a NOACK COUNT 1 STREAMS s >", -1),
+        ("XREADGROUP GROUP g a STREAMS s >", 0),
+        ("XREADGROUP GROUP g a STREAMS s >", 10),
+        ("XREADGROUP GROUP g a STREAMS s 0", 20),
+        ("XAUTOCLAIM s g a 99 -", 30),
+        ("XCLAIM s g a 0 2", 0),
     ] {
-        let before = store.run("XINFO STREAM s FULL");
-        store.run(line);
-        assert_eq!(store.events() + &store.journal(), "");
-        assert_eq!(store.run("XINFO STREAM s FULL"), before);
+        store.now_ms += 10;
+        store.run(&format!("{line}; COPY s copy REPLACE"));
+        let consumers = store.run("XINFO CONSUMERS copy g");
+        let end = format!("$idle=:0 $inactive=:{inactive}}}]");
+        assert!(consumers.ends_with(&end), "{line}: {consumers}");
     }
+}
+
+#[test]
+fn a_read_claims_the_longest_idle_entries_before_new_ones() {
+    let mut store = stream_of(5);
+    store.run("XREADGROUP GROUP g a COUNT 4 STREAMS s >; XCLAIM s g a 0 2 3 IDLE 50; XCLAIM s g a 0 1 IDLE 20; XDEL s 2");
+    let lines = [
+        (
+            "XREADGROUP GROUP g b CLAIM 20 COUNT 1 STREAMS s >",
+            "{$s=[[$3-0 [$f $v] :50 :2]]}",
+        ),
+        ("XPENDING s g CLAIMABLE 21", ":0"),
+        ("XPENDING s g CLAIMABLE 20", ":1"),
+        (
+            "XREADGROUP GROUP g b CLAIM 20 STREAMS s >",
+            "{$s=[[$1-0 [$f $v] :20 :2] [$5-0 [$f $v] :0 :0]]}",
+        ),
+        ("XPENDING s g", "[:5 $1-0 $5-0 [[$a $2] [$b $3]]]"),
+    ];
+    check(&mut store, &lines);
+}
+
+#[test]
+fn claims_and_trims_do_not_read_all_of_a_long_pending_list() {
+    let mut store = Store::at(1000);
+    for ms in 1..=5000 {
+        store.run(&format!("XADD s {ms} f v"));
+    }
+    store.run("XGROUP CREATE s g 0; XREADGROUP GROUP g a STREAMS s >; XCLAIM s g a 0 4990 IDLE 9; XACK s g 1 2500 2501");
+    let claim = "XREADGROUP GROUP g b CLAIM 9 STREAMS s >";
+    let indexing = [(claim, "$-1"), ("XPENDING s g CLAIMABLE 9", ":1")];
+    check(&mut store, &indexing.repeat(2));
+    check(&mut store, &[(claim, "{$s=[[$4990-0 [$f $v] :9 :2]]}")]);
+    store.quota = Quota::Memory(300_000);
+    let lines = [
+        (claim, "$-1"),
+        ("XTRIM s MAXLEN 0 ACKED", ":3"),
+        ("XRANGE s 2500 2501", "[]"),
+    ];
+    check(&mut store, &lines);
+    assert!(store.run("XPENDING s g IDLE 9 - + 1").starts_with('-'));
 }
 
 #[test]
@@ -160,7 +219,8 @@ fn events_have_the_names_of_redis() {
 fn random_write(random: &mut Random, step: u64) -> String {
     let [group, consumer, count] = [2, 3, 20].map(|bound| random.below(bound));
     let [id, other] = [(); 2].map(|()| step.saturating_sub(random.below(30)));
-    match random.below(30) {
+    let references = ["KEEPREF", "DELREF", "ACKED"][random.index(3)];
+    match random.below(38) {
         0 => format!("XGROUP CREATE s {group} {id} MKSTREAM"),
         1 => format!("XGROUP SETID s {group} {id}"),
         2 => format!("XGROUP DELCONSUMER s {group} {consumer}"),
@@ -176,6 +236,10 @@ fn random_write(random: &mut Random, step: u64) -> String {
         }
         14..16 => format!("XACK s {group} {id} {other}"),
         16..18 => format!("XDEL s {id} {other}"),
+        18 => format!("XDELEX s {references} IDS 2 {id} {other}"),
+        19 => format!("XACKDEL s {group} {references} IDS 2 {id} {other}"),
+        20..22 => format!("XTRIM s MAXLEN {count} {references}"),
+        22 => format!("XREADGROUP GROUP {group} {consumer} CLAIM {count} COUNT 3 STREAMS s >"),
         _ => format!("XADD s {step}-* f {count}"),
     }
 }
@@ -184,7 +248,11 @@ fn random_write(random: &mut Random, step: u64) -> String {
 fn the_journal_rebuilds_a_stream_and_its_copies() {
     let mut random = Random::new(1);
     let (mut store, mut replica) = (Store::at(1000).with_limits(TINY), Store::at(1000));
-    let full = |store: &mut Store, key| store.run(&format!("XINFO STREAM {key} FULL COUNT 0"));
+    let full = |store: &mut Store, key| {
+        // No command restores the times of a consumer.
+        let full = store.run(&format!("XINFO STREAM {key} FULL COUNT 0"));
+        full.replace("$active-time=:-1", "$active-time=:1000")
+    };
     for step in 0..1500 {
         let (line, key) = match step % 25 {
             0 => ("COPY s copy REPLACE".to_owned(), "copy"),
@@ -201,11 +269,47 @@ fn the_journal_rebuilds_a_stream_and_its_copies() {
 #[test]
 fn the_journal_copies_an_empty_stream_whose_last_id_was_lowered() {
     let (mut store, mut replica) = (stream_of(1), Store::at(1000));
-    store.run("XDEL s 1; XSETID s 0; XGROUP DESTROY s g");
+    store.run("XDEL s 1; XGROUP DESTROY s g");
+    load(&mut store, "XSETID s 0");
     store.run("COPY s copy");
     replica.run(&store.journal());
     assert_eq!(
         replica.run("XINFO STREAM copy"),
         store.run("XINFO STREAM s")
+    );
+}
+
+#[test]
+fn the_journal_of_a_trim_after_a_pending_entry_records_no_deletion() {
+    let [mut store, mut replica] = [(); 2].map(|()| {
+        let mut store = stream_of(4);
+        store.run("XREADGROUP GROUP g a STREAMS s >; XACK s g 1 3");
+        store
+    });
+    assert_eq!(store.run("XTRIM s MAXLEN 0 ACKED"), ":2");
+    load(&mut replica, &store.journal());
+    assert_eq!(replica.run("XINFO STREAM s"), store.run("XINFO STREAM s"));
+}
+
+/// Runs commands as an import does.
+fn load(store: &mut Store, log: &str) {
+    for line in log.split("; ") {
+        let mut words = words(line);
+        rewrite_logged(&mut words);
+        let reply = store.run(&String::from_utf8(words.join(&b' ')).unwrap());
+        assert!(!reply.starts_with('-'), "{line}: {reply}");
+    }
+}
+
+#[test]
+fn a_log_of_idempotent_producers_loads_without_their_duplicates() {
+    let mut store = Store::at(1000);
+    let log = "XADD s IDMP p a 1-0 f v; XADD s IDMP p a * f v; XCFGSET s IDMP-DURATION 50; XIDMPRECORD s p a 1-0; \
+               XADD s DELREF MINID = 1-0 LIMIT 5 IDMPAUTO p 2-0 IDMP *; XADD s MAXLEN 0 IDMPAUTO p * IDMP *; \
+               XADD s MAXLEN ~ 0 LIMIT 5 IDMP p a * f v";
+    load(&mut store, log);
+    assert_eq!(
+        store.run("XRANGE s - +"),
+        "[[$1-0 [$f $v]] [$2-0 [$IDMP $*]]]"
     );
 }

@@ -1,4 +1,6 @@
-//! XTRIM, the same options of XADD, and XDEL.
+//! XTRIM, and the same options of XADD.
+
+use std::ops::Range;
 
 use bytes::Bytes;
 
@@ -6,14 +8,16 @@ use super::super::args::{Args, is};
 use super::super::number::parse_integer;
 use super::super::state::Stop;
 use super::super::{Reply, State, elements};
-use super::{ids, removals};
+use super::delete::References;
+use super::{check_upgraded, ids, removals};
+use crate::archive::rdb::stream::{MAX_BLOCK_ENTRIES, block_len};
 use crate::collection::stream::Id;
 use crate::collection::{Collection, Stream};
 
-/// `~` removes whole blocks of this many entries: the size of Redis's nodes if entries are small.
-pub(super) const BLOCK_ENTRIES: u64 = 100;
 /// The most entries that `~` removes without a LIMIT.
-const DEFAULT_LIMIT: u64 = 100 * BLOCK_ENTRIES;
+const DEFAULT_LIMIT: u64 = 100 * MAX_BLOCK_ENTRIES;
+/// With ACKED, XADD and `~` handle about this many entries after one that has to stay. Later calls remove the rest.
+const MAX_SCATTERED: u64 = 10_000;
 
 #[derive(Clone, Copy)]
 enum Threshold {
@@ -28,11 +32,18 @@ pub(in crate::command) struct Trim {
     is_approximate: bool,
     /// 0 is no limit.
     limit: Option<u64>,
+    references: Option<References>,
 }
 
 impl Trim {
     /// Reads the option that begins with `word`. Returns false if there is no such option.
     pub(super) fn read_option(&mut self, word: &[u8], args: &mut Args<'_>) -> Result<bool, Reply> {
+        if self.references.is_none()
+            && let Some(references) = References::parse(word)
+        {
+            self.references = Some(references);
+            return Ok(true);
+        }
         if args.len() == 0
             || !["maxlen", "minid", "limit"]
                 .iter()
@@ -74,28 +85,77 @@ impl Trim {
         }
     }
 
-    /// Trims a stream, and returns the number of removed entries.
-    pub(super) fn apply(&self, stream: &mut Stream, state: &State<'_>) -> Result<u64, Stop> {
-        let mut excess = match self.threshold {
-            Some(Threshold::MaxLen(len)) => stream.len().saturating_sub(len),
-            Some(Threshold::MinId(id)) if id > stream.first_id() => {
-                stream.ranks(state, id..=Id::MAX)?.start
-            }
-            _ => 0,
-        };
-        if self.is_approximate {
-            if let limit @ 1.. = self.limit.unwrap_or(DEFAULT_LIMIT) {
-                excess = excess.min(limit);
-            }
-            if excess < stream.len() {
-                // Blocks count from the first entry ever added, so an exact trim leaves their boundaries in place.
-                let added = stream.counters().entries_added.unsigned_abs();
-                let end = added.saturating_sub(stream.len()) + excess;
-                excess = excess.saturating_sub(end % BLOCK_ENTRIES);
-            }
+    /// Trims a stream after XADD has appended `fields`, and returns the number of removed entries.
+    pub(super) fn after_append(
+        &self,
+        stream: &mut Stream,
+        fields: &[Bytes],
+        state: &State<'_>,
+    ) -> Result<u64, Stop> {
+        let runs = self.select(stream, Some(fields), state)?;
+        Ok(removals::trim_in_place(
+            stream,
+            &runs,
+            self.references.unwrap_or_default(),
+            state,
+        )?)
+    }
+
+    /// The entries to remove, as ascending runs of ranks.
+    fn select(
+        &self,
+        stream: &Stream,
+        appended: Option<&[Bytes]>,
+        state: &State<'_>,
+    ) -> Result<Vec<Range<u64>>, Stop> {
+        if self.references.is_some() {
+            check_upgraded(stream, "KEEPREF, DELREF or ACKED")?;
         }
-        stream.trim(state, excess)?;
-        Ok(excess)
+        let (mut count, end) = match self.threshold {
+            Some(Threshold::MaxLen(len)) => (stream.len().saturating_sub(len), stream.len()),
+            Some(Threshold::MinId(id)) if id > stream.first_id() => {
+                let end = stream.ranks(state, id..=Id::MAX)?.start;
+                (end, end)
+            }
+            _ => (0, 0),
+        };
+        if self.is_approximate && count > 0 {
+            // Blocks are not stored, so one entry stands for the size of all.
+            let block_len = match appended {
+                _ if stream.is_legacy() => MAX_BLOCK_ENTRIES,
+                Some(fields) => block_len(fields),
+                None => stream
+                    .range(state, count - 1..count)?
+                    .pop()
+                    .map_or(1, |last| block_len(&last.fields)),
+            };
+            count = self.approximate(stream, count, block_len);
+        }
+        if count == 0 || self.references != Some(References::Acknowledged) {
+            return Ok(Vec::from_iter((count > 0).then_some(0..count)));
+        }
+        let is_bounded = self.is_approximate || appended.is_some();
+        let effort = if is_bounded { MAX_SCATTERED } else { u64::MAX };
+        Ok(stream.unreferenced(state, end, count, effort)?)
+    }
+
+    /// How many of `excess` entries `~` removes. With DELREF and ACKED, only the limit counts in whole blocks.
+    fn approximate(&self, stream: &Stream, excess: u64, block_len: u64) -> u64 {
+        // Blocks count from the first entry ever added, so an exact trim leaves their boundaries in place.
+        let added = stream.counters().entries_added.unsigned_abs();
+        let removed = added.saturating_sub(stream.len());
+        let whole_blocks = |count: u64| match count < stream.len() {
+            true => count.saturating_sub((removed + count) % block_len),
+            false => count,
+        };
+        let limit = match self.limit.unwrap_or(DEFAULT_LIMIT) {
+            0 => u64::MAX,
+            limit => limit,
+        };
+        match self.references.unwrap_or_default() {
+            References::Keep => whole_blocks(excess.min(limit)),
+            _ => excess.min(whole_blocks(limit)),
+        }
     }
 }
 
@@ -124,19 +184,17 @@ pub(in crate::command) fn xtrim(
     (key, trim): (&Bytes, Trim),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let mut stream = state.open::<Stream>(key)?;
-    let removed = trim.apply(&mut stream, state)?;
-    state.save(stream)?;
-    Ok(elements::count(removed))
+    let stream = state.open::<Stream>(key)?;
+    let runs = trim.select(&stream, None, state)?;
+    let references = trim.references.unwrap_or_default();
+    removals::trim((key, stream), runs, references, state).map(elements::count)
 }
 
-pub(in crate::command) fn xdel(
-    (key, words): (&Bytes, &[Bytes]),
-    state: &mut State<'_>,
-) -> Result<Reply, Stop> {
-    let stream = state.open::<Stream>(key)?;
-    if !stream.exists() {
-        return Ok(Reply::Int(0));
-    }
-    removals::entries((key, stream), ids::all_exact(words)?, state).map(elements::count)
+/// Whether an XTRIM has to examine pending entries. Any other detaches a range, however long.
+pub(in crate::command) fn searches(arguments: &[Bytes]) -> bool {
+    let mut options = arguments
+        .iter()
+        .skip(1)
+        .filter_map(|word| References::parse(word));
+    options.any(|references| references != References::Keep)
 }

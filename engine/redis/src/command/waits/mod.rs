@@ -15,13 +15,19 @@ pub use wait::Wait;
 /// Reads a timeout in seconds, and rounds it up to milliseconds. 0 is for ever.
 pub(super) fn read_timeout(word: &[u8]) -> Result<u64, Reply> {
     const NOT_A_FLOAT: Reply = Reply::error("ERR timeout is not a float or out of range");
-    // Redis says this of timeouts that overflow, too.
+    const OUT_OF_RANGE: Reply = Reply::error("ERR timeout is out of range");
     const NEGATIVE: Reply = Reply::error("ERR timeout is negative");
     let seconds = Extended::parse(word).ok_or(NOT_A_FLOAT)?.format();
     let seconds: f64 = seconds.parse().map_err(|_| NOT_A_FLOAT)?;
     let timeout_ms = (seconds * 1000.0).ceil();
-    let is_valid = (0.0..i64::MAX as f64).contains(&timeout_ms);
-    is_valid.then_some(timeout_ms as u64).ok_or(NEGATIVE)
+    if (0.0..i64::MAX as f64).contains(&timeout_ms) {
+        return Ok(timeout_ms as u64);
+    }
+    Err(if word.starts_with(b"-") {
+        NEGATIVE
+    } else {
+        OUT_OF_RANGE
+    })
 }
 
 #[cfg(test)]
@@ -39,7 +45,11 @@ mod tests {
         ] {
             assert_eq!(read_timeout(word.as_bytes()), Ok(ms), "{word}");
         }
-        for word in ["-1", "inf", "-inf", "1e30"] {
+        for word in ["inf", "1e30"] {
+            let too_long = Reply::error("ERR timeout is out of range");
+            assert_eq!(read_timeout(word.as_bytes()), Err(too_long), "{word}");
+        }
+        for word in ["-1", "-inf"] {
             let negative = Reply::error("ERR timeout is negative");
             assert_eq!(read_timeout(word.as_bytes()), Err(negative), "{word}");
         }

@@ -19,9 +19,16 @@ pub enum Source {
     Stream,
     /// The entries of a stream that this consumer group has not delivered yet.
     Group(Bytes),
+    /// The same, and its pending entries that have been idle for this many milliseconds.
+    Claim(Bytes, u64),
 }
 
 impl Source {
+    /// Whether elements can appear by the passing of time, without a change of the key.
+    pub fn depends_on_time(&self) -> bool {
+        matches!(self, Self::Claim(..))
+    }
+
     /// The reads whose replies [`Self::supply`] takes.
     pub fn probe(&self, database: u8, key: &Bytes) -> Vec<Command> {
         let reads = match self {
@@ -29,12 +36,28 @@ impl Source {
             Self::SortedSet => [read(database, &["ZCARD"], key, &[]), None],
             // XREAD is a read itself.
             Self::Stream => [None, None],
-            Self::Group(_) => [
+            Self::Group(_) | Self::Claim(..) => [
                 read(database, &["XINFO", "GROUPS"], key, &[]),
                 read(database, &["XREVRANGE"], key, &["+", "-", "COUNT", "1"]),
             ],
         };
-        reads.into_iter().flatten().collect()
+        let claimable = match self {
+            Self::Claim(group, min_idle_ms) => {
+                let idle = min_idle_ms.to_string().into();
+                command(
+                    database,
+                    vec![
+                        "XPENDING".into(),
+                        key.clone(),
+                        group.clone(),
+                        "CLAIMABLE".into(),
+                        idle,
+                    ],
+                )
+            }
+            _ => None,
+        };
+        reads.into_iter().flatten().chain(claimable).collect()
     }
 
     /// How many clients should try their commands. After an error all do, and each gets an error of its own.
@@ -45,6 +68,10 @@ impl Source {
             (Self::Group(name), [Reply::Array(groups), Reply::Array(last)]) => {
                 undelivered(name, groups, last.first())
             }
+            (
+                Self::Claim(name, _),
+                [Reply::Array(groups), Reply::Array(last), Reply::Int(idle)],
+            ) => undelivered(name, groups, last.first()).map(|new| new.saturating_add(*idle)),
             _ => None,
         };
         let elements = elements.and_then(|elements| usize::try_from(elements).ok());
@@ -100,6 +127,10 @@ pub(super) fn read(
     let mut words: Vec<Bytes> = before.iter().copied().map(Bytes::from).collect();
     words.push(key.clone());
     words.extend(after.iter().copied().map(Bytes::from));
+    command(database, words)
+}
+
+fn command(database: u8, mut words: Vec<Bytes>) -> Option<Command> {
     match parse(&mut words) {
         Ok(Parsed::Store(command)) => Some(command.in_database(database)),
         _ => None,

@@ -8,10 +8,6 @@ use super::read_timeout;
 use super::source::{Source, field, read};
 use crate::command::{Call, Command, Flag, Reply, parse_integer};
 
-const STREAM_IS_GONE: Reply = Reply::error("UNBLOCKED the stream key no longer exists");
-const GROUP_IS_GONE: Reply =
-    Reply::error("NOGROUP the consumer group this client was blocked on no longer exists");
-
 /// A command whose client waits until one of its keys has something for it.
 #[derive(Debug)]
 pub struct Wait {
@@ -88,7 +84,7 @@ impl Wait {
     fn of_streams(database: u8, call: &Call) -> Option<Self> {
         let arguments = call.arguments();
         let (mut source, mut timeout_ms) = (Source::Stream, None);
-        let mut at = 0;
+        let (mut at, mut min_idle_ms) = (0, None);
         loop {
             let (option, value) = (arguments.get(at)?, arguments.get(at + 1)?);
             at += match option.to_ascii_lowercase().as_slice() {
@@ -101,9 +97,16 @@ impl Wait {
                     timeout_ms = u64::try_from(parse_integer(value)?).ok();
                     2
                 }
+                b"claim" => {
+                    min_idle_ms = u64::try_from(parse_integer(value)?).ok();
+                    2
+                }
                 b"count" => 2,
                 _ => 1,
             };
+        }
+        if let (Source::Group(group), Some(min_idle_ms)) = (&source, min_idle_ms) {
+            source = Source::Claim(group.clone(), min_idle_ms);
         }
         let first = at + 1;
         Some(Self {
@@ -172,10 +175,9 @@ impl Wait {
     }
 
     /// A TYPE command, if [`Self::answer`] needs its reply to tell what an error of [`Self::command_for`] is about.
-    pub fn type_read(&self, key: &Bytes, reply: &Reply) -> Option<Command> {
+    pub fn type_read(&self, reply: &Reply) -> Option<Command> {
         let key = match (self.form, reply) {
             (Form::Move, reply) if *reply == Reply::WRONG_TYPE => self.call.arguments().get(1)?,
-            (Form::Streams, Reply::Error(text)) if text.starts_with("NOGROUP") => key,
             _ => return None,
         };
         read(self.database, &["TYPE"], key, &[])
@@ -188,9 +190,7 @@ impl Wait {
             _ => None,
         };
         match (&self.source, type_name) {
-            (Source::Group(_), Some("stream")) => Some(GROUP_IS_GONE),
-            (Source::Group(_), Some(_)) => Some(STREAM_IS_GONE),
-            (Source::Group(_), None) if reply == Reply::WRONG_TYPE => Some(STREAM_IS_GONE),
+            (Source::Group(_) | Source::Claim(..), _) => Self::found(reply),
             // Of a move, only a destination of another type ends the wait.
             (_, None | Some("list" | "none")) if reply == Reply::WRONG_TYPE => None,
             _ => Self::found(reply),

@@ -149,6 +149,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 let supply = queue.source.supply(&probed);
                 self.try_clients(&mut round, supply).await;
             }
+            if round.queue.source.depends_on_time() {
+                round.retry_later();
+            }
             round.finish();
         }
         Ok(())
@@ -178,7 +181,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     continue;
                 }
                 let reply = replies.next().unwrap_or(UNKNOWN);
-                let type_reply = match client.wait.type_read(&key, &reply) {
+                let type_reply = match client.wait.type_read(&reply) {
                     Some(read) => Some(self.execute_one(read, how).await),
                     None => None,
                 };

@@ -177,12 +177,45 @@ fn an_entry_goes_to_every_reader_and_to_one_consumer_of_each_group() {
     assert!(
         clients[4]
             .state()
-            .starts_with("-NOGROUP the consumer group")
+            .starts_with("-NOGROUP No such key 's' or consumer group 'g'")
     );
     let last = cluster.block(0, "XREADGROUP GROUP streams c BLOCK 0 STREAMS s >");
     cluster.write(&["DEL s"]);
-    assert_eq!(last.state(), "-UNBLOCKED the stream key no longer exists");
+    assert!(last.state().starts_with("-NOGROUP No such key 's'"));
     assert_eq!(clients[0].state(), "waits");
+}
+
+#[test]
+fn a_blocked_claim_is_served_once_an_entry_is_idle_and_logs_nothing_meanwhile() {
+    let cluster = Cluster::of(4, BALANCED);
+    cluster.write(&[
+        "XADD s 1 f deleted",
+        "XADD s 2 f v",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g first STREAMS s >",
+        "XCLAIM s g first 0 1 TIME 0",
+        "XDEL s 1",
+    ]);
+    let clients = [0, 1, 2, 3]
+        .map(|node| cluster.block(node, "XREADGROUP GROUP g c CLAIM 10000 BLOCK 0 STREAMS s >"));
+    let served = |id| {
+        clients
+            .iter()
+            .filter(|client| client.state().contains(id))
+            .count()
+    };
+    let range = range_of_key("s");
+    let last = || cluster.range(cluster.leader_of(range), range).unwrap().last;
+    let before = last();
+    cluster.pass(1000);
+    assert_eq!((served("$2-0"), last()), (0, before));
+    for count in [1, 2] {
+        cluster.pass(10_000);
+        assert_eq!(served("$2-0"), count);
+    }
+    cluster.write(&["XADD s 3 f v"]);
+    cluster.pass(150);
+    assert_eq!(served("[$3-0 [$f $v] :0 :0]"), 1);
 }
 
 #[test]

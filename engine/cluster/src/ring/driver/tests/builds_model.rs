@@ -232,6 +232,8 @@ fn rebuilt_streams_agree_with_the_model() {
         &format!("XDEL k {}", each(1..600, "#-0")),
         &format!("XDEL k {}", each(1..500, "#-1 #-0")),
         &format!("XACK k g {}", each(9..600, "#-1")),
+        "XTRIM k MAXLEN 7 DELREF",
+        "XGROUP DESTROY k g; XGROUP DELCONSUMER k h one; XCLAIM k h one 0 3 90 FORCE; XTRIM k MAXLEN 7 ACKED",
         "XGROUP DELCONSUMER k g one",
         "XGROUP DESTROY k g",
     ];

@@ -9,7 +9,7 @@ pub(crate) type Words = Vec<Bytes>;
 
 impl Piece {
     /// The commands that add this piece to the stream at `key`, which the first piece creates. No command sets the
-    /// time at which a consumer was seen: it becomes the time of loading.
+    /// times of a consumer: they become the time of loading.
     pub(crate) fn commands(&self, key: &Bytes) -> Vec<Words> {
         match self {
             Self::Entries(entries) => entries
@@ -88,6 +88,21 @@ pub(crate) fn create_empty(key: &Bytes) -> Words {
     )
 }
 
+/// Options of XSETID that mean nothing to Redis. They make Trilith accept a last ID below the highest deleted ID, as
+/// Redis 7.0 always does.
+pub(super) const UNCHECKED: [&str; 4] = ["MAXDELETEDID", "0-0", "MAXDELETEDID", "0-0"];
+
+/// Sets the highest deleted ID back after an XDEL that stands for a trim. XSETID ignores 0-0, except that in Trilith it
+/// overrides an earlier MAXDELETEDID.
+pub(crate) fn reset_max_deleted_id(key: &Bytes, counters: Counters) -> Vec<Words> {
+    if counters.max_deleted_id != Id::MIN {
+        return set_counters(key, counters);
+    }
+    let mut words = command("XSETID", key, [counters.last_id.text()]);
+    words.extend(["MAXDELETEDID", "0-1", "MAXDELETEDID", "0-0"].map(Bytes::from));
+    vec![words]
+}
+
 /// XSETID refuses a last ID below the deleted ID that it is given, but a second XSETID may lower it.
 pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Words> {
     let Counters {
@@ -104,7 +119,10 @@ pub(crate) fn set_counters(key: &Bytes, counters: Counters) -> Vec<Words> {
     ];
     let mut commands = vec![command("XSETID", key, arguments)];
     if last_id < max_deleted_id {
-        commands.push(command("XSETID", key, [last_id.text()]));
+        let arguments = [last_id.text()]
+            .into_iter()
+            .chain(UNCHECKED.map(Bytes::from));
+        commands.push(command("XSETID", key, arguments));
     }
     commands
 }

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 1 | 15 | |
 //! | 2 | 19 | the first and the highest deleted ID, the counts of added and read entries |
-//! | 3 | 21 | when a consumer was last active, which is dropped |
+//! | 3 | 21 | when a consumer was last active |
 //! | 4 | 26 | records of idempotent producers, which are dropped |
 //! | 5 | 27 | pending entries without an owner, which go to a consumer with an empty name |
 
@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::super::scan::{Scan, Stop};
-use super::{Counters, Delivery, Id, Piece, Position, entries};
+use super::{Activity, Counters, Delivery, Id, Piece, Position, entries};
 
 /// The most pending entries in a piece.
 const PIECE_PENDING_MAX: u64 = 1000;
@@ -56,7 +56,7 @@ pub(crate) struct Decoder {
     pending: BTreeMap<Id, Delivery>,
     consumers_left: u64,
     consumer: Bytes,
-    seen_ms: u64,
+    activity: Activity,
 }
 
 impl Decoder {
@@ -185,16 +185,17 @@ impl Decoder {
     fn read_consumer(&mut self, scan: &mut Scan<'_>) -> Result<Next, Stop> {
         if self.consumers_left == 0 {
             let unowned = if self.version >= 5 { scan.number()? } else { 0 };
-            (self.consumer, self.seen_ms) = (Bytes::new(), 0);
+            (self.consumer, self.activity) = (Bytes::new(), Activity::default());
             return Ok(Next::Unowned(unowned));
         }
         let (name, seen_ms) = (scan.string()?, read_time(scan)?);
-        if self.version >= 3 {
-            read_time(scan)?;
-        }
+        let active_ms = match self.version {
+            ..3 => Some(seen_ms),
+            _ => u64::try_from(i64::from_le_bytes(scan.array()?)).ok(),
+        };
         let owned = scan.number()?;
         self.consumers_left -= 1;
-        (self.consumer, self.seen_ms) = (name, seen_ms);
+        (self.consumer, self.activity) = (name, Activity { seen_ms, active_ms });
         Ok(Next::Owned(owned))
     }
 
@@ -207,7 +208,7 @@ impl Decoder {
         let piece = Piece::Consumer {
             group: self.group.clone(),
             name: self.consumer.clone(),
-            seen_ms: self.seen_ms,
+            activity: self.activity,
             pending: pending.ok_or(Stop::Damage("a consumer owns an entry that is not pending"))?,
         };
         Ok((left - count, piece))

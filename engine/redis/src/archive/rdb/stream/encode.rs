@@ -1,13 +1,13 @@
 //! Encodes the parts of an RDB value of type 19, the stream of Redis 7.0. The caller writes the count before each list.
 
 use super::super::{put_length, put_string};
-use super::{Counters, Delivery, Entry, Id, Position, entries};
+use super::{BackLength, Counters, Delivery, Entry, Id, Position, entries};
 
 /// One listpack with its base ID.
-pub(crate) fn listpack(out: &mut Vec<u8>, entries: &[Entry]) {
+pub(crate) fn listpack(out: &mut Vec<u8>, entries: &[Entry], form: BackLength) {
     if let Some(first) = entries.first() {
         put_string(out, &first.id.to_bytes());
-        put_string(out, &entries::encode(first, entries));
+        put_string(out, &entries::encode(first, entries, form));
     }
 }
 

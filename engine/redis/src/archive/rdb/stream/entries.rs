@@ -8,7 +8,7 @@
 
 use bytes::Bytes;
 
-use super::super::listpack::{self, Builder, Element};
+use super::super::listpack::{self, BackLength, Builder, Element};
 use super::super::scan::Stop;
 use super::{Entry, Id};
 
@@ -19,10 +19,32 @@ const HEAD_ELEMENTS: usize = 3;
 
 const MALFORMED: Stop = Stop::Damage("malformed stream entries");
 
+/// The defaults of Redis's `stream-node-max-entries` and `stream-node-max-bytes`.
+pub(crate) const MAX_BLOCK_ENTRIES: u64 = 100;
+pub(crate) const MAX_BLOCK_BYTES: u64 = 4096;
+
+/// How many entries with these fields and values Redis keeps in one listpack.
+pub(crate) fn block_len(fields: &[Bytes]) -> u64 {
+    // The listpack's header and end mark, and four small integers.
+    const BLOCK_OVERHEAD: u64 = 15;
+    const ENTRY_OVERHEAD: u64 = 8;
+    let [names, values] = [0, 1].map(|first| {
+        let words = fields.iter().skip(first).step_by(2);
+        words
+            .map(|word| listpack::string_bytes(word.len()) as u64)
+            .sum::<u64>()
+    });
+    // Redis tests whether the next entry fits by its unencoded size.
+    let unencoded: u64 = fields.iter().map(|word| word.len() as u64).sum();
+    let room = MAX_BLOCK_BYTES.saturating_sub(BLOCK_OVERHEAD + names + unencoded);
+    room.div_ceil(ENTRY_OVERHEAD + values)
+        .clamp(1, MAX_BLOCK_ENTRIES)
+}
+
 /// The listpack of `entries`. The ID of `first` is the base, and its fields are the shared ones.
-pub(super) fn encode(first: &Entry, entries: &[Entry]) -> Vec<u8> {
+pub(super) fn encode(first: &Entry, entries: &[Entry], form: BackLength) -> Vec<u8> {
     let shared = || first.fields.iter().step_by(2);
-    let mut pack = Builder::default();
+    let mut pack = Builder::new(form);
     pack.integer(entries.len() as i64);
     pack.integer(0);
     pack.integer(shared().len() as i64);

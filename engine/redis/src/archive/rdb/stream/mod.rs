@@ -8,13 +8,17 @@ mod decode;
 pub(crate) mod encode;
 mod entries;
 mod id;
+mod logged;
 #[cfg(test)]
 mod tests;
 
 use bytes::Bytes;
 
+pub use super::listpack::BackLength;
 pub(super) use decode::Decoder;
+pub(crate) use entries::{MAX_BLOCK_BYTES, MAX_BLOCK_ENTRIES, block_len};
 pub use id::Id;
+pub use logged::rewrite_logged;
 
 /// An entry of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +60,25 @@ pub struct Delivery {
     pub count: i64,
 }
 
+/// The times of a consumer, in milliseconds since 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Activity {
+    /// When it last tried to read or claim.
+    pub seen_ms: u64,
+    /// When an entry last became pending for it.
+    pub active_ms: Option<u64>,
+}
+
+impl Activity {
+    /// An attempt to read or claim, which has or has not made entries pending.
+    pub fn at(now_ms: u64, is_active: bool) -> Self {
+        Self {
+            seen_ms: now_ms,
+            active_ms: is_active.then_some(now_ms),
+        }
+    }
+}
+
 /// A bounded part of a stream. Entries come first, then the counters, then each group with its consumers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
@@ -81,8 +104,8 @@ pub enum Piece {
         group: Bytes,
         /// Its name.
         name: Bytes,
-        /// When it last read or claimed, in milliseconds since 1970.
-        seen_ms: u64,
+        /// When it was last seen and active.
+        activity: Activity,
         /// Some of its pending entries.
         pending: Vec<Delivery>,
     },

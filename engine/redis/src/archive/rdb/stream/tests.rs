@@ -124,6 +124,6 @@ fn entries_survive_a_listpack_however_far_apart_their_ids_are() {
         entry(Id::new(1, 0), "f 007"),
         entry(Id::MAX, "f a f b"),
     ];
-    let pack = entries::encode(&all[0], &all).into();
+    let pack = entries::encode(&all[0], &all, BackLength::Padded).into();
     assert_eq!(entries::decode(all[0].id, &pack).unwrap(), all);
 }

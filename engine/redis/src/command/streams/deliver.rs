@@ -1,0 +1,149 @@
+//! What XREADGROUP does with one stream.
+
+use bytes::Bytes;
+
+use super::super::state::{Open, Stop};
+use super::super::{Reply, State};
+use super::pending::{idle_before_ms, idle_ms};
+use super::read::ranks_after;
+use super::{CONSUMER_CREATED, entry_reply, first, id_reply};
+use crate::collection::Stream;
+use crate::collection::stream::{Activity, Delivery, Entry, Group, Id};
+
+/// The options that only XREADGROUP has.
+pub(in crate::command) struct Reader<'a> {
+    pub(super) group: &'a Bytes,
+    pub(super) consumer: &'a Bytes,
+    pub(super) acknowledges: bool,
+    /// The argument of CLAIM.
+    pub(super) min_idle_ms: Option<u64>,
+}
+
+impl Reader<'_> {
+    /// Delivers the idle entries that CLAIM asks for, and then entries after the group's position.
+    pub(super) fn deliver_new(
+        &self,
+        mut stream: Open<Stream>,
+        mut group: Group,
+        count: u64,
+        state: &mut State<'_>,
+    ) -> Result<Vec<Reply>, Stop> {
+        let (mut replies, mut deliveries) = self.claim(&mut stream, &mut group, count, state)?;
+        let (mut position, time_ms) = (group.position, state.now_ms());
+        let ranks = ranks_after(
+            &stream,
+            position.last_id,
+            count - replies.len() as u64,
+            state,
+        )?;
+        let entries = stream.range(state, ranks)?;
+        if entries.is_empty() && stream.is_legacy() {
+            return Ok(replies);
+        }
+        replies.reserve(entries.len());
+        for entry in entries {
+            position = stream.advance(position, entry.id);
+            if self.acknowledges {
+                deliveries.push(Delivery {
+                    id: entry.id,
+                    time_ms,
+                    count: 1,
+                });
+            }
+            replies.push(match self.min_idle_ms {
+                Some(_) => claim_reply(entry, 0, 0),
+                None => entry_reply(entry),
+            });
+        }
+        if position != group.position {
+            stream.set_position(state, &mut group, position)?;
+        }
+        let activity = Activity::at(time_ms, !deliveries.is_empty());
+        self.save(stream, group, activity, &deliveries, state)?;
+        Ok(replies)
+    }
+
+    /// The replies and the new deliveries for up to `count` idle entries. They stay pending even with NOACK.
+    fn claim(
+        &self,
+        stream: &mut Stream,
+        group: &mut Group,
+        count: u64,
+        state: &State<'_>,
+    ) -> Result<(Vec<Reply>, Vec<Delivery>), Stop> {
+        let Some(min_idle_ms) = self.min_idle_ms else {
+            return Ok((Vec::new(), Vec::new()));
+        };
+        let mut deliveries =
+            stream.find_idle(state, group, idle_before_ms(min_idle_ms, state), count)?;
+        let mut replies = Vec::new();
+        for delivery in &mut deliveries {
+            let entry = stream.get(state, delivery.id)?;
+            replies.extend(
+                entry.map(|entry| claim_reply(entry, idle_ms(delivery, state), delivery.count)),
+            );
+            delivery.time_ms = state.now_ms();
+            delivery.count = delivery.count.saturating_add(1);
+        }
+        Ok((replies, deliveries))
+    }
+
+    /// Delivers the consumer's pending entries from `start` on. A deleted one is answered without fields.
+    pub(super) fn deliver_again(
+        &self,
+        stream: Open<Stream>,
+        group: Group,
+        start: Id,
+        count: u64,
+        state: &mut State<'_>,
+    ) -> Result<Vec<Reply>, Stop> {
+        let owner = stream
+            .consumer(state, &group, self.consumer)?
+            .unwrap_or_default();
+        let ranks = stream.pending_ranks(state, &group, Some(&owner), start..=Id::MAX)?;
+        let owned = stream.pending_range(state, &group, Some(&owner), first(ranks, count))?;
+        let ids: Vec<Id> = owned.iter().map(|pending| pending.delivery.id).collect();
+        stream.prefetch(state, &ids)?;
+        let (mut replies, mut deliveries) = (Vec::new(), Vec::new());
+        for Delivery { id, count, .. } in owned.into_iter().map(|pending| pending.delivery) {
+            let Some(entry) = stream.get(state, id)? else {
+                replies.push(Reply::Array(vec![id_reply(id), Reply::NullArray]));
+                continue;
+            };
+            let (time_ms, count) = (state.now_ms(), count.saturating_add(1));
+            deliveries.push(Delivery { id, time_ms, count });
+            replies.push(entry_reply(entry));
+        }
+        self.save(
+            stream,
+            group,
+            Activity::at(state.now_ms(), false),
+            &deliveries,
+            state,
+        )?;
+        Ok(replies)
+    }
+
+    fn save(
+        &self,
+        mut stream: Open<Stream>,
+        mut group: Group,
+        activity: Activity,
+        deliveries: &[Delivery],
+        state: &mut State<'_>,
+    ) -> Result<(), Stop> {
+        let is_new = stream.deliver(state, &mut group, self.consumer, activity, deliveries)?;
+        state.save_as(stream, if is_new { &[CONSUMER_CREATED] } else { &[] })
+    }
+}
+
+/// An entry with its idle time and the number of its earlier deliveries.
+fn claim_reply(entry: Entry, idle_ms: i64, count: i64) -> Reply {
+    let fields = Reply::Array(entry.fields.into_iter().map(Reply::Bulk).collect());
+    Reply::Array(vec![
+        id_reply(entry.id),
+        fields,
+        Reply::Int(idle_ms),
+        Reply::Int(count),
+    ])
+}
