@@ -25,7 +25,7 @@ use super::Libraries;
 use super::report::Report;
 use super::sink::Sink;
 use trilith_redis::archive::aof;
-use trilith_redis::archive::rdb::MAX_FIELD_DEADLINE_MS;
+use trilith_redis::archive::rdb::{MAX_FIELD_DEADLINE_MS, stream};
 use trilith_redis::command::table::parse_any;
 use trilith_redis::command::{
     Command, DATABASES, ExpireCondition, Expiry, KEY_BYTES_MAX, Parsed, Reply, parse_integer,
@@ -234,9 +234,7 @@ pub fn as_clients_send_it(command: &mut aof::Command) {
     if command.is("restore-asking") {
         command.args[0] = Bytes::from_static(b"RESTORE");
     }
-    if command.is("xadd") || command.is("xtrim") {
-        remove_trim_limit(&mut command.args);
-    }
+    stream::rewrite_logged(&mut command.args);
     if command.is("hpexpireat") || command.is("hsetex") {
         cap_field_deadline(&mut command.args);
     }
@@ -251,19 +249,6 @@ fn cap_field_deadline(words: &mut [Bytes]) {
     {
         if parse_integer(word) > Some(MAX_FIELD_DEADLINE_MS as i64) {
             *word = MAX_FIELD_DEADLINE_MS.to_string().into();
-        }
-    }
-}
-
-/// Redis logs an approximate trim as the exact one that it came to, and leaves a LIMIT in place that it then ignores.
-fn remove_trim_limit(words: &mut Vec<Bytes>) {
-    let mut at = 2;
-    while let [option, next, ..] = words.get(at..).unwrap_or_default() {
-        match &option.to_ascii_lowercase()[..] {
-            b"nomkstream" => at += 1,
-            b"maxlen" | b"minid" if next == "=" => at += 3,
-            b"limit" => drop(words.drain(at..at + 2)),
-            _ => return,
         }
     }
 }
