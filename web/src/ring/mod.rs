@@ -324,6 +324,7 @@ impl Ring {
             r,
             weak,
             streams: false,
+            author: None,
         };
         self.do_one(Action::Ask { node, how, words })
             .map(|id| id.unwrap_or(0.0))

@@ -13,10 +13,12 @@
 //!           6                                                        the commands include placeholders for built values
 //! ```
 
+use std::ops::Range;
+
 use bytes::Bytes;
 
 use super::payload::EFFECTS;
-use super::{Commands, State, Tally};
+use super::{Author, Commands, State, Tally, events};
 use trilith_store::codec::{Decoder, put_bytes, put_signed, put_varint};
 use trilith_store::db::Meta;
 use trilith_store::ranges::{Action, Changes, Counts, Machine as _};
@@ -31,8 +33,19 @@ const END: u8 = 4;
 const MESSAGES: u8 = 5;
 const PLACEHOLDERS: u8 = 6;
 
-/// The payload for each range that a state has written to, or published in.
-pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
+impl State<'_> {
+    /// The offset of the next event among those that are recorded.
+    pub fn event_offset(&self) -> usize {
+        self.changes().events.len()
+    }
+}
+
+/// The payload for each range that a state has written to, or published in. `authors` has spans of
+/// [event offsets](State::event_offset), in order.
+pub fn effect_payloads(
+    state: &State<'_>,
+    authors: &[(Author, Range<usize>)],
+) -> SortedMap<u32, Bytes> {
     let changes = state.changes();
     let mut payloads: SortedMap<u32, Vec<u8>> = SortedMap::new();
     for (key, action) in changes.last_writes() {
@@ -58,7 +71,7 @@ pub fn effect_payloads(state: &State<'_>) -> SortedMap<u32, Bytes> {
     if let Some(out) = payloads.values_mut().next_back() {
         out.push(END);
         put_varint(out, state.tally.due_ms);
-        put_bytes(out, &changes.events);
+        put_bytes(out, &events::with_authors(&changes.events, authors));
     }
     let payloads = payloads.into_iter();
     payloads

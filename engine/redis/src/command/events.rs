@@ -7,11 +7,14 @@
 //! event   range u16 · class u8 · database u8 · type u8 (255: none) · name bytes · key bytes
 //!         range u16 · 0                        any key of the range may have changed
 //!         range u16 · 1 · is shard u8 · channel bytes · message bytes      a Pub/Sub message
+//!         0 u16 · 2 · author u64               the author of the following changes (0: none)
 //! ```
 
+use std::borrow::Cow;
 use std::fmt;
+use std::ops::Range;
 
-use super::Published;
+use super::{Author, Published};
 use crate::collection::{Home, Type};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::storage::{MaybeSend, MaybeSync};
@@ -62,6 +65,7 @@ pub(super) enum Recorded<'a> {
 /// The values of the class byte that are no letter.
 const CLEAR: u8 = 0;
 const MESSAGE: u8 = 1;
+const AUTHOR: u8 = 2;
 
 /// A change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +80,8 @@ pub struct Event<'a> {
     pub database: u8,
     /// The type that the key has now; `None` if it was removed.
     pub of: Option<Type>,
+    /// The connection whose command caused it, if that has asked to be identified.
+    pub author: Option<Author>,
 }
 
 /// The class and the name of an [`Event`].
@@ -114,27 +120,70 @@ pub(super) fn put_message(out: &mut Vec<u8>, range: u16, published: &Published) 
     put_bytes(out, &published.message);
 }
 
+fn put_authored(out: &mut Vec<u8>, author: Author, events: &[u8]) {
+    for (author, events) in [(Some(author), events), (None, &[])] {
+        out.extend_from_slice(&[0, 0, AUTHOR]);
+        out.extend_from_slice(&Author::number(author).to_le_bytes());
+        out.extend_from_slice(events);
+    }
+}
+
+/// Marks the events from offset `start` on with their author.
+#[cold]
+pub(super) fn attribute(events: &mut Vec<u8>, start: usize, author: Author) {
+    if start < events.len() {
+        let own = events.split_off(start);
+        put_authored(events, author, &own);
+    }
+}
+
+/// Marks spans of events with their authors. The spans are disjoint and in order.
+pub(super) fn with_authors<'a>(
+    events: &'a [u8],
+    authors: &[(Author, Range<usize>)],
+) -> Cow<'a, [u8]> {
+    if authors.is_empty() {
+        return events.into();
+    }
+    let (mut out, mut copied) = (Vec::with_capacity(events.len()), 0);
+    for (author, span) in authors {
+        out.extend_from_slice(&events[copied..span.start]);
+        put_authored(&mut out, *author, &events[span.clone()]);
+        copied = span.end;
+    }
+    out.extend_from_slice(&events[copied..]);
+    out.into()
+}
+
 /// The recorded events with their ranges.
 pub(super) fn decode(events: &[u8]) -> impl Iterator<Item = (u32, Recorded<'_>)> {
     let mut from = Decoder::new(events);
+    let mut author = None;
     std::iter::from_fn(move || {
-        let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
-        let recorded = match from.u8()? {
-            CLEAR => Recorded::Clear,
-            MESSAGE => Recorded::Message(Message {
-                is_shard: from.u8()? != 0,
-                channel: from.bytes()?,
-                message: from.bytes()?,
-            }),
-            class => Recorded::Change(Event {
-                class: class.into(),
-                database: from.u8()?,
-                of: Type::ALL.get(usize::from(from.u8()?)).copied(),
-                name: str::from_utf8(from.bytes()?).ok()?,
-                key: from.bytes()?,
-            }),
-        };
-        Some((range, recorded))
+        loop {
+            let range = u16::from_le_bytes([from.u8()?, from.u8()?]).into();
+            let recorded = match from.u8()? {
+                AUTHOR => {
+                    author = Author::new(from.u64()?);
+                    continue;
+                }
+                CLEAR => Recorded::Clear,
+                MESSAGE => Recorded::Message(Message {
+                    is_shard: from.u8()? != 0,
+                    channel: from.bytes()?,
+                    message: from.bytes()?,
+                }),
+                class => Recorded::Change(Event {
+                    class: class.into(),
+                    database: from.u8()?,
+                    of: Type::ALL.get(usize::from(from.u8()?)).copied(),
+                    name: str::from_utf8(from.bytes()?).ok()?,
+                    key: from.bytes()?,
+                    author,
+                }),
+            };
+            return Some((range, recorded));
+        }
     })
 }
 
@@ -149,6 +198,28 @@ pub(super) fn changes(events: &[u8]) -> impl Iterator<Item = Event<'_>> {
 #[cfg(test)]
 mod tests {
     use super::super::testing::Store;
+    use super::*;
+
+    #[test]
+    fn an_author_applies_only_to_its_own_events() {
+        let (mut one, home) = (
+            Vec::new(),
+            Home {
+                range: 0,
+                database: 0,
+            },
+        );
+        put_change(&mut one, home, b"k", SET, None);
+        let (len, author) = (one.len(), |number| Author::new(number).unwrap());
+        let spans = [(author(7), len..2 * len), (author(8), 2 * len..3 * len)];
+        let mut events = with_authors(&one.repeat(4), &spans).into_owned();
+        let start = events.len();
+        events.extend(&one);
+        attribute(&mut events, start, author(9));
+        events.extend(&one);
+        let authors = changes(&events).map(|event| Author::number(event.author));
+        assert_eq!(Vec::from_iter(authors), [0, 7, 8, 0, 9, 0]);
+    }
 
     #[test]
     fn events_have_the_names_of_redis() {

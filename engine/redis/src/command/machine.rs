@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::author;
 use super::encoding::likely_key;
 use super::events::{self, Recorded, Watcher};
 use super::keyspace::{DATABASES, census_key, internal_key, split_key};
@@ -184,12 +185,18 @@ impl Machine for Commands {
                 return Ok((Reply::OK, tally.ok_or_else(malformed)?));
             }
         }
+        let first_event = changes.events.len();
         let mut state = State::new(below, changes, scope);
         let reply = run(&payload, range, &mut state)?;
         if state.has_new_ids {
             self.plain.lock().remove(&range);
         }
-        Ok((reply, state.tally))
+        let tally = state.tally;
+        if let (Some(author), _) = author::split(entry.payload()) {
+            drop(state);
+            events::attribute(&mut changes.events, first_event, author);
+        }
+        Ok((reply, tally))
     }
 
     #[inline]

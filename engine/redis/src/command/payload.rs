@@ -13,6 +13,7 @@
 //!           12 · receipts bytes · payload             any other, with the forwarded requests that it carries out
 //!           13 · node bytes varint · database u8 · key   a step of pruning a key
 //!           14 · step                                 a step of building a value
+//!           20 · author u64 · payload                 a command, with the connection that sent it
 //! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
 //! expired   deadline varint · key bytes
 //! bounds    KiB per entry varint · packed bytes varint · node bytes varint
@@ -26,7 +27,7 @@ use bytes::Bytes;
 
 use super::keyspace::DATABASES;
 use super::step_back::STEP_BACK;
-use super::{BuildStep, Stamp, receipts};
+use super::{BuildStep, Stamp, author};
 use super::{Command, Reply};
 use crate::collection::Limits;
 use trilith_store::codec::{Decoder, put_bytes, put_varint};
@@ -142,7 +143,7 @@ impl<'a> Payload<'a> {
     /// The same for a payload whose command may be known.
     #[inline]
     pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
-        let mut from = Decoder::new(receipts::split(payload).1);
+        let mut from = Decoder::new(author::split(payload).1);
         let bounds = match from.u8() {
             Some(COMMAND) => None,
             Some(kind @ (BOUNDED_COMMAND | METERED_COMMAND)) => {
@@ -247,7 +248,7 @@ fn read_build_step<'a>(payload: &Bytes, mut from: Decoder<'a>) -> Option<BuildSt
 /// The command in a payload as it is encoded, if it has one.
 #[inline]
 pub(super) fn encoded_command(payload: &[u8]) -> Option<&[u8]> {
-    let mut from = Decoder::new(receipts::split(payload).1);
+    let mut from = Decoder::new(author::split(payload).1);
     match from.u8()? {
         COMMAND => {}
         kind @ (BOUNDED_COMMAND | METERED_COMMAND) => _ = read_bounds(kind, &mut from)?,

@@ -182,6 +182,11 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.state.changes().writes().len() + self.state.tally.messages
     }
 
+    /// See [`State::event_offset`].
+    pub fn event_offset(&self) -> usize {
+        self.state.event_offset()
+    }
+
     /// The mode of the cluster.
     pub fn mode(&self) -> Mode {
         self.mode

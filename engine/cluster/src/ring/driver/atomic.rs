@@ -173,10 +173,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 }
                 false => Reply::NullArray,
             };
+            let author = how.author.map(|author| (author, 0..state.event_offset()));
             let ran = RanAlone {
                 reply,
                 reads: state.reads,
-                payloads: effect_payloads(state),
+                payloads: effect_payloads(state, author.as_slice()),
                 builds: state.builds.take(),
             };
             Ok((ran, std::mem::take(&mut state.pagers)))

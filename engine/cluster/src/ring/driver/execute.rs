@@ -14,7 +14,7 @@ use super::route::{Route, ends_run};
 use super::scatter::Scattered;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
-use trilith_redis::command::{Bounds, Command, Reply, bounded_payload};
+use trilith_redis::command::{Author, Bounds, Command, Reply, bounded_payload};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// How long to wait until a range has a leader.
@@ -54,9 +54,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn execute_within(
         self: &Arc<Self>,
         batch: &mut Batch,
-        how: Consistency,
+        mut how: Consistency,
         mut backlog: Backlog,
     ) -> Vec<Reply> {
+        // Older members cannot read an entry with an author.
+        how.author = how.author.filter(|_| self.is_upgraded());
         if self.store.holds_on_keys().is_any() {
             Box::pin(self.await_holds(&batch.commands)).await;
         }
@@ -189,14 +191,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut encoder = PayloadEncoder::new(commands, routes);
         for (place, (command, route)) in routed() {
             if let Route::Range(range) = *route {
-                let payload = || encoder.encode(command, bounds);
+                let payload = || Author::attach(how.author, encoder.encode(command, bounds));
                 match self.operation_with(range, place, command, bounds, payload) {
                     Ok(op) => ops.push(op),
                     Err(reply) => replies[place] = Some(reply),
                 }
             } else if let Some(scattered) = scattered.next_if(|next| next.place == place) {
                 let first = replies.len();
-                let parts = self.operations_of(scattered, first, bounds, is_all);
+                let parts = self.operations_of(scattered, first, bounds, how.author, is_all);
                 replies.resize(first + scattered.parts.len(), parts.as_ref().err().cloned());
                 ops.extend(parts.into_iter().flatten());
             } else {
@@ -225,11 +227,15 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         scattered: &'a Scattered,
         first: usize,
         bounds: Option<Bounds>,
+        author: Option<Author>,
         is_all: bool,
     ) -> Result<Vec<Op<'a>>, Reply> {
         let parts = scattered.parts.iter().zip(first..);
         let mut ops = parts
-            .map(|(part, place)| self.operation_on(part.range, place, &part.command, bounds))
+            .map(|(part, place)| {
+                let payload = || Author::attach(author, bounded_payload(&part.command, bounds));
+                self.operation_with(part.range, place, &part.command, bounds, payload)
+            })
             .collect::<Result<Vec<_>, _>>()?;
         if is_all && is_too_large(ops.iter().map(|op| op.payload.len()).sum()) {
             return Err(TOO_LARGE);

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::meta::Map;
 use crate::ring::node::Progress;
+use trilith_redis::command::Author;
 use trilith_store::sorted::SortedSet;
 
 /// What a node knows of the cluster at one moment.
@@ -70,6 +71,8 @@ pub struct Consistency {
     pub weak: bool,
     /// The caller takes a [`Reply::Long`](trilith_redis::command::Reply::Long), and a `Reply::Encoded`.
     pub streams: bool,
+    /// The author that watchers see in the events of its writes.
+    pub author: Option<Author>,
 }
 
 impl Consistency {

@@ -62,8 +62,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(in crate::ring::driver) fn is_local(&self, routes: &[Route], how: Consistency) -> bool {
         let is_local =
             |route: &Route| matches!(*route, Route::Range(range) if self.local.has(range));
-        // The local path has one replica, which is too few if more are asked for.
-        how.w <= 1 && how.r <= 1 && routes.iter().all(is_local)
+        // The local path has one replica, which is too few if more are asked for. Rounds attach authors.
+        how.author.is_none() && how.w <= 1 && how.r <= 1 && routes.iter().all(is_local)
     }
 
     /// Runs the next commands of a batch, which have these routes and begin with a write. Adds their replies to `out`,

@@ -88,7 +88,7 @@ impl<'a> Batch<'a> {
             w: all().map(|how| how.w).max().unwrap_or(0),
             r: all().map(|how| how.r).max().unwrap_or(0),
             weak: all().all(|how| how.weak),
-            streams: false,
+            ..Consistency::default()
         }
     }
 }
@@ -191,7 +191,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let until = self.runtime.monotonic() + BATCH_TIME;
         let mut ran = Ran::default();
+        let mut authors = Vec::new();
         for job in batch.jobs {
+            let first_event = calls.event_offset();
             let (mut progress, writes_before) = (Progress::default(), calls.write_count());
             for command in job.commands.iter().take_while(|_| !job.has_ended()) {
                 // Each job gets at least one script further, unless the entry is full.
@@ -213,11 +215,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             progress.has_written = calls.write_count() > writes_before;
             ran.progress.push(progress);
+            if let Some(author) = job.how.author {
+                authors.push((author, first_event..calls.event_offset()));
+            }
         }
         self.counters
             .note_reads(state.reads.hits, state.reads.misses);
         ran.saw_expired = state.reads.has_expired;
-        ran.payloads = effect_payloads(&state);
+        ran.payloads = effect_payloads(&state, &authors);
         (ran.builds, ran.held_by) = (state.builds, held_by.get());
         Ok(ran)
     }

@@ -14,7 +14,7 @@ use super::{Job, Progress, Reach};
 use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::Origin;
-use trilith_redis::command::{Command, Reply, Transaction, WatchRegistration};
+use trilith_redis::command::{Author, Command, Reply, Transaction, WatchRegistration};
 use trilith_store::{Runtime, Storage};
 
 /// A forwarded job takes no further command at this size, as the leader may run only its first ones.
@@ -34,6 +34,7 @@ pub(in crate::ring::driver) struct ExportedJob {
     commands: Vec<Exported>,
     /// W, R, whether reads are weak, and whether long replies may be paged.
     how: (u8, u8, bool, bool),
+    author: u64,
     is_slow: bool,
 }
 
@@ -182,6 +183,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Ok(commands) => Procedure::Run(ExportedJob {
                     commands,
                     how: (how.w, how.r, how.weak, how.streams),
+                    author: Author::number(how.author),
                     is_slow,
                 }),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
@@ -234,6 +236,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             r,
             weak,
             streams,
+            author: Author::new(exported.author),
         };
         let job = Arc::new(Job {
             origin,
