@@ -1,6 +1,6 @@
 //! What was refused: ACL LOG.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use trilith_redis::command::Reply;
@@ -10,9 +10,24 @@ const SAME_WITHIN: Duration = Duration::from_secs(60);
 
 /// Refusals, the newest first.
 #[derive(Debug, Default)]
-pub struct Denials(VecDeque<Denial>);
+pub struct Denials {
+    entries: VecDeque<Logged>,
+    next_id: i64,
+    /// The number of denials for each reason, including those that have left the log.
+    totals: BTreeMap<&'static str, u64>,
+}
 
-/// A refusal, and how often it has been.
+/// An entry of the log: the last of several equal denials.
+#[derive(Debug)]
+struct Logged {
+    id: i64,
+    count: i64,
+    /// The Unix time of the first one.
+    created: Duration,
+    last: Denial,
+}
+
+/// One denial.
 #[derive(Debug)]
 pub struct Denial {
     /// `toplevel`, or `multi` for what was to be part of a transaction.
@@ -25,9 +40,9 @@ pub struct Denial {
     pub user: String,
     /// What is known of the connection.
     pub client: String,
-    /// How often it has occurred.
-    pub count: i64,
-    /// The last time, on the monotonic clock.
+    /// The Unix time.
+    pub time: Duration,
+    /// The time on the monotonic clock.
     pub at: Duration,
 }
 
@@ -39,17 +54,24 @@ impl Denial {
         };
         of(self) == of(other) && other.at.saturating_sub(self.at) < SAME_WITHIN
     }
+}
 
+impl Logged {
     fn reply(&self, now: Duration) -> Reply {
-        let age = now.saturating_sub(self.at).as_secs_f64();
+        let last = &self.last;
+        let age = now.saturating_sub(last.at).as_secs_f64();
+        let ms = |time: Duration| Reply::Int(time.as_millis().try_into().unwrap_or(i64::MAX));
         let pairs = [
             ("count", Reply::Int(self.count)),
-            ("reason", Reply::fixed(self.reason)),
-            ("context", Reply::fixed(self.context)),
-            ("object", Reply::text(self.object.as_str())),
-            ("username", Reply::text(self.user.as_str())),
+            ("reason", Reply::fixed(last.reason)),
+            ("context", Reply::fixed(last.context)),
+            ("object", Reply::text(last.object.as_str())),
+            ("username", Reply::text(last.user.as_str())),
             ("age-seconds", Reply::text(format!("{age:.3}"))),
-            ("client-info", Reply::text(self.client.trim_end())),
+            ("client-info", Reply::text(last.client.trim_end())),
+            ("entry-id", Reply::Int(self.id)),
+            ("timestamp-created", ms(self.created)),
+            ("timestamp-last-updated", ms(last.time)),
         ];
         Reply::Map(
             pairs
@@ -61,24 +83,41 @@ impl Denial {
 
 impl Denials {
     /// Records a refusal; `max_len` are kept.
-    pub fn note(&mut self, mut denial: Denial, max_len: usize) {
-        let before = self.0.iter().position(|known| known.is_same_as(&denial));
-        if let Some(known) = before.and_then(|at| self.0.remove(at)) {
-            denial.count += known.count;
-        }
-        self.0.push_front(denial);
-        self.0.truncate(max_len);
+    pub fn note(&mut self, last: Denial, max_len: usize) {
+        *self.totals.entry(last.reason).or_default() += 1;
+        let before = self
+            .entries
+            .iter()
+            .position(|known| known.last.is_same_as(&last));
+        let (id, count, created) = match before.and_then(|at| self.entries.remove(at)) {
+            Some(known) => (known.id, known.count + 1, known.created),
+            None => {
+                self.next_id += 1;
+                (self.next_id - 1, 1, last.time)
+            }
+        };
+        self.entries.push_front(Logged {
+            id,
+            count,
+            created,
+            last,
+        });
+        self.entries.truncate(max_len);
+    }
+
+    pub fn total(&self, reason: &str) -> u64 {
+        self.totals.get(reason).copied().unwrap_or(0)
     }
 
     /// Forgets all.
     pub fn clear(&mut self) {
-        self.0.clear();
+        self.entries.clear();
     }
 
     /// The newest.
     pub fn reply(&self, max_len: usize, now: Duration) -> Reply {
         Reply::Array(
-            self.0
+            self.entries
                 .iter()
                 .take(max_len)
                 .map(|denial| denial.reply(now))

@@ -263,11 +263,16 @@ impl Hub {
             object,
             user: user.to_owned(),
             client: client.describe(self.clients.now_s()),
-            count: 1,
+            time: self.host.unix_time(),
             at: self.host.monotonic(),
         };
         let max_len = self.max_acl_log_len.load(Relaxed);
         self.access.denials.lock().note(denial, max_len);
+    }
+
+    /// The number of denials for a reason of ACL LOG, since the start.
+    pub fn denials(&self, reason: &str) -> u64 {
+        self.access.denials.lock().total(reason)
     }
 
     /// Takes these rules for those of all users, of this version of the map; 0 for a server without a cluster. Ends the

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::Mode;
-use trilith_redis::command::{Command, Encoder, Protocol, Reply, Session};
+use trilith_redis::command::{Author, Command, Encoder, Protocol, Reply, Session};
 
 use crate::access::Identity;
 use crate::clients::{Activity, Attributes, Entry};
@@ -110,6 +110,8 @@ impl Client {
         self.entry.change(|attributes| {
             *attributes = Attributes {
                 user,
+                library: std::mem::take(&mut attributes.library),
+                library_version: std::mem::take(&mut attributes.library_version),
                 ..Attributes::default()
             };
         });
@@ -122,6 +124,7 @@ impl Client {
         let activity = Activity {
             last,
             queued: self.multi.queued(),
+            watches: self.multi.watch_count(),
             query_bytes,
             words_bytes,
         };
@@ -177,6 +180,12 @@ impl Client {
     #[inline]
     pub fn is_tracking(&self) -> bool {
         self.tracking.is_some()
+    }
+
+    /// The author that the host has to log with its writes, if it tracks with NOLOOP.
+    #[inline]
+    pub fn author(&self) -> Option<Author> {
+        self.tracking.as_ref()?.author
     }
 
     /// Tracks the keys that `commands` are about to read. `holds` reports whether this node sees a range's changes.

@@ -68,7 +68,13 @@ pub fn answer(words: &[Bytes], client: &mut Client) -> Answer {
             hub.unpause();
             Reply::OK
         }
-        ("no-evict" | "no-touch", [switch]) if is(switch, "on") || is(switch, "off") => Reply::OK,
+        ("no-evict" | "no-touch", [switch]) if is(switch, "on") || is(switch, "off") => {
+            client.entry.change(|attributes| match row.name {
+                "no-evict" => attributes.no_evict = is(switch, "on"),
+                _ => attributes.no_touch = is(switch, "on"),
+            });
+            Reply::OK
+        }
         ("tracking", [switch, options @ ..]) => {
             tracking::switch(switch, options, client).unwrap_or_else(|refusal| refusal)
         }
@@ -87,7 +93,10 @@ fn set_info(attribute: &Bytes, value: &Bytes, client: &Client) -> Reply {
         return Reply::Error(format!("ERR Unrecognized option '{attribute}'").into());
     }
     if !is_name(value) {
-        return BAD_NAME;
+        let attribute = String::from_utf8_lossy(attribute);
+        let text =
+            format!("ERR {attribute} cannot contain spaces, newlines or special characters.");
+        return Reply::Error(text.into());
     }
     let value = Bytes::copy_from_slice(value);
     client.entry.change(|attributes| match is_version {

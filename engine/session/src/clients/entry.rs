@@ -1,5 +1,7 @@
 //! What other tasks see of a connection.
 
+mod describe;
+
 use core::net::{IpAddr, SocketAddr};
 use std::fmt;
 use std::path::PathBuf;
@@ -80,8 +82,14 @@ pub struct Attributes {
     pub shard_channels: usize,
     /// It has sent MONITOR.
     pub is_monitor: bool,
+    /// It receives the replication stream.
+    pub is_replica: bool,
     /// It hears of changes of keys.
     pub tracks: Option<Tracks>,
+    /// CLIENT NO-EVICT: `maxmemory-clients` does not disconnect it.
+    pub no_evict: bool,
+    /// CLIENT NO-TOUCH. Keys have no access times, so it is only reported.
+    pub no_touch: bool,
 }
 
 impl Attributes {
@@ -106,6 +114,8 @@ pub(crate) struct Activity {
     pub last: Option<CommandId>,
     /// How many commands it has gathered since MULTI, if it is in a transaction, and their bytes.
     pub queued: Option<(usize, usize)>,
+    /// The number of keys that it watches.
+    pub watches: usize,
     /// The bytes of the requests that are being answered.
     pub query_bytes: usize,
     /// The bytes of the words of the one that is.
@@ -155,6 +165,11 @@ pub struct Entry {
     /// How many commands it has gathered since MULTI, -1 outside of a transaction, and their bytes.
     queued: AtomicI64,
     queued_bytes: AtomicUsize,
+    watches: AtomicUsize,
+    /// Commands, bytes received and bytes sent.
+    totals: [AtomicU64; 3],
+    /// Since when its pending output has exceeded the soft limit.
+    pub(super) over_limit_s: Mutex<Option<u64>>,
     /// The number that the system has for it, -1 for none.
     descriptor: i32,
 }
@@ -182,6 +197,9 @@ impl Entry {
             words_bytes: AtomicUsize::new(0),
             queued: AtomicI64::new(-1),
             queued_bytes: AtomicUsize::new(0),
+            watches: AtomicUsize::new(0),
+            totals: Default::default(),
+            over_limit_s: Mutex::default(),
             descriptor,
         }
     }
@@ -205,9 +223,39 @@ impl Entry {
         let (count, bytes) = activity.queued.map_or((-1, 0), |(count, bytes)| {
             (i64::try_from(count).unwrap_or(i64::MAX), bytes)
         });
+        self.watches.store(activity.watches, Relaxed);
         self.queued.store(count, Relaxed);
         self.queued_bytes.store(bytes, Relaxed);
         self.seen_s.store(now_s, Relaxed);
+    }
+
+    /// Adds to its totals. Only its own task may call this, which saves atomic additions.
+    #[inline]
+    pub fn count(&self, commands: u64, bytes_in: u64, bytes_out: u64) {
+        for (total, more) in self.totals.iter().zip([commands, bytes_in, bytes_out]) {
+            total.store(total.load(Relaxed) + more, Relaxed);
+        }
+    }
+
+    pub(super) fn watches(&self) -> usize {
+        self.watches.load(Relaxed)
+    }
+
+    pub(super) fn age_s(&self, now_s: u64) -> u64 {
+        now_s.saturating_sub(self.began_s)
+    }
+
+    pub(super) fn is_evictable(&self) -> bool {
+        !self.outbox.is_cut() && !self.attributes.lock().no_evict
+    }
+
+    /// The bytes of messages and replies that wait because the client has not read earlier ones.
+    pub(super) fn pending_bytes(&self) -> usize {
+        let replies = match self.stuck_s.load(Relaxed) {
+            0 => 0,
+            _ => self.buffers.replies_waiting.load(Relaxed),
+        };
+        replies + self.outbox.waiting().1
     }
 
     /// The name of its last command, as in CLIENT LIST.
@@ -226,7 +274,12 @@ impl Entry {
     /// Whether it waits for messages, and so may be silent.
     pub fn is_listener(&self) -> bool {
         let attributes = self.attributes.lock();
-        attributes.is_monitor || attributes.is_subscribed()
+        attributes.is_monitor || attributes.is_replica || attributes.is_subscribed()
+    }
+
+    /// Marks it as a client of SYNC or PSYNC.
+    pub fn become_replica(&self) {
+        self.attributes.lock().is_replica = true;
     }
 
     /// Marks it as blocked. The receiver gets the reply of a CLIENT UNBLOCK.
@@ -281,110 +334,13 @@ impl Entry {
         self.buffered.swap(bytes, SeqCst)
     }
 
-    /// `normal` or `pubsub`, as CLIENT LIST TYPE has it.
+    /// `normal`, `replica` or `pubsub`, as CLIENT LIST TYPE has it.
     pub fn kind(&self) -> &'static str {
-        match self.attributes.lock().is_subscribed() {
+        let attributes = self.attributes.lock();
+        match attributes.is_subscribed() {
+            _ if attributes.is_replica => "replica",
             false => "normal",
             true => "pubsub",
-        }
-    }
-
-    /// The line that CLIENT LIST has for it.
-    pub fn describe(&self, now_s: u64) -> String {
-        let attributes = self.attributes();
-        let text = String::from_utf8_lossy;
-        let is_subscribed = attributes.is_subscribed();
-        let marks = [
-            ('O', attributes.is_monitor),
-            ('P', is_subscribed && !attributes.is_monitor),
-            ('b', self.is_blocked()),
-            ('t', attributes.tracks.is_some()),
-            (
-                'B',
-                attributes.tracks.is_some_and(|tracks| tracks.broadcasts),
-            ),
-        ];
-        let mut flags: String = (marks.into_iter())
-            .filter_map(|(mark, has)| has.then_some(mark))
-            .collect();
-        if flags.is_empty() {
-            flags.push('N');
-        }
-        let redirect = attributes.tracks.map_or(-1, |tracks| {
-            i64::try_from(tracks.redirect).unwrap_or(i64::MAX)
-        });
-        let (pushes, pushes_bytes) = self.outbox.waiting();
-        let queued_bytes = self.queued_bytes.load(Relaxed);
-        let query_bytes = self.query_bytes.load(Relaxed);
-        let held = |bytes: &AtomicUsize| bytes.load(Relaxed);
-        let Buffers {
-            query,
-            query_free,
-            replies,
-            replies_waiting,
-            replies_peak,
-        } = &self.buffers;
-        format!(
-            "id={} addr={} laddr={} fd={} name={} age={} idle={} flags={flags} db={} sub={} psub={} ssub={} multi={} \
-             qbuf={} qbuf-free={} argv-mem={} multi-mem={queued_bytes} rbs={} rbp={} obl={} oll={pushes} \
-             omem={pushes_bytes} tot-mem={} events=r cmd={} user={} redir={redirect} resp={} lib-name={} lib-ver={}",
-            self.id,
-            self.origin,
-            self.origin.to(),
-            self.descriptor,
-            text(&attributes.name),
-            now_s.saturating_sub(self.began_s),
-            self.idle_s(now_s),
-            attributes.database,
-            attributes.channels,
-            attributes.patterns,
-            attributes.shard_channels,
-            self.queued.load(Relaxed),
-            held(query).max(query_bytes),
-            held(query_free).saturating_sub(query_bytes),
-            held(&self.words_bytes),
-            held(replies),
-            held(replies_peak),
-            held(replies_waiting),
-            held(query) + held(query_free) + held(replies) + queued_bytes + pushes_bytes,
-            self.command(),
-            attributes.user,
-            match attributes.protocol {
-                Protocol::Resp2 => 2,
-                Protocol::Resp3 => 3,
-            },
-            text(&attributes.library),
-            text(&attributes.library_version),
-        )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use trilith_redis::command::table::find;
-
-    use super::*;
-
-    #[test]
-    fn the_last_command_is_told_with_its_subcommand() {
-        let entry = Entry::new(1, Origin::Local("s".into()), 9, "default", 0);
-        assert!(entry.describe(0).contains(" cmd=NULL "));
-        for (line, shown) in [("GET k", "get"), ("Client LIST", "client|list")] {
-            let words: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
-            let which = CommandId::new(find(&words[0]).unwrap(), &words);
-            let activity = Activity {
-                last: Some(which),
-                queued: Some((2, 10)),
-                query_bytes: 26,
-                words_bytes: 10,
-            };
-            entry.saw(activity, 0);
-            let line = entry.describe(0);
-            assert!(line.contains(&format!(" cmd={shown} ")), "{line}");
-            assert!(
-                line.contains(" fd=9 ") && line.contains(" qbuf=26 ") && line.contains(" multi=2 "),
-                "{line}"
-            );
         }
     }
 }

@@ -14,6 +14,8 @@ pub struct Selection {
     user: Option<String>,
     from: Option<String>,
     to: Option<String>,
+    /// MAXAGE: younger connections are kept.
+    max_age_s: u64,
     /// The client that asks is meant as well.
     with_me: bool,
 }
@@ -30,6 +32,13 @@ impl Selection {
                     let id = id.filter(|id| *id > 0);
                     let wrong = Reply::error("ERR client-id should be greater than 0");
                     selection.id = Some(id.ok_or(wrong)?);
+                }
+                b"maxage" => {
+                    let wrong = Reply::error("ERR maxage is not an integer or out of range");
+                    selection.max_age_s = match parse_integer(value).ok_or(wrong)? {
+                        ..=0 => return Err(Reply::error("ERR maxage should be greater than 0")),
+                        age_s => age_s.unsigned_abs(),
+                    };
                 }
                 b"type" => selection.kind = Some(client_type(value)?),
                 b"user" if !is_user(&text()) => {
@@ -53,8 +62,9 @@ impl Selection {
         }
     }
 
-    fn means(&self, entry: &Entry) -> bool {
+    fn means(&self, entry: &Entry, now_s: u64) -> bool {
         self.id.is_none_or(|id| entry.id == id)
+            && entry.age_s(now_s) >= self.max_age_s
             && self.kind.is_none_or(|kind| entry.kind() == kind)
             && (self.user.as_ref()).is_none_or(|user| entry.attributes().user == *user)
             && (self.from.as_ref()).is_none_or(|from| entry.origin.to_string() == *from)
@@ -86,7 +96,7 @@ pub fn kill(
     let all = clients.all();
     // Those that were told to end may still be listed.
     let open = all.iter().filter(|entry| !entry.outbox.is_cut());
-    for entry in open.filter(|entry| selection.means(entry)) {
+    for entry in open.filter(|entry| selection.means(entry, clients.now_s())) {
         if entry.id != me {
             entry.outbox.cut();
         } else if selection.with_me {

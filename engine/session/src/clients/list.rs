@@ -32,12 +32,13 @@ pub fn list(words: &[Bytes], clients: &Clients) -> Result<Reply, Reply> {
     Ok(Reply::Verbatim(lines.collect()))
 }
 
-/// A kind of clients by its name. There are no masters and replicas among them.
+/// A kind of clients by its name. There are no masters among them.
 pub(super) fn client_type(word: &Bytes) -> Result<&'static str, Reply> {
     Ok(match word.to_ascii_lowercase().as_slice() {
         b"normal" => "normal",
         b"pubsub" => "pubsub",
-        b"master" | b"replica" | b"slave" => "none",
+        b"replica" | b"slave" => "replica",
+        b"master" => "none",
         _ => {
             let shown = String::from_utf8_lossy(word).into_owned();
             return Err(Reply::Error(

@@ -3,6 +3,7 @@
 mod command;
 mod entry;
 mod kill;
+mod limits;
 mod list;
 mod outbox;
 mod pause;
@@ -19,6 +20,7 @@ pub(crate) use command::{BAD_NAME, answer, is_name};
 pub(crate) use entry::Activity;
 pub use entry::{Attributes, Buffers, Entry, Origin, Tracks};
 use kill::kill;
+pub use limits::OutputLimit;
 use list::list;
 pub(crate) use outbox::Push;
 pub use outbox::{Loss, Outbox};
@@ -41,6 +43,23 @@ pub struct Clients {
     monitors: Mutex<Vec<Arc<Entry>>>,
     /// Connections that were ended for each kind of [`Loss`].
     losses: [AtomicU64; 2],
+    /// Connections that were ended because of `maxmemory-clients`.
+    evicted: AtomicU64,
+    /// Those of ordinary clients and of subscribers.
+    output_limits: Mutex<[OutputLimit; 2]>,
+}
+
+/// Statistics of the connected clients, for INFO.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Summary {
+    /// Clients with subscriptions.
+    pub subscribers: usize,
+    /// Clients that watch keys.
+    pub watching: usize,
+    /// The largest input buffer.
+    pub max_input_bytes: usize,
+    /// The most output that has gathered for a client since it was last idle.
+    pub max_output_bytes: usize,
 }
 
 impl Clients {
@@ -87,6 +106,29 @@ impl Clients {
         entries.values().filter(|entry| entry.is_blocked()).count()
     }
 
+    /// How many were disconnected because of `maxmemory-clients`.
+    pub fn evicted(&self) -> u64 {
+        self.evicted.load(Relaxed)
+    }
+
+    /// Collects their statistics.
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary::default();
+        for entry in self.all() {
+            let buffers = &entry.buffers;
+            let input = buffers.query.load(Relaxed) + buffers.query_free.load(Relaxed);
+            let output = buffers
+                .replies_peak
+                .load(Relaxed)
+                .max(entry.pending_bytes());
+            summary.subscribers += usize::from(entry.kind() == "pubsub");
+            summary.watching += usize::from(entry.watches() > 0);
+            summary.max_input_bytes = summary.max_input_bytes.max(input);
+            summary.max_output_bytes = summary.max_output_bytes.max(output);
+        }
+        summary
+    }
+
     /// Seconds since the start, to about a second.
     pub fn now_s(&self) -> u64 {
         self.now_s.load(Relaxed)
@@ -107,6 +149,7 @@ impl Clients {
             if (REST_AFTER_S..REST_AFTER_S + 2).contains(&entry.idle_s(now_s)) {
                 entry.outbox.wake();
             }
+            self.limit_output(entry);
             let is_idle = idle_s > 0
                 && !entry.is_listener()
                 && !entry.is_blocked()
@@ -126,7 +169,9 @@ impl Clients {
         let all = self.buffered.fetch_add(bytes, SeqCst) + bytes;
         if bytes > before && max_bytes > 0 && all > max_bytes {
             let entries = self.entries.lock();
-            let others = entries.values().filter(|entry| !entry.outbox.is_cut());
+            let others = entries
+                .values()
+                .filter(|entry| entry.buffered() > 0 && entry.is_evictable());
             if let Some(largest) = others.max_by_key(|entry| entry.buffered()) {
                 tracing::warn!(
                     id = largest.id,
@@ -134,6 +179,7 @@ impl Clients {
                     bytes = largest.buffered(),
                     "closing the client with the largest buffers: total exceeds maxmemory-clients"
                 );
+                self.evicted.fetch_add(1, Relaxed);
                 largest.outbox.cut();
             }
         }

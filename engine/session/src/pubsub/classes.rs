@@ -66,6 +66,12 @@ impl FromStr for Events {
                             .to_owned(),
                     );
                 }
+                ('o' | 'c', _) => {
+                    return Err(
+                        "overwritten and type-changed events are not supported; remove 'o' and 'c'"
+                            .to_owned(),
+                    );
+                }
                 (_, Some((bit, _))) => 1 << bit,
                 (_, None) => {
                     return Err("Invalid event class character. Use 'Ag$lshzxeKEtmdn'.".to_owned());
@@ -97,7 +103,7 @@ mod tests {
         for (text, shown) in [("KEA", "AKE"), ("g$xK", "g$xK"), ("xKg$", "g$xK"), ("", "")] {
             assert_eq!(text.parse::<Events>().unwrap().to_string(), shown, "{text}");
         }
-        for text in ["q", "KEm", "n"] {
+        for text in ["q", "KEm", "n", "KEo", "c"] {
             assert!(text.parse::<Events>().is_err(), "{text}");
         }
     }

@@ -101,7 +101,9 @@ impl Watcher for Notifier {
     fn saw(&self, range: u32, event: Event<'_>) {
         let (hub, max_bytes) = (&self.hub, self.hub.max_push_bytes());
         if hub.tracked_keys.is_any() {
-            hub.tracked_keys.invalidate(event.key, max_bytes);
+            // A command may come across expired data, but its client has not made that change.
+            let author = (event.author).filter(|_| !matches!(event.name, "expired" | "hexpired"));
+            hub.tracked_keys.invalidate(event.key, author, max_bytes);
         }
         if !hub.publishes_events.load(Relaxed) || event.name.is_empty() {
             return;

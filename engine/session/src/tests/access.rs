@@ -24,10 +24,10 @@ fn denials_are_grouped_in_the_log_for_a_minute() {
     assert_eq!(a.send("AUTH app pw; GET a:1"), "$-1");
     assert_starts(a.send("GET b; GET b"), "-NOPERM");
     server.now_ms.store(61_000, Relaxed);
-    let entry = "*14 count :2 reason key context toplevel object b username app age-seconds 61.000";
+    let entry = "*20 count :2 reason key context toplevel object b username app age-seconds 61.000";
     assert_starts(admin.send("ACL LOG"), &format!("*1 {entry}"));
     a.send("GET b");
-    assert_starts(admin.send("ACL LOG"), "*2 *14 count :1");
+    assert_starts(admin.send("ACL LOG"), "*2 *20 count :1");
 }
 
 #[test]
@@ -75,4 +75,22 @@ fn waiting_for_users_ends_when_they_are_set() {
     assert!(!known.poll());
     hub.set_users(UsersStatus::Remembered, 1, Users::new());
     assert!(known.is_woken() && known.poll());
+}
+
+#[test]
+fn a_repeated_denial_keeps_its_id_and_creation_time() {
+    let server = Server::new();
+    let mut a = server.connect();
+    let created_ms = server.hub.host.unix_time().as_millis();
+    a.send("AUTH first x; AUTH second x");
+    server.now_ms.store(5, Relaxed);
+    a.send("AUTH second x");
+    let end = format!(
+        "entry-id :1 timestamp-created :{created_ms} timestamp-last-updated :{}",
+        created_ms + 5
+    );
+    let log = a.send("ACL LOG 1");
+    assert!(log.ends_with(&end), "{log}");
+    a.send("ACL LOG RESET");
+    assert_eq!(server.hub.denials("auth"), 3);
 }

@@ -107,3 +107,28 @@ fn replies_cannot_be_turned_off_in_a_transaction() {
         assert_eq!(a.client.replies, crate::Replies::On);
     }
 }
+
+#[test]
+fn maxage_kills_connections_from_that_age_on() {
+    let server = Server::new();
+    let (mut admin, old) = (server.connect(), server.connect());
+    server.hub.clients.tick(1, 0, 0);
+    let young = server.connect();
+    server.hub.clients.tick(10, 0, 0);
+    assert_eq!(admin.send("CLIENT KILL MAXAGE 10 TYPE pubsub"), ":0");
+    assert_eq!(admin.send("CLIENT KILL MAXAGE 10"), ":1");
+    assert!(old.client.entry.outbox.is_cut() && !young.client.entry.outbox.is_cut());
+}
+
+#[test]
+fn no_evict_exempts_a_client_and_clients_without_buffers_stay() {
+    let server = Server::new();
+    let (mut exempt, other) = (server.connect(), server.connect());
+    let clients = &server.hub.clients;
+    exempt.send("CLIENT NO-EVICT ON");
+    clients.buffer(&exempt.client.entry, 200, 100);
+    assert_eq!(clients.evicted(), 0);
+    clients.buffer(&other.client.entry, 10, 100);
+    assert_eq!(clients.evicted(), 1);
+    assert!(other.client.entry.outbox.is_cut() && !exempt.client.entry.outbox.is_cut());
+}

@@ -116,6 +116,7 @@ impl Server {
         {
             for key in command.keys() {
                 let event = Event {
+                    author: None,
                     class: '$',
                     name: "set",
                     key,

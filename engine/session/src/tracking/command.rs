@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, parse_integer};
+use trilith_redis::command::{Author, Reply, parse_integer};
 
 use super::listener::{How, Listener};
 use super::{Mode, Tracking};
@@ -38,6 +38,11 @@ pub fn switch(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Result<
     }
     let before = client.tracking.as_ref();
     let mode = options.mode(before)?;
+    let author = match before.and_then(|tracking| tracking.author) {
+        _ if !options.no_loop => None,
+        None => Some(new_author(hub, client.entry.id)?),
+        kept => kept,
+    };
     let listener = match before {
         Some(tracking) => Arc::clone(&tracking.listener),
         None => Listener::new(&hub.tracked_keys, &client.entry),
@@ -53,6 +58,7 @@ pub fn switch(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Result<
     listener.set(How {
         redirect: redirect.map(|to| (to.id, Arc::downgrade(to))),
         prefixes,
+        author,
     });
     client.entry.change(|attributes| {
         attributes.tracks = Some(Tracks {
@@ -63,10 +69,20 @@ pub fn switch(switch: &Bytes, options: &[Bytes], client: &mut Client) -> Result<
     client.tracking = Some(Tracking {
         listener,
         mode,
-        no_loop: options.no_loop,
+        author,
         is_excepted: false,
     });
     Ok(Reply::OK)
+}
+
+/// A client id alone would also match clients of other nodes, and entries from before a restart.
+fn new_author(hub: &Hub, id: u64) -> Result<Author, Reply> {
+    let mut bytes = [0; 8];
+    let is_random = hub.host.fill_random(&mut bytes);
+    let author = Author::new(u64::from_le_bytes(bytes) ^ id).filter(|_| is_random);
+    author.ok_or(Reply::error(
+        "ERR cannot enable NOLOOP: the system provides no random numbers; track without NOLOOP",
+    ))
 }
 
 impl Options {
@@ -182,7 +198,7 @@ pub fn info(tracking: Option<&Tracking>) -> Reply {
                 (Mode::OptOut, false) => &["optout"],
                 (Mode::OptOut, true) => &["optout", "caching-no"],
             });
-            if tracking.no_loop {
+            if tracking.author.is_some() {
                 flags.push("noloop");
             }
             let to = how.as_ref().and_then(|how| how.redirect.as_ref());

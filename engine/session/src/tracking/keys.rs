@@ -7,6 +7,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use trilith_redis::Mode;
+use trilith_redis::command::Author;
 use trilith_redis::slot::RANGE_COUNT;
 
 use super::listener::Listener;
@@ -99,20 +100,34 @@ impl TrackedKeys {
         keys.insert(Bytes::copy_from_slice(key), vec![listener]);
         drop(keys);
         if let Some(other) = other {
-            self.invalidate(&other, max_bytes);
+            self.invalidate(&other, None, max_bytes);
         }
     }
 
     /// A key has changed. `max_bytes` is what may wait for a client that does not read, in bytes.
-    pub(crate) fn invalidate(&self, key: &[u8], max_bytes: usize) {
-        // No listener may be dropped while the lock is held: that would take it again.
-        let readers = self.range_of(key).lock().remove(key).unwrap_or_default();
-        let told = |listener: Arc<Listener>| {
-            listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
+    pub(crate) fn invalidate(&self, key: &[u8], author: Option<Author>, max_bytes: usize) {
+        let readers = self.take_readers(key, author).into_iter();
+        let others = self.broadcasting().into_iter();
+        for listener in readers.chain(others.filter(|listener| listener.hears_of(key))) {
+            if !listener.ignores(author) {
+                listener.tell(Some(vec![Bytes::copy_from_slice(key)]), max_bytes);
+            }
+        }
+    }
+
+    /// Removes and returns the readers of a key. One that ignores this change also stays registered: it keeps the key
+    /// in its cache, and has to learn of the next change by another client.
+    fn take_readers(&self, key: &[u8], author: Option<Author>) -> Vec<Arc<Listener>> {
+        let mut keys = self.range_of(key).lock();
+        let Some((key, readers)) = keys.remove_entry(key) else {
+            return Vec::new();
         };
-        readers.iter().filter_map(Weak::upgrade).for_each(told);
-        let all = self.broadcasting().into_iter();
-        all.filter(|listener| listener.hears_of(key)).for_each(told);
+        // No listener may be dropped while the lock is held: that would take it again.
+        let readers: Vec<_> = readers.iter().filter_map(Weak::upgrade).collect();
+        if let Some(own) = readers.iter().find(|reader| reader.ignores(author)) {
+            keys.insert(key, vec![Arc::downgrade(own)]);
+        }
+        readers
     }
 
     /// Any key of a range may have changed.

@@ -4,6 +4,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use trilith_redis::command::Author;
 
 use super::TrackedKeys;
 use crate::clients::{Entry, Push};
@@ -23,6 +24,8 @@ pub struct How {
     pub redirect: Option<(u64, Weak<Entry>)>,
     /// What keys begin with that it hears of without having read them.
     pub prefixes: Vec<Bytes>,
+    /// The author of its own writes, with NOLOOP.
+    pub author: Option<Author>,
 }
 
 impl Listener {
@@ -62,7 +65,12 @@ impl Listener {
 
     /// No client here hears when a key changes: one that has read it should not keep it.
     pub fn forget(&self, key: &[u8], max_bytes: usize) {
-        self.keys.invalidate(key, max_bytes);
+        self.keys.invalidate(key, None, max_bytes);
+    }
+
+    /// Whether a change is its own, and it has asked not to be notified of those.
+    pub fn ignores(&self, author: Option<Author>) -> bool {
+        author.is_some() && self.how.lock().author == author
     }
 
     /// Whether it hears of this key without having read it.

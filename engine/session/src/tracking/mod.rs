@@ -2,8 +2,9 @@
 //!
 //! The store tells a node of all that is done to ranges of which it holds a replica, whichever node leads them. A key
 //! of any other range is said to have changed right behind the reply with its value: what this node does not watch is
-//! not to be kept. The log does not say which client has made a change, so a client hears of its own as well, NOLOOP or
-//! not.
+//! not to be kept.
+//!
+//! With NOLOOP, a client's writes are logged with its [`Author`], and it is not notified of changes that have it.
 
 mod command;
 mod keys;
@@ -11,7 +12,7 @@ mod listener;
 
 use std::sync::Arc;
 
-use trilith_redis::command::Command;
+use trilith_redis::command::{Author, Command};
 
 use crate::Client;
 use crate::clients::Tracks;
@@ -38,7 +39,8 @@ enum Mode {
 pub struct Tracking {
     listener: Arc<Listener>,
     mode: Mode,
-    no_loop: bool,
+    /// Present with NOLOOP.
+    pub author: Option<Author>,
     /// CLIENT CACHING was sent, which is about the next command.
     is_excepted: bool,
 }

@@ -88,6 +88,11 @@ pub enum Action {
 }
 
 impl Multi {
+    /// The number of watched keys.
+    pub(crate) fn watch_count(&self) -> usize {
+        self.watches.iter().map(|watch| watch.keys.len()).sum()
+    }
+
     /// The number and size of the queued commands, within MULTI.
     pub(crate) fn queued(&self) -> Option<(usize, usize)> {
         let queue = self.queue.as_ref()?;
