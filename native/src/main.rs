@@ -1,7 +1,7 @@
 //! The program `trilith`.
 
 use std::fmt::Display;
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::process::ExitCode;
 
 use trilith_server::allocator::Allocator;
@@ -9,9 +9,7 @@ use trilith_server::archive;
 use trilith_server::bench::{command::run as bench, open_trilith};
 use trilith_server::maintain;
 use trilith_server::operate::Problem;
-use trilith_server::server::{
-    Action, Cli, Config, Failure, LogFormat, completions, man, serve, template,
-};
+use trilith_server::server::{Action, Cli, Failure, LogFormat, completions, man, serve, template};
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
@@ -44,7 +42,7 @@ fn main() -> ExitCode {
         Some(Action::Completions(args)) => return print(Ok(completions(&args))),
         Some(Action::Man) => return print(man()),
     };
-    start_log(&config);
+    config.start_log();
     let format = config.log_format;
     match serve(config) {
         Ok(()) => ExitCode::SUCCESS,
@@ -55,23 +53,6 @@ fn main() -> ExitCode {
             }
             ExitCode::FAILURE
         }
-    }
-}
-
-/// From now on what happens is logged.
-fn start_log(config: &Config) {
-    let log = tracing_subscriber::fmt()
-        .with_writer(std::io::stderr)
-        .with_max_level(tracing::Level::from(config.log_level))
-        // It would report a failed write with `eprintln!`, which panics when that fails too.
-        .log_internal_errors(false)
-        .with_target(false);
-    match config.log_format {
-        LogFormat::Text => log.with_ansi(std::io::stderr().is_terminal()).init(),
-        LogFormat::Json => log.json().flatten_event(true).init(),
-    }
-    for note in &config.notes {
-        tracing::warn!("{note}");
     }
 }
 

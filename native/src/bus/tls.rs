@@ -116,8 +116,10 @@ impl Ends {
             roots: Arc::clone(&roots),
             provider: Arc::clone(&provider),
         });
+        // All peers are nodes, so none needs an older version.
+        let versions = [&rustls::version::TLS13];
         let mut dial = ClientConfig::builder_with_provider(Arc::clone(&provider))
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(&versions)
             .map_err(of_pair)?
             .dangerous()
             .with_custom_certificate_verifier(verifier)
@@ -131,7 +133,7 @@ impl Ends {
             .build()
             .map_err(|error| FILES.unusable("CA certificate", authority, &error))?;
         let mut accept = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
+            .with_protocol_versions(&versions)
             .map_err(of_pair)?
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, private)

@@ -20,14 +20,19 @@ pub(crate) struct Content {
 }
 
 /// Turns the contents of files into what they are for.
-type Make<T> = fn(&[Content]) -> Result<T, Failure>;
+pub(crate) trait Make<T>:
+    Fn(&[Content]) -> Result<T, Failure> + Send + Sync + 'static
+{
+}
+
+impl<T, F: Fn(&[Content]) -> Result<T, Failure> + Send + Sync + 'static> Make<T> for F {}
 
 /// What files hold, or held when they last made sense.
 pub(crate) struct Kept<T> {
     /// Whose they are, as in `the bus's`.
     whose: &'static str,
     files: Vec<PathBuf>,
-    make: Make<T>,
+    make: Box<dyn Make<T>>,
     latest: Mutex<Latest<T>>,
 }
 
@@ -40,7 +45,7 @@ struct Latest<T> {
 
 impl<T> Kept<T> {
     /// Something that is in no file, and stays as it is.
-    pub(crate) fn fixed(value: T, make: Make<T>) -> Self {
+    pub(crate) fn fixed(value: T, make: impl Make<T>) -> Self {
         Self::new("its", Vec::new(), make, value, None)
     }
 
@@ -48,7 +53,7 @@ impl<T> Kept<T> {
     pub(crate) fn read(
         whose: &'static str,
         files: Vec<PathBuf>,
-        make: Make<T>,
+        make: impl Make<T>,
     ) -> Result<Self, Failure> {
         let contents = read(&files)?;
         let value = make(&contents)?;
@@ -59,14 +64,14 @@ impl<T> Kept<T> {
     fn new(
         whose: &'static str,
         files: Vec<PathBuf>,
-        make: Make<T>,
+        make: impl Make<T>,
         value: T,
         digest: Option<[u8; 32]>,
     ) -> Self {
         Self {
             whose,
             files,
-            make,
+            make: Box::new(make),
             latest: Mutex::new(Latest {
                 value: Arc::new(value),
                 digest,

@@ -230,9 +230,11 @@ pub struct Config {
     /// Limits on clients and scripts.
     #[command(flatten)]
     pub limits: LimitSettings,
-    /// Minimum severity of log messages.
+    /// Minimum severity of log messages. Redis's `nothing`, `warning` and `notice` stand for `error`, `warn` and
+    /// `info`; `verbose` logs the same as `info`.
     #[arg(
         long,
+        alias = "loglevel",
         value_name = "LEVEL",
         value_enum,
         default_value_t = LogLevel::Info,
@@ -296,9 +298,13 @@ impl AppendFsync {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[expect(missing_docs, reason = "the names say it")]
 pub enum LogLevel {
+    #[value(alias = "nothing")]
     Error,
+    #[value(alias = "warning")]
     Warn,
+    #[value(alias = "notice")]
     Info,
+    Verbose,
     Debug,
     Trace,
 }
@@ -317,7 +323,7 @@ impl From<LogLevel> for tracing::Level {
         match level {
             LogLevel::Error => Self::ERROR,
             LogLevel::Warn => Self::WARN,
-            LogLevel::Info => Self::INFO,
+            LogLevel::Info | LogLevel::Verbose => Self::INFO,
             LogLevel::Debug => Self::DEBUG,
             LogLevel::Trace => Self::TRACE,
         }
@@ -364,6 +370,7 @@ impl Config {
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
             ("threads", self.thread_count().to_string()),
+            ("tls-protocols", self.tls.tls_protocols.name().to_owned()),
             ("wal-retention", self.wal_retention.to_string()),
             ("warm-restart", self.warm_restart.to_string()),
         ];

@@ -1,5 +1,9 @@
 //! INFO for people and monitors, and the same figures for Prometheus.
 
+mod counters;
+mod metrics;
+mod samples;
+
 use std::path::PathBuf;
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -10,11 +14,15 @@ use trilith_session::pubsub::Topic;
 
 use super::cluster::Figures;
 use super::live::Setting;
+use super::sensible::physical_bytes;
 use super::shared::{Shared, processor_seconds, resident_bytes, unix_time_us};
-use super::stats::{Figure, figures};
 use super::{Member, Stats};
 use super::{archive, replication};
 use crate::resp::REDIS_VERSION;
+
+pub use counters::{Baseline, reset};
+pub use metrics::metrics;
+pub use samples::{Samples, sample};
 
 type Lines = Vec<(&'static str, String)>;
 
@@ -27,23 +35,26 @@ pub async fn text(sections: &[Bytes], shared: &Shared, member: &Member) -> Strin
     };
     let scripts = joined(scripts(shared, member).await);
     let cluster = &member.figures();
+    let samples = &member.samples.lock().record_memory(stats.memory_bytes);
+    let since_reset = |lines| joined(member.baseline.subtract(lines));
+    let totals = since_reset(numbers(counters::totals(shared, stats)));
     let all: [(&str, String); 14] = [
         (
             "Server",
             joined(server(shared, member.mode().name(), shared.port)),
         ),
         ("Clients", joined(clients(shared))),
-        ("Memory", joined(memory(shared, stats)) + &scripts),
-        ("Persistence", joined(persistence(shared, stats))),
-        ("Stats", joined(totals(shared, stats))),
+        ("Memory", joined(memory(shared, stats, samples)) + &scripts),
+        ("Persistence", since_reset(persistence(shared, stats))),
+        ("Stats", totals + &joined(activity(shared, samples))),
         ("Replication", joined(replication::info(shared, cluster))),
         ("CPU", joined(processor())),
         ("Modules", String::new()),
         ("Commandstats", shared.calls.commandstats()),
         ("Errorstats", shared.errors.errorstats()),
         ("Latencystats", shared.calls.latencystats()),
-        ("Cluster", joined(membership(cluster, member.mode()))),
-        ("Store", joined(store(stats))),
+        ("Cluster", since_reset(membership(cluster, member.mode()))),
+        ("Store", since_reset(store(stats))),
         ("Keyspace", keyspace(&databases.unwrap_or_default())),
     ];
     wanted(sections, all)
@@ -79,6 +90,13 @@ fn joined(lines: Lines) -> String {
     let lines = lines.into_iter();
     lines
         .map(|(field, value)| format!("{field}:{value}\r\n"))
+        .collect()
+}
+
+fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> Lines {
+    let fields = fields.into_iter();
+    fields
+        .map(|(name, value)| (name, value.to_string()))
         .collect()
 }
 
@@ -120,6 +138,10 @@ fn server(shared: &Shared, mode: &str, port: u16) -> Lines {
         ("server_time_usec", unix_time_us().to_string()),
         ("uptime_in_seconds", uptime_s.to_string()),
         ("uptime_in_days", (uptime_s / 86_400).to_string()),
+        (
+            "io_threads_active",
+            u8::from(shared.config.thread_count() > 1).to_string(),
+        ),
         ("executable", path(std::env::current_exe().ok())),
         ("config_file", path(shared.config.config.clone())),
     ]
@@ -130,34 +152,49 @@ fn path(path: Option<PathBuf>) -> String {
 }
 
 fn clients(shared: &Shared) -> Lines {
-    vec![
-        ("connected_clients", shared.hub.clients.count().to_string()),
-        (
-            "maxclients",
-            shared.live.get(Setting::MaxClients).to_string(),
-        ),
-        ("blocked_clients", shared.hub.clients.blocked().to_string()),
-        (
-            "tracking_clients",
-            shared.hub.tracked_keys.clients().to_string(),
-        ),
-    ]
+    let clients = &shared.hub.clients;
+    let summary = clients.summary();
+    numbers([
+        ("connected_clients", clients.count()),
+        ("maxclients", shared.live.size(Setting::MaxClients)),
+        ("client_recent_max_input_buffer", summary.max_input_bytes),
+        ("client_recent_max_output_buffer", summary.max_output_bytes),
+        ("blocked_clients", clients.blocked()),
+        ("tracking_clients", shared.hub.tracked_keys.clients()),
+        ("pubsub_clients", summary.subscribers),
+        ("watching_clients", summary.watching),
+    ])
 }
 
-fn memory(shared: &Shared, stats: &Stats) -> Lines {
+fn memory(shared: &Shared, stats: &Stats, samples: &Samples) -> Lines {
+    let (used, peak) = (stats.memory_bytes, samples.peak_bytes);
     let resident = resident_bytes().unwrap_or(0);
-    let ratio = resident as f64 / stats.memory_bytes.max(1) as f64;
+    let ratio = resident as f64 / used.max(1) as f64;
+    let percent = used as f64 * 100.0 / peak.max(1) as f64;
+    let excess = i128::from(resident) - i128::from(used);
+    let system = physical_bytes().unwrap_or(0);
     vec![
-        ("used_memory", stats.memory_bytes.to_string()),
-        ("used_memory_human", human(stats.memory_bytes)),
+        ("used_memory", used.to_string()),
+        ("used_memory_human", human(used)),
         ("used_memory_rss", resident.to_string()),
         ("used_memory_rss_human", human(resident)),
-        ("used_memory_dataset", stats.memory_bytes.to_string()),
+        ("used_memory_peak", peak.to_string()),
+        ("used_memory_peak_human", human(peak)),
+        ("used_memory_peak_time", samples.peak_time_s.to_string()),
+        ("used_memory_peak_perc", format!("{percent:.2}%")),
+        ("used_memory_dataset", used.to_string()),
+        ("total_system_memory", system.to_string()),
+        ("total_system_memory_human", human(system)),
         (
             "mem_clients_normal",
             shared.hub.clients.buffered().to_string(),
         ),
+        (
+            "mem_aof_buffer",
+            stats.archive.aof.waiting_bytes.to_string(),
+        ),
         ("mem_fragmentation_ratio", format!("{ratio:.2}")),
+        ("mem_fragmentation_bytes", excess.to_string()),
         ("mem_allocator", "mimalloc".into()),
         ("maxmemory", shared.live.memory().to_string()),
         ("maxmemory_human", human(shared.live.memory())),
@@ -169,19 +206,31 @@ fn memory(shared: &Shared, stats: &Stats) -> Lines {
 async fn scripts(shared: &Shared, member: &Member) -> Lines {
     let (libraries, functions) = shared.scripts.libraries.current(member).await.counts();
     let (cached, cached_bytes) = shared.scripts.cache.size();
-    let lines = [
-        ("used_memory_lua", crate::script::memory_bytes()),
+    // Scripts and functions share their interpreters.
+    let lua_bytes = crate::script::memory_bytes();
+    let mut lines = numbers([
+        ("used_memory_lua", lua_bytes),
+        ("used_memory_vm_total", lua_bytes),
         ("used_memory_scripts", cached_bytes),
+        ("used_memory_scripts_eval", cached_bytes),
         ("number_of_cached_scripts", cached),
         ("number_of_functions", functions),
         ("number_of_libraries", libraries),
-    ];
-    lines.map(|(name, value)| (name, value.to_string())).into()
+    ]);
+    lines.extend([
+        ("used_memory_lua_human", human(lua_bytes as u64)),
+        ("used_memory_scripts_human", human(cached_bytes as u64)),
+    ]);
+    lines
 }
 
 fn persistence(shared: &Shared, stats: &Stats) -> Lines {
     let mut lines = archive::persistence(&stats.archive);
     lines.extend([
+        (
+            "rdb_saves_consecutive_failures",
+            stats.archive.rdb.saves.failures.to_string(),
+        ),
         ("appendfsync", shared.config.appendfsync.name().into()),
         ("disk_bytes", stats.disk_bytes.to_string()),
         ("disk_live_bytes", stats.space.live.to_string()),
@@ -197,66 +246,26 @@ fn persistence(shared: &Shared, stats: &Stats) -> Lines {
     lines
 }
 
-fn totals(shared: &Shared, stats: &Stats) -> Lines {
-    let counters = &shared.counters;
+/// The fields of the section Stats that are not [`counters`].
+fn activity(shared: &Shared, samples: &Samples) -> Lines {
+    let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
+    let commands = shared.counters.commands_per_second.load(Relaxed);
+    let [input, output] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
     let mut lines = vec![
-        (
-            "total_connections_received",
-            counters.connections.load(Relaxed).to_string(),
-        ),
-        (
-            "total_commands_processed",
-            counters.commands.load(Relaxed).to_string(),
-        ),
-        (
-            "instantaneous_ops_per_sec",
-            counters.commands_per_second.load(Relaxed).to_string(),
-        ),
-        (
-            "total_net_input_bytes",
-            counters.bytes_in.load(Relaxed).to_string(),
-        ),
-        (
-            "total_net_output_bytes",
-            counters.bytes_out.load(Relaxed).to_string(),
-        ),
-        (
-            "rejected_connections",
-            counters.connections_rejected.load(Relaxed).to_string(),
-        ),
-        (
-            "total_error_replies",
-            counters.errors.load(Relaxed).to_string(),
-        ),
-        ("expired_keys", stats.expired.to_string()),
-        // What memory cannot hold is on disk.
-        ("evicted_keys", "0".into()),
-        (
-            "pubsub_channels",
-            shared.hub.channels.count(Topic::Channel).to_string(),
-        ),
-        (
-            "pubsub_patterns",
-            shared.hub.channels.count(Topic::Pattern).to_string(),
-        ),
-        (
-            "pubsubshard_channels",
-            shared.hub.channels.count(Topic::ShardChannel).to_string(),
-        ),
-        (
-            "tracking_total_keys",
-            shared.hub.tracked_keys.keys().to_string(),
-        ),
-        (
-            "tracking_total_prefixes",
-            shared.hub.tracked_keys.prefixes().to_string(),
-        ),
-        ("latest_fork_usec", "0".into()),
-        ("keyspace_hits", stats.hits.to_string()),
-        ("keyspace_misses", stats.misses.to_string()),
+        ("instantaneous_ops_per_sec", commands.to_string()),
+        ("instantaneous_input_kbps", format!("{input:.2}")),
+        ("instantaneous_output_kbps", format!("{output:.2}")),
     ];
-    let disconnections = shared.disconnections();
-    lines.extend(disconnections.map(|counter| (counter.name, counter.value.to_string())));
+    lines.extend(numbers([
+        ("pubsub_channels", channels.count(Topic::Channel)),
+        ("pubsub_patterns", channels.count(Topic::Pattern)),
+        ("pubsubshard_channels", channels.count(Topic::ShardChannel)),
+        ("tracking_total_keys", tracked.keys()),
+        ("tracking_total_prefixes", tracked.prefixes()),
+        // A node never forks.
+        ("latest_fork_usec", 0),
+        ("total_forks", 0),
+    ]));
     lines
 }
 
@@ -314,67 +323,4 @@ pub fn human(bytes: u64) -> String {
         value /= 1024.0;
     }
     format!("{value:.2}T")
-}
-
-/// All figures in Prometheus's text format.
-pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
-    let counters = &shared.counters;
-    let mut all = Vec::from(figures! {
-        /// Seconds since the node started.
-        gauge uptime_seconds = shared.uptime().as_secs(),
-        /// Connected clients.
-        gauge clients = shared.hub.clients.count() as u64,
-        /// Client connections accepted.
-        counter connections = counters.connections.load(Relaxed),
-        /// Client connections rejected because of maxclients or the open file limit.
-        counter connections_rejected = counters.connections_rejected.load(Relaxed),
-        /// Commands processed.
-        counter commands = counters.commands.load(Relaxed),
-        /// Error replies sent to clients.
-        counter error_replies = counters.errors.load(Relaxed),
-        /// Bytes received from clients.
-        counter network_in_bytes = counters.bytes_in.load(Relaxed),
-        /// Bytes sent to clients.
-        counter network_out_bytes = counters.bytes_out.load(Relaxed),
-        /// Clients waiting in a blocking command.
-        gauge blocked_clients = shared.hub.clients.blocked() as u64,
-        /// Keys in all replicas on this node.
-        gauge keys = stats.keys,
-        /// Keys on this node that have a TTL.
-        gauge keys_with_deadline = stats.keys_with_deadline,
-        /// Keys deleted because their TTL expired.
-        counter keys_expired = stats.expired,
-        /// Key lookups that found the key.
-        counter hits = stats.hits,
-        /// Key lookups that did not find the key.
-        counter misses = stats.misses,
-        /// Memory in use by the storage engine for records and the block cache.
-        gauge memory_bytes = stats.memory_bytes,
-        /// Memory budget of the storage engine (maxmemory).
-        gauge memory_budget_bytes = shared.live.memory(),
-    });
-    if let Some(bytes) = resident_bytes() {
-        all.extend(figures! {
-            /// Resident set size of the process.
-            gauge resident_bytes = bytes,
-        });
-    }
-    all.extend(figures! {
-        /// Disk space used by the data directory, including the WAL and the archive.
-        gauge disk_bytes = stats.disk_bytes,
-        /// Estimated size of the current data in SSTables and values files.
-        gauge disk_live_bytes = stats.space.live,
-        /// Estimated size of the deleted and overwritten data in those files. COMPACT frees it.
-        gauge disk_dead_bytes = stats.space.dead,
-        /// Disk space used by the AOF and RDB files.
-        gauge disk_archived_bytes = stats.space.archived,
-        /// 1 while the disk is full or too full to flush the memtables. Clears once space is freed.
-        gauge disk_full = stats.disk_full.into(),
-        /// 1 while the node cannot write to its storage. INFO persistence shows the reason.
-        gauge read_only = stats.read_only.is_some().into(),
-    });
-    all.extend(stats.more.iter().cloned());
-    all.extend(cluster.metrics());
-    all.extend(shared.disconnections());
-    all.iter().map(Figure::to_prometheus).collect()
 }

@@ -81,16 +81,19 @@ fn memory_note(budget: u64, machine: Option<u64>) -> Option<String> {
     ))
 }
 
+/// Memory of this machine; none if the system does not report it.
+pub(super) fn physical_bytes() -> Option<u64> {
+    let text = std::fs::read_to_string("/proc/meminfo").ok()?;
+    let line = text
+        .lines()
+        .find_map(|line| line.strip_prefix("MemTotal:"))?;
+    let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
+    Some(kib * 1024)
+}
+
 /// Memory of this machine, or of the container if that may use less; none if the system does not tell.
 fn machine_bytes() -> Option<u64> {
     let read = |path: &str| std::fs::read_to_string(path).ok();
-    let all = read("/proc/meminfo").and_then(|text| {
-        let line = text
-            .lines()
-            .find_map(|line| line.strip_prefix("MemTotal:"))?;
-        let kib: u64 = line.trim().strip_suffix("kB")?.trim().parse().ok()?;
-        Some(kib * 1024)
-    });
     let limits = [
         "/sys/fs/cgroup/memory.max",
         "/sys/fs/cgroup/memory/memory.limit_in_bytes",
@@ -99,7 +102,7 @@ fn machine_bytes() -> Option<u64> {
     let limits = limits
         .into_iter()
         .filter_map(|path| read(path)?.trim().parse().ok());
-    all.into_iter().chain(limits).min()
+    physical_bytes().into_iter().chain(limits).min()
 }
 
 #[cfg(test)]

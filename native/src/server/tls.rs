@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use rustls::ServerConfig;
 use rustls::server::WebPkiClientVerifier;
+use rustls::version::{TLS12, TLS13};
+use rustls::{ServerConfig, SupportedProtocolVersion};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
@@ -49,6 +50,61 @@ pub struct TlsSettings {
         env = "TRILITH_TLS_AUTH_CLIENTS"
     )]
     pub tls_auth_clients: ClientCertificates,
+    /// TLS versions that clients may use, separated by spaces. The cluster bus always uses TLS 1.3.
+    #[arg(long, value_name = "VERSIONS", default_value = Protocols::Both.name(), value_parser = Protocols::parse, env = "TRILITH_TLS_PROTOCOLS")]
+    pub tls_protocols: Protocols,
+}
+
+/// The TLS versions that clients may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocols {
+    Tls12,
+    Tls13,
+    Both,
+}
+
+impl Protocols {
+    fn parse(text: &str) -> Result<Self, String> {
+        let (mut has_12, mut has_13) = (false, false);
+        for word in text.split_ascii_whitespace() {
+            match word.to_ascii_lowercase().as_str() {
+                "tlsv1.2" => has_12 = true,
+                "tlsv1.3" => has_13 = true,
+                // A redis.conf may allow these too. They are never offered.
+                "tlsv1" | "tlsv1.1" => {}
+                _ => {
+                    return Err(format!(
+                        "unknown version `{word}`; use TLSv1.2, TLSv1.3 or both"
+                    ));
+                }
+            }
+        }
+        match (has_12, has_13) {
+            (true, false) => Ok(Self::Tls12),
+            (false, true) => Ok(Self::Tls13),
+            (false, false) if !text.is_empty() => {
+                Err("no supported version; use TLSv1.2, TLSv1.3 or both".to_owned())
+            }
+            _ => Ok(Self::Both),
+        }
+    }
+
+    /// The value as written in flags and configuration files.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Tls12 => "TLSv1.2",
+            Self::Tls13 => "TLSv1.3",
+            Self::Both => "TLSv1.2 TLSv1.3",
+        }
+    }
+
+    fn versions(self) -> Vec<&'static SupportedProtocolVersion> {
+        match self {
+            Self::Tls12 => vec![&TLS12],
+            Self::Tls13 => vec![&TLS13],
+            Self::Both => vec![&TLS13, &TLS12],
+        }
+    }
 }
 
 /// Whether TLS clients must present a certificate.
@@ -83,22 +139,18 @@ impl ClientTls {
             ));
         };
         let mut files = vec![certificate.clone(), key.clone()];
-        let make = match (settings.tls_auth_clients, &settings.tls_ca_cert_file) {
-            (ClientCertificates::No, _) => acceptor_for_all,
+        match (settings.tls_auth_clients, &settings.tls_ca_cert_file) {
+            (ClientCertificates::No, _) => {}
             (_, None) => {
                 return Err(Failure::new(
                     "cannot verify client certificates: no CA certificate is configured",
                     "set --tls-ca-cert-file, or disable client certificates with --tls-auth-clients no",
                 ));
             }
-            (wanted, Some(authority)) => {
-                files.push(authority.clone());
-                match wanted {
-                    ClientCertificates::Optional => acceptor_for_some,
-                    _ => acceptor_for_known,
-                }
-            }
-        };
+            (_, Some(authority)) => files.push(authority.clone()),
+        }
+        let (wanted, protocols) = (settings.tls_auth_clients, settings.tls_protocols);
+        let make = move |contents: &[Content]| acceptor(contents, wanted, protocols);
         let kept = Kept::read("client TLS", files, make)?;
         warn_if_open_to_others(key);
         Ok(Some(Self(kept)))
@@ -114,26 +166,18 @@ impl ClientTls {
     }
 }
 
-fn acceptor_for_all(contents: &[Content]) -> Result<TlsAcceptor, Failure> {
-    acceptor(contents, ClientCertificates::No)
-}
-
-fn acceptor_for_some(contents: &[Content]) -> Result<TlsAcceptor, Failure> {
-    acceptor(contents, ClientCertificates::Optional)
-}
-
-fn acceptor_for_known(contents: &[Content]) -> Result<TlsAcceptor, Failure> {
-    acceptor(contents, ClientCertificates::Yes)
-}
-
-fn acceptor(contents: &[Content], wanted: ClientCertificates) -> Result<TlsAcceptor, Failure> {
+fn acceptor(
+    contents: &[Content],
+    wanted: ClientCertificates,
+    protocols: Protocols,
+) -> Result<TlsAcceptor, Failure> {
     let [certificate, key, ..] = contents else {
         unreachable!("two files at least are read")
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let of_pair = |error| FILES.unusable("certificate or key", certificate, &error);
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(&protocols.versions())
         .map_err(of_pair)?;
     let builder = match contents.get(2) {
         None => builder.with_no_client_auth(),

@@ -5,7 +5,7 @@ use trilith_session::access::rules_of_default;
 use super::redis_form::Directive;
 use super::{Entry, Wrong, security};
 use crate::server::archive::SavePoints;
-use crate::server::live::canonical;
+use crate::server::live::{OutputLimits, canonical};
 
 /// What a text in Redis's form comes to.
 #[derive(Debug, Default)]
@@ -143,7 +143,16 @@ impl Translated {
                 ("data", format!("{directory}/{OWN_DIRECTORY}"))
             }
             ("databases", [count]) if count == "16" => return Ok(None),
-            ("loglevel", [level]) => ("log-level", log_level(level)),
+            ("loglevel", [level]) => ("log-level", level.clone()),
+            (name @ "tls-protocols", [_, ..]) => (name, words.join(" ")),
+            (name @ "client-output-buffer-limit", [_, ..]) => {
+                // Each class usually has a line of its own.
+                let words = words.join(" ");
+                OutputLimits::parse(&words).map_err(|what| format!("`{name}`: {what}"))?;
+                let before = self.entries.iter().find(|entry| entry.name == name);
+                let before = before.map_or("", |entry| &entry.value);
+                (name, format!("{before} {words}"))
+            }
             ("maxmemory", [size]) if size != "0" => ("memory", size.clone()),
             ("maxmemory", [_]) => {
                 self.leave_out(directive, "0: the memory budget cannot be unlimited");
@@ -209,16 +218,6 @@ fn address(word: &str) -> String {
         "*" => "0.0.0.0".to_owned(),
         "::*" => "::".to_owned(),
         word => word.to_owned(),
-    }
-}
-
-fn log_level(level: &str) -> String {
-    let level = level.to_ascii_lowercase();
-    match level.as_str() {
-        "verbose" | "notice" => "info".to_owned(),
-        "warning" => "warn".to_owned(),
-        "nothing" => "error".to_owned(),
-        _ => level,
     }
 }
 
@@ -288,7 +287,7 @@ mod tests {
             ("port 1\nport 2", "port=2"),
             ("port 0\ntls-port 6390", "port=6390; tls-port=6390"),
             ("port 6379\ntls-port 0", "port=6379"),
-            ("loglevel notice", "log-level=info"),
+            ("loglevel notice", "log-level=notice"),
             ("maxmemory 0", ""),
             ("maxmemory-clients 5%", "maxmemory-clients=5%"),
             ("save \"\"", "save="),

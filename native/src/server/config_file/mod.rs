@@ -271,9 +271,12 @@ fn reason(error: &clap::Error) -> String {
     }
 }
 
-/// A setting's name whatever its push message case, with dashes.
+/// A setting's name as its option spells it: in lower case, with dashes.
 fn plain_name(name: &str) -> String {
-    name.to_ascii_lowercase().replace('_', "-")
+    match name.to_ascii_lowercase().replace('_', "-") {
+        name if name == "loglevel" => "log-level".to_owned(),
+        name => name,
+    }
 }
 
 fn settings_of(command: &Command) -> impl Iterator<Item = &Arg> {
@@ -349,6 +352,13 @@ mod tests {
             (
                 "appendfsync = \"often\"",
                 "expected one of always, everysec, no",
+            ),
+            ("loglevel = loud", "expected one of error, warn"),
+            ("tls-protocols TLSv1.1", "no supported version"),
+            ("tls-protocols TLSv1.3 TLS1.2", "unknown version `TLS1.2`"),
+            (
+                "client-output-buffer-limit normal 0 0\nclient-output-buffer-limit 0",
+                ", line 1: `client-output-buffer-limit`: Wrong number",
             ),
             ("memory = 5.5", "expected a size"),
             (

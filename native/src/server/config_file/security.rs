@@ -22,7 +22,7 @@ const HARMLESS: &str = "
     enable-protected-configs hide-user-data-from-log lazyfree-lazy-user-del lazyfree-lazy-user-flush
     max-new-tls-connections-per-cycle rdma-bind tls-auto-reload-interval tls-ca-cert-dir tls-ciphers tls-ciphersuites
     tls-client-cert-file tls-client-key-file tls-client-key-file-pass tls-dh-params-file tls-key-file-pass
-    tls-prefer-server-ciphers tls-protocols tls-session-cache-size tls-session-cache-timeout tls-session-caching";
+    tls-prefer-server-ciphers tls-session-cache-size tls-session-cache-timeout tls-session-caching";
 
 /// Why a directive that is not among the `known` settings prevents the start, if it does.
 pub(super) fn refusal(directive: &Directive, all: &[Directive], known: &[&str]) -> Option<String> {

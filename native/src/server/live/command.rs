@@ -7,13 +7,16 @@ use trilith::command::{Reply, pattern, subcommand};
 use trilith_session::Cause;
 use trilith_session::access::{Identity, UserEdit};
 
-use super::{ALIASES, Kind, Password, SAVE, Setting, TABLE, canonical, rewrite};
+use super::{
+    ALIASES, Kind, OUTPUT_LIMITS, OutputLimits, Password, SAVE, Setting, TABLE, canonical, log,
+    rewrite,
+};
 use crate::server::Member;
-use crate::server::access;
 use crate::server::archive::{self, Asked, SavePoints};
 use crate::server::descriptors::make_room;
 use crate::server::peers::Broadcast;
 use crate::server::shared::Shared;
+use crate::server::{access, info};
 
 /// The default user's password: it belongs to the cluster and not to the node.
 pub(super) const PASSWORD: &str = "requirepass";
@@ -38,7 +41,7 @@ pub async fn answer(
             .await
             .unwrap_or_else(|refusal| refusal),
         "resetstat" => {
-            shared.reset_counts();
+            info::reset(shared, member).await;
             Reply::OK
         }
         "rewrite" => {
@@ -105,6 +108,54 @@ fn keep(name: &str, value: &Bytes, shared: &Shared, member: &Member) -> Result<(
     Err(failed(name, &what))
 }
 
+/// The checked arguments of CONFIG SET.
+#[derive(Default)]
+struct Changes<'a> {
+    numbers: Vec<(Setting, i64)>,
+    password: Option<&'a Bytes>,
+    save: Option<SavePoints>,
+    output_limits: Option<String>,
+}
+
+fn check<'a>(words: &'a [Bytes], shared: &Shared, member: &Member) -> Result<Changes<'a>, Reply> {
+    let (pairs, []) = words.as_chunks() else {
+        return Err(Reply::SYNTAX);
+    };
+    let (mut changes, mut seen) = (Changes::default(), BTreeSet::new());
+    for [name, _] in pairs {
+        let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+        if !seen.insert(name.clone()) {
+            return Err(failed(&name, "duplicate parameter"));
+        }
+    }
+    for [name, value] in pairs {
+        let name = String::from_utf8_lossy(name).to_ascii_lowercase();
+        let text = String::from_utf8_lossy(value);
+        let invalid = |what: String| failed(&name, &what);
+        match canonical(&name) {
+            PASSWORD if value != HIDDEN => changes.password = Some(value),
+            PASSWORD if shared.hub.access.is_open() => {
+                let what = "(hidden) is the placeholder shown by CONFIG GET, not a password";
+                return Err(failed(&name, what));
+            }
+            // What CONFIG GET shows leaves the password as it is.
+            PASSWORD => {}
+            SAVE => changes.save = Some(SavePoints::parse(&text).map_err(invalid)?),
+            OUTPUT_LIMITS => {
+                OutputLimits::parse(&text).map_err(|what| failed(&name, what))?;
+                changes.output_limits = Some(text.into_owned());
+            }
+            other => match TABLE.iter().find(|(_, known, _)| *known == other) {
+                Some(&(setting, _, kind)) => changes
+                    .numbers
+                    .push((setting, kind.read(&text).map_err(invalid)?)),
+                None => keep(&name, value, shared, member)?,
+            },
+        }
+    }
+    Ok(changes)
+}
+
 /// Changes all that is named, or nothing.
 async fn set(
     words: &[Bytes],
@@ -112,57 +163,27 @@ async fn set(
     shared: &Shared,
     member: &Member,
 ) -> Result<Reply, Reply> {
-    if !words.len().is_multiple_of(2) {
-        return Err(Reply::SYNTAX);
-    }
-    let (mut changes, mut seen) = (Vec::new(), BTreeSet::new());
-    let (mut password, mut save) = (None, None);
-    for pair in words.chunks_exact(2) {
-        let name = String::from_utf8_lossy(&pair[0]).to_ascii_lowercase();
-        if !seen.insert(name.clone()) {
-            return Err(failed(&name, "duplicate parameter"));
-        }
-    }
-    for pair in words.chunks_exact(2) {
-        let name = String::from_utf8_lossy(&pair[0]).to_ascii_lowercase();
-        if name == PASSWORD {
-            // What CONFIG GET shows of a password is none.
-            password = (pair[1] != HIDDEN).then_some(&pair[1]);
-            if password.is_none() && shared.hub.access.is_open() {
-                let what = "(hidden) is the placeholder shown by CONFIG GET, not a password";
-                return Err(failed(&name, what));
-            }
-            continue;
-        }
-        let text = String::from_utf8_lossy(&pair[1]);
-        if name == SAVE {
-            save = Some(SavePoints::parse(&text).map_err(|what| failed(&name, &what))?);
-            continue;
-        }
-        let Some(&(setting, _, kind)) = TABLE
-            .iter()
-            .find(|(_, known, _)| *known == canonical(&name))
-        else {
-            keep(&name, &pair[1], shared, member)?;
-            continue;
-        };
-        let value = kind.read(&text);
-        changes.push((setting, value.map_err(|what| failed(&name, &what))?));
-    }
+    let changes = check(words, shared, member)?;
     // The only ones that can fail.
-    if let Some(save) = save {
+    if let Some(save) = changes.save {
         let reply = archive::answer(member.store().archiver(), Asked::SaveAt(save.clone())).await;
         if reply.is_error() {
             return Err(reply);
         }
         *shared.live.save.lock() = save;
     }
-    if let Some(password) = password {
+    if let Some(password) = changes.password {
         let edit = UserEdit::DefaultPassword(password.clone());
         access::change(identity, shared, member, &edit).await?;
         *shared.live.password.lock() = Some(Password::of_bytes(password));
     }
-    for (setting, mut value) in changes {
+    if let Some(text) = changes.output_limits {
+        shared
+            .live
+            .set_output_limits(&text)
+            .map_err(|what| failed(OUTPUT_LIMITS, what))?;
+    }
+    for (setting, mut value) in changes.numbers {
         if setting == Setting::MaxMemory {
             // To Redis 0 is as much as there is. Here it is what the node was started with.
             let bytes = match value.unsigned_abs() {
@@ -196,6 +217,11 @@ impl Shared {
     pub fn heed_settings(&self) {
         let copying = self.live.copying.lock();
         self.hub.configure(self.live.for_sessions());
+        let limits = self.live.output_limits();
+        self.hub
+            .clients
+            .set_output_limits(limits.normal, limits.pubsub);
+        log::set_level(self.live.get(Setting::LogLevel));
         drop(copying);
         let notes_all = self.live.get(Setting::SlowLogLogSlowerThan) == 0;
         self.hub.attention.set(Cause::SlowLog, notes_all);

@@ -1,7 +1,9 @@
 //! Settings that may change while the node runs: one table drives their checks, CONFIG GET and CONFIG SET.
 
 mod command;
+mod log;
 mod options;
+mod output_limits;
 #[cfg(test)]
 #[cfg(unix)] // Some settings exist only on Unix.
 mod reference;
@@ -16,6 +18,8 @@ use trilith_session::pubsub::Events;
 
 pub use command::{answer, set_keyspace_events};
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
+use output_limits::OUTPUT_LIMITS;
+pub use output_limits::OutputLimits;
 
 use super::access::Password;
 use super::archive::{SavePoints, Switch};
@@ -27,6 +31,7 @@ use super::units::{parse_size, parse_size_or_share};
 pub enum Setting {
     AclLogMaxLen,
     LatencyMonitorThreshold,
+    LogLevel,
     MaxClients,
     MaxMemory,
     MaxMemoryClients,
@@ -65,6 +70,7 @@ enum Kind {
     SizeOrShare,
     Switch,
     Events,
+    LogLevel,
 }
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
@@ -73,11 +79,11 @@ const SIZE: Kind = Kind::Size(0, i64::MAX);
 const SECONDS_MAX: i64 = i32::MAX as i64;
 const WORD_BYTES_MIN: i64 = 1 << 20;
 
-/// When snapshots are written: the one that is no number.
+/// When snapshots are written. Like [`OUTPUT_LIMITS`], it is not a number.
 const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 28] = [
+const TABLE: [(Setting, &str, Kind); 29] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -88,6 +94,7 @@ const TABLE: [(Setting, &str, Kind); 28] = [
         "latency-monitor-threshold",
         COUNT,
     ),
+    (Setting::LogLevel, "loglevel", Kind::LogLevel),
     (
         Setting::MaxClients,
         "maxclients",
@@ -198,6 +205,7 @@ pub struct Live {
     /// In the table's order.
     values: [AtomicI64; TABLE.len()],
     save: Mutex<SavePoints>,
+    output_limits: Mutex<OutputLimits>,
     /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
     /// was started with, as the file has others.
     rewritten: Mutex<BTreeSet<&'static str>>,
@@ -216,13 +224,14 @@ impl Live {
         let value = |setting| match setting {
             Setting::AclLogMaxLen => watch.acllog_max_len.into(),
             Setting::LatencyMonitorThreshold => watch.latency_monitor_threshold.into(),
+            Setting::LogLevel => config.log_level as i64,
             Setting::MaxClients => limits.maxclients.into(),
             Setting::MaxMemory => size(config.memory),
             Setting::MaxMemoryClients => limits.maxmemory_clients,
             Setting::NotifyKeyspaceEvents => watch.notify_keyspace_events.bits(),
             Setting::ProtectedMode => (access.protected_mode == Switch::Yes).into(),
             Setting::ProtoMaxBulkLen => size(limits.proto_max_bulk_len),
-            Setting::PubSubBufferLimit => size(limits.pubsub_buffer_limit),
+            Setting::PubSubBufferLimit => limits.initial_pubsub_limit(),
             Setting::QueryBufferLimit => size(limits.client_query_buffer_limit),
             Setting::SlowLogLogSlowerThan => watch.slowlog_log_slower_than,
             Setting::SlowLogMaxLen => watch.slowlog_max_len.into(),
@@ -246,6 +255,7 @@ impl Live {
         Self {
             values: TABLE.map(|(setting, ..)| AtomicI64::new(value(setting))),
             save: Mutex::new(config.archive.save.clone()),
+            output_limits: Mutex::new(limits.client_output_buffer_limit),
             rewritten: Mutex::default(),
             password: Mutex::default(),
             copying: Mutex::default(),
@@ -294,6 +304,7 @@ impl Live {
         let each = TABLE.iter();
         each.map(|&(setting, name, kind)| (name, kind.show(self.get(setting))))
             .chain([(SAVE, self.save.lock().to_string())])
+            .chain([(OUTPUT_LIMITS, self.output_limits().to_string())])
     }
 }
 
@@ -317,6 +328,7 @@ pub fn canonical(name: &str) -> &str {
 fn option_of(name: &str) -> &str {
     match name {
         "maxmemory" => "memory",
+        "loglevel" => "log-level",
         name => name,
     }
 }
@@ -333,7 +345,9 @@ pub(crate) fn defaults() -> BTreeMap<&'static str, String> {
         .iter()
         .filter_map(|&(_, name, kind)| Some((name, kind.show(kind.read(default_of(name)?).ok()?))));
     let save = default_of(SAVE).and_then(|text| SavePoints::parse(text).ok());
+    let limits = default_of(OUTPUT_LIMITS).and_then(|text| OutputLimits::parse(text).ok());
     defaults
+        .chain(limits.map(|limits| (OUTPUT_LIMITS, limits.to_string())))
         .chain(save.map(|save| (SAVE, save.to_string())))
         .collect()
 }
@@ -344,6 +358,7 @@ impl Kind {
             Self::SizeOrShare if value < 0 => format!("{}%", value.unsigned_abs()),
             Self::Number(..) | Self::Size(..) | Self::SizeOrShare => value.to_string(),
             Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
+            Self::LogLevel => log::show_level(value).to_owned(),
             Self::Events => Events::of_bits(value).to_string(),
         }
     }
@@ -374,6 +389,7 @@ impl Kind {
                 "no" => Ok(0),
                 _ => Err("argument must be 'yes' or 'no'".to_owned()),
             },
+            Self::LogLevel => log::read_level(text),
             Self::Events => text.parse().map(Events::bits),
         }
     }
@@ -393,7 +409,7 @@ mod tests {
     #[test]
     fn every_setting_has_a_default() {
         let defaults = defaults();
-        assert_eq!(defaults.len(), TABLE.len() + 1, "{defaults:?}");
+        assert_eq!(defaults.len(), TABLE.len() + 2, "{defaults:?}");
         assert_eq!(defaults["client-query-buffer-limit"], (1 << 30).to_string());
         assert_eq!(defaults["protected-mode"], "yes");
     }

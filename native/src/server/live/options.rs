@@ -3,6 +3,7 @@
 use clap::Args;
 
 use super::Events;
+use super::output_limits::{DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits};
 use crate::server::units::{
     parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
     parse_some_size,
@@ -55,8 +56,13 @@ pub struct LimitSettings {
     pub proto_max_bulk_len: u64,
     /// Maximum size of the messages queued for one subscriber, MONITOR client or tracking client. A client that
     /// exceeds it is disconnected.
-    #[arg(long, value_name = "SIZE", default_value = "32mb", value_parser = parse_size, env = "TRILITH_PUBSUB_BUFFER_LIMIT")]
+    #[arg(long, value_name = "SIZE", default_value = DEFAULT_PUBSUB_LIMIT, value_parser = parse_size, env = "TRILITH_PUBSUB_BUFFER_LIMIT")]
     pub pubsub_buffer_limit: u64,
+    /// Limits on unread output, as groups of a class (normal, replica or pubsub), a hard limit, a soft limit and seconds.
+    /// A client is disconnected above the hard limit, or after that long above the soft limit. 0 means no limit. The
+    /// hard limit of pubsub is another name for --pubsub-buffer-limit.
+    #[arg(long, value_name = "LIMITS", default_value = DEFAULT_OUTPUT_LIMITS, value_parser = OutputLimits::parse, env = "TRILITH_CLIENT_OUTPUT_BUFFER_LIMIT")]
+    pub client_output_buffer_limit: OutputLimits,
     /// Maximum CPU time of a script. A script that exceeds it is aborted and writes nothing. 0 means no limit.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
     pub script_time_limit: u32,

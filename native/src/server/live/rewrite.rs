@@ -10,7 +10,7 @@ use std::path::Path;
 use trilith::command::Reply;
 
 use super::command::{PASSWORD, is_quoted};
-use super::{Live, Password, SAVE, option_of};
+use super::{Live, OUTPUT_LIMITS, Password, SAVE, option_of};
 use crate::server::PasswordDigest;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
@@ -175,8 +175,9 @@ fn with(text: &str, changed: &[(&str, String)]) -> Result<String, String> {
     let between = if content.is_redis { " " } else { " = " };
     let mut edits = Vec::new();
     for (name, value) in changed {
-        // Redis takes pairs in quotes for one word.
-        let is_bare = content.is_redis && *name == SAVE && !value.is_empty();
+        let is_list = matches!(*name, SAVE | OUTPUT_LIMITS);
+        // Redis takes a list in quotes for one word.
+        let is_bare = content.is_redis && is_list && !value.is_empty();
         let value = match is_quoted(name) && !is_bare {
             true => format!("\"{value}\""),
             false => value.clone(),
@@ -184,7 +185,7 @@ fn with(text: &str, changed: &[(&str, String)]) -> Result<String, String> {
         let option = option_of(name);
         let entry = content.entries.iter().find(|entry| entry.name == option);
         let name = if content.is_redis { name } else { option };
-        if let (Some(entry), SAVE) = (entry, name) {
+        if let (Some(entry), true) = (entry, is_list) {
             // The last line would add to them.
             let earlier = entry.earlier.iter();
             edits.extend(earlier.map(|at| (line_around(text, at), String::new())));

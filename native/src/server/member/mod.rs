@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use trilith::Result;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
 use trilith::ring::{META, Mode, Quorum, RangeId};
@@ -17,7 +18,7 @@ use trilith_session::pubsub::KeyEvents;
 use super::cluster::Backups;
 use super::config::Config;
 use super::failure::Failure;
-use super::info::human;
+use super::info::{self, Baseline, Samples, human};
 use super::peers::Peers;
 use super::recovery::{self, Ready};
 use super::room::Room;
@@ -44,6 +45,8 @@ pub struct Member {
     last_map: Arc<LastMap>,
     remembers_map: bool,
     room: Arc<Room>,
+    pub(super) baseline: Arc<Baseline>,
+    pub(super) samples: Arc<Mutex<Samples>>,
 }
 
 impl fmt::Debug for Member {
@@ -194,6 +197,8 @@ impl Member {
             last_map,
             remembers_map,
             room: Arc::default(),
+            baseline: Arc::default(),
+            samples: Arc::default(),
         })
     }
 
@@ -277,6 +282,7 @@ impl Member {
         shared.member.get_or_init(|| self.clone());
         self.driver.set_service(Arc::new(Peers::new(shared)));
         super::messages::receive_from(&self.bus, &shared.hub);
+        tokio::spawn(info::sample(self.clone(), Arc::clone(shared)));
     }
 
     /// Syncs and closes the store, then closes the cluster bus.

@@ -45,6 +45,11 @@ impl Member {
         stats
     }
 
+    /// [`Stats::memory_bytes`], without the I/O of the other statistics.
+    pub(in crate::server) fn memory_bytes(&self) -> u64 {
+        stats_of(&self.driver.stats().store).memory_bytes
+    }
+
     fn metrics(&self, driven: &DriverStats) -> Vec<Figure> {
         let refused = self.bus.refusals().into_iter();
         let refused = refused.map(|(_, count)| count).sum();

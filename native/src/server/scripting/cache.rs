@@ -37,6 +37,7 @@ struct Programs {
     /// For each [`SentBy`], the oldest first.
     by_age: [VecDeque<Arc<Program>>; 2],
     bytes: usize,
+    evicted: u64,
 }
 
 impl Cache {
@@ -62,8 +63,18 @@ impl Cache {
 
     /// Removes all scripts.
     pub fn flush(&self) {
-        *self.0.write() = Programs::default();
+        let mut programs = self.0.write();
+        *programs = Programs {
+            evicted: programs.evicted,
+            ..Programs::default()
+        };
+        drop(programs);
         script::flush();
+    }
+
+    /// How many scripts were removed to make room.
+    pub fn evicted(&self) -> u64 {
+        self.0.read().evicted
     }
 
     /// How many scripts there are, and their bytes.
@@ -85,6 +96,7 @@ impl Programs {
         {
             self.by_digest.remove(oldest.sha().as_bytes());
             self.bytes -= bytes_of(&oldest);
+            self.evicted += 1;
         }
         let program = Arc::new(program);
         self.by_digest
@@ -117,5 +129,7 @@ mod tests {
             .map(|digest| cache.get(digest.as_bytes()).is_some())
             .collect();
         assert_eq!(kept, [true, false, false, true, true]);
+        cache.flush();
+        assert_eq!(cache.evicted(), 2);
     }
 }
