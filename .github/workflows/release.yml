@@ -59,7 +59,7 @@ jobs:
           NAME: trilith-${{ github.ref_name }}-${{ matrix.target }}
         run: |
           mkdir "$NAME"
-          cp "target/${{ matrix.target }}/dist/trilith" README.md CHANGELOG.md LICENSE-* packaging/trilith.toml packaging/trilith.service "$NAME"
+          cp "target/${{ matrix.target }}/dist/trilith" README.md CHANGELOG.md LICENSE-* packaging/trilith.toml packaging/trilith.service packaging/prometheus-alerts.yaml "$NAME"
           packaging/notices server ${{ matrix.target }} >"$NAME/LICENSE-THIRD-PARTY"
           tar -czf "$NAME.tar.gz" "$NAME"
           shasum -a 256 "$NAME.tar.gz" > "$NAME.tar.gz.sha256"

@@ -258,6 +258,7 @@ impl Connection {
     }
 
     fn count(&mut self, commands: u64) {
+        (self.client.entry).count(commands, self.wire.bytes_in, self.wire.bytes_out);
         let counters = &self.shared.counters;
         counters.commands.fetch_add(commands, Relaxed);
         counters

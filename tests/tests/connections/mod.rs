@@ -3,6 +3,7 @@
 #![cfg(unix)]
 
 mod access;
+mod alerts;
 mod blocking;
 mod clients;
 mod collections;
@@ -11,9 +12,12 @@ mod databases;
 mod descriptors;
 mod foreign;
 mod hostile;
+mod info;
 mod memory;
 mod messages;
 mod neighbour;
+mod no_loop;
+mod output_limits;
 pub mod private;
 mod revoked;
 mod scripts;

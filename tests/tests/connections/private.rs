@@ -1,5 +1,6 @@
 //! TLS, and the socket for clients of the same machine. The client is redis-cli.
 
+use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
@@ -8,7 +9,10 @@ use std::sync::Arc;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use rustls::version::{TLS12, TLS13};
+use rustls::{
+    ClientConfig, ClientConnection, RootCertStore, StreamOwned, SupportedProtocolVersion,
+};
 use trilith_tests::{ServerOptions, server, skip};
 
 use super::trial::{Trial, say};
@@ -41,12 +45,20 @@ impl Authority {
 
 /// A connection within TLS to a node whose certificate the authority in this file has signed. Nothing is shown to it.
 pub fn tls_stream(port: u16, authority: &str) -> StreamOwned<ClientConnection, TcpStream> {
+    tls_stream_with(port, authority, rustls::DEFAULT_VERSIONS)
+}
+
+fn tls_stream_with(
+    port: u16,
+    authority: &str,
+    versions: &[&'static SupportedProtocolVersion],
+) -> StreamOwned<ClientConnection, TcpStream> {
     let mut roots = RootCertStore::empty();
     let certificate = CertificateDer::from_pem_file(authority).unwrap();
     roots.add(certificate).unwrap();
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
+        .with_protocol_versions(versions)
         .unwrap()
         .with_root_certificates(roots)
         .with_no_client_auth();
@@ -127,6 +139,47 @@ fn clients_show_certificates_and_see_the_nodes() {
     ])
     .unwrap();
     assert_ne!(without, "v");
+}
+
+#[test]
+fn clients_and_tools_may_use_tls_12_but_nodes_may_not() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    Authority::new(directory.path(), "ours").sign(directory.path(), "node");
+    let [certificate, key, authority] = ["node.crt", "node.key", "ours.ca"].map(path);
+    let ping = |port, version| {
+        let mut stream = tls_stream_with(port, &authority, &[version]);
+        stream.write_all(b"PING\r\n")?;
+        stream.read_exact(&mut [0; 7])
+    };
+    for (flags, accepted) in [
+        (&[][..], [true, true]),
+        (&["--tls-protocols", "TLSv1.3"], [false, true]),
+        (&["--tls-protocols", "TLSv1.1 tlsv1.2"], [true, false]),
+    ] {
+        let port = server::cluster_port().unwrap();
+        let tls_port = port.to_string();
+        let options = [
+            &["--tls-port", &tls_port, "--tls-auth-clients", "no"][..],
+            &["--tls-cert-file", &certificate, "--tls-key-file", &key],
+            &["--bus-tls-cert", &certificate, "--bus-tls-key", &key],
+            &["--bus-tls-ca", &authority],
+            flags,
+        ];
+        let trial = Trial::new(&options.concat());
+        assert_eq!(
+            [&TLS12, &TLS13].map(|version| ping(port, version).is_ok()),
+            accepted
+        );
+        let status = Command::new(server::binary().unwrap())
+            .args(["cluster", "status", "--at", &format!("127.0.0.1:{port}")])
+            .env("TRILITH_TLS_CA", &authority)
+            .output()
+            .unwrap();
+        assert!(status.status.success(), "{flags:?}: {status:?}");
+        let error = ping(trial.server.address().port() + 10_000, &TLS12).unwrap_err();
+        assert!(error.to_string().contains("ProtocolVersion"), "{error}");
+    }
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A server for one test, and what is asked of it.
 
 use std::io::{Read, Write};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -26,11 +26,7 @@ impl Trial {
 
     /// A connection on which bytes are sent and read as they are.
     pub fn raw(&self) -> Raw {
-        let stream = TcpStream::connect(self.server.address()).unwrap();
-        stream
-            .set_read_timeout(Some(Duration::from_secs(10)))
-            .unwrap();
-        Raw(stream)
+        Raw::connect(self.server.address())
     }
 
     /// The same in the new protocol, which can tell a client what it has not asked for.
@@ -95,6 +91,23 @@ pub fn hear(client: &mut Client) -> String {
     shown(client.receive().unwrap())
 }
 
+/// A numeric field of INFO.
+#[track_caller]
+pub fn info_number(client: &mut Client, name: &str) -> u64 {
+    let info = say(client, "INFO");
+    let value = info
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));
+    value.expect(name).parse().unwrap()
+}
+
+/// The page `/metrics` of a node or an exporter.
+pub fn scrape(address: SocketAddr) -> String {
+    let mut raw = Raw::connect(address);
+    raw.send("GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n");
+    raw.rest().split_once("\r\n\r\n").unwrap().1.to_owned()
+}
+
 /// Waits until something holds.
 #[track_caller]
 pub fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
@@ -109,6 +122,14 @@ pub fn await_that(what: &str, mut holds: impl FnMut() -> bool) {
 pub struct Raw(pub TcpStream);
 
 impl Raw {
+    pub fn connect(address: SocketAddr) -> Self {
+        let stream = TcpStream::connect(address).unwrap();
+        stream
+            .set_read_timeout(Some(Duration::from_secs(10)))
+            .unwrap();
+        Self(stream)
+    }
+
     pub fn send(&mut self, bytes: impl AsRef<[u8]>) {
         self.0.write_all(bytes.as_ref()).unwrap();
     }

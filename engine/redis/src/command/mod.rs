@@ -7,6 +7,7 @@
 
 mod apply;
 mod args;
+mod author;
 mod bitfield;
 mod bitop;
 mod bits;
@@ -80,6 +81,7 @@ mod words;
 
 pub use crate::collection::{SHORT_STRING_BYTES, Type};
 pub use apply::{apply, step};
+pub use author::Author;
 pub use build::{BuildStep, Builds, Built, Content, ListOrder, Plan, STAMP_NODE, Stamp};
 pub use bulk::BulkEncoder;
 pub use call::{Call, Functions};

@@ -275,6 +275,7 @@ fn parse_ask(node: Number, how: &str, words: &[&str]) -> Option<Action> {
     let weak = r == "weak";
     let how = Consistency {
         streams: false,
+        author: None,
         w: w.parse().ok()?,
         r: if weak { 0 } else { r.parse().ok()? },
         weak,

@@ -42,6 +42,7 @@ impl Connection {
         let watch = Stopwatch::start(limit);
         let mut how = Consistency {
             streams: true,
+            author: self.client.author(),
             ..self.cluster_session.consistency
         };
         if self.has_watched {

@@ -97,6 +97,7 @@ impl Connection {
         let entry = Arc::clone(&self.client.entry);
         let how = Consistency {
             streams: true,
+            author: self.client.author(),
             ..self.cluster_session.consistency
         };
         // Each side learns of the other's end by a sender that is dropped, unless it has sent a denial.

@@ -207,6 +207,9 @@ impl Wire {
         entry.set_stuck(Some(self.shared.hub.clients.now_s()));
         let waiting = bytes.map_or(0, <[u8]>::len);
         self.count_buffers(waiting);
+        if waiting > 0 {
+            self.shared.hub.clients.limit_output(&entry);
+        }
         let wrote = loop {
             let may_read = !self.ended && self.input.len() < AHEAD_BYTES_MAX;
             if may_read {

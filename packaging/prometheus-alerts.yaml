@@ -1,0 +1,162 @@
+# Prometheus alert rules for Trilith. List this file under `rule_files`, and scrape /metrics on the HTTP port of every
+# node, at least once a minute, in a job named "trilith". docs/troubleshooting.md describes the remedies in detail.
+groups:
+  - name: trilith
+    rules:
+      - alert: TrilithNodeDown
+        expr: up{job="trilith"} == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node cannot be scraped."
+          description: "Check that the process is running, and read its log."
+
+      - alert: TrilithRangesWithoutLeader
+        expr: trilith_ranges_without_master > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} ranges have no leader, so their keys are unavailable."
+          description: "Bring a majority of the nodes back."
+
+      - alert: TrilithMemberUnreachable
+        expr: trilith_members_silent > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} members are unreachable. Another failure may cause an outage."
+          description: "Run `trilith cluster status` to find them."
+
+      - alert: TrilithDiskFull
+        expr: trilith_disk_full == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk is full."
+          description: "Free space or enlarge the volume. Writes resume by themselves."
+
+      - alert: TrilithDiskLow
+        expr: trilith_disk_free_bytes < trilith_disk_bytes
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk is short of room for compaction and rebalancing."
+          description: "Keep as much space free as the data directory uses."
+
+      - alert: TrilithReadOnly
+        expr: trilith_read_only == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The node cannot write to its storage."
+          description: "INFO persistence shows the reason."
+
+      - alert: TrilithBackgroundErrors
+        expr: trilith_background_errors > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Flushes or compactions are failing."
+          description: "The node's log shows the error."
+
+      - alert: TrilithAofIncomplete
+        expr: trilith_aof_broken == 1 or trilith_aof_gap == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The AOF is missing writes."
+          description: "INFO persistence shows the error."
+
+      - alert: TrilithSnapshotsFailing
+        expr: trilith_snapshot_failures > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "RDB snapshots are failing."
+          description: "INFO persistence shows the error."
+
+      - alert: TrilithCertificateExpiring
+        expr: trilith_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate in {{ $labels.setting }} expires within two weeks, or has expired."
+          description: "Replace the file. No restart is needed."
+
+      - alert: TrilithBackpressure
+        expr: trilith_backpressure_percent > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes are delayed because flushes or compactions are not keeping up."
+          description: "Reduce the write rate, or use a faster disk."
+
+      - alert: TrilithWritesLost
+        # A node may discard writes as it rejoins, before its first scrape.
+        expr: increase(trilith_lost_writes_total[1h]) > 0
+          or (trilith_lost_writes_total > 0 and trilith_uptime_seconds < 3600)
+        labels:
+          severity: critical
+        annotations:
+          summary: "Writes were discarded after a failover."
+          description: "archive/lost-writes.txt in the data directory lists them."
+
+      - alert: TrilithReplicasDiverged
+        expr: increase(trilith_replaced_copies_total[1h]) > 0 or increase(trilith_undecided_ranges_total[1h]) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "Replicas of a range have diverged."
+          description: "Read the node's log, and check the hardware."
+
+      - alert: TrilithWritesFailing
+        expr: increase(trilith_refused_writes_total[3m]) > 0 or increase(trilith_unknown_writes_total[3m]) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Writes keep being rejected, or their outcome is unknown."
+          description: "INFO errorstats shows the error codes."
+
+      - alert: TrilithConnectionsRejected
+        expr: increase(trilith_connections_rejected_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Client connections were rejected."
+          description: "Raise maxclients or the open file limit, or look for a connection leak."
+
+      - alert: TrilithSlowClientsDisconnected
+        expr: increase(trilith_client_output_buffer_limit_disconnections_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Clients were disconnected because they did not read their output."
+          description: "Speed up the clients, or raise client-output-buffer-limit."
+
+      - alert: TrilithBusConnectionsRejected
+        expr: increase(trilith_bus_refused_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "The cluster bus has rejected connections."
+          description: "The node's log shows the peer and the reason."
+
+      - alert: TrilithMessagesDropped
+        expr: increase(trilith_bus_dropped_messages_total[15m]) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "Pub/Sub messages did not reach another node."
+          description: "Check the network and the load of the other nodes."

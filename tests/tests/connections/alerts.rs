@@ -1,0 +1,139 @@
+//! The Prometheus alert rules in packaging/, evaluated on the metrics of a real node.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use serde_json::{Value, json};
+use trilith_tests::{server, skip, source};
+
+use super::private::Authority;
+use super::trial::{Trial, await_that, say, scrape};
+
+/// A metric, its values per minute during a fault, and the only alert that may fire then.
+const FAULTS: [(&str, &str, &str); 22] = [
+    ("up", "0+0x20", "NodeDown"),
+    ("ranges_without_master", "1+0x20", "RangesWithoutLeader"),
+    ("members_silent", "1+0x20", "MemberUnreachable"),
+    ("disk_full", "1+0x20", "DiskFull"),
+    ("disk_free_bytes", "1+0x20", "DiskLow"),
+    ("read_only", "1+0x20", "ReadOnly"),
+    ("background_errors", "1+0x20", "BackgroundErrors"),
+    ("aof_broken", "1+0x20", "AofIncomplete"),
+    ("aof_gap", "1+0x20", "AofIncomplete"),
+    ("snapshot_failures", "1+0x20", "SnapshotsFailing"),
+    (
+        "certificate_expiry_time_seconds",
+        "1+0x20",
+        "CertificateExpiring",
+    ),
+    ("backpressure_percent", "1+0x20", "Backpressure"),
+    ("lost_writes_total", "1+0x20", "WritesLost"),
+    ("lost_writes_total", "0+1x20", "WritesLost"),
+    ("replaced_copies_total", "0+1x20", "ReplicasDiverged"),
+    ("undecided_ranges_total", "0+1x20", "ReplicasDiverged"),
+    ("refused_writes_total", "0+1x20", "WritesFailing"),
+    ("unknown_writes_total", "0+1x20", "WritesFailing"),
+    (
+        "connections_rejected_total",
+        "0+1x20",
+        "ConnectionsRejected",
+    ),
+    (
+        "client_output_buffer_limit_disconnections_total",
+        "0+1x20",
+        "SlowClientsDisconnected",
+    ),
+    ("bus_refused_total", "0+1x20", "BusConnectionsRejected"),
+    ("bus_dropped_messages_total", "0+1x20", "MessagesDropped"),
+];
+
+/// The metrics of a healthy node that has a certificate and an AOF.
+fn healthy_page() -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name: &str| directory.path().join(name).display().to_string();
+    Authority::new(directory.path(), "ours").sign(directory.path(), "node");
+    let options = [
+        ["--tls-port", &server::cluster_port().unwrap().to_string()],
+        ["--tls-cert-file", &path("node.crt")],
+        ["--tls-key-file", &path("node.key")],
+        ["--tls-ca-cert-file", &path("ours.ca")],
+    ];
+    let trial = Trial::new(&options.concat());
+    assert_eq!(say(&mut trial.connect(), "SET k v"), "OK");
+    let mut page = String::new();
+    // Metrics that are read from files are omitted while the disk is slow.
+    await_that("a complete page", || {
+        page = scrape(trial.server.http_address());
+        [
+            "disk_free_bytes",
+            "certificate_expiry",
+            "without_master 0\n",
+        ]
+        .iter()
+        .all(|part| page.contains(part))
+    });
+    page + "up{job=\"trilith\"} 1\n"
+}
+
+/// A test for promtool, in which the samples of `page` stay constant, apart from the fault's.
+fn case(page: &str, fault: Option<(&str, &str, &str)>) -> Value {
+    let samples = page.lines().filter(|line| !line.starts_with('#'));
+    let series = samples.map(|line| {
+        let (series, value) = line.rsplit_once(' ').unwrap();
+        let name = series.trim_start_matches("trilith_").split('{').next();
+        let values = match fault {
+            Some((metric, values, _)) if name == Some(metric) => values.to_owned(),
+            _ => format!("{value}+0x20"),
+        };
+        json!({"series": series, "values": values})
+    });
+    let firing = fault.map(
+        |(.., alert)| json!({"labels": format!("{{alertname=\"Trilith{alert}\"}}"), "value": 1}),
+    );
+    json!({
+        "interval": "1m",
+        "input_series": Vec::from_iter(series),
+        "promql_expr_test": [{
+            "expr": "group by (alertname) (ALERTS{alertstate=\"firing\"})",
+            "eval_time": "20m",
+            "exp_samples": firing.as_slice(),
+        }],
+    })
+}
+
+#[test]
+fn each_alert_fires_on_its_fault_and_none_on_a_healthy_node() {
+    let path = source::root().join("packaging/prometheus-alerts.yaml");
+    let (rules, page) = (std::fs::read_to_string(&path).unwrap(), healthy_page());
+    let words = rules.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '_');
+    for name in words.filter(|word| word.starts_with("trilith_")) {
+        assert!(
+            page.contains(&format!("# TYPE {name} ")),
+            "a node has no {name}"
+        );
+    }
+    let alerts = rules
+        .lines()
+        .filter_map(|line| line.trim().strip_prefix("- alert: Trilith"));
+    assert_eq!(
+        BTreeSet::from_iter(alerts),
+        FAULTS.map(|(.., alert)| alert).into()
+    );
+
+    let faults = FAULTS.into_iter().map(Some).chain([None]);
+    let tests = Vec::from_iter(faults.map(|fault| case(&page, fault)));
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(
+        &file,
+        json!({"rule_files": [path], "tests": tests}).to_string(),
+    )
+    .unwrap();
+    match Command::new("promtool")
+        .args(["test", "rules"])
+        .arg(file.path())
+        .output()
+    {
+        Ok(output) => assert!(output.status.success(), "{output:?}"),
+        Err(error) => skip(format!("promtool cannot be run: {error}")),
+    }
+}

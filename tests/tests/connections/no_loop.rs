@@ -1,0 +1,142 @@
+//! CLIENT TRACKING with NOLOOP: a client is notified of every change but its own.
+
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
+use std::time::Duration;
+
+use trilith_tests::{Client, ClusterOptions, ServerOptions};
+
+use super::trial::{Raw, Trial, say};
+
+/// Writes to the key `k`, by each of the ways into the log.
+const WRITES: [&str; 9] = [
+    "SET k 1",
+    "INCR k",
+    "MULTI\r\nINCR k\r\nEXEC",
+    "WATCH w\r\nMULTI\r\nINCR k\r\nEXEC",
+    "EVAL \"redis.call('INCR', KEYS[1])\" 1 k",
+    "MULTI\r\nEVAL \"redis.call('INCR', KEYS[1])\" 1 k\r\nEXEC",
+    "MULTI\r\nKEYS none\r\nINCR k\r\nEXEC",
+    "MSET k 1 other 2",
+    "RENAME k other",
+];
+
+struct Tracker {
+    stream: BufReader<TcpStream>,
+    /// The invalidations of `k`.
+    count: usize,
+}
+
+impl Tracker {
+    fn new(address: SocketAddr, options: &str) -> Self {
+        let mut raw = Raw::connect(address);
+        raw.speak_resp3();
+        raw.send(format!("CLIENT TRACKING ON {options}\r\n"));
+        raw.expect("+OK\r\n");
+        let mut this = Self {
+            stream: BufReader::new(raw.0),
+            count: 0,
+        };
+        // A follower may still be applying earlier writes.
+        this.take_count(&mut Client::connect(address).unwrap());
+        this
+    }
+
+    /// Reads up to a line, and counts the invalidations on the way.
+    fn read_until(&mut self, last: &str) {
+        let mut lines = (&mut self.stream).lines().map(Result::unwrap);
+        loop {
+            let mut line = lines.next().unwrap();
+            assert!(!line.starts_with('-'), "{line}");
+            if line == "invalidate" {
+                line = lines.nth(2).unwrap();
+                self.count += usize::from(line == "k");
+            }
+            if line == last {
+                return;
+            }
+        }
+    }
+
+    fn run(&mut self, commands: &str) {
+        let request = format!("{commands}\r\nPING\r\n");
+        self.stream.get_mut().write_all(request.as_bytes()).unwrap();
+        self.read_until("+PONG");
+    }
+
+    /// The invalidations since the last call. They arrive in log order, so a later one shows that all are there.
+    fn take_count(&mut self, writer: &mut Client) -> usize {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let marker = format!("{{k}}{}", NEXT.fetch_add(1, Relaxed));
+        self.run(&format!("GET {marker}"));
+        assert_eq!(say(writer, &format!("SET {marker} 1")), "OK");
+        self.read_until(&marker);
+        std::mem::take(&mut self.count)
+    }
+}
+
+fn only_the_other_is_notified(addresses: [SocketAddr; 2]) {
+    let writer = &mut Client::connect(addresses[0]).unwrap();
+    for options in ["NOLOOP", "BCAST NOLOOP"] {
+        let [mut own, mut other] = addresses.map(|address| Tracker::new(address, options));
+        own.run("EXISTS k");
+        for write in WRITES.iter().chain(&["RPUSH k 1 2", "BLPOP k 0"]) {
+            other.run("EXISTS k");
+            own.run(write);
+            let counts = (own.take_count(writer), other.take_count(writer));
+            assert_eq!(counts, (0, 1), "{options}: {write}");
+        }
+        // Its own writes have not ended the tracking of the key.
+        other.run("SET k 1");
+        assert_eq!(own.take_count(writer), 1, "{options}");
+        // The expiry of its own key is not its change.
+        own.run("EXISTS k\r\nPEXPIRE k 1");
+        if own.count == 0 {
+            own.read_until("k");
+        }
+        other.take_count(writer);
+    }
+}
+
+/// Concurrent writes share steps, and concurrent scripts share entries.
+fn concurrent_writes_keep_their_authors(addresses: [SocketAddr; 3]) {
+    let writer = &mut Client::connect(addresses[0]).unwrap();
+    let options = ["BCAST NOLOOP", "BCAST NOLOOP", "BCAST"];
+    let mut trackers = [0, 1, 2].map(|index| Tracker::new(addresses[index], options[index]));
+    std::thread::scope(|scope| {
+        for (tracker, rounds) in trackers.iter_mut().zip([10, 20, 40]) {
+            scope.spawn(move || (0..rounds).for_each(|_| tracker.run(&WRITES[..6].join("\r\n"))));
+        }
+    });
+    let counts = trackers.map(|mut tracker| tracker.take_count(writer));
+    assert_eq!(counts, [6 * 60, 6 * 50, 6 * 70]);
+}
+
+#[test]
+fn on_a_single_node() {
+    let trial = Trial::new(&["--mode", "cluster"]);
+    only_the_other_is_notified([trial.server.address(); 2]);
+    concurrent_writes_keep_their_authors([trial.server.address(); 3]);
+}
+
+#[test]
+fn through_the_leader_and_its_followers() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = ServerOptions::default().appendfsync("no").arguments([
+        "--memory",
+        "64mb",
+        "--mode",
+        "standalone",
+    ]);
+    let cluster = ClusterOptions::default()
+        .server(server)
+        .start(directory.path())
+        .unwrap();
+    cluster.await_settled(Duration::from_secs(60)).unwrap();
+    let [a, b, c] = [0, 1, 2].map(|node| cluster.address(node));
+    for pair in [[a, b], [b, c], [c, a]] {
+        only_the_other_is_notified(pair);
+    }
+    concurrent_writes_keep_their_authors([a, b, c]);
+}
