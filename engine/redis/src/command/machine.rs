@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
 
 use parking_lot::Mutex;
 
+use super::author;
 use super::data_size::{DataSize, SizeChange};
 use super::encoding::likely_key;
 use super::events::{self, Recorded, Watcher};
@@ -224,6 +225,7 @@ impl Machine for Commands {
                 return Ok((Reply::OK, tally));
             }
         }
+        let first_event = changes.events.len();
         let mut state = State::new(below, changes, scope);
         let reply = run(&payload, range, &mut state)?;
         if state.ends_blind_writes {
@@ -233,6 +235,9 @@ impl Machine for Commands {
         if self.data_size.is_on() {
             tally.size_change =
                 Some(SizeChange::of(range, below, changes, &mut changes.last_writes())?.into());
+        }
+        if let (Some(author), _) = author::split(entry.payload()) {
+            events::attribute(&mut changes.events, first_event, author);
         }
         Ok((reply, tally))
     }
