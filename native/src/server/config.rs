@@ -8,6 +8,7 @@ use trilith::ring::Mode;
 
 use super::access::AccessSettings;
 use super::archive::ArchiveSettings;
+use super::eviction::EvictionSettings;
 use super::live::{EncodingSettings, LimitSettings, WatchSettings};
 use super::manual::CompletionsArgs;
 use super::membership::Membership;
@@ -230,6 +231,10 @@ pub struct Config {
     /// Limits on clients and scripts.
     #[command(flatten)]
     pub limits: LimitSettings,
+
+    /// Eviction settings.
+    #[command(flatten)]
+    pub eviction: EvictionSettings,
     /// Minimum severity of log messages. Redis's `nothing`, `warning` and `notice` stand for `error`, `warn` and
     /// `info`; `verbose` logs the same as `info`.
     #[arg(
@@ -365,8 +370,6 @@ impl Config {
             ("daemonize", "no".to_owned()),
             ("databases", "16".to_owned()),
             ("dir", self.data.display().to_string()),
-            // What does not fit into memory stays on disk.
-            ("maxmemory-policy", "noeviction".to_owned()),
             ("mode", mode.to_string()),
             ("port", self.port.to_string()),
             ("threads", self.thread_count().to_string()),

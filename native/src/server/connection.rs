@@ -28,6 +28,7 @@ use trilith_session::{Cause, Client, CommandId, Replies};
 
 use super::Member;
 use super::cluster::{self, ClusterSession};
+use super::eviction::{OOM, adds_data};
 use super::live::Setting;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
@@ -309,6 +310,11 @@ impl Connection {
             return Box::pin(self.take_for_sentinel(words)).await;
         }
         if self.shared.hub.attention.is_needed() && !self.admit(words).await? {
+            self.client.abort_multi();
+            return Ok(());
+        }
+        if self.member.is_full() && spec.is_some_and(|spec| adds_data(spec, words)) {
+            self.refuse(OOM);
             self.client.abort_multi();
             return Ok(());
         }

@@ -198,8 +198,10 @@ fn memory(shared: &Shared, stats: &Stats, samples: &Samples) -> Lines {
         ("mem_allocator", "mimalloc".into()),
         ("maxmemory", shared.live.memory().to_string()),
         ("maxmemory_human", human(shared.live.memory())),
-        // What memory cannot hold is on disk: nothing is lost to make room.
-        ("maxmemory_policy", "noeviction".into()),
+        ("maxmemory_policy", shared.live.policy().name().into()),
+        ("max_data", shared.live.max_data().to_string()),
+        ("data_bytes", stats.data_bytes.to_string()),
+        ("data_measuring", u8::from(stats.is_measuring).to_string()),
     ]
 }
 

@@ -13,6 +13,7 @@ mod config_file;
 mod connection;
 mod debug;
 mod descriptors;
+mod eviction;
 mod failure;
 #[doc(hidden)]
 pub mod fuzz;

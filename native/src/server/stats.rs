@@ -15,6 +15,14 @@ pub struct Stats {
     pub misses: u64,
     /// Keys deleted because their TTL expired.
     pub expired: u64,
+    /// Hash fields deleted because their TTL expired.
+    pub expired_fields: u64,
+    /// Keys evicted because of `max-data`.
+    pub evicted: u64,
+    /// The size of the data as `max-data` counts it; 0 without that limit.
+    pub data_bytes: u64,
+    /// Whether that size is still incomplete.
+    pub is_measuring: bool,
     /// Bytes of the memory budget in use.
     pub memory_bytes: u64,
     /// Disk space in use, in bytes.

@@ -10,6 +10,7 @@ mod collections;
 mod crowd;
 mod databases;
 mod descriptors;
+mod eviction;
 mod foreign;
 mod hostile;
 mod info;

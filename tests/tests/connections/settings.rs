@@ -51,8 +51,8 @@ fn settings_change_together_or_not_at_all() {
             "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - argument must be a memory value",
         ),
         (
-            "CONFIG SET maxmemory-policy allkeys-lru",
-            "ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - argument must be noeviction: data that does not fit in memory is kept on disk",
+            "CONFIG SET maxmemory-policy lru",
+            "ERR CONFIG SET failed (possibly related to argument 'maxmemory-policy') - argument(s) must be one of the following: noeviction, allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu, volatile-random, volatile-ttl",
         ),
         ("CONFIG GET save", "[save 300 1]"),
         ("CONFIG SET save 900", "OK"),

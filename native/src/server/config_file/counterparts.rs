@@ -143,6 +143,11 @@ impl Translated {
                 ("data", format!("{directory}/{OWN_DIRECTORY}"))
             }
             ("databases", [count]) if count == "16" => return Ok(None),
+            // Policies of Redis 8.6 and later, which must not keep a node from starting.
+            ("maxmemory-policy", [policy]) if policy.ends_with("-lrm") => {
+                self.leave_out(directive, "");
+                return Ok(None);
+            }
             ("loglevel", [level]) => ("log-level", level.clone()),
             (name @ "tls-protocols", [_, ..]) => (name, words.join(" ")),
             (name @ "client-output-buffer-limit", [_, ..]) => {

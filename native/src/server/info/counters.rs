@@ -26,8 +26,8 @@ pub(super) fn totals(shared: &Shared, stats: &Stats) -> Vec<(&'static str, u64)>
     let mut all = Vec::from(of_connections.map(|(name, count)| (name, count.load(Relaxed))));
     all.extend([
         ("expired_keys", stats.expired),
-        // What memory cannot hold is on disk.
-        ("evicted_keys", 0),
+        ("expired_subkeys", stats.expired_fields),
+        ("evicted_keys", stats.evicted),
         ("evicted_clients", hub.clients.evicted()),
         ("evicted_scripts", shared.scripts.cache.evicted()),
         ("keyspace_hits", stats.hits),

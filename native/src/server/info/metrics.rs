@@ -34,6 +34,14 @@ pub fn metrics(shared: &Shared, stats: &Stats, cluster: &Figures) -> String {
         gauge keys_with_deadline = stats.keys_with_deadline,
         /// Keys deleted because their TTL expired.
         counter keys_expired = stats.expired,
+        /// Hash fields deleted because their TTL expired.
+        counter fields_expired = stats.expired_fields,
+        /// Keys evicted from the replicas on this node because of max-data.
+        counter keys_evicted = stats.evicted,
+        /// Size of the keys and values on this node. 0 unless max-data is set.
+        gauge data_bytes = stats.data_bytes,
+        /// Limit on that size (max-data). 0 means no limit.
+        gauge max_data_bytes = shared.live.max_data(),
         /// Key lookups that found the key.
         counter hits = stats.hits,
         /// Key lookups that did not find the key.

@@ -16,7 +16,7 @@ use crate::server::archive::{self, Asked, SavePoints};
 use crate::server::descriptors::make_room;
 use crate::server::peers::Broadcast;
 use crate::server::shared::Shared;
-use crate::server::{access, info};
+use crate::server::{access, eviction, info};
 
 /// The default user's password: it belongs to the cluster and not to the node.
 pub(super) const PASSWORD: &str = "requirepass";
@@ -98,14 +98,10 @@ fn keep(name: &str, value: &Bytes, shared: &Shared, member: &Member) -> Result<(
             format!("ERR Unknown option or number of arguments for CONFIG SET - '{name}'").into(),
         ));
     };
-    let what = match name {
-        _ if value.eq_ignore_ascii_case(&present) => return Ok(()),
-        "maxmemory-policy" => {
-            format!("argument must be {present}: data that does not fit in memory is kept on disk")
-        }
-        _ => "can't set immutable config".to_owned(),
-    };
-    Err(failed(name, &what))
+    match value.eq_ignore_ascii_case(&present) {
+        true => Ok(()),
+        false => Err(failed(name, "can't set immutable config")),
+    }
 }
 
 /// The checked arguments of CONFIG SET.
@@ -183,6 +179,8 @@ async fn set(
             .set_output_limits(&text)
             .map_err(|what| failed(OUTPUT_LIMITS, what))?;
     }
+    let limits_data = (changes.numbers.iter())
+        .any(|(setting, _)| matches!(setting, Setting::MaxData | Setting::MaxMemoryPolicy));
     for (setting, mut value) in changes.numbers {
         if setting == Setting::MaxMemory {
             // To Redis 0 is as much as there is. Here it is what the node was started with.
@@ -200,6 +198,13 @@ async fn set(
             continue;
         }
         shared.live.set(setting, value);
+    }
+    if limits_data {
+        let _copying = shared.live.copying.lock();
+        member.set_data_limit(eviction::data_limit(
+            shared.live.max_data(),
+            shared.live.policy(),
+        ));
     }
     shared.heed_settings();
     Ok(Reply::OK)

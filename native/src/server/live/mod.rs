@@ -14,6 +14,7 @@ use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
 use clap::CommandFactory;
 use parking_lot::Mutex;
+use trilith::ring::driver::EvictionPolicy;
 use trilith_session::pubsub::Events;
 
 pub use command::{answer, set_keyspace_events};
@@ -24,6 +25,7 @@ pub use output_limits::OutputLimits;
 use super::access::Password;
 use super::archive::{SavePoints, Switch};
 use super::config::{Cli, Config};
+use super::eviction::parse_policy;
 use super::units::{parse_size, parse_size_or_share};
 
 /// One of them: its place in the table.
@@ -33,8 +35,10 @@ pub enum Setting {
     LatencyMonitorThreshold,
     LogLevel,
     MaxClients,
+    MaxData,
     MaxMemory,
     MaxMemoryClients,
+    MaxMemoryPolicy,
     NotifyKeyspaceEvents,
     ProtectedMode,
     ProtoMaxBulkLen,
@@ -71,6 +75,7 @@ enum Kind {
     Switch,
     Events,
     LogLevel,
+    Policy,
 }
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
@@ -83,7 +88,7 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 29] = [
+const TABLE: [(Setting, &str, Kind); 31] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -100,12 +105,14 @@ const TABLE: [(Setting, &str, Kind); 29] = [
         "maxclients",
         Kind::Number(1, 1_000_000),
     ),
+    (Setting::MaxData, "max-data", SIZE),
     (Setting::MaxMemory, "maxmemory", SIZE),
     (
         Setting::MaxMemoryClients,
         "maxmemory-clients",
         Kind::SizeOrShare,
     ),
+    (Setting::MaxMemoryPolicy, "maxmemory-policy", Kind::Policy),
     (
         Setting::NotifyKeyspaceEvents,
         "notify-keyspace-events",
@@ -226,6 +233,8 @@ impl Live {
             Setting::LatencyMonitorThreshold => watch.latency_monitor_threshold.into(),
             Setting::LogLevel => config.log_level as i64,
             Setting::MaxClients => limits.maxclients.into(),
+            Setting::MaxData => size(config.eviction.max_data),
+            Setting::MaxMemoryPolicy => config.eviction.maxmemory_policy as i64,
             Setting::MaxMemory => size(config.memory),
             Setting::MaxMemoryClients => limits.maxmemory_clients,
             Setting::NotifyKeyspaceEvents => watch.notify_keyspace_events.bits(),
@@ -275,6 +284,16 @@ impl Live {
     /// The memory budget.
     pub fn memory(&self) -> u64 {
         self.get(Setting::MaxMemory).unsigned_abs()
+    }
+
+    /// `maxmemory-policy`.
+    pub fn policy(&self) -> EvictionPolicy {
+        EvictionPolicy::ALL[self.size(Setting::MaxMemoryPolicy)]
+    }
+
+    /// `max-data`.
+    pub fn max_data(&self) -> u64 {
+        self.get(Setting::MaxData).unsigned_abs()
     }
 
     /// What the buffers of all clients may take in total; 0 for no limit.
@@ -358,6 +377,7 @@ impl Kind {
             Self::SizeOrShare if value < 0 => format!("{}%", value.unsigned_abs()),
             Self::Number(..) | Self::Size(..) | Self::SizeOrShare => value.to_string(),
             Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
+            Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
             Self::LogLevel => log::show_level(value).to_owned(),
             Self::Events => Events::of_bits(value).to_string(),
         }
@@ -389,6 +409,7 @@ impl Kind {
                 "no" => Ok(0),
                 _ => Err("argument must be 'yes' or 'no'".to_owned()),
             },
+            Self::Policy => parse_policy(text).map(|policy| policy as i64),
             Self::LogLevel => log::read_level(text),
             Self::Events => text.parse().map(Events::bits),
         }

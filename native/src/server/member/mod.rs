@@ -24,7 +24,7 @@ use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
 use super::store::store_options;
-use super::{joining, mode};
+use super::{eviction, joining, mode};
 use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
@@ -113,6 +113,10 @@ impl Member {
             let ready = recovery::instead(config, &founding, error).await?;
             this = Self::start(config, port, None, &founding, ready).await?;
         }
+        this.set_data_limit(eviction::data_limit(
+            config.eviction.max_data,
+            config.eviction.maxmemory_policy,
+        ));
         let db = this.driver.store().db();
         // A store without an archive has none to write.
         this.driver

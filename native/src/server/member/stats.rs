@@ -23,6 +23,9 @@ impl Member {
     pub async fn stats(&self) -> Stats {
         let driven = self.driver.stats();
         let mut stats = stats_of(&driven.store);
+        let commands = self.store().commands();
+        (stats.expired_fields, stats.evicted) = (commands.expired_fields(), commands.evicted());
+        (stats.data_bytes, stats.is_measuring) = (self.data_bytes(), self.is_measuring());
         stats.archive = self.driver.store().archiver().stats();
         stats.more.extend(archive::figures(&stats.archive));
         if let Some(trouble) = self.trouble() {

@@ -14,6 +14,7 @@ use trilith_session::pubsub::{self, Published};
 use super::deferred::{Deferred, Effect};
 use super::{Invocation, failed};
 use crate::script::{Host, Stopped};
+use crate::server::eviction::OOM;
 use crate::server::memory;
 
 const UNKNOWN: Reply = Reply::error("ERR Unknown Redis command called from script");
@@ -36,6 +37,8 @@ pub(super) struct ScriptHost<'a, 'b, 'c> {
     pub(super) memory_bytes: usize,
     /// What they take so far.
     pub(super) published_bytes: usize,
+    /// As in Redis, a script without a shebang gets `OOM` only up to its first write, so that it does not stop halfway.
+    pub(super) rejects_growth: bool,
     /// The reason behind [`Stopped::Host`].
     pub(super) interrupt: Option<Interrupt>,
 }
@@ -127,6 +130,10 @@ impl ScriptHost<'_, '_, '_> {
         if self.invocation.is_read_only && writes() {
             return Err(READ_ONLY);
         }
+        if self.rejects_growth && flags.contains(&Flag::DenyOom) {
+            return Err(OOM);
+        }
+        self.rejects_growth &= !flags.contains(&Flag::Write);
         Ok(spec)
     }
 

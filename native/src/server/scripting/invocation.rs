@@ -26,6 +26,7 @@ use crate::block_on;
 use crate::bus::Backlog;
 use crate::script::{Limits, Stopped};
 use crate::server::Member;
+use crate::server::eviction::OOM;
 use crate::server::info;
 use crate::server::live::Setting;
 use crate::server::shared::Shared;
@@ -93,6 +94,8 @@ pub(super) struct Context {
     pub(super) memory_bytes: usize,
     /// Whether some client of that node has sent MONITOR.
     pub(super) is_monitored: bool,
+    /// Whether that node rejects writes that add data.
+    pub(super) is_full: bool,
 }
 
 /// See the module.
@@ -127,9 +130,15 @@ impl Invocation {
             time_limit: duration(&shared.live, Setting::ScriptTimeLimit),
             memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
             is_monitored: attention.is_for(Cause::Monitor),
+            is_full: member.is_full(),
         };
         let words = words.iter_mut().map(std::mem::take).collect();
         let this = Self::of(code, words, key_count, context, caller)?;
+        if this.context.is_full
+            && (this.code.flags()).is_some_and(|flags| !flags.allow_oom && !flags.no_writes)
+        {
+            return Err(OOM);
+        }
         if this.code.flags().is_some_and(|flags| flags.no_cluster) && is_sharded(member) {
             return Err(failed(
                 "Can not run script on cluster, 'no-cluster' flag is set.",
@@ -197,6 +206,7 @@ impl Invocation {
             deferred: Deferred::default(),
             memory_bytes: limits.memory_bytes,
             published_bytes: 0,
+            rejects_growth: self.context.is_full && self.code.flags().is_none(),
             interrupt: None,
         };
         let (keys, args) = self.words[HEAD_WORDS..].split_at(self.key_count);

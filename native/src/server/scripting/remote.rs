@@ -37,6 +37,7 @@ struct Exported {
     time_limit: Duration,
     memory_bytes: usize,
     is_monitored: bool,
+    is_full: bool,
 }
 
 /// Where the leader finds the code.
@@ -79,6 +80,7 @@ pub(super) fn export(invocation: &Invocation, with_code: bool) -> Bytes {
         time_limit: context.time_limit,
         memory_bytes: context.memory_bytes,
         is_monitored: context.is_monitored,
+        is_full: context.is_full,
     };
     postcard::to_allocvec(&exported).unwrap_or_default().into()
 }
@@ -113,6 +115,7 @@ async fn try_import(
         // The memory is this node's.
         memory_bytes: (exported.memory_bytes).min(shared.live.size(Setting::ScriptMemoryLimit)),
         is_monitored: exported.is_monitored,
+        is_full: exported.is_full,
     };
     let caller = Arc::new(Caller::new(shared, None, member.clone()));
     Invocation::of(code, exported.words, exported.key_count, context, caller).map(Some)
