@@ -35,7 +35,7 @@ struct Slice {
 
 /// A moment between two entries.
 pub(super) struct Start<S: Storage, R: Runtime> {
-    pin: Pin<S, R>,
+    pub pin: Pin<S, R>,
     /// The last entry of each range.
     pub at: SortedMap<u32, u64>,
     counts: Counts,
@@ -47,6 +47,15 @@ impl<S: Storage, R: Runtime> Start<S, R> {
     /// The newest entry's time, in seconds.
     pub fn time_s(&self) -> u64 {
         self.time_ms / 1000
+    }
+
+    /// The numbers of keys, for the header of an RDB file.
+    pub fn sizes(&self) -> Sizes {
+        let count = |count: i64| u64::try_from(count).unwrap_or(0);
+        Sizes {
+            keys: count(self.counts.keys),
+            keys_with_deadline: count(self.counts.with_deadline),
+        }
     }
 }
 
@@ -118,11 +127,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         name: &str,
         start: &Start<S, R>,
     ) -> Result<Written> {
-        let count = |count: i64| u64::try_from(count).unwrap_or(0);
-        let sizes = Sizes {
-            keys: count(start.counts.keys),
-            keys_with_deadline: count(start.counts.with_deadline),
-        };
+        let sizes = start.sizes();
         let at = start
             .at
             .iter()

@@ -109,18 +109,27 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
 
     /// Archives a DEL for the next keys that the entry `index` has removed; false if there were none.
     async fn delete_some(&self, range: u32, index: u64, walk: &mut KeyWalk<S, R>) -> Result<bool> {
-        let mut keys = Vec::new();
-        while keys.len() < KEYS_AT_ONCE
-            && let Some(record) = walk.next().await?
-        {
-            keys.push((record.home.database, record.key.to_vec()));
-        }
         let mut commands = Vec::new();
-        for run in keys.chunk_by(|one, other| one.0 == other.0) {
-            encode::in_database(&mut commands, run[0].0, |out| {
-                run.iter().for_each(|(_, key)| encode::del(out, key));
-            });
-        }
-        Ok(!keys.is_empty() && self.feed.delete(range, index, &commands, keys.len() as u64))
+        let keys = put_deletes(walk, &mut commands).await?;
+        Ok(keys > 0 && self.feed.delete(range, index, &commands, keys))
     }
+}
+
+/// Appends a DEL for each of the next keys of a walk, and returns their number.
+pub(super) async fn put_deletes<S: Storage, R: Runtime>(
+    walk: &mut KeyWalk<S, R>,
+    out: &mut Vec<u8>,
+) -> Result<u64> {
+    let mut keys = Vec::new();
+    while keys.len() < KEYS_AT_ONCE
+        && let Some(record) = walk.next().await?
+    {
+        keys.push((record.home.database, record.key.to_vec()));
+    }
+    for run in keys.chunk_by(|one, other| one.0 == other.0) {
+        encode::in_database(out, run[0].0, |out| {
+            run.iter().for_each(|(_, key)| encode::del(out, key));
+        });
+    }
+    Ok(keys.len() as u64)
 }

@@ -40,6 +40,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             for code in &codes {
                 encode::command(&mut commands, &[&b"FUNCTION"[..], b"LOAD", code]);
             }
+            self.stream.add_commands(&commands);
             let feed = &self.feed;
             feed.add_absolute(libraries.changed_ms, commands);
             self.wake_writer_for(feed.waiting());

@@ -8,6 +8,8 @@
 //! A flush is committed only once everything in the memtable is in the AOF and synced: so the AOF has every entry that
 //! the log no longer has. If the AOF cannot be written the store goes on without it, reports that, and begins it anew
 //! from a snapshot when that is possible.
+//!
+//! Redis replicas get the same commands and snapshots (`replication`).
 
 mod base;
 mod clear;
@@ -17,6 +19,7 @@ mod keys;
 mod libraries;
 mod open;
 mod placeholders;
+mod replication;
 mod save;
 mod stats;
 mod tap;
@@ -41,6 +44,9 @@ use trilith_store::{Error, MaybeSend, Result, Runtime, Storage, Work};
 
 pub use items::{RdbItems, RdbPart};
 pub use keys::KeyWalk;
+pub use replication::{
+    Backlog, Ended, ReplicaSnapshot, SnapshotReader, StreamPosition, Subscription,
+};
 
 /// The effects that wait to be written may take this part of the store's memory: one in so many bytes.
 const WAITING_SHARE: usize = 16;
@@ -54,6 +60,7 @@ pub struct Archiver<S: Storage, R: Runtime> {
     context: Arc<Context<S, R>>,
     options: ArchiveOptions,
     feed: Feed,
+    stream: replication::Stream<S, R>,
     appender: Lock<Option<Appender<S>>>,
     /// Ranges whose keys are being found out.
     clears: Mutex<clear::Clears<S, R>>,
@@ -167,6 +174,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             context,
             options,
             feed: Feed::default(),
+            stream: replication::Stream::new(),
             appender: Lock::default(),
             clears: Mutex::default(),
             pinned: Mutex::default(),

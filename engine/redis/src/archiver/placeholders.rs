@@ -6,14 +6,15 @@
 use bytes::Bytes;
 use trilith_store::db::Pin;
 use trilith_store::halt::Halt;
+use trilith_store::ranges::RangeDb;
 use trilith_store::{Error, Result, Runtime, Storage};
 
 use super::Archiver;
 use super::task::WRITE_BYTES;
 use crate::archive::aof::encode;
 use crate::archive::{Appender, Batch};
-use crate::collection::{Context, Page, pages};
-use crate::command::Placeholder;
+use crate::collection::{Context, Page, ReadPages, pages};
+use crate::command::{Commands, Placeholder};
 
 /// The state that has the value of a placeholder.
 pub(super) struct Pinned<S: Storage, R: Runtime> {
@@ -80,24 +81,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             .map(|pinned| pinned.pin.clone());
         let pin = pin
             .ok_or_else(|| Error::corrupt("archiving a large value", "its state is not pinned"))?;
-        let Placeholder {
-            key,
-            home,
-            of,
-            record,
-        } = placeholder;
-        let mut next_page = pages(
-            of,
-            Context {
-                home,
-                ..Context::default()
-            },
-            record,
-        )
-        .map_err(Halt::into_error)?;
-        let (db, mut offset) = (self.db.upgrade()?, 0);
-        while let Some(page) = db.lookups(pin.seq()).run(|nodes| next_page(nodes)).await? {
-            put_page(&mut part.bytes, &key, &page, &mut offset);
+        let (db, mut value) = (self.db.upgrade()?, ValueCommands::new(&placeholder, pin)?);
+        while value.put_next(&db, &mut part.bytes).await? {
             if part.bytes.len() >= WRITE_BYTES {
                 appender.write(part, self.mode()).await?;
                 self.status.lock().written_bytes += part.bytes.len() as u64;
@@ -105,6 +90,45 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             }
         }
         Ok(())
+    }
+}
+
+/// Generates the commands that create the value of a placeholder.
+pub(super) struct ValueCommands<S: Storage, R: Runtime> {
+    key: Bytes,
+    pin: Pin<S, R>,
+    next_page: Box<dyn ReadPages>,
+    offset: usize,
+}
+
+impl<S: Storage, R: Runtime> ValueCommands<S, R> {
+    pub fn new(placeholder: &Placeholder, pin: Pin<S, R>) -> Result<Self> {
+        let context = Context {
+            home: placeholder.home,
+            ..Context::default()
+        };
+        let next_page =
+            pages(placeholder.of, context, placeholder.record.clone()).map_err(Halt::into_error)?;
+        Ok(Self {
+            key: placeholder.key.clone(),
+            pin,
+            next_page,
+            offset: 0,
+        })
+    }
+
+    /// Appends the commands for the next page. False if none is left.
+    pub async fn put_next(
+        &mut self,
+        db: &RangeDb<S, R, Commands>,
+        out: &mut Vec<u8>,
+    ) -> Result<bool> {
+        let mut nodes = db.lookups(self.pin.seq());
+        let page = nodes.run(|nodes| (self.next_page)(nodes)).await?;
+        if let Some(page) = &page {
+            put_page(out, &self.key, page, &mut self.offset);
+        }
+        Ok(page.is_some())
     }
 }
 

@@ -1,4 +1,4 @@
-//! Adds entries to the archive's feed as they are applied.
+//! Adds entries to the archive's feed and to the replication stream as they are applied.
 
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 
@@ -14,7 +14,7 @@ use trilith_store::{Runtime, Storage};
 /// A position is a number of entries in the feed.
 impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
     fn wants_journal(&self, range: u32) -> bool {
-        self.feed.is_on() && is_archived(range)
+        (self.feed.is_on() || self.stream.is_on()) && is_archived(range)
     }
 
     fn is_ready_for(&self, range: u32, entry: &Entry) -> bool {
@@ -46,6 +46,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         if let Ok(db) = self.db.upgrade()
             && db.counts(range).keys > 0
         {
+            if self.stream.is_on() {
+                self.stream.before_clear(&db, changes);
+            }
             if !self
                 .feed
                 .hold(range, entry.index, entry.time_ms, &changes.journal)
@@ -65,6 +68,11 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
     }
 
     fn before_placeholders(&self, range: u32, entry: &Entry, changes: &Changes) {
+        if self.stream.is_on()
+            && let Ok(db) = self.db.upgrade()
+        {
+            self.stream.before_placeholders(db.pin());
+        }
         if self.feed.lacks(range, entry.index) {
             self.pin_placeholders(&changes.journal);
         }
@@ -74,14 +82,12 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
         if entries.is_empty() {
             return;
         }
+        if self.stream.is_on() {
+            self.stream.add(entries, journal, self.feed.is_in_batch());
+        }
         self.wake_writer_for(self.feed.add(entries, journal));
         let clears = |last: &Journaled| last.clears && last.commands.is_some();
-        let is_empty = || {
-            self.db
-                .upgrade()
-                .is_ok_and(|db| db.total_counts().keys == 0)
-        };
-        if entries.last().is_some_and(clears) && is_empty() && self.feed.any_held() {
+        if entries.last().is_some_and(clears) && self.is_store_empty() && self.feed.any_held() {
             self.feed.clear();
             self.clears.lock().clear();
         }
@@ -89,6 +95,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
 
     fn end_batch(&self) {
         if self.feed.is_in_batch() {
+            if self.stream.is_on() {
+                self.stream.end_batch(self.is_store_empty());
+            }
             self.wake_writer_for(self.feed.end_batch());
             if self.is_sync_wanted() {
                 self.wake();
@@ -98,6 +107,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
 
     /// Records a gap in the AOF if keys change by no entry, or if the indexes of a range with a pending clear restart.
     fn before_replace(&self, ranges: &[(u32, bool)]) -> u64 {
+        if ranges.iter().any(|&(range, _)| is_archived(range)) {
+            self.stream.gap();
+        }
         let is_gap = |&&(range, changes): &&(u32, bool)| {
             is_archived(range) && (changes || self.feed.is_held(range))
         };
@@ -115,7 +127,9 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
     }
 
     fn replaced(&self, range: u32, index: u64) {
-        if self.wants_journal(range) {
+        if is_archived(range) {
+            // A replica may have subscribed since `before_replace`.
+            self.stream.gap();
             self.clears.lock().remove(&range);
             self.feed.replace(range, index);
         }
@@ -144,6 +158,12 @@ impl<S: Storage, R: Runtime> ApplyHook for Archiver<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Archiver<S, R> {
+    fn is_store_empty(&self) -> bool {
+        self.db
+            .upgrade()
+            .is_ok_and(|db| db.total_counts().keys == 0)
+    }
+
     /// Wakes the archive's task if this many bytes are not to wait for its next tick.
     #[inline]
     pub(super) fn wake_writer_for(&self, waiting: usize) {

@@ -165,8 +165,10 @@ impl Feed {
     pub fn add(&self, entries: &[Journaled], journal: &[u8]) -> usize {
         let (mut state, mut changes) = (self.state.lock(), 0);
         for entry in entries {
-            if let Some(commands) = entry.commands.clone() {
-                if !self.is_on() || !state.enter(entry.range, entry.index, entry.time_ms) {
+            if let Some(commands) = entry.commands.clone()
+                && self.is_on()
+            {
+                if !state.enter(entry.range, entry.index, entry.time_ms) {
                     continue;
                 }
                 state.push(&journal[commands]);

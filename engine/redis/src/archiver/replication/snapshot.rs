@@ -1,0 +1,105 @@
+//! Encodes a pinned state as an RDB file for a replica, a part at a time and without a file on disk.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::archive::LIBRARIES_FIELD;
+use crate::archive::rdb::{EncodeOptions, Encoder, Sizes, library_items};
+use crate::archiver::base::Start;
+use crate::archiver::{Archiver, KeyWalk, RdbItems, RdbPart};
+use trilith_store::db::Range;
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
+
+/// The keys and function libraries at the start of a subscription.
+pub struct ReplicaSnapshot<S: Storage, R: Runtime> {
+    archiver: Arc<Archiver<S, R>>,
+    start: Start<S, R>,
+    libraries: Vec<Bytes>,
+    gaps: u64,
+}
+
+impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
+    pub(super) fn new(
+        archiver: Arc<Archiver<S, R>>,
+        start: Start<S, R>,
+        libraries: Vec<Bytes>,
+    ) -> Self {
+        let gaps = archiver.stream_gaps();
+        Self {
+            archiver,
+            start,
+            libraries,
+            gaps,
+        }
+    }
+
+    /// Starts to encode the file. Readers with the same arguments return the same bytes.
+    pub fn reader(
+        &self,
+        with_keys: bool,
+        with_libraries: bool,
+    ) -> Result<SnapshotReader<'_, S, R>> {
+        let time_s = self.start.time_s().to_string();
+        let mut aux = vec![
+            ("ctime", time_s.as_bytes()),
+            ("trilith-ver", env!("CARGO_PKG_VERSION").as_bytes()),
+        ];
+        aux.extend(with_libraries.then_some((LIBRARIES_FIELD, &b"1"[..])));
+        let sizes = if with_keys {
+            self.start.sizes()
+        } else {
+            Sizes::default()
+        };
+        let (mut encoder, mut head) = (Encoder::new(EncodeOptions::default())?, Vec::new());
+        encoder.header(&mut head, &aux, sizes);
+        if with_libraries {
+            encoder.items(&mut head, &library_items(&self.libraries));
+        }
+        let walk = KeyWalk::new(self.start.pin.clone(), Range::all());
+        // Expired keys are included: a replica keeps them until the stream deletes them.
+        let items = RdbItems::new(self.archiver.db.upgrade()?, walk, 0);
+        Ok(SnapshotReader {
+            snapshot: self,
+            head,
+            encoder: Some(encoder),
+            items: with_keys.then_some(items),
+            part: RdbPart::default(),
+        })
+    }
+}
+
+/// One pass over a [`ReplicaSnapshot`].
+pub struct SnapshotReader<'a, S: Storage, R: Runtime> {
+    snapshot: &'a ReplicaSnapshot<S, R>,
+    head: Vec<u8>,
+    /// `None` after the end of the file.
+    encoder: Option<Encoder>,
+    items: Option<RdbItems<S, R>>,
+    part: RdbPart,
+}
+
+impl<S: Storage, R: Runtime> SnapshotReader<'_, S, R> {
+    /// Appends about `bytes` of the file. False if nothing was left.
+    pub async fn read(&mut self, out: &mut Vec<u8>, bytes: usize) -> Result<bool> {
+        let Some(mut encoder) = self.encoder.take() else {
+            return Ok(false);
+        };
+        out.append(&mut self.head);
+        if let Some(items) = &mut self.items
+            && items.next(&mut self.part, bytes).await?
+        {
+            // The replica may take long to read this part, and writers need the memtables back.
+            items.walk.pause();
+            encoder.items(out, &self.part.bytes);
+            self.encoder = Some(encoder);
+        } else {
+            encoder.end(out);
+        }
+        if self.snapshot.archiver.stream_gaps() != self.snapshot.gaps {
+            let detail = "a range on this node was replaced or removed meanwhile; try again";
+            return Err(Error::new(ErrorKind::Failed, "sending a snapshot", detail));
+        }
+        Ok(true)
+    }
+}
