@@ -6,10 +6,12 @@ mod blocking;
 mod exec;
 mod own;
 mod pubsub;
+mod replica;
 mod scripts;
 mod sentinel;
 mod transaction;
 mod wire;
+mod writer;
 
 use std::io;
 use std::sync::Arc;
@@ -29,6 +31,8 @@ use trilith_session::{Cause, Client, CommandId, Replies};
 use super::Member;
 use super::cluster::{self, ClusterSession};
 use super::live::Setting;
+use super::replication::Handshake;
+use super::replication::fence::FENCED;
 use super::scripting::{Caller, Invocation};
 use super::shared::Shared;
 use super::watch::Round;
@@ -80,6 +84,10 @@ pub struct Connection {
     closing: bool,
     /// Whether some command of the batch was sent while keys were watched.
     has_watched: bool,
+    /// Whether RING FENCE has to wait for the batch.
+    is_writer: bool,
+    /// What it has said with REPLCONF.
+    handshake: Option<Box<Handshake>>,
 }
 
 /// A batch that took long.
@@ -129,6 +137,8 @@ impl Connection {
             caller: None,
             closing: false,
             has_watched: false,
+            is_writer: false,
+            handshake: None,
         }
     }
 
@@ -374,6 +384,9 @@ impl Connection {
 
     /// Adds a command to the batch, whose reply belongs into `slot`.
     fn push(&mut self, command: Command, slot: Slot) {
+        if !self.passes_fence(&command) {
+            return self.refuse(FENCED);
+        }
         if self.batch.is_empty() {
             self.first = self.request;
         }

@@ -219,6 +219,7 @@ impl Server {
         tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(leaderless::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(sentinel::follow(member.clone(), Arc::clone(&shared)));
+        tokio::spawn(replication::keep_alive(member.clone(), Arc::clone(&shared)));
         let measuring = {
             let shared = Arc::clone(&shared);
             tokio::spawn(async move { shared.measure().await })

@@ -10,9 +10,10 @@ use trilith::command::{Reply, Task};
 use trilith::ring::driver::{Imported, Served, Service};
 use trilith_session::pubsub::Announcement;
 
+use super::replication::fence;
 use super::scripting::{self, Kind, SentBy};
 use super::shared::Shared;
-use super::{Member, announcements, live, sentinel};
+use super::{Member, announcements, cluster, live, sentinel};
 
 const STOPPING: Reply =
     Reply::error("TRYAGAIN the leader is shutting down: nothing was written, try again");
@@ -39,6 +40,10 @@ pub enum Broadcast {
     CountKeys,
     /// A request of another node's Sentinel.
     Sentinel(sentinel::Request),
+    /// RING FENCE, in either mode. `None` only asks for the state.
+    Fence(Option<bool>),
+    /// WAITAOF, in either mode.
+    Fsync,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -80,6 +85,8 @@ impl Broadcast {
             } => return announcements::receive(node, process, announcement, shared),
             Self::CountKeys => return member.answer_count_keys().await,
             Self::Sentinel(request) => return request.answer(shared),
+            Self::Fence(wanted) => return fence::set_here(wanted, shared).await,
+            Self::Fsync => return cluster::fsync_here(member).await,
         }
         Reply::OK
     }

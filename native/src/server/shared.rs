@@ -16,6 +16,8 @@ use super::access::{DENIED, STARTING};
 use super::cluster::Reached;
 use super::config::Config;
 use super::live::{Live, Setting};
+use super::replication::Replicas;
+use super::replication::fence::Fence;
 use super::scripting::Scripts;
 use super::sentinel::Sentinel;
 use super::stale_ranges::StaleRanges;
@@ -45,6 +47,10 @@ pub struct Shared {
     pub scripts: Scripts,
     /// What this node knows as a Sentinel.
     pub sentinel: Sentinel,
+    /// The clients of SYNC and PSYNC.
+    pub replicas: Replicas,
+    /// RING FENCE.
+    pub fence: Fence,
     /// SLOWLOG.
     pub slow_log: SlowLog,
     /// LATENCY.
@@ -107,6 +113,8 @@ impl Shared {
             announcing: tokio::sync::Mutex::default(),
             scripts: Scripts::default(),
             sentinel: Sentinel::default(),
+            replicas: Replicas::default(),
+            fence: Fence::default(),
             slow_log: SlowLog::default(),
             latency: Latency::default(),
             config,
@@ -137,6 +145,7 @@ impl Shared {
     /// Sets what was counted back to zero: CONFIG RESETSTAT.
     pub fn reset_counts(&self) {
         self.counters.reset();
+        self.replicas.reset_stats();
         self.calls.reset();
         self.errors.reset();
     }

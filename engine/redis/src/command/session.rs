@@ -51,6 +51,8 @@ pub enum Session {
     Lolwut,
     /// MEMORY and its subcommands.
     Memory,
+    /// MODULE and its subcommands.
+    Module,
     /// MONITOR.
     Monitor,
     /// PING.
@@ -69,6 +71,8 @@ pub enum Session {
     ReadOnly,
     /// READWRITE.
     ReadWrite,
+    /// REPLCONF.
+    ReplConf,
     /// RESET.
     Reset,
     /// RING and its subcommands.
@@ -85,6 +89,8 @@ pub enum Session {
     Shutdown,
     /// SWAPDB.
     SwapDb,
+    /// SYNC and PSYNC.
+    Sync,
     /// UNWATCH.
     Unwatch,
     /// SLOWLOG and its subcommands.
@@ -105,6 +111,8 @@ pub enum Session {
     Unsubscribe,
     /// WAIT.
     Wait,
+    /// WAITAOF.
+    WaitAof,
     /// WATCH.
     Watch,
 }

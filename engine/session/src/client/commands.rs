@@ -1,7 +1,7 @@
 //! Dispatches the commands that do not go to the store.
 
 use bytes::Bytes;
-use trilith_redis::command::{Reply, Session, answer_command, check_database};
+use trilith_redis::command::{Reply, Session, answer_command, check_database, subcommand};
 
 use super::Client;
 use crate::access::{self, UserEdit};
@@ -58,6 +58,7 @@ pub fn waits_for_replies(session: Session) -> bool {
             | Session::PubSub
             | Session::Publish
             | Session::PUnsubscribe
+            | Session::ReplConf
             | Session::Reset
             | Session::Ring
             | Session::Save
@@ -67,8 +68,10 @@ pub fn waits_for_replies(session: Session) -> bool {
             | Session::SSubscribe
             | Session::SUnsubscribe
             | Session::Subscribe
+            | Session::Sync
             | Session::Unsubscribe
             | Session::Wait
+            | Session::WaitAof
     )
 }
 
@@ -109,12 +112,11 @@ impl Client {
             | Session::SSubscribe
             | Session::SUnsubscribe
             | Session::PUnsubscribe => return Answer::Subscriptions,
-            // Every node accepts writes, and none has replicas that follow Redis's replication stream.
-            Session::Role => Reply::Array(vec![
-                Reply::fixed("master"),
-                Reply::Int(0),
-                Reply::Array(Vec::new()),
-            ]),
+            Session::Module => match subcommand(words) {
+                Ok(row) if row.name == "list" => Reply::Array(Vec::new()),
+                Ok(row) => row.help(),
+                Err(reply) => reply,
+            },
             Session::Time => self.hub.time(),
             Session::Asking
             | Session::BgRewriteAof
@@ -134,14 +136,18 @@ impl Client {
             | Session::Publish
             | Session::ReadOnly
             | Session::ReadWrite
+            | Session::ReplConf
             | Session::Ring
+            | Session::Role
             | Session::Save
             | Session::Script
             | Session::Sentinel
             | Session::Shutdown
             | Session::SlowLog
             | Session::SPublish
-            | Session::Wait => return Answer::Host,
+            | Session::Sync
+            | Session::Wait
+            | Session::WaitAof => return Answer::Host,
         })
     }
 

@@ -9,7 +9,7 @@ use trilith::ring::{Mode, NodeId};
 use trilith::slot::{SLOTS, slot_of};
 
 use super::topology::Run;
-use super::{ClusterSession, Topology, long_id, operate, parse_id, words};
+use super::{ClusterSession, Topology, fsync, long_id, operate, parse_id, words};
 use crate::bus::{Link, LinkState};
 use crate::server::Member;
 use crate::server::shared::unix_time_us;
@@ -31,6 +31,9 @@ pub async fn answer(
     match session {
         Session::Consistency => words::consistency(arguments, cluster_session, &view),
         Session::Wait => words::wait(arguments, cluster_session, &view, &member.ranges()),
+        Session::WaitAof => fsync::wait_aof(arguments, cluster_session, member)
+            .await
+            .unwrap_or_else(|error| error),
         Session::Ring => operate::answer(words, cluster_session, member).await,
         _ if member.mode() == Mode::Standalone => {
             Reply::error("ERR This instance has cluster support disabled")
@@ -88,7 +91,7 @@ pub(super) fn describe(name: &str, arguments: &[Bytes], topology: &Topology<'_>)
         ("shards", _) => shards(topology),
         ("nodes", _) => Reply::Verbatim(nodes(topology)),
         ("info", _) => Reply::Verbatim(info(topology)),
-        ("myid", _) => Reply::text(long_id(topology.me())),
+        ("myid" | "myshardid", _) => Reply::text(long_id(topology.me())),
         ("keyslot", [key]) => Reply::Int(slot_of(key).into()),
         ("replicas" | "slaves", [id]) => match parse_id(id) {
             Some(node) if topology.nodes().contains(&node) => Reply::Array(Vec::new()),

@@ -8,6 +8,7 @@
 mod answer;
 mod backup;
 mod figures;
+mod fsync;
 mod operate;
 mod reached;
 mod redirect;
@@ -27,6 +28,7 @@ use trilith::{Error, ErrorKind};
 pub use answer::answer;
 pub use backup::{Backups, OpenBackup, PinnedRanges};
 pub use figures::Figures;
+pub use fsync::fsync_here;
 pub use reached::Reached;
 pub use redirect::redirect;
 pub use topology::{Endpoint, Topology};

@@ -82,21 +82,34 @@ fn tell(consistency: Consistency, quorum: Quorum) -> Reply {
     ])
 }
 
-/// WAIT: how many other replicas are sure to have this connection's acknowledged writes. That is W - 1, by the smallest
-/// W that can have been in force: a range that has fewer replicas as yet acknowledges by fewer.
+/// WAIT: how many other replicas are sure to have this connection's acknowledged writes.
 pub fn wait(
     words: &[Bytes],
     cluster_session: &ClusterSession,
     view: &View,
     ranges: &[RangeStatus],
 ) -> Reply {
-    let numbers = (parse_integer(&words[0]), parse_integer(&words[1]));
-    match numbers {
-        (None, _) => return Reply::NOT_AN_INTEGER,
-        (_, None) => return Reply::error("ERR timeout is not an integer or out of range"),
-        (_, Some(timeout)) if timeout < 0 => return Reply::error("ERR timeout is negative"),
-        _ => {}
+    match (parse_integer(&words[0]), parse_timeout_ms(&words[1])) {
+        (None, _) => Reply::NOT_AN_INTEGER,
+        (_, Err(error)) => error,
+        _ => Reply::Int(i64::from(stored_by(cluster_session, view, ranges)) - 1),
     }
+}
+
+pub(super) fn parse_timeout_ms(word: &[u8]) -> Result<u64, Reply> {
+    let timeout = parse_integer(word).ok_or(Reply::error(
+        "ERR timeout is not an integer or out of range",
+    ))?;
+    u64::try_from(timeout).map_err(|_| Reply::error("ERR timeout is negative"))
+}
+
+/// How many replicas have a connection's acknowledged writes. That is the smallest W that can have been in force: a range
+/// that has fewer replicas as yet acknowledges by fewer.
+pub(super) fn stored_by(
+    cluster_session: &ClusterSession,
+    view: &View,
+    ranges: &[RangeStatus],
+) -> u8 {
     let configured = match &view.map {
         // Fewer than three nodes hold one replica that counts, whatever N is.
         Some(map) if map.members.len() >= usize::from(map.quorum.replicas()) => {
@@ -109,5 +122,5 @@ pub fn wait(
     let asked = cluster_session
         .stored_by
         .unwrap_or(cluster_session.consistency.w);
-    Reply::Int(i64::from(everywhere.max(asked).max(1)) - 1)
+    everywhere.max(asked).max(1)
 }

@@ -23,6 +23,10 @@ impl Connection {
         let mut batch = std::mem::take(&mut self.batch);
         while !self.slots.is_empty() {
             let replies = self.run_some(&mut batch).await;
+            if batch.is_empty() {
+                // Before the replies, which the client may be slow to read.
+                self.end_writes();
+            }
             // The slots of the commands that are left stay, with those after them.
             let slots = self.slots.iter().enumerate();
             let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
@@ -30,6 +34,7 @@ impl Connection {
             let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
             self.write_replies(replies, answered).await?;
         }
+        self.end_writes();
         self.has_watched = self.client.has_watches();
         batch.shrink_to(KEPT_COMMANDS);
         self.batch = batch;

@@ -18,18 +18,20 @@ use super::Connection;
 use crate::server::Member;
 use crate::server::access::refresh_users;
 use crate::server::live::Setting;
+use crate::server::replication::fence::FENCED;
 use crate::server::shared::Shared;
 
 /// Cancels the wait of a connection that ends. It is not sent: clients connect anew, and wait again.
 const CLOSED: Reply = Reply::error("UNBLOCKED the connection is closed");
 
-/// Checks a waiting command against its user's current permissions. The driver asks before each pop, which another
-/// client's task may run before this connection has noticed a change.
+/// Checks a waiting command against its user's current permissions and RING FENCE. The driver asks before each pop, which
+/// another client's task may run before this connection has noticed a change.
 struct Recheck {
     member: Member,
     shared: Arc<Shared>,
     identity: Identity,
     words: Vec<Bytes>,
+    is_write: bool,
 }
 
 impl Recheck {
@@ -45,6 +47,9 @@ impl Recheck {
 
 impl Permit for Recheck {
     fn denial(&self) -> Option<Reply> {
+        if self.is_write && self.shared.fence.is_up() {
+            return Some(FENCED);
+        }
         self.refusal().map(|refusal| match refusal {
             Refusal::Denied { reply, .. } => reply,
             Refusal::Unauthenticated(_) | Refusal::Gone => CLOSED,
@@ -62,6 +67,10 @@ impl Connection {
     /// Runs a command that may block, after those before it. Those behind it wait.
     pub(super) async fn take_blocking(&mut self, command: Command) -> io::Result<()> {
         self.finish_batch().await?;
+        if !self.passes_fence(&command) {
+            self.refuse(FENCED);
+            return Ok(());
+        }
         self.round.tell_before(&self.shared.calls);
         self.client.record_activity(self.last, 0, 0);
         let began = Instant::now();
@@ -70,6 +79,7 @@ impl Connection {
             shared: Arc::clone(&self.shared),
             identity: self.client.identity.clone(),
             words: command.words(),
+            is_write: command.is_write(),
         });
         let (reply, attended) = self.block(command, &permit).await;
         if reply.is_error()

@@ -10,6 +10,7 @@ use trilith_session::transaction::{self, Exec, NO_REPLY, NOT_WITHIN, Outcome, Pl
 use trilith_session::{Answer, waits_for_replies};
 
 use super::{Connection, Slot};
+use crate::server::replication::fence::FENCED;
 use crate::server::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.
@@ -52,6 +53,11 @@ impl Connection {
         {
             let moved = self.conclude(pending, moved).await;
             self.reply(moved);
+            return Ok(());
+        }
+        if !self.passes_fence(&command) {
+            let rejection = self.conclude(pending, FENCED).await;
+            self.reply(rejection);
             return Ok(());
         }
         self.push(command, Slot::Transaction(pending));

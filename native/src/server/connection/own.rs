@@ -3,7 +3,7 @@
 use std::io;
 
 use bytes::Bytes;
-use trilith::command::table::unknown_command;
+use trilith::command::table::{Flag, unknown_command};
 use trilith::command::{Reply, Session, subcommand};
 use trilith_session::{Answer, databases, waits_for_replies};
 
@@ -11,6 +11,7 @@ use super::{Connection, Slot, Slow};
 use crate::server::archive::{self, Asked};
 use crate::server::cluster::{self, ClusterSession};
 use crate::server::live::{self, Setting};
+use crate::server::replication::{self, fence};
 use crate::server::watch::Stopwatch;
 use crate::server::{access, debug, info, lolwut, memory, messages, scripting};
 
@@ -55,6 +56,9 @@ impl Connection {
             Answer::Host if session == Session::Eval => {
                 self.take_script(words).await;
                 return Ok(());
+            }
+            Answer::Host if session == Session::Sync => {
+                return Box::pin(self.replicate(words)).await;
             }
             Answer::Transaction => return self.transact(session, words).await,
             Answer::Subscriptions
@@ -132,8 +136,17 @@ impl Connection {
     /// Answers a command that the session leaves to its host. Large futures are boxed, or every connection's task would
     /// be as large.
     async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
+        let is_write = || subcommand(words).is_ok_and(|row| row.flags.contains(&Flag::Write));
+        if session == Session::Function && is_write() && !self.begin_writes() {
+            return Some(fence::FENCED);
+        }
         let (shared, member) = (&self.shared, &self.member);
         Some(match session {
+            Session::ReplConf => return Box::pin(self.replconf(&words[1..])).await,
+            Session::Role => replication::role(shared),
+            Session::Ring if words[1].eq_ignore_ascii_case(b"fence") => {
+                Box::pin(fence::answer(&words[2..], shared, member)).await
+            }
             Session::Config => {
                 Box::pin(live::answer(
                     words,
@@ -179,7 +192,8 @@ impl Connection {
             | Session::ReadOnly
             | Session::ReadWrite
             | Session::Ring
-            | Session::Wait => {
+            | Session::Wait
+            | Session::WaitAof => {
                 Box::pin(cluster::answer(
                     session,
                     words,
