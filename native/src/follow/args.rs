@@ -6,13 +6,16 @@ use std::path::PathBuf;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
 
-/// Replicate from a running Redis or Valkey server, and take over from it on request.
+use crate::operate::Peer;
+
+/// Replicate from a running Redis, Valkey or Trilith server, and take over from it on request.
 #[derive(Clone, Debug, clap::Args)]
 pub struct FollowArgs {
     /// Source server: `redis://HOST:PORT`, or `rediss://HOST:PORT` for TLS.
     ///
     /// Set its credentials in TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD. TLS requires TRILITH_SOURCE_TLS_CA,
-    /// the path of a PEM file with the trusted CA certificates.
+    /// the path of a PEM file with the trusted CA certificates, or TRILITH_SOURCE_TLS_PIN, that of the source's own
+    /// certificate.
     #[arg(value_name = "URL", value_parser = SourceParser)]
     pub source: String,
 
@@ -80,9 +83,9 @@ fn parse_source(url: &str) -> Result<String, &'static str> {
         None => url,
         Some(("redis" | "valkey", rest)) => rest,
         Some(("rediss" | "valkeys", rest)) => {
-            let authority = std::env::var_os("TRILITH_SOURCE_TLS_CA");
-            authority.ok_or(
-                "TLS requires TRILITH_SOURCE_TLS_CA, the path of a PEM file with the trusted CA certificates",
+            Peer::Source.trusted_file().ok_or(
+                "TLS requires TRILITH_SOURCE_TLS_CA, the path of a PEM file with the trusted CA certificates, or \
+                 TRILITH_SOURCE_TLS_PIN, that of the source's own certificate",
             )?;
             rest
         }

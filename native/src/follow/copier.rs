@@ -235,6 +235,13 @@ impl<'a> Copier<'a> {
     fn write(&mut self, key: &Key, value: Found) -> Outcome<bool> {
         let delete = Command::Del(vec![key.name.clone()]);
         if let Found::Refused(why) = &value {
+            // Trilith rejects a DUMP only for its size, and a snapshot has no such limit.
+            if self.source.is_trilith && self.run.folder.state.position.is_some() {
+                let name = key.name[..key.name.len().min(SHOWN_KEY_BYTES)].escape_ascii();
+                return Err(Trouble::Passing(format!(
+                    "the source cannot dump key {name}, which requires a full copy ({why})"
+                )));
+            }
             self.unsupported(
                 format!("a value that the source cannot dump ({why})"),
                 Some(key),

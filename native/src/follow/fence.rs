@@ -1,4 +1,4 @@
-//! The fence: a setting that makes the source refuse writes during and after a takeover.
+//! The fence: a setting, or RING FENCE on Trilith, that makes the source reject writes during and after a takeover.
 //!
 //! It must not outlast a takeover that did not complete. So the setting's previous value is on disk while the fence is
 //! up, and is restored from there: by this process after an error or a signal, or by the next after a kill.
@@ -23,6 +23,8 @@ const SETTING: &str = "min-replicas-to-write";
 const REPLICAS: &str = "1000000";
 /// The file that has the setting's previous value.
 const RECORD: &str = "fence";
+/// The record for Trilith, which has no such setting.
+const RING_FENCE: &str = "ring-fence";
 const REMEDY: &str = "stop all clients that write to the source, then add --writers-stopped";
 
 /// See the module. Clones share one fence.
@@ -53,7 +55,10 @@ impl Fence {
         self.lift_on_signal()?;
         let mut is_up = self.is_up.lock();
         self.directory.write(RECORD, &before, true)?;
-        source.require(&["CONFIG", "SET", SETTING, REPLICAS])?;
+        match source.is_trilith {
+            true => source.require(&["RING", "FENCE", "ON"])?,
+            false => source.require(&["CONFIG", "SET", SETTING, REPLICAS])?,
+        };
         *is_up = true;
         Ok(undo(&before))
     }
@@ -69,7 +74,9 @@ impl Fence {
             return Ok(());
         };
         let mut source = Source::connect_in_any_role(&self.address)?;
-        if source.setting(SETTING)?.is_none_or(|now| now == REPLICAS) {
+        if before == RING_FENCE {
+            source.require(&["RING", "FENCE", "OFF"])?;
+        } else if source.setting(SETTING)?.is_none_or(|now| now == REPLICAS) {
             source.require(&["CONFIG", "SET", SETTING, &before])?;
         }
         Ok(self.forget()?)
@@ -170,11 +177,23 @@ fn hung_up() -> impl Future<Output = ()> {
 }
 
 fn undo(before: &str) -> String {
-    format!("CONFIG SET {SETTING} {before}")
+    match before {
+        RING_FENCE => "RING FENCE OFF".into(),
+        _ => format!("CONFIG SET {SETTING} {before}"),
+    }
 }
 
 /// Fails unless the source can be fenced. Returns the setting's value, and leaves it unchanged.
 pub fn check_possible(source: &mut Source) -> Outcome<String> {
+    if source.is_trilith {
+        return match source.ask(&["RING", "FENCE"])? {
+            Reply::Error(why) => Err(Trouble::lasting(
+                format!("cannot block writes on the source: {why}"),
+                REMEDY,
+            )),
+            _ => Ok(RING_FENCE.into()),
+        };
+    }
     if !stops_scripts(&source.version) {
         let what = format!(
             "cannot block writes on the source: scripts ignore {SETTING} before Redis 6.0.17 and 6.2.7, and the \
@@ -202,6 +221,13 @@ pub fn check_possible(source: &mut Source) -> Outcome<String> {
 ///
 /// This user may not be allowed either of them, which is why [`check_possible`] also looks at the version.
 pub fn check_holds(source: &mut Source) -> Outcome<()> {
+    // The probes only reach one node, and another may have restarted.
+    if source.is_trilith && source.require(&["RING", "FENCE"])? != Reply::Int(1) {
+        return Err(Trouble::lasting(
+            "a node of the source accepts writes again",
+            "try the takeover again",
+        ));
+    }
     let key = format!("trilith-follow:probe:{}:{}", process::id(), now_ms());
     let script = "return redis.call('DEL', KEYS[1])";
     for (words, writer) in [

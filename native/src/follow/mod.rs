@@ -1,4 +1,4 @@
-//! `trilith follow`: copies a running Redis or Valkey (the *source*) to a server (the *target*), until it takes over.
+//! `trilith follow`: copies a Redis, Valkey or Trilith (the *source*) to a server (the *target*), until it takes over.
 //!
 //! A `Feed` tells what changes: the replication stream (`replica`), or keyspace events (`scan`). Wherever the
 //! effect of a change is in doubt, its key is copied anew (`copier`). So no command is ever sent twice, and the
@@ -8,6 +8,7 @@ mod args;
 mod changes;
 mod copier;
 mod directory;
+mod failover;
 mod fence;
 #[doc(hidden)]
 pub mod fuzz;
@@ -46,7 +47,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// The changes of the source, in their order.
 trait Feed {
     /// A position that lies behind every change so far.
-    fn mark(&mut self, source: &mut Source) -> Outcome<u64>;
+    fn mark(&mut self, copier: &mut Copier<'_>) -> Outcome<u64>;
 
     /// Brings the next changes to the target, or waits a moment for some. Returns the position behind them.
     fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64>;
@@ -202,7 +203,7 @@ fn session(run: &mut Run) -> Outcome<Summary> {
 
 /// Brings everything to the target that the source has by now. Returns how long that took: the lag.
 fn catch_up(feed: &mut dyn Feed, copier: &mut Copier<'_>) -> Outcome<Duration> {
-    let (began, mark) = (Instant::now(), feed.mark(&mut copier.source)?);
+    let (began, mark) = (Instant::now(), feed.mark(copier)?);
     while feed.advance(copier)? < mark {
         if began.elapsed() > SHORT_LAG {
             copier.run.output.lag("catching up", began.elapsed());

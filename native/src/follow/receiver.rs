@@ -109,10 +109,11 @@ fn receive(
         if let Some(replication) = &replication
             && Instant::now() >= due
         {
+            // Never 0: that is the offset of a source without writes, whose FAILOVER would choose this replica.
             connection.send(&[
                 "REPLCONF",
                 "ACK",
-                &replication.applied.load(Relaxed).to_string(),
+                &replication.applied.load(Relaxed).max(1).to_string(),
             ])?;
             due = Instant::now() + ACKNOWLEDGE_EVERY;
         }

@@ -10,6 +10,7 @@ use trilith::command::{Command, DATABASES, Parsed, Reply, parse, parse_integer};
 use trilith::restore::as_clients_send_it;
 
 use super::changes::{Changes, in_database};
+use super::failover::Guard;
 use super::receiver::{Receiver, Replication};
 use super::state::Position;
 use super::{Copier, Feed, Outcome, Source, Trouble, snapshot, source};
@@ -20,12 +21,16 @@ const IGNORED: [&str; 7] = [
     "multi", "exec", "ping", "replconf", "publish", "spublish", "script",
 ];
 
+/// Errors after which PSYNC is tried again.
+const RETRIED: [&str; 3] = ["LOADING", "BUSY", "NOMASTERLINK"];
+
 /// See the module.
 pub struct Replica {
     receiver: Receiver,
     position: Position,
     applied: Arc<AtomicU64>,
     changes: Changes,
+    failover: Guard,
 }
 
 /// The source's answer to PSYNC.
@@ -127,7 +132,7 @@ impl Replica {
             Answer::SendsSnapshot(position) => {
                 Self::copy_all(connection, position, copier).map(Some)
             }
-            Answer::Refuses(why) if why.starts_with("LOADING") || why.starts_with("BUSY") => {
+            Answer::Refuses(why) if RETRIED.iter().any(|code| why.starts_with(code)) => {
                 Err(Trouble::source_refuses(&why))
             }
             Answer::Refuses(why) => {
@@ -160,7 +165,7 @@ impl Replica {
             copier.run.folder.directory.spool("stream")?,
             Some(replication),
         );
-        let end = copier.source.offset()?;
+        let end = source::required_offset(&copier.source.status()?)?;
         let state = &mut copier.run.folder.state;
         state.applied_upto.get_or_insert(end);
         state.position = Some(position.clone());
@@ -169,6 +174,7 @@ impl Replica {
             position,
             applied,
             changes: Changes::uncertain_upto(end),
+            failover: Guard::default(),
         })
     }
 
@@ -207,6 +213,7 @@ impl Replica {
             position,
             applied,
             changes: Changes::default(),
+            failover: Guard::default(),
         })
     }
 
@@ -323,8 +330,16 @@ fn forward_function(
 }
 
 impl Feed for Replica {
-    fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
-        source.offset()
+    fn mark(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+        let status = copier.source.status()?;
+        self.failover.observe(&status, &mut copier.run.output);
+        // Trilith's offset stands still once it has dropped its last replica, which would look like having caught up.
+        if copier.source.is_trilith
+            && status.get("master_replid") != Some(&self.position.replication_id)
+        {
+            return Err(Trouble::Passing("the source has ended replication".into()));
+        }
+        source::required_offset(&status)
     }
 
     fn advance(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
@@ -343,7 +358,8 @@ impl Feed for Replica {
             self.take(command, copier)?;
         }
         self.changes.end_round(self.position.offset, copier)?;
-        self.applied.store(self.position.offset, Relaxed);
+        self.applied
+            .store(self.failover.acknowledgement(self.position.offset), Relaxed);
         copier.run.folder.reach(&self.position)?;
         self.receiver.check_alive()?;
         Ok(self.position.offset)

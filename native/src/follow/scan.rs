@@ -150,7 +150,8 @@ fn database_of(channel: &[u8]) -> Option<u64> {
 }
 
 impl Feed for Events {
-    fn mark(&mut self, source: &mut Source) -> Outcome<u64> {
+    fn mark(&mut self, copier: &mut Copier<'_>) -> Outcome<u64> {
+        let source = &mut copier.source;
         source.require(&["PUBLISH", &self.channel, "mark"])?;
         if source.silent_changes()? != self.silent_changes {
             let what = "the source ran FLUSHALL, FLUSHDB or SWAPDB, which requires a full copy";

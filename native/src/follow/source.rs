@@ -9,9 +9,12 @@ use trilith::archive::aof::encode;
 use trilith::command::Reply;
 
 use super::copier::{Key, now_ms};
-use super::{Outcome, Trouble};
+use super::{Outcome, Trouble, failover};
 use crate::archive::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
 use crate::operate::{Link, Peer};
+
+/// Asks Trilith for its replication ID and offset. Those in its INFO may lag behind what clients have read.
+const POSITION: [&str; 2] = ["REPLCONF", "POSITION"];
 
 /// A new connection to the source.
 pub fn connect(address: &str) -> Outcome<Connection> {
@@ -45,6 +48,19 @@ fn offset_in(info: &Reply) -> Option<u64> {
     fields_of(info).get("master_repl_offset")?.parse().ok()
 }
 
+/// The end of the replication stream, from [`Source::status`].
+pub fn required_offset(status: &BTreeMap<String, String>) -> Outcome<u64> {
+    let offset = status
+        .get("master_repl_offset")
+        .and_then(|offset| offset.parse().ok());
+    offset.ok_or_else(|| {
+        Trouble::lasting(
+            "the source does not report master_repl_offset in INFO",
+            "try --scan",
+        )
+    })
+}
+
 /// What the source has at a key.
 pub enum Found {
     Nothing,
@@ -68,6 +84,8 @@ pub struct Source {
     pub run_id: Option<String>,
     /// The version of Redis that it claims to be.
     pub version: String,
+    /// Whether it is a Trilith node that serves PSYNC.
+    pub is_trilith: bool,
     /// Whether it answers PEXPIRETIME, as Redis has since version 7.
     tells_deadlines: bool,
 }
@@ -87,10 +105,22 @@ impl Source {
             connection,
             run_id: None,
             version: String::new(),
+            is_trilith: false,
             tells_deadlines: false,
         };
         let mut info = fields_of(&this.require(&["INFO"])?);
-        if info
+        this.is_trilith =
+            info.contains_key("trilith_version") && info.contains_key("master_replid");
+        if this.is_trilith {
+            if info.get("redis_mode").is_some_and(|mode| mode == "cluster")
+                && info.get("members").is_some_and(|members| members != "1")
+            {
+                return Err(Trouble::lasting(
+                    "the source has several nodes in cluster mode, which trilith follow does not support",
+                    "stop all writers, then use trilith backup and trilith import",
+                ));
+            }
+        } else if info
             .get("cluster_enabled")
             .is_some_and(|value| value == "1")
         {
@@ -108,7 +138,11 @@ impl Source {
     }
 
     pub fn check_is_primary(&mut self) -> Outcome<()> {
-        match fields_of(&self.require(&["INFO"])?).get("master_host") {
+        let info = fields_of(&self.require(&["INFO"])?);
+        if let Some(why) = failover::why_stuck(&info) {
+            return Err(Trouble::Advised(why.into(), failover::REMEDY));
+        }
+        match info.get("master_host") {
             Some(host) => Err(Trouble::lasting(
                 "the source is a replica",
                 format!("follow its primary on {host} instead"),
@@ -160,15 +194,14 @@ impl Source {
             .map(|value| String::from_utf8_lossy(value).into()))
     }
 
-    /// The end of the replication stream.
-    pub fn offset(&mut self) -> Outcome<u64> {
-        let offset = offset_in(&self.require(&["INFO", "replication"])?);
-        offset.ok_or_else(|| {
-            Trouble::lasting(
-                "the source does not report master_repl_offset in INFO",
-                "try --scan",
-            )
-        })
+    /// The state of replication, as fields of INFO.
+    pub fn status(&mut self) -> Outcome<BTreeMap<String, String>> {
+        let request: &[&str] = if self.is_trilith {
+            &POSITION
+        } else {
+            &["INFO"]
+        };
+        Ok(fields_of(&self.require(request)?))
     }
 
     /// The offset up to which the source's present history, `new_id`, equals the one that it was promoted or restarted
@@ -205,14 +238,19 @@ impl Source {
             "PTTL"
         };
         let database = keys.first().map_or(0, |key| key.database);
+        let position = if self.is_trilith {
+            POSITION
+        } else {
+            ["INFO", "replication"]
+        };
         let mut request = Vec::new();
         encode::command(&mut request, &["SELECT", &database.to_string()]);
-        encode::command(&mut request, &["INFO", "replication"]);
+        encode::command(&mut request, &position);
         for key in keys {
             encode::command(&mut request, &[b"DUMP", &key.name[..]]);
             encode::command(&mut request, &[expiry.as_bytes(), &key.name]);
         }
-        encode::command(&mut request, &["INFO", "replication"]);
+        encode::command(&mut request, &position);
         self.connection
             .link
             .write_all(&request)

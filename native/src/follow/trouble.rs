@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::operate::{Problem, advice, in_words};
+use crate::operate::{Problem, advice, in_words, tls_error};
 
 pub type Outcome<T> = Result<T, Trouble>;
 
@@ -18,6 +18,12 @@ const LASTING: [&str; 6] = [
 
 const SOURCE_REMEDY: &str = "check TRILITH_SOURCE_USER and TRILITH_SOURCE_PASSWORD, and that user's ACL \
     permissions on the source";
+
+const CERTIFICATE_REMEDY: &str = "set TRILITH_SOURCE_TLS_PIN to a copy of the source's tls-cert-file, or set only \
+    TRILITH_SOURCE_TLS_CA if the certificate names this host";
+
+const TLS_REMEDY: &str = "check that this is the source's TLS port and, if it requires a client certificate, set \
+    TRILITH_SOURCE_TLS_CERT and TRILITH_SOURCE_TLS_KEY";
 
 /// See the module.
 #[derive(Debug)]
@@ -46,9 +52,14 @@ impl Trouble {
     }
 
     fn source_failed(what: &str, error: &io::Error) -> Self {
-        match error.kind() {
-            io::ErrorKind::PermissionDenied => Self::source_refuses(&error.to_string()),
-            _ => Self::Passing(format!("{what}: {}", in_words(error))),
+        let what = format!("{what}: {}", in_words(error));
+        match (tls_error(error), error.kind()) {
+            (Some(rustls::Error::InvalidCertificate(_)), _) => {
+                Self::Advised(what, CERTIFICATE_REMEDY)
+            }
+            (Some(_), _) => Self::Advised(what, TLS_REMEDY),
+            (None, io::ErrorKind::PermissionDenied) => Self::source_refuses(&error.to_string()),
+            (None, _) => Self::Passing(what),
         }
     }
 

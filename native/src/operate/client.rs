@@ -74,6 +74,9 @@ impl Client {
 
 /// What an error of the connection means, in words.
 pub fn in_words(error: &io::Error) -> String {
+    if let Some(cause) = tls_error(error) {
+        return format!("TLS failed: {}", describe_tls(cause));
+    }
     match error.kind() {
         io::ErrorKind::ConnectionRefused => "connection refused".to_owned(),
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => "timed out".to_owned(),
@@ -89,13 +92,39 @@ pub fn in_words(error: &io::Error) -> String {
     }
 }
 
+/// The cause of an error, if it lies in TLS.
+pub fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
+    error.get_ref()?.downcast_ref()
+}
+
+fn describe_tls(error: &rustls::Error) -> String {
+    use rustls::CertificateError::{NotValidForNameContext, Other, UnknownIssuer};
+    let why = match error {
+        rustls::Error::InvalidCertificate(why) => why,
+        rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired) => {
+            return "the server requires a client certificate".into();
+        }
+        _ => return error.to_string(),
+    };
+    let why = match why {
+        _ if *why == super::pin::MISMATCH => "is not the pinned one",
+        UnknownIssuer => "is not signed by a trusted CA",
+        NotValidForNameContext { presented, .. } if presented.is_empty() => {
+            "has no subject alternative name"
+        }
+        // rustls does not export the type of this cause.
+        Other(cause) if cause.to_string().contains("UnsupportedCertVersion") => {
+            "is X.509 version 1, which has no subject alternative name"
+        }
+        _ => return error.to_string(),
+    };
+    format!("the server's certificate {why}")
+}
+
 /// What to do about an error of a connection to a node, if it points to a mistake in the address or the credentials.
 pub fn advice(error: &io::Error) -> Option<&'static str> {
-    let is_tls = error
-        .get_ref()
-        .is_some_and(|cause| cause.is::<rustls::Error>());
     Some(match error.kind() {
-        _ if is_tls => {
+        _ if tls_error(error).is_some() => {
             "check that this port uses TLS, and check TRILITH_TLS_CA, TRILITH_TLS_CERT and TRILITH_TLS_KEY"
         }
         io::ErrorKind::PermissionDenied if error.raw_os_error().is_none() => {

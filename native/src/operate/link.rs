@@ -10,9 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::pki_types::ServerName;
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use trilith::command::Reply;
 
+use super::pin::Pinned;
 use crate::credentials::{Content, Purpose};
 use crate::resp::read_reply;
 use crate::server::Failure;
@@ -38,6 +40,14 @@ const FILES: Purpose = Purpose {
          client certificate, set TRILITH_TLS_CERT and TRILITH_TLS_KEY",
 };
 
+/// The variable with the certificates of which the source has to present one. It overrides the authority.
+const SOURCE_PIN: &str = "TRILITH_SOURCE_TLS_PIN";
+
+const SOURCE_FILES: Purpose = Purpose {
+    user: "the source",
+    remedy: "check the PEM files named by TRILITH_SOURCE_TLS_CA, _PIN, _CERT and _KEY",
+};
+
 /// The server that a connection goes to. Each has variables of its own, so that none sees another's password.
 #[derive(Clone, Copy)]
 pub enum Peer {
@@ -56,6 +66,18 @@ impl Peer {
                 std::env::var_os(format!("TRILITH_SOURCE_{}", name.strip_prefix("TRILITH_")?))
             }
         }
+    }
+
+    fn pin(self) -> Option<OsString> {
+        match self {
+            Self::Node => None,
+            Self::Source => std::env::var_os(SOURCE_PIN),
+        }
+    }
+
+    /// The file by which its certificate is verified. Without one, connections do not use TLS.
+    pub fn trusted_file(self) -> Option<OsString> {
+        self.pin().or_else(|| self.variable(AUTHORITY))
     }
 
     /// An empty variable counts as unset, unless a user is named: one with `nopass` still needs AUTH.
@@ -130,10 +152,10 @@ impl Link {
 
     /// Within TLS, if the environment says so.
     fn private(peer: Peer, stream: TcpStream, host: &str) -> io::Result<Self> {
-        let Some(authority) = peer.variable(AUTHORITY) else {
+        let Some(trusted) = peer.trusted_file() else {
             return Ok(Self::Plain(stream));
         };
-        let config = tls(peer, Path::new(&authority)).map_err(io::Error::other)?;
+        let config = tls(peer, Path::new(&trusted)).map_err(io::Error::other)?;
         let host = host.trim_matches(['[', ']']).to_owned();
         let name = ServerName::try_from(host).map_err(io::Error::other)?;
         let tls = ClientConnection::new(Arc::new(config), name).map_err(io::Error::other)?;
@@ -169,23 +191,39 @@ impl Link {
     }
 }
 
-/// Which authority to believe, and what to show.
-fn tls(peer: Peer, authority: &Path) -> Result<ClientConfig, Failure> {
-    let authority = Content::read(authority)?;
-    let roots = FILES.authorities(&authority)?;
+/// How to verify the server, and which certificate to present to it.
+fn tls(peer: Peer, trusted: &Path) -> Result<ClientConfig, Failure> {
+    let files = match peer {
+        Peer::Node => FILES,
+        Peer::Source => SOURCE_FILES,
+    };
+    let trusted = Content::read(trusted)?;
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let unusable = |error| FILES.unusable("certificate or key", &authority, &error);
-    let config = ClientConfig::builder_with_provider(provider)
+    let config = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
-        .map_err(unusable)?
-        .with_root_certificates(roots);
+        .map_err(|error| files.unusable("certificate or key", &trusted, &error))?;
+    let config = match peer.pin() {
+        Some(_) => config
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(Pinned {
+                certificates: files.certificates(&trusted)?,
+                algorithms: provider.signature_verification_algorithms,
+            })),
+        None => config.with_root_certificates(files.authorities(&trusted)?),
+    };
     let (Some(certificate), Some(key)) = (peer.variable(CERTIFICATE), peer.variable(KEY)) else {
         return Ok(config.with_no_client_auth());
     };
     let certificate = Content::read(Path::new(&certificate))?;
     let key = Content::read(Path::new(&key))?;
-    let shown = config.with_client_auth_cert(FILES.certificates(&certificate)?, FILES.key(&key)?);
-    shown.map_err(|error| FILES.unusable("certificate or key", &certificate, &error))
+    let unusable = |error| files.unusable("certificate or key", &certificate, &error);
+    let key = provider.key_provider.load_private_key(files.key(&key)?);
+    let identity = CertifiedKey::new(files.certificates(&certificate)?, key.map_err(unusable)?);
+    // A certificate that rustls cannot parse, such as one in X.509 version 1, is left for the server to judge.
+    if let Err(error @ rustls::Error::InconsistentKeys(_)) = identity.keys_match() {
+        return Err(unusable(error));
+    }
+    Ok(config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity))))
 }
 
 impl Read for Link {

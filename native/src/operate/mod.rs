@@ -11,6 +11,7 @@ mod id;
 mod link;
 mod members;
 mod password;
+mod pin;
 mod plan;
 mod price;
 mod problem;
@@ -32,7 +33,7 @@ use std::time::Duration;
 
 pub(crate) use args::At;
 pub use args::ClusterArgs;
-pub(crate) use client::{Client, Patience, advice, in_words};
+pub(crate) use client::{Client, Patience, advice, in_words, tls_error};
 pub(crate) use link::{Link, Peer, password, user};
 pub use problem::Problem;
 pub(crate) use ranges::name_ranges;
