@@ -96,6 +96,26 @@ fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
     Ok(lines)
 }
 
+/// Without what the source's own replicas lose: a group's counter of reads, and consumers that never got an entry.
+/// With scores in one notation, as newer servers have another.
+pub fn as_replicated(mut all: Contents) -> Contents {
+    for lines in all.values_mut() {
+        let has_scores = lines[0] == "zset";
+        for line in lines {
+            line.truncate(line.find(" entries-read ").unwrap_or(line.len()));
+            if let (Some(from), Some(to)) =
+                (line.find(" consumers "), line.find(" last-delivered-id "))
+            {
+                line.replace_range(from..to, "");
+            }
+            if let (true, Ok(score)) = (has_scores, line.parse::<f64>()) {
+                *line = score.to_string();
+            }
+        }
+    }
+    all
+}
+
 /// Fails at the first difference, which it names with `what`.
 #[track_caller]
 pub fn assert_same(found: &Contents, expected: &Contents, what: &str) {

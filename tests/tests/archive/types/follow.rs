@@ -2,15 +2,21 @@
 //!
 //! The source is the `redis-server` in `PATH`. Valkey installs a program of that name too.
 
+mod failover;
 mod faults;
+mod tls;
+mod way_back;
 
 use std::io::{BufRead, BufReader, Lines};
 use std::net::SocketAddr;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::thread;
+use std::time::Instant;
 
+use trilith_tests::redis::Oracle;
 use trilith_tests::server::binary;
 
+use super::replicas::{fill, pace};
 use super::*;
 
 const AT_ONCE: &[&str] = &[
@@ -30,7 +36,27 @@ struct Move {
 /// A `trilith follow` that is killed when this is dropped.
 struct Follower(Child, Lines<BufReader<ChildStdout>>);
 
+fn follow_command(source: SocketAddr, target: SocketAddr, root: &Path) -> io::Result<Command> {
+    let mut command = Command::new(binary()?);
+    command.args([
+        "follow",
+        &format!("redis://{source}"),
+        "--at",
+        &target.to_string(),
+    ]);
+    command.args(["--json", "--state", text(&root.join("state"))]);
+    Ok(command)
+}
+
 impl Follower {
+    fn start(mut command: Command, until: &str) -> io::Result<Self> {
+        let mut child = command.stdout(Stdio::piped()).spawn()?;
+        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
+        let mut follower = Self(child, lines);
+        follower.await_phase(until);
+        Ok(follower)
+    }
+
     /// Reads its output up to a line of `phase`.
     fn await_phase(&mut self, phase: &str) {
         let wanted = format!("\"phase\":\"{phase}\"");
@@ -55,10 +81,7 @@ impl Drop for Follower {
 impl Move {
     fn to(target: SocketAddr, settings: &[&str]) -> io::Result<Self> {
         let this = Self::empty(target, settings)?;
-        let mut client = this.redis.connect()?;
-        write_large(&mut client)?;
-        write(&mut client, &mut Random::new(7), 1000)?;
-        client.call(&["FUNCTION", "LOAD", LIBRARY])?;
+        fill(&mut this.redis.connect()?)?;
         Ok(this)
     }
 
@@ -72,17 +95,19 @@ impl Move {
         })
     }
 
+    fn from_oracle(oracle: Oracle, target: SocketAddr) -> io::Result<Self> {
+        let root = tempfile::tempdir()?;
+        let redis = oracle.start(root.path(), AT_ONCE)?;
+        Ok(Self {
+            redis,
+            target,
+            root,
+        })
+    }
+
     fn command(&self, more: &[&str]) -> io::Result<Command> {
-        let mut command = Command::new(binary()?);
-        command.args([
-            "follow",
-            &format!("redis://{}", self.redis.address()),
-            "--at",
-            &self.target.to_string(),
-        ]);
-        command
-            .args(["--json", "--state", text(&self.root.path().join("state"))])
-            .args(more);
+        let mut command = follow_command(self.redis.address(), self.target, self.root.path())?;
+        command.args(more);
         Ok(command)
     }
 
@@ -91,11 +116,7 @@ impl Move {
     }
 
     fn follow_with(&self, more: &[&str], until: &str) -> io::Result<Follower> {
-        let mut child = self.command(more)?.stdout(Stdio::piped()).spawn()?;
-        let lines = BufReader::new(child.stdout.take().expect("it is piped")).lines();
-        let mut follower = Follower(child, lines);
-        follower.await_phase(until);
-        Ok(follower)
+        Follower::start(self.command(more)?, until)
     }
 
     /// What a takeover prints, or its error.
@@ -130,13 +151,14 @@ impl Move {
             .concat(),
         )?;
         assert_eq!(client.call(&["AUTH", "app", ""])?, Reply::ok());
+        let began = Instant::now();
         thread::scope(|scope| {
             let action = scope.spawn(action);
             while !action.is_finished() {
                 write(&mut client, &mut random, 20)?;
                 // Nothing else touches these, so nothing hides a write that is lost or repeated.
                 client.pipeline(&[vec!["RPUSH", "pushes", "one"], vec!["INCR", "count"]])?;
-                thread::sleep(Duration::from_millis(5));
+                pace(began);
             }
             action.join().expect("it does not panic")
         })
@@ -151,26 +173,6 @@ impl Move {
         );
         assert_has_library(&mut Client::connect(self.target)?)
     }
-}
-
-/// Without what the source's own replicas lose: a group's counter of reads, and consumers that never got an entry.
-/// With scores in one notation, as newer servers have another.
-fn as_replicated(mut all: Contents) -> Contents {
-    for lines in all.values_mut() {
-        let has_scores = lines[0] == "zset";
-        for line in lines {
-            line.truncate(line.find(" entries-read ").unwrap_or(line.len()));
-            if let (Some(from), Some(to)) =
-                (line.find(" consumers "), line.find(" last-delivered-id "))
-            {
-                line.replace_range(from..to, "");
-            }
-            if let (true, Ok(score)) = (has_scores, line.parse::<f64>()) {
-                *line = score.to_string();
-            }
-        }
-    }
-    all
 }
 
 #[test]

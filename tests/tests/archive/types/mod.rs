@@ -2,13 +2,14 @@
 
 mod contents;
 mod follow;
+mod replicas;
 mod workload;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use contents::{Contents, assert_same, contents};
+use contents::{Contents, as_replicated, assert_same, contents};
 use trilith::random::Random;
 use trilith_tests::redis::{RedisServer, version};
 use trilith_tests::{Client, ClusterOptions, Reply, ServerOptions};
@@ -27,6 +28,23 @@ const LIBRARY: &str = "#!lua name=kept\nredis.register_function{ \
 
 fn assert_has_library(client: &mut Client) -> io::Result<()> {
     assert_eq!(client.call(&["FCALL", "answer", "0"])?, Reply::Integer(42));
+    Ok(())
+}
+
+fn send(client: &mut Client, lines: &str) -> io::Result<()> {
+    for line in lines.split("; ") {
+        let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
+        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
+    }
+    Ok(())
+}
+
+fn assert_rejected(client: &mut Client, line: &str, why: &str) -> io::Result<()> {
+    let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
+    assert!(
+        matches!(&reply, Reply::Error(error) if error.contains(why)),
+        "{line}: {reply:?}"
+    );
     Ok(())
 }
 

@@ -19,14 +19,6 @@ fn with_node(
     test(&moving, &server, &mut moving.redis.connect()?)
 }
 
-fn send(client: &mut Client, lines: &str) -> io::Result<()> {
-    for line in lines.split("; ") {
-        let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
-        assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
-    }
-    Ok(())
-}
-
 fn is_writable(source: &mut Client) -> io::Result<bool> {
     Ok(source.call(&["DEL", "absent"])? == Reply::Integer(0))
 }

@@ -1,0 +1,286 @@
+//! SYNC and PSYNC, with Redis and Valkey as replicas and redis-cli as a client.
+
+mod protocol;
+
+use std::net::SocketAddr;
+use std::process::Command;
+use std::thread;
+use std::time::Instant;
+
+use trilith_tests::Cluster;
+use trilith_tests::cluster::await_some;
+use trilith_tests::redis::Oracle;
+
+use super::*;
+use crate::archive::live::info;
+
+pub fn in_mode(mode: &str) -> ServerOptions {
+    options().arguments(["--mode", mode])
+}
+
+/// A standalone cluster of three nodes, and one of its followers.
+pub fn standalone_cluster(root: &Path) -> io::Result<(Cluster, usize)> {
+    let cluster = ClusterOptions::default()
+        .server(in_mode("standalone"))
+        .start(root)?;
+    cluster.await_settled(LIMIT)?;
+    let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
+    Ok((cluster, follower))
+}
+
+/// Writes something of everything.
+pub fn fill(client: &mut Client) -> io::Result<()> {
+    write_large(client)?;
+    write(client, &mut Random::new(7), 1000)?;
+    client.call(&["FUNCTION", "LOAD", LIBRARY]).map(drop)
+}
+
+/// Makes a server a replica, and waits until it has loaded the snapshot.
+pub fn replicate(replica: &RedisServer, primary: SocketAddr) -> io::Result<()> {
+    let mut client = replica.connect()?;
+    send(
+        &mut client,
+        &format!("REPLICAOF {} {}", primary.ip(), primary.port()),
+    )?;
+    await_info(&mut client, "master_link_status", "up")
+}
+
+fn exact_offset(primary: &mut Client) -> io::Result<String> {
+    let Reply::Bulk(fields) = primary.call(&["REPLCONF", "POSITION"])? else {
+        return Err(io::Error::other("no position"));
+    };
+    let fields = String::from_utf8_lossy(&fields);
+    Ok(fields.rsplit(':').next().unwrap().trim().into())
+}
+
+/// Waits until a replica has counted exactly as many bytes as its primary, and compares their data.
+pub fn assert_replicated(replica: &RedisServer, primary: &mut Client) -> io::Result<()> {
+    let mut client = replica.connect()?;
+    await_some("equal offsets", LIMIT, || {
+        (exact_offset(primary).ok()? == info(&mut client, "slave_repl_offset").ok()?).then_some(())
+    })?;
+    // Redis reports a command of its primary that fails, and continues.
+    assert!(
+        !replica.output().contains("CRITICAL"),
+        "{}",
+        replica.output()
+    );
+    assert_same(
+        &as_replicated(contents(&mut client)?),
+        &as_replicated(contents(primary)?),
+        "the replica",
+    );
+    assert_has_library(&mut client)
+}
+
+/// Pauses between the rounds of a load. After five seconds the pauses grow, so that a slow machine catches up too.
+pub fn pace(began: Instant) {
+    thread::sleep((began.elapsed() / 1000).max(Duration::from_millis(5)));
+}
+
+/// A node in standalone mode whose memory is quickly exceeded.
+pub fn small_node() -> ServerOptions {
+    ServerOptions::default()
+        .appendfsync("no")
+        .arguments("--mode standalone --memory 32mb --appendonly no --wal-retention 0".split(' '))
+}
+
+/// Runs a command repeatedly, with values that do not compress and add up to `mib`.
+pub fn write_mib(client: &mut Client, command: &str, key: &str, mib: usize) -> io::Result<()> {
+    let mut random = Random::new(1);
+    let value = Vec::from_iter((0..1 << 14).flat_map(|_| random.next().to_le_bytes()));
+    for _ in 0..8 * mib {
+        let reply = client.call(&[command.as_bytes(), key.as_bytes(), &value])?;
+        assert!(!matches!(reply, Reply::Error(_)), "{reply:?}");
+    }
+    Ok(())
+}
+
+/// Does something while a client writes to all types. Returns how many increments of `count` were acknowledged.
+pub fn under_load(
+    mut client: Client,
+    action: impl FnOnce() -> io::Result<()> + Send,
+) -> io::Result<i64> {
+    let (mut random, mut count) = (Random::new(8), 0);
+    let began = Instant::now();
+    thread::scope(|scope| {
+        let action = scope.spawn(action);
+        while !action.is_finished() {
+            write(&mut client, &mut random, 20)?;
+            // Nothing else touches this database, so nothing hides a write that is lost or repeated.
+            let replies = client.pipeline(&[
+                vec!["SELECT", "9"],
+                vec!["RPUSH", "pushes", "one"],
+                vec!["INCR", "count"],
+                vec!["SELECT", "0"],
+            ])?;
+            count += i64::from(matches!(replies[2], Reply::Integer(_)));
+            pace(began);
+        }
+        action.join().expect("it does not panic").map(|()| count)
+    })
+}
+
+/// Attaches each kind of server under load, and writes what the stream cannot copy from the AOF's commands as they are.
+fn serves_replicas(root: &Path, primary: SocketAddr) -> io::Result<()> {
+    let mut replicas = Vec::new();
+    if version().is_some() {
+        replicas.push(RedisServer::start(&folder(root, "system")?, PLAIN)?);
+    }
+    for oracle in [Oracle::Redis, Oracle::Valkey] {
+        if oracle.is_installed() {
+            replicas.push(oracle.start(&folder(root, &format!("{oracle:?}"))?, PLAIN)?);
+        }
+    }
+    let mut client = Client::connect(primary)?;
+    fill(&mut client)?;
+    under_load(Client::connect(primary)?, || {
+        replicas
+            .iter()
+            .try_for_each(|replica| replicate(replica, primary))
+    })?;
+    let compare = |client: &mut Client| {
+        replicas
+            .iter()
+            .try_for_each(|replica| assert_replicated(replica, client))
+    };
+    compare(&mut client)?;
+    send(&mut client, "FLUSHALL; FUNCTION FLUSH")?;
+    fill(&mut client)?;
+    client.call(&["SET", "long", &"chunk".repeat(600_000)])?;
+    send(
+        &mut client,
+        "MULTI; COPY long copy DB 3; APPEND long er; EXEC; DEBUG COLLECTION-LIMITS 0 64",
+    )?;
+    send(
+        &mut client,
+        "SELECT 7; SUNIONSTORE union large:SADD; COPY large:ZADD zset; COPY large:XADD stream; DEL large:ZADD",
+    )?;
+    compare(&mut client)?;
+    assert_eq!(info(&mut client, "sync_full")?, replicas.len().to_string());
+    for (number, replica) in replicas.iter().enumerate() {
+        let listed = format!(
+            "ip=127.0.0.1,port={},state=online,",
+            replica.address().port()
+        );
+        assert!(info(&mut client, &format!("slave{number}"))?.starts_with(&listed));
+        assert_eq!(
+            info(&mut replica.connect()?, "master_replid")?,
+            info(&mut client, "master_replid")?
+        );
+    }
+    Ok(())
+}
+
+#[test]
+fn a_single_node_in_cluster_mode_serves_replicas() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = in_mode("cluster").start(&root.path().join("node"))?;
+    serves_replicas(root.path(), server.address())
+}
+
+#[test]
+fn a_node_without_an_aof_serves_replicas() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = in_mode("standalone")
+        .arguments(["--appendonly", "no"])
+        .start(&root.path().join("node"))?;
+    serves_replicas(root.path(), server.address())
+}
+
+#[test]
+fn a_follower_in_standalone_mode_serves_replicas() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let (cluster, follower) = standalone_cluster(root.path())?;
+    serves_replicas(root.path(), cluster.address(follower))
+}
+
+#[test]
+#[cfg(unix)]
+fn a_follower_that_installs_a_snapshot_makes_its_replica_start_again() -> io::Result<()> {
+    if version().is_none() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let cluster = ClusterOptions::default()
+        .server(small_node())
+        .start(root.path())?;
+    cluster.await_settled(LIMIT)?;
+    let follower = usize::from(cluster.ranges(0)?[0]["role"] == "master");
+    let replica = RedisServer::start(root.path(), PLAIN)?;
+    replicate(&replica, cluster.address(follower))?;
+    cluster.pause(follower)?;
+    let mut client = cluster.connect(2)?;
+    write_mib(&mut client, "RPUSH", "filler", 40)?;
+    fill(&mut client)?;
+    write_mib(&mut client, "RPUSH", "filler", 40)?;
+    send(&mut client, "DEL filler")?;
+    cluster.resume(follower)?;
+    await_some("a second synchronization", LIMIT, || {
+        (info(&mut cluster.connect(follower).ok()?, "sync_full").ok()? != "1").then_some(())
+    })?;
+    await_info(&mut replica.connect()?, "master_link_status", "up")?;
+    assert_replicated(&replica, &mut cluster.connect(follower)?)
+}
+
+#[test]
+fn redis_cli_downloads_the_keys_or_only_the_functions() -> io::Result<()> {
+    if version().is_none() || !Oracle::Redis.is_installed() || !Oracle::Valkey.is_installed() {
+        return Ok(());
+    }
+    let root = tempfile::tempdir()?;
+    let server = options().start(&root.path().join("node"))?;
+    fill(&mut server.connect()?)?;
+    let expected = as_replicated(contents(&mut server.connect()?)?);
+    for program in [
+        "redis-cli".into(),
+        Oracle::Redis.program("redis-cli"),
+        Oracle::Valkey.program("redis-cli"),
+    ] {
+        for option in ["--rdb", "--functions-rdb"] {
+            let output = Command::new(&program)
+                .args(["-p", &server.address().port().to_string(), option])
+                .arg(root.path().join("dump.rdb"))
+                .output()?;
+            assert!(output.status.success(), "{output:?}");
+            let redis = RedisServer::start(root.path(), PLAIN)?;
+            assert_has_library(&mut redis.connect()?)?;
+            let found = as_replicated(contents(&mut redis.connect()?)?);
+            match option {
+                "--rdb" => assert_same(&found, &expected, "the download"),
+                _ => assert!(found.is_empty()),
+            }
+        }
+    }
+    Ok(())
+}
+
+#[test]
+fn waitaof_counts_only_replicas_that_are_known_to_have_fsynced() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let (mut cluster, follower) = standalone_cluster(root.path())?;
+    let mut client = cluster.connect(1 - follower)?;
+    let counts = |counts: [i64; 2]| Reply::Array(counts.map(Reply::Integer).into());
+    send(&mut client, "SET a 1")?;
+    await_some("two fsynced replicas", LIMIT, || {
+        (client.call(&["WAITAOF", "1", "1", "0"]).ok()? == counts([1, 1])).then_some(())
+    })?;
+    cluster.kill(follower)?;
+    cluster.kill(2)?;
+    assert_eq!(client.call(&["WAITAOF", "1", "1", "100"])?, counts([0, 0]));
+    let single = options()
+        .appendfsync("no")
+        .start(&root.path().join("single"))?;
+    let mut client = single.connect()?;
+    let replies = client.pipeline(&[vec!["SET", "a", "1"], vec!["WAITAOF", "1", "0", "0"]])?;
+    assert_eq!(replies[1], counts([1, 0]));
+    for line in [
+        "WAITAOF 2 0 0",
+        "WAITAOF 1 -1 0",
+        "WAITAOF 1 0 -1",
+        "WAITAOF x 0 0",
+    ] {
+        assert_rejected(&mut client, line, "ERR")?;
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! The replication stream as a client reads it, and the ways in which it ends.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::net::TcpStream;
+
+use super::*;
+
+/// A client of SYNC without any capabilities.
+struct Listener(BufReader<TcpStream>);
+
+impl Listener {
+    /// Sends `before`, which has a reply of one line, and SYNC. Returns the length of the snapshot too.
+    fn request(address: SocketAddr, before: &str) -> io::Result<(Self, u64)> {
+        let mut socket = TcpStream::connect(address)?;
+        socket.set_read_timeout(Some(LIMIT))?;
+        socket.write_all(format!("{before}\r\nSYNC\r\n").as_bytes())?;
+        let mut this = Self(BufReader::new(socket));
+        this.line()?;
+        let bytes = this.length()?;
+        Ok((this, bytes))
+    }
+
+    /// The same, and skips the snapshot.
+    fn attach(address: SocketAddr, before: &str) -> io::Result<Self> {
+        let (mut this, bytes) = Self::request(address, before)?;
+        io::copy(&mut this.0.by_ref().take(bytes), &mut io::sink())?;
+        Ok(this)
+    }
+
+    fn line(&mut self) -> io::Result<String> {
+        let mut lines = self.0.by_ref().lines();
+        let line = lines.find(|line| !line.as_ref().is_ok_and(String::is_empty));
+        line.ok_or(io::ErrorKind::UnexpectedEof)?
+    }
+
+    fn length(&mut self) -> io::Result<u64> {
+        let line = self.line()?;
+        line[1..].parse().map_err(|_| io::Error::other(line))
+    }
+
+    fn command(&mut self) -> io::Result<String> {
+        let words = (0..self.length()?).map(|_| self.length().and_then(|_| self.line()));
+        Ok(words.collect::<io::Result<Vec<_>>>()?.join(" "))
+    }
+
+    /// The next commands other than PING.
+    fn writes(&mut self, count: usize) -> io::Result<String> {
+        let all = std::iter::repeat_with(|| self.command()).take(count + 10);
+        let writes = all.filter(|command| !matches!(command.as_deref(), Ok("PING")));
+        Ok(writes
+            .take(count)
+            .collect::<io::Result<Vec<_>>>()?
+            .join("; "))
+    }
+
+    #[track_caller]
+    fn assert_ends(mut self) {
+        assert_eq!(
+            self.writes(1).unwrap_err().kind(),
+            io::ErrorKind::UnexpectedEof
+        );
+    }
+}
+
+#[test]
+fn atomic_writes_arrive_as_transactions_and_expiry_as_deletes() -> io::Result<()> {
+    for (mode, flush) in [("cluster", "DEL c"), ("standalone", "FLUSHDB")] {
+        let root = tempfile::tempdir()?;
+        let server = in_mode(mode)
+            .arguments(["--appendonly", "no"])
+            .start(root.path())?;
+        let (mut client, mut listener) = (
+            server.connect()?,
+            Listener::attach(server.address(), "PING")?,
+        );
+        // The slot of b is below that of a, so both modes have the same order.
+        for (lines, expected) in [
+            ("INCR a", "SET a 1"),
+            ("MSET b 2 a 2", "MULTI; SET b 2; SET a 2; EXEC"),
+            (
+                "MULTI; INCR b; INCR a; EXEC",
+                "MULTI; SET b 3; SET a 3; EXEC",
+            ),
+            (
+                "EVAL redis.call('incr','b');redis.call('incr','a') 2 a b",
+                "MULTI; SET b 4; SET a 4; EXEC",
+            ),
+            (
+                "SELECT 2; SET c 1",
+                "MULTI; SELECT 2; SET c 1; SELECT 0; EXEC",
+            ),
+            (
+                "FLUSHDB; SELECT 0",
+                &format!("MULTI; SELECT 2; {flush}; SELECT 0; EXEC"),
+            ),
+        ] {
+            send(&mut client, lines)?;
+            assert_eq!(listener.writes(expected.split("; ").count())?, expected);
+        }
+        send(&mut client, "SET brief 1 PX 20")?;
+        assert!(listener.writes(2)?.ends_with("; DEL brief"));
+    }
+    Ok(())
+}
+
+#[test]
+fn an_idle_replica_is_listed_and_pinged() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = in_mode("cluster").start(root.path())?;
+    let mut listener = Listener::attach(server.address(), "REPLCONF listening-port 7")?;
+    listener
+        .0
+        .get_mut()
+        .write_all(b"GET ignored\r\nREPLCONF ACK 5\r\n")?;
+    assert_eq!(listener.command()?, "PING");
+    let mut client = server.connect()?;
+    let listed = Reply::Array(vec![Reply::Array(
+        ["127.0.0.1", "7", "5"].map(Reply::bulk).into(),
+    )]);
+    await_some("the replica in ROLE", LIMIT, || {
+        matches!(client.call(&["ROLE"]), Ok(Reply::Array(role)) if role[2] == listed).then_some(())
+    })?;
+    assert_eq!(
+        client.call(&["CLIENT", "KILL", "TYPE", "replica"])?,
+        Reply::Integer(1)
+    );
+    listener.assert_ends();
+    assert_eq!(client.call(&["MODULE", "LIST"])?, Reply::Array(Vec::new()));
+    assert_eq!(
+        client.call(&["CLUSTER", "MYSHARDID"])?,
+        client.call(&["CLUSTER", "MYID"])?
+    );
+    Ok(())
+}
+
+#[test]
+fn replication_needs_valid_options_and_lasting_permission() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = options().start(root.path())?;
+    let mut client = server.connect()?;
+    for line in [
+        "PSYNC ? x",
+        "PSYNC a 1 FAILOVER",
+        "REPLCONF capa",
+        "REPLCONF unknown 1",
+        "REPLCONF ip-address a,b",
+        "REPLCONF listening-port 70000",
+        "REPLCONF rdb-filter-only keys",
+    ] {
+        assert_rejected(&mut client, line, "ERR")?;
+    }
+    send(&mut client, "ACL SETUSER copy on >secret +sync")?;
+    let listener = Listener::attach(server.address(), "AUTH copy secret")?;
+    send(
+        &mut client,
+        "ACL SETUSER copy ~* +@all -@admin; SET private 1; AUTH copy secret",
+    )?;
+    listener.assert_ends();
+    assert_rejected(&mut client, "SYNC", "NOPERM")?;
+    assert_rejected(&mut client, "PSYNC ? -1", "NOPERM")
+}
+
+#[test]
+fn a_node_that_no_longer_has_all_writes_disconnects_its_replicas() -> io::Result<()> {
+    for (mode, error) in [("cluster", "several nodes"), ("standalone", "NOMASTERLINK")] {
+        let root = tempfile::tempdir()?;
+        let shape = ClusterOptions::default().nodes(1).quorum(1, 1, 1);
+        let mut cluster = shape.server(in_mode(mode)).start(root.path())?;
+        let listener = Listener::attach(cluster.address(0), "PING")?;
+        cluster.add()?;
+        if mode == "standalone" {
+            cluster.await_settled(LIMIT)?;
+            send(
+                &mut cluster.connect(0)?,
+                &format!("RING DRAIN {}", cluster.id(0)),
+            )?;
+        }
+        listener.assert_ends();
+        assert_rejected(&mut cluster.connect(0)?, "PSYNC ? -1", error)?;
+    }
+    Ok(())
+}
+
+#[test]
+fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> io::Result<()> {
+    let root = tempfile::tempdir()?;
+    let server = options()
+        .arguments(["--appendonly", "no"])
+        .start(root.path())?;
+    let mut client = server.connect()?;
+    // More than the sockets hold.
+    write_mib(&mut client, "RPUSH", "list", 16)?;
+    let (mut listener, bytes) = Listener::request(server.address(), "PING")?;
+    write_mib(&mut client, "SET", "string", 257)?;
+    await_info(
+        &mut client,
+        "client_output_buffer_limit_disconnections",
+        "1",
+    )?;
+    assert_eq!(info(&mut client, "connected_slaves")?, "0");
+    assert!(io::copy(&mut listener.0, &mut io::sink())? < bytes);
+    Ok(())
+}
