@@ -97,7 +97,7 @@ const GENERAL: &[Subcommand] = &[
     row("cluster", "keyslot", &[Stale], 3, "key", "Return the slot that a key hashes to."),
     row("cluster", "links", &[Stale], 2, "", "List this node's cluster bus connections."),
     row("cluster", "myid", &[Stale], 2, "", "Return this node's ID, as shown by CLUSTER SLOTS and CLUSTER NODES."),
-    row("cluster", "myshardid", &[Stale], 2, "", "Return this node's shard ID. Each node is announced as its own shard, so this equals its node ID."),
+    row("cluster", "myshardid", &[Loading, Stale], 2, "", "Return this node's shard ID. Each node is announced as its own shard, so this equals its node ID."),
     row("cluster", "nodes", &[Stale], 2, "", "List the nodes and the slots that each leads, as one line of text per node."),
     row("cluster", "replicas", &[Admin, Stale], 3, "node", "Return an empty list: every node is announced as a Redis master. Use RING RANGES to see replicas."),
     row("cluster", "shards", &[Stale], 2, "", "List the nodes and the slots that each leads, as a structured reply."),

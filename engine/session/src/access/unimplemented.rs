@@ -8,14 +8,14 @@ const COMMANDS: &str = "
     arring arscan arseek arset client|capa client|import-source clusterscan cluster|addslots cluster|addslotsrange
     cluster|bumpepoch cluster|cancelslotmigrations cluster|count-failure-reports cluster|delslots
     cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget
-    cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|migration cluster|myshardid
+    cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|migration
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slot-stats
     cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq
     digest failover hexpire hexpireat hexpiretime hgetdel hgetex hotkeys hotkeys|get hotkeys|help hotkeys|reset
     hotkeys|start hotkeys|stop hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx latency|graph
-    migrate module module|help module|list module|load module|loadex module|unload msetex pfdebug pfselftest psync
-    replconf replicaof restore-asking script|show slaveof sync trimslots vadd vcard vdim vemb
-    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex
+    migrate module|load module|loadex module|unload msetex pfdebug pfselftest
+    replicaof restore-asking script|show slaveof trimslots vadd vcard vdim vemb
+    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex
     xidmprecord xnack";
 
 /// All but the first belong to the modules that are distributed with those servers.

@@ -7,13 +7,23 @@ use trilith_session::access::is_unimplemented;
 const SINCE_SEMANTICS: u8 = 4;
 
 /// Commands that came with those semantics.
-const NEW_COMMANDS: [&str; 2] = ["role", "sentinel"];
+const NEW_COMMANDS: &[&str] = &[
+    "cluster|myshardid",
+    "module",
+    "psync",
+    "replconf",
+    "ring|fence",
+    "role",
+    "sentinel",
+    "sync",
+    "waitaof",
+];
 
 fn is_new(target: &str) -> bool {
     let command = target
         .split_once('|')
         .map_or(target, |(command, _)| command);
-    is_unimplemented(target) || NEW_COMMANDS.contains(&command)
+    is_unimplemented(target) || NEW_COMMANDS.contains(&command) || NEW_COMMANDS.contains(&target)
 }
 
 /// A rule among `changes` that some member of the cluster is too old to read.

@@ -22,6 +22,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "index", summary: "Switch this connection to a database from 0 to 15. Unlike in Redis, this also works in a cluster.", ..ROW },
     Spec { name: "wait", arity: 3, group: Group::Connection, flags: &[NoScript], keys: NO_KEY, since: "3.0.0", complexity: "O(N) for N ranges", handler: ForSession(Session::Wait), tips: &["request_policy:all_shards", "response_policy:agg_min"],
         arguments: "replicas timeout", summary: "Return the number of other replicas guaranteed to hold this connection's acknowledged writes, which is the write quorum minus 1. Never blocks, even if that is fewer than requested. To require more replicas, use CONSISTENCY W before writing.", ..ROW },
-    Spec { name: "waitaof", arity: 4, group: Group::Connection, flags: &[NoScript], keys: NO_KEY, since: "7.2.0", complexity: "O(N) for N nodes", handler: ForSession(Session::WaitAof), tips: &["request_policy:all_shards", "response_policy:agg_min"],
+    Spec { name: "waitaof", arity: 4, group: Group::Connection, flags: &[Blocking], keys: NO_KEY, since: "7.2.0", complexity: "O(N) for N nodes", handler: ForSession(Session::WaitAof), tips: &["request_policy:all_shards", "response_policy:agg_min"],
         arguments: "numlocal numreplicas timeout", summary: "Fsync the WAL of every node, under any appendfsync. Returns 1 if some replica is then guaranteed to have fsynced this connection's acknowledged writes, and the number of further replicas that are. Does not wait for more, even if that is fewer than requested.", ..ROW },
 ];
