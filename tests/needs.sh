@@ -7,6 +7,8 @@ has() {
     chromium) command -v "${CHROMIUM:-chromium}" >/dev/null ;;
     redis) command -v redis-cli >/dev/null && command -v redis-server >/dev/null ;;
     oracles) [ -x target/oracles/redis/bin/redis-server ] && [ -x target/oracles/valkey/bin/redis-server ] ;;
+    prometheus) command -v promtool >/dev/null && command -v prometheus-redis-exporter >/dev/null ;;
+    openssl) command -v openssl >/dev/null ;;
     sidekiq) command -v sidekiq >/dev/null ;;
     valgrind) command -v valgrind >/dev/null ;;
     wasm32-*) [ -d "$(rustc --print target-libdir --target "$1")" ] ;;
@@ -20,6 +22,8 @@ obtain() {
     chromium) install_packages chromium ;;
     redis) install_packages redis-tools redis-server ;;
     oracles) install_oracle redis redis-server=8.8 && install_oracle valkey valkey-server=9.1 ;;
+    prometheus) install_packages prometheus prometheus-redis-exporter ;;
+    openssl) install_packages openssl ;;
     sidekiq) install_packages ruby-sidekiq ;;
     valgrind) install_packages valgrind ;;
     wasm32-* | x86_64-*) add_target "$1" ;;
@@ -32,6 +36,8 @@ remedy() {
     chromium) echo "install chromium, or name a browser of its kind: CHROMIUM=/path/to/chrome" ;;
     redis) echo "install redis-tools and redis-server" ;;
     oracles) echo "install micromamba, or install Redis 8.8 and Valkey 9.1 with the prefixes target/oracles/{redis,valkey}" ;;
+    prometheus) echo "install prometheus and prometheus-redis-exporter" ;;
+    openssl) echo "install openssl" ;;
     sidekiq) echo "install ruby-sidekiq" ;;
     valgrind) echo "install valgrind" ;;
     wasm32-* | x86_64-*) echo "rustup target add $1" ;;
@@ -69,7 +75,7 @@ install_oracle() {
 # Installs these needs, given as lists with commas. Reports at once what cannot be installed, and what to do.
 prepare() {
   local need
-  for need in $(printf '%s\n' "$@" | tr ',' '\n' | sed '/^-$/d' | sort -u); do
+  for need in $(printf '%s\n' "$@" | tr ',' '\n' | sed '/^-$/d; s/^+//' | sort -u); do
     has "$need" || obtain "$need" || true
     has "$need" || { lacking+=("$need") && echo "$need is missing: $(remedy "$need")"; }
   done

@@ -2,7 +2,7 @@
 #
 # Columns: name, lane, timeout in seconds, what it needs besides Rust (tests/needs.sh), the steps that must pass first,
 # command. A command that exits with 77 was skipped, and its last line says why. A single test that is skipped prints
-# `SKIPPED name: why` (docs/internals/testing.md).
+# `SKIPPED name: why` (docs/internals/testing.md). A need with `+` is optional: only its own tests are skipped without it.
 #
 # Lanes run side by side. Each runs one step at a time: the first in this file that is ready.
 #
@@ -41,7 +41,7 @@ FULL=(
   "models/engine      cpu    3600 -                       build/server               built server | of_engine | TRILITH_FULL=1 run_programs"
   "processes/sim      cpu    3600 -                       build/server               process_tests sim::"
 
-  "processes/suites   timed  2400 redis                   build/server               suites_except sim cluster_security"
+  "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security"
   "redis-suite        timed   900 -                       build/server               tests/redis-suite/run target/debug/trilith"
   "redis-follower     timed   900 -                       build/server               tests/redis-suite/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"
   "real-input         timed  1200 -                       build/server               tests/real-input target/debug/trilith"
@@ -63,7 +63,7 @@ SMOKE=(
   "smoke/models       cpu    1800 -                       build/server               built server | of_engine | run_programs"
   "smoke/node         timed   900 -                       build/server               process_tests server:: docs::readme isolation:: corpora:: released::node:: archive::commands:: connections::{access,blocking,transactions}::"
   "smoke/cluster      timed   900 -                       build/server               process_tests cluster::three_nodes cluster_faults::kills::a_leader_that_is_killed_is_replaced sim::a_seed"
-  "smoke/redis        timed   900 redis                   build/server               process_tests differential::keyspace_events archive_rdb::"
+  "smoke/redis        timed   900 redis,+oracles          build/server               process_tests differential::keyspace_events archive_rdb::"
 )
 
 # `tests/all`: every unit test, and a sample of each layer above. It builds once natively, and once for the npm package.

@@ -230,10 +230,12 @@ pub struct ExportArgs {
     #[arg(long, value_name = "FILE.rdb|DIR")]
     pub to: PathBuf,
 
-    /// RDB version to write: 9 (Redis 5 and later), 10 (7.0 and later) or 11 (7.2 and later).
+    /// RDB version to write: 9 (Redis 5 and later), 10 (7.0 and later), 11 (7.2 and later), 12 (Redis 8.8)
+    /// or 80 (Valkey 9).
     ///
-    /// Streams and function libraries require Redis 7.0 or later in every version.
-    #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = clap::value_parser!(u16).range(9..=11))]
+    /// Streams and function libraries require Redis 7.0 or later in every version, and TTLs on hash fields
+    /// require Redis 7.4 or version 80.
+    #[arg(long, value_name = "VERSION", default_value_t = 9, value_parser = crate::server::parse_rdb_version)]
     pub rdb_version: u16,
 
     /// Memory budget for the data directory, such as 512mb or 2gb.

@@ -6,6 +6,7 @@
 //! | lies before the moment of a resumption | the target may have it already |
 //! | is refused | its keys are in several slots of a cluster, it is too large, or its outcome is unknown |
 //! | depends on a key that the target lacks, or will at once | the key may have expired while the write was under way |
+//! | depends on a [hash field](super::fields) that the target lacks | the same |
 //! | depends on a key that is stale, or was copied after it | that key is not as the write found it |
 //!
 //! A copy tells between which offsets of the stream it was made. It has the writes before these, which are left out;
@@ -19,6 +20,7 @@ use trilith::command::{Command, Condition, Expiry, Reply};
 use trilith::restore::written_keys;
 
 use super::copier::{Key, check_accepted, now_ms};
+use super::fields::FieldDoubts;
 use super::{Copier, Outcome};
 
 /// By how much the clocks of this machine and of the target may differ.
@@ -31,6 +33,7 @@ pub struct Changes {
     uncertain_upto: u64,
     batch: Vec<Command>,
     stale: BTreeSet<Key>,
+    fields: FieldDoubts,
     /// The offsets of copies that the stream has not reached yet.
     copied_at: HashMap<Key, RangeInclusive<u64>>,
 }
@@ -114,10 +117,14 @@ impl Changes {
         let batch = std::mem::take(&mut self.batch);
         let mut deadlines = deadlines_before(&batch, copier)?;
         let replies = copier.ask(&batch)?;
-        let passed_ms = now_ms() + CLOCK_MARGIN_MS;
+        let applied_ms = now_ms();
+        let passed_ms = applied_ms + CLOCK_MARGIN_MS;
         for (command, reply) in batch.iter().zip(replies) {
             let is_doubtful = |key: Key| self.stale.contains(&key) || deadlines[&key] <= passed_ms;
-            if reply.is_error() || depends_on_keys(command) && keys(command).any(is_doubtful) {
+            if reply.is_error()
+                || self.fields.is_in_doubt(command, &reply, applied_ms)
+                || depends_on_keys(command) && keys(command).any(is_doubtful)
+            {
                 self.stale.extend(written(command));
             }
             if let Some(set_ms) = deadline_set_by(command)

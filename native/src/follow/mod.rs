@@ -10,6 +10,7 @@ mod copier;
 mod directory;
 mod failover;
 mod fence;
+mod fields;
 #[doc(hidden)]
 pub mod fuzz;
 mod output;

@@ -84,7 +84,7 @@ pub use signal::signalled;
 pub use stats::{Figure, Stats};
 pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 #[cfg(feature = "operate")]
-pub(crate) use units::parse_size;
+pub(crate) use units::{parse_rdb_version, parse_size};
 
 use access::StartupUsers;
 use connection::Connection;

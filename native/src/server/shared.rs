@@ -145,7 +145,7 @@ impl Shared {
     /// Sets what was counted back to zero: CONFIG RESETSTAT.
     pub fn reset_counts(&self) {
         self.counters.reset();
-        self.replicas.reset_stats();
+
         self.calls.reset();
         self.errors.reset();
     }

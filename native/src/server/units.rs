@@ -145,6 +145,15 @@ fn multiply(number: &str, unit: u128) -> Option<Result<u128, String>> {
     Some(product.ok_or_else(|| TOO_LARGE.to_owned()))
 }
 
+/// Parses an RDB version that can be written.
+pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
+    let versions = trilith::archive::rdb::VERSIONS_WRITTEN;
+    text.parse()
+        .ok()
+        .filter(|version| versions.contains(version))
+        .ok_or_else(|| format!("expected one of the RDB versions {versions:?}"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

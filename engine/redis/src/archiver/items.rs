@@ -30,6 +30,7 @@ pub struct RdbItems<S: Storage, R: Runtime> {
     /// How many were.
     pub expired: u64,
     strings: Strings,
+    version: u16,
     database: u8,
     /// The collection that is being written.
     collection: Option<Dump>,
@@ -45,6 +46,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             now_ms,
             expired: 0,
             strings,
+            version: EncodeOptions::default().version,
             database: 0,
             collection: None,
         }
@@ -53,6 +55,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
     /// The same for a file with other than the default options.
     pub fn with_options(mut self, options: EncodeOptions) -> Self {
         self.strings = Strings::new(options.compress);
+        self.version = options.version;
         self
     }
 
@@ -135,6 +138,7 @@ impl<S: Storage, R: Runtime> RdbItems<S, R> {
             Halt::Failed(error) => error,
             _ => Error::corrupt("writing a snapshot", "cannot decode a collection record"),
         })?;
+        let dump = dump.in_version(self.version);
         strings.put_key(out, dump.value_type(), record.key, record.deadline_ms);
         dump.put_head(out);
         self.collection = Some(dump);

@@ -7,7 +7,8 @@ use super::{
     ByteString, Collection, Context, End, Hash, List, Nodes, Pager, Set, SortedSet, Stored, Stream,
     Type, stream,
 };
-use crate::archive::rdb::{Strings, put_length, value_type};
+use crate::archive::rdb::stream::BackLength;
+use crate::archive::rdb::{REDIS_8_VERSION, Strings, VALKEY_9_VERSION, put_length, value_type};
 use trilith_store::halt::Halt;
 
 /// The number of elements that one halt loads.
@@ -20,6 +21,8 @@ pub(crate) enum Dump {
     Set(Set, Pager),
     SortedSet(SortedSet, Range<u64>),
     Hash(Hash, Pager),
+    /// A hash with deadlines, in the dialect of Valkey.
+    ValkeyHash(Hash, Pager),
     Stream(Stream, Box<stream::Dump>),
 }
 
@@ -44,6 +47,22 @@ impl Dump {
         })
     }
 
+    /// Uses the encodings that the readers of an RDB version require.
+    pub(crate) fn in_version(self, version: u16) -> Self {
+        match self {
+            Self::Hash(hash, pager)
+                if version == VALKEY_9_VERSION && hash.first_deadline_ms().is_some() =>
+            {
+                Self::ValkeyHash(hash, pager)
+            }
+            Self::Stream(stream, mut dump) if version >= REDIS_8_VERSION => {
+                dump.back_length = BackLength::Shortest;
+                Self::Stream(stream, dump)
+            }
+            other => other,
+        }
+    }
+
     /// The number of its type in the format.
     pub(crate) fn value_type(&self) -> u8 {
         match self {
@@ -52,6 +71,7 @@ impl Dump {
             Self::Set(..) => value_type::SET,
             Self::SortedSet(..) => value_type::SORTED_SET,
             Self::Hash(hash, _) if hash.first_deadline_ms().is_some() => value_type::EXPIRING_HASH,
+            Self::ValkeyHash(..) => value_type::VALKEY_EXPIRING_HASH,
             Self::Hash(..) => value_type::HASH,
             Self::Stream(..) => value_type::STREAM,
         }
@@ -64,7 +84,7 @@ impl Dump {
             Self::List(list, _) => list.bytes(),
             Self::Set(set, _) => set.bytes(),
             Self::SortedSet(set, _) => set.bytes(),
-            Self::Hash(hash, _) => hash.bytes(),
+            Self::Hash(hash, _) | Self::ValkeyHash(hash, _) => hash.bytes(),
             Self::Stream(stream, _) => stream.bytes(),
         }
     }
@@ -93,7 +113,7 @@ impl Dump {
             Self::SortedSet(set, _) => {
                 by_rank(set.len(), &|ranks| set.range(nodes, ranks).map(drop))
             }
-            Self::Hash(hash, _) => by_cursor(&|cursor| {
+            Self::Hash(hash, _) | Self::ValkeyHash(hash, _) => by_cursor(&|cursor| {
                 let (cursor, pairs) = hash.scan(nodes, cursor, PREFETCH_LEN)?;
                 hash.with_deadlines(nodes, pairs).map(|_| cursor)
             }),
@@ -117,6 +137,7 @@ impl Dump {
                 );
                 put_length(out, hash.len());
             }
+            Self::ValkeyHash(hash, _) => put_length(out, hash.len()),
             Self::String(_) | Self::Stream(..) => {}
         }
     }
@@ -158,6 +179,18 @@ impl Dump {
                     }
                     strings.put(out, &field.name);
                     strings.put(out, &field.value);
+                }
+            }
+            Self::ValkeyHash(hash, pager) => {
+                for field in hash.page_of_fields(nodes, pager)? {
+                    strings.put(out, &field.name);
+                    strings.put(out, &field.value);
+                    let stored = if field.deadline_ms == 0 {
+                        u64::MAX
+                    } else {
+                        field.deadline_ms
+                    };
+                    out.extend_from_slice(&stored.to_le_bytes());
                 }
             }
             Self::Stream(stream, dump) => {

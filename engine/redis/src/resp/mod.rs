@@ -13,4 +13,4 @@ pub use reply::read_reply;
 pub use request::{ProtocolError, RequestLimits, RequestReader, Requests};
 
 /// The version of Redis whose behaviour the server has.
-pub const REDIS_VERSION: &str = "7.0.15";
+pub const REDIS_VERSION: &str = "8.4.0";

@@ -1,14 +1,16 @@
 //! ACL rules that must wait until all members of the cluster are upgraded.
 
+use trilith::command::table::find;
 use trilith::ring::meta::{Map, UserChange};
 use trilith_session::access::is_unimplemented;
 
 /// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
 const SINCE_SEMANTICS: u8 = 4;
 
-/// Commands that came with those semantics.
+/// Commands that came with those semantics, and are never logged, so that their rows do not say so.
 const NEW_COMMANDS: &[&str] = &[
     "cluster|myshardid",
+    "compact",
     "module",
     "psync",
     "replconf",
@@ -23,7 +25,10 @@ fn is_new(target: &str) -> bool {
     let command = target
         .split_once('|')
         .map_or(target, |(command, _)| command);
-    is_unimplemented(target) || NEW_COMMANDS.contains(&command) || NEW_COMMANDS.contains(&target)
+    is_unimplemented(target)
+        || find(command.as_bytes()).is_some_and(|spec| spec.semantics >= SINCE_SEMANTICS)
+        || NEW_COMMANDS.contains(&command)
+        || NEW_COMMANDS.contains(&target)
 }
 
 /// A rule among `changes` that some member of the cluster is too old to read.

@@ -7,14 +7,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::task::yield_now;
+use trilith::archive::rdb::EncodeOptions;
 use trilith::archiver;
 use trilith::command::{Reply, parse_integer};
 
 use super::{BATCH_MAX, Connection};
 use crate::resp::Requests;
+use crate::server::live::Setting;
 use crate::server::replication::{
-    Handshake, NOT_CURRENT, Replica, acknowledged_offset, await_current, buffer_limit,
-    exact_position, replication_id, supervise,
+    Handshake, NOT_CURRENT, Replica, acknowledged_offset, await_current, exact_position,
+    max_backlog_bytes, replication_id, supervise,
 };
 use crate::{FileStorage, NativeRuntime};
 
@@ -109,9 +111,8 @@ impl Connection {
         let replica = replicas.register(handshake, &self.client.entry.origin)?;
         let gaps = archiver.stream_gaps();
         await_current(&self.member).await?;
-        let (snapshot, mut subscription) = archiver
-            .subscribe(buffer_limit(&self.shared).max_bytes())
-            .await?;
+        let (snapshot, mut subscription) =
+            archiver.subscribe(max_backlog_bytes(&self.shared)).await?;
         // A range that has left since the confirmation would pass for an empty one.
         if archiver.stream_gaps() != gaps {
             return Err(NOT_CURRENT);
@@ -138,9 +139,15 @@ impl Connection {
 
     async fn send_snapshot(&mut self, transfer: &Transfer, snapshot: Snapshot) -> io::Result<()> {
         let handshake = &transfer.handshake;
+        let version = match self.shared.live.get(Setting::ReplRdbVersion) {
+            0 => handshake
+                .rdb_version
+                .unwrap_or(EncodeOptions::default().version),
+            version => version as u16,
+        };
         let open = || {
             snapshot
-                .reader(!handshake.omits_keys, !handshake.omits_libraries)
+                .reader(version, !handshake.omits_keys, !handshake.omits_libraries)
                 .map_err(io::Error::other)
         };
         let delimiter = handshake

@@ -37,6 +37,7 @@ pub(super) fn totals(shared: &Shared, stats: &Stats) -> Vec<(&'static str, u64)>
         ("acl_access_denied_key", hub.denials("key")),
         ("acl_access_denied_channel", hub.denials("channel")),
     ]);
+    all.extend(shared.replicas.stats());
     all.extend(
         shared
             .disconnections()

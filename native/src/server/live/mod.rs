@@ -44,6 +44,7 @@ pub enum Setting {
     ProtoMaxBulkLen,
     PubSubBufferLimit,
     QueryBufferLimit,
+    ReplRdbVersion,
     SlowLogLogSlowerThan,
     SlowLogMaxLen,
     TcpKeepalive,
@@ -76,6 +77,7 @@ enum Kind {
     Events,
     LogLevel,
     Policy,
+    RdbVersion,
 }
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
@@ -88,7 +90,7 @@ const WORD_BYTES_MIN: i64 = 1 << 20;
 const SAVE: &str = "save";
 
 /// All others, by the names that Redis has for them where it has any.
-const TABLE: [(Setting, &str, Kind); 31] = [
+const TABLE: [(Setting, &str, Kind); 32] = [
     (
         Setting::AclLogMaxLen,
         "acllog-max-len",
@@ -129,6 +131,11 @@ const TABLE: [(Setting, &str, Kind); 31] = [
         Setting::QueryBufferLimit,
         "client-query-buffer-limit",
         Kind::Size(WORD_BYTES_MIN, 1 << 30),
+    ),
+    (
+        Setting::ReplRdbVersion,
+        "repl-rdb-version",
+        Kind::RdbVersion,
     ),
     (
         Setting::SlowLogLogSlowerThan,
@@ -243,6 +250,7 @@ impl Live {
             Setting::PubSubBufferLimit => limits.initial_pubsub_limit(),
             Setting::QueryBufferLimit => size(limits.client_query_buffer_limit),
             Setting::SlowLogLogSlowerThan => watch.slowlog_log_slower_than,
+            Setting::ReplRdbVersion => limits.repl_rdb_version.into(),
             Setting::SlowLogMaxLen => watch.slowlog_max_len.into(),
             Setting::TcpKeepalive => limits.tcp_keepalive.into(),
             Setting::Timeout => limits.timeout.into(),
@@ -375,7 +383,9 @@ impl Kind {
     fn show(self, value: i64) -> String {
         match self {
             Self::SizeOrShare if value < 0 => format!("{}%", value.unsigned_abs()),
-            Self::Number(..) | Self::Size(..) | Self::SizeOrShare => value.to_string(),
+            Self::Number(..) | Self::Size(..) | Self::RdbVersion | Self::SizeOrShare => {
+                value.to_string()
+            }
             Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
             Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
             Self::LogLevel => log::show_level(value).to_owned(),
@@ -410,6 +420,7 @@ impl Kind {
                 _ => Err("argument must be 'yes' or 'no'".to_owned()),
             },
             Self::Policy => parse_policy(text).map(|policy| policy as i64),
+            Self::RdbVersion => options::parse_repl_rdb_version(text).map(i64::from),
             Self::LogLevel => log::read_level(text),
             Self::Events => text.parse().map(Events::bits),
         }

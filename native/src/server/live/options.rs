@@ -5,9 +5,17 @@ use clap::Args;
 use super::Events;
 use super::output_limits::{DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits};
 use crate::server::units::{
-    parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
-    parse_some_size,
+    parse_microseconds, parse_milliseconds, parse_rdb_version, parse_seconds, parse_size,
+    parse_size_or_share, parse_some_size,
 };
+
+pub(super) fn parse_repl_rdb_version(text: &str) -> Result<u16, String> {
+    if text == "0" {
+        Ok(0)
+    } else {
+        parse_rdb_version(text)
+    }
+}
 
 /// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
@@ -63,6 +71,10 @@ pub struct LimitSettings {
     /// hard limit of pubsub is another name for --pubsub-buffer-limit.
     #[arg(long, value_name = "LIMITS", default_value = DEFAULT_OUTPUT_LIMITS, value_parser = OutputLimits::parse, env = "TRILITH_CLIENT_OUTPUT_BUFFER_LIMIT")]
     pub client_output_buffer_limit: OutputLimits,
+    /// RDB version of the snapshots for SYNC and PSYNC: 9, 10, 11, 12 (Redis 8.8) or 80 (Valkey 9). 0 chooses it by the
+    /// replica's handshake.
+    #[arg(long, value_name = "VERSION", default_value_t = 0, value_parser = parse_repl_rdb_version, env = "TRILITH_REPL_RDB_VERSION")]
+    pub repl_rdb_version: u16,
     /// Maximum CPU time of a script. A script that exceeds it is aborted and writes nothing. 0 means no limit.
     #[arg(long, value_name = "MILLISECONDS", default_value_t = 5_000, value_parser = parse_milliseconds, env = "TRILITH_SCRIPT_TIME_LIMIT")]
     pub script_time_limit: u32,

@@ -1,6 +1,7 @@
 //! REPLCONF: what a replica says about itself.
 
 use bytes::Bytes;
+use trilith::archive::rdb::{REDIS_8_VERSION, VALKEY_9_VERSION};
 use trilith::command::{Reply, parse_integer};
 
 const MAX_HOST_BYTES: usize = 255;
@@ -17,6 +18,8 @@ pub struct Handshake {
     pub is_snapshot_only: bool,
     pub omits_keys: bool,
     pub omits_libraries: bool,
+    /// The RDB version that suits the replica, as far as its options reveal what it is.
+    pub rdb_version: Option<u16>,
 }
 
 impl Handshake {
@@ -52,6 +55,17 @@ impl Handshake {
                     ));
                 }
                 self.host = Some(String::from_utf8_lossy(value).into());
+            }
+            // Redis does not send its version, but has had this capability since 8.0.
+            b"capa" if value == b"rdb-channel-repl" => self.rdb_version = Some(REDIS_8_VERSION),
+            b"version"
+                if value
+                    .split(|&byte| byte == b'.')
+                    .next()
+                    .and_then(parse_integer)
+                    >= Some(9) =>
+            {
+                self.rdb_version = Some(VALKEY_9_VERSION)
             }
             b"capa" => self.accepts_delimiter |= value.eq_ignore_ascii_case(b"eof"),
             b"rdb-only" if matches!(value, b"0" | b"1") => self.is_snapshot_only = value == b"1",

@@ -19,7 +19,7 @@ use super::shared::Shared;
 
 pub use handshake::{Handshake, acknowledged_offset};
 pub use registry::{Replica, Replicas};
-pub use supervise::{buffer_limit, keep_alive, supervise};
+pub use supervise::{keep_alive, max_backlog_bytes, supervise};
 
 const SHARDED: Reply = Reply::error(
     "ERR cannot replicate from a cluster of several nodes in cluster mode, because no node orders all writes: use \

@@ -108,24 +108,12 @@ impl Replicas {
     }
 
     /// The counters, for the Stats section of INFO.
-    pub fn stats(&self) -> [(&'static str, String); 4] {
+    pub fn stats(&self) -> [(&'static str, u64); 4] {
         [
             ("sync_full", self.full_syncs.load(Relaxed)),
             ("sync_partial_ok", 0),
             ("sync_partial_err", self.denied_partial_syncs.load(Relaxed)),
             ("total_net_repl_output_bytes", self.sent_bytes.load(Relaxed)),
         ]
-        .map(|(name, count)| (name, count.to_string()))
-    }
-
-    /// Sets the counters to zero.
-    pub fn reset_stats(&self) {
-        for counter in [
-            &self.full_syncs,
-            &self.denied_partial_syncs,
-            &self.sent_bytes,
-        ] {
-            counter.store(0, Relaxed);
-        }
     }
 }

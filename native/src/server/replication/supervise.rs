@@ -23,39 +23,11 @@ const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const TOO_SLOW: &str = "its unsent commands exceed client-output-buffer-limit";
 const GAP: &str = "this node no longer applies every write, or its data was replaced";
 
-/// How many bytes of commands may wait for a replica. A size of 0 is no limit.
-#[derive(Clone, Copy, Debug)]
-pub struct BufferLimit {
-    hard_bytes: usize,
-    /// May be exceeded for `soft_seconds` in a row.
-    soft_bytes: usize,
-    soft_seconds: u64,
-}
-
-/// The limit that is in force.
-pub fn buffer_limit(_shared: &Shared) -> BufferLimit {
-    BufferLimit {
-        hard_bytes: 256 << 20,
-        soft_bytes: 64 << 20,
-        soft_seconds: 60,
-    }
-}
-
-impl BufferLimit {
-    /// The size at which a replica is disconnected at once.
-    pub fn max_bytes(self) -> usize {
-        if self.hard_bytes == 0 {
-            usize::MAX
-        } else {
-            self.hard_bytes
-        }
-    }
-
-    /// Counts a second with a backlog of `bytes` in `over_s`. Returns whether the soft limit is violated.
-    fn count_second(self, bytes: usize, over_s: &mut u64) -> bool {
-        let is_over = self.soft_bytes > 0 && bytes > self.soft_bytes;
-        *over_s = if is_over { *over_s + 1 } else { 0 };
-        *over_s > self.soft_seconds
+/// The size of the unsent commands at which a replica is disconnected at once.
+pub fn max_backlog_bytes(shared: &Shared) -> usize {
+    match shared.live.output_limits().replica.hard_bytes {
+        0 => usize::MAX,
+        bytes => bytes.try_into().unwrap_or(usize::MAX),
     }
 }
 
@@ -75,16 +47,17 @@ pub async fn supervise(
     };
     // Seconds are counted instead of measured, so that a process that was suspended first gets to hear from the replica.
     let checks = async {
-        let mut over_s = 0;
+        let (mut now_s, mut over_since_s) = (0, None);
         loop {
             sleep(SECOND).await;
+            now_s += 1;
             if replica.silent_s.fetch_add(1, Relaxed) >= TIMEOUT_S {
                 return "timed out";
             }
             let Some(backlog) = backlog else { continue };
-            let limit = buffer_limit(shared);
-            backlog.set_max_bytes(limit.max_bytes());
-            if limit.count_second(backlog.bytes(), &mut over_s) {
+            let limit = shared.live.output_limits().replica;
+            backlog.set_max_bytes(max_backlog_bytes(shared));
+            if limit.is_exceeded(backlog.bytes() as u64, now_s, &mut over_since_s) {
                 return TOO_SLOW;
             }
             if check_source(member).is_err() {
@@ -126,25 +99,5 @@ pub async fn keep_alive(member: Member, shared: Arc<Shared>) {
             () = stopped(&mut stopping) => return,
             () = sleep(10 * SECOND) => member.store().archiver().ping_replicas(),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_soft_limit_counts_consecutive_seconds() {
-        let mut limit = BufferLimit {
-            hard_bytes: 0,
-            soft_bytes: 10,
-            soft_seconds: 2,
-        };
-        let mut over_s = 0;
-        let violated = [11, 11, 10, 11, 11, 11].map(|bytes| limit.count_second(bytes, &mut over_s));
-        assert_eq!(violated, [false, false, false, false, false, true]);
-        limit.soft_bytes = 0;
-        assert!(!limit.count_second(11, &mut over_s));
-        assert_eq!(limit.max_bytes(), usize::MAX);
     }
 }

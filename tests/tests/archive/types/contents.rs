@@ -66,10 +66,36 @@ fn value(client: &mut Client, of: &str, key: &str) -> io::Result<Vec<String>> {
         "string" => ask(client, &format!("GET {key}")),
         "list" => ask(client, &format!("LRANGE {key} 0 -1")),
         "set" => Ok(sorted(&ask(client, &format!("SMEMBERS {key}"))?, 1)),
-        "hash" => Ok(sorted(&ask(client, &format!("HGETALL {key}"))?, 2)),
+        "hash" => hash(client, key),
         "zset" => ask(client, &format!("ZRANGE {key} 0 -1 WITHSCORES")),
         _ => stream(client, key),
     }
+}
+
+fn hash(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
+    let mut lines = sorted(&ask(client, &format!("HGETALL {key}"))?, 2);
+    let Reply::Array(fields) = client.call(&["HKEYS", key])? else {
+        panic!("{key} has no fields")
+    };
+    let count = fields.len().to_string();
+    let mut words = Vec::from(["HPEXPIRETIME", key, "FIELDS", &count].map(str::as_bytes));
+    words.extend(fields.iter().map(|field| match field {
+        Reply::Bulk(name) => &name[..],
+        other => panic!("{other:?}"),
+    }));
+    // Redis 7.0 does not know the command.
+    if let Reply::Array(deadlines) = client.call(&words)? {
+        let expiring = fields
+            .iter()
+            .zip(deadlines)
+            .filter(|(_, deadline)| *deadline != Reply::Integer(-1));
+        lines
+            .extend(expiring.map(|(field, deadline)| {
+                format!("{} expires at {}", show(field), show(&deadline))
+            }));
+    }
+    lines.sort();
+    Ok(lines)
 }
 
 /// Leaves out idle times, and pending entries that were deleted: no command of Redis makes those.

@@ -156,6 +156,7 @@ impl Move {
             let action = scope.spawn(action);
             while !action.is_finished() {
                 write(&mut client, &mut random, 20)?;
+                workload::write_newer(&mut client, &mut random, 5)?;
                 // Nothing else touches these, so nothing hides a write that is lost or repeated.
                 client.pipeline(&[vec!["RPUSH", "pushes", "one"], vec!["INCR", "count"]])?;
                 pace(began);

@@ -35,6 +35,19 @@ const WRITES: &[&str] = &[
     "XADD $stream 7-* a 1;XADD $stream 7-* a 2;XDEL $stream 7-0;XACK $stream readers 7-1",
 ];
 
+/// Commands that came after Redis 7.0. Each server rejects those that only the other has.
+#[rustfmt::skip]
+const NEWER: &[&str] = &[
+    "HSETEX $hash EX 900 FIELDS 2 $n $n $e $e", "HSETEX $hash FXX KEEPTTL FIELDS 1 $n $n", "HGETDEL $hash FIELDS 1 $n",
+    "HEXPIRE $hash 90000 FIELDS 2 $n $n", "HEXPIRE $hash 1000 LT FIELDS 2 $n $n", "HPERSIST $hash FIELDS 1 $n",
+    "HGETEX $hash EX 800 FIELDS 1 $n", "HEXPIRE $hash 0 FIELDS 1 $n", "HINCRBY $hash $n 1", "HINCRBYFLOAT $hash $n 1",
+    "MULTI;HSETEX brief PX 5 FIELDS 1 f 1;HINCRBY brief f $n;HEXPIRE brief 900 FIELDS 1 f;EXEC",
+    "SET $string $e IFEQ $n", "SET $string $n IFNE $n EX 900", "DELEX $string IFEQ $n", "DELIFEQ $string $n",
+    "MSETEX 2 $string $n $string $e EX 900", "BITOP ONE $string $string $string",
+    "XADD $stream DELREF MAXLEN 9 * a $n", "XACKDEL $stream readers IDS 1 7-1", "XDELEX $stream ACKED IDS 1 7-2",
+    "XREADGROUP GROUP readers $n COUNT 1 CLAIM 0 STREAMS $stream >",
+];
+
 /// These undo much, so they are rare. Trilith refuses SWAPDB.
 const RARE: &[&str] = &[
     "SELECT 1;FLUSHDB",
@@ -71,9 +84,39 @@ fn element(random: &mut Random) -> Vec<u8> {
 
 /// Sends so many random writes, of which many are refused, and ends in database 0.
 pub fn write(client: &mut Client, random: &mut Random, count: usize) -> io::Result<()> {
+    write_from(WRITES, RARE, client, random, count)
+}
+
+/// The same with newer commands, whose results Redis 7.0 cannot load.
+pub fn write_newer(client: &mut Client, random: &mut Random, count: usize) -> io::Result<()> {
+    write_from(NEWER, NEWER, client, random, count)
+}
+
+/// After [`write_large`]: field TTLs in a large hash, and a value whose encoding has changed since Redis 7.0.
+pub fn write_large_newer(client: &mut Client) -> io::Result<()> {
+    write_newer(client, &mut Random::new(3), 300)?;
+    let expire = String::from_iter(
+        (0..900).map(|n| format!("; HEXPIRE large:HSET {} FIELDS 1 {n}", 3000 + n)),
+    );
+    super::send(
+        client,
+        &format!(
+            "SELECT 7{expire}; XADD boundary 1-1 f {}; SELECT 0",
+            "x".repeat(16_378)
+        ),
+    )
+}
+
+fn write_from(
+    usual: &[&str],
+    rare: &[&str],
+    client: &mut Client,
+    random: &mut Random,
+    count: usize,
+) -> io::Result<()> {
     let mut commands = Vec::new();
     for _ in 0..count {
-        let templates = if random.below(150) == 0 { RARE } else { WRITES };
+        let templates = if random.below(150) == 0 { rare } else { usual };
         for template in templates[random.index(templates.len())].split(';') {
             commands.push(
                 template

@@ -1,6 +1,7 @@
 //! Encodes an RDB file, piece by piece.
 
-use super::{MAGIC, Sizes, VERSIONS_WRITTEN, length, opcode};
+use super::version::VALKEY_MAGIC;
+use super::{MAGIC, Sizes, VALKEY_9_VERSION, VERSIONS_WRITTEN, length, opcode};
 use crate::archive::crc64;
 use crate::archive::lzf::Compressor;
 use trilith_store::{Error, ErrorKind, Result};
@@ -15,6 +16,8 @@ pub(crate) mod value_type {
     pub(crate) const STREAM: u8 = 19;
     /// A hash whose fields have deadlines. Redis reads it from 7.4 on, whatever version the file states.
     pub(crate) const EXPIRING_HASH: u8 = 24;
+    /// The same in Valkey 9.
+    pub(crate) const VALKEY_EXPIRING_HASH: u8 = 22;
 }
 
 /// Shorter strings are not compressed.
@@ -33,8 +36,8 @@ const SCRATCH_BYTES: usize = 1 << 20;
 /// How a file is written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EncodeOptions {
-    /// The version in the file's header, 9 to 11. The content is the same in all three; a reader refuses versions above
-    /// its own. Redis 5 and 6 read up to 9, Redis 7.0 up to 10, Redis 7.2 up to 11. The default is 9.
+    /// One of [`VERSIONS_WRITTEN`]; the default is 9. A reader refuses versions above its own: Redis 5 and 6 read up to 9, Redis
+    /// 7.0 up to 10, Redis 7.2 up to 11. These three have the same content.
     pub version: u16,
     /// Whether strings of more than 20 bytes are compressed where that saves bytes. The default is yes.
     pub compress: bool,
@@ -43,7 +46,7 @@ pub struct EncodeOptions {
 impl Default for EncodeOptions {
     fn default() -> Self {
         Self {
-            version: *VERSIONS_WRITTEN.start(),
+            version: VERSIONS_WRITTEN[0],
             compress: true,
         }
     }
@@ -77,9 +80,8 @@ impl Encoder {
     pub fn new(options: EncodeOptions) -> Result<Self> {
         let EncodeOptions { version, compress } = options;
         if !VERSIONS_WRITTEN.contains(&version) {
-            let (from, to) = VERSIONS_WRITTEN.into_inner();
             let detail = format!(
-                "cannot write RDB version {version}; supported versions are {from} to {to}"
+                "cannot write RDB version {version}; supported versions are {VERSIONS_WRITTEN:?}"
             );
             return Err(Error::new(
                 ErrorKind::Invalid,
@@ -98,8 +100,12 @@ impl Encoder {
     /// they do not know. `sizes` may be estimated.
     pub fn header(&mut self, out: &mut Vec<u8>, aux: &[(&str, &[u8])], sizes: Sizes) {
         let begin = out.len();
-        out.extend_from_slice(MAGIC);
-        out.extend_from_slice(format!("{:04}", self.version).as_bytes());
+        let (magic, digits) = match self.version {
+            VALKEY_9_VERSION => (VALKEY_MAGIC, 3),
+            _ => (&MAGIC[..], 4),
+        };
+        out.extend_from_slice(magic);
+        out.extend_from_slice(format!("{:0digits$}", self.version).as_bytes());
         for (name, value) in aux {
             out.push(opcode::AUX);
             self.strings.put(out, name.as_bytes());

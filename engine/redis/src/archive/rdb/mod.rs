@@ -1,4 +1,4 @@
-//! RDB, Redis's snapshot file: written as version 9 to 11, read from version 1 to 17, and as Valkey 9 writes it.
+//! RDB, Redis's snapshot file: written as version 9 to 12, read from version 1 to 17, and both in Valkey 9's dialect.
 //!
 //! A file to be read may hold anything that Redis wrote: strings are returned whole, collections in [pieces](Piece),
 //! and values of other types are named and skipped ([`Item::Unsupported`]). docs/internals/archive.md shows how a file
@@ -71,7 +71,11 @@ pub struct Sizes {
 }
 
 /// The versions that are written.
-const VERSIONS_WRITTEN: std::ops::RangeInclusive<u16> = 9..=11;
+pub const VERSIONS_WRITTEN: [u16; 5] = [9, 10, 11, REDIS_8_VERSION, VALKEY_9_VERSION];
+/// The version that is written for Redis 8.
+pub const REDIS_8_VERSION: u16 = 12;
+/// The version that is written for Valkey 9.
+pub const VALKEY_9_VERSION: u16 = 80;
 /// From this version on a checksum stands at the end.
 const VERSION_CHECKED: u16 = 5;
 

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 use super::{HEADER_BYTES, MAGIC};
 
 /// The beginning of a Valkey file from version 80 on, before three digits.
-const VALKEY_MAGIC: &[u8] = b"VALKEY";
+pub(super) const VALKEY_MAGIC: &[u8] = b"VALKEY";
 /// The versions with Redis's magic that are read; Valkey before 9 writes version 11 of them.
 const REDIS_VERSIONS: RangeInclusive<u16> = 1..=17;
 /// The versions with Valkey's magic that are read. Versions in between belong to neither.

@@ -37,6 +37,7 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
     /// Starts to encode the file. Readers with the same arguments return the same bytes.
     pub fn reader(
         &self,
+        version: u16,
         with_keys: bool,
         with_libraries: bool,
     ) -> Result<SnapshotReader<'_, S, R>> {
@@ -51,14 +52,18 @@ impl<S: Storage, R: Runtime> ReplicaSnapshot<S, R> {
         } else {
             Sizes::default()
         };
-        let (mut encoder, mut head) = (Encoder::new(EncodeOptions::default())?, Vec::new());
+        let options = EncodeOptions {
+            version,
+            ..EncodeOptions::default()
+        };
+        let (mut encoder, mut head) = (Encoder::new(options)?, Vec::new());
         encoder.header(&mut head, &aux, sizes);
         if with_libraries {
             encoder.items(&mut head, &library_items(&self.libraries));
         }
         let walk = KeyWalk::new(self.start.pin.clone(), Range::all());
         // Expired keys are included: a replica keeps them until the stream deletes them.
-        let items = RdbItems::new(self.archiver.db.upgrade()?, walk, 0);
+        let items = RdbItems::new(self.archiver.db.upgrade()?, walk, 0).with_options(options);
         Ok(SnapshotReader {
             snapshot: self,
             head,

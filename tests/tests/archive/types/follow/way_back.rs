@@ -15,6 +15,7 @@ fn round_trip(oracle: Oracle, mode: &str) -> io::Result<()> {
     let fallback = Oracle::Redis.start(root.path(), PLAIN)?;
     let moving = Move::from_oracle(oracle, server.address())?;
     fill(&mut moving.redis.connect()?)?;
+    workload::write_large_newer(&mut moving.redis.connect()?)?;
     moving.under_load(&[], || {
         let mut follower = moving.follow("following")?;
         replicate(&fallback, server.address())?;
@@ -24,9 +25,15 @@ fn round_trip(oracle: Oracle, mode: &str) -> io::Result<()> {
     let mut client = server.connect()?;
     assert_replicated(&fallback, &mut client)?;
     moving.assert_moved(contents(&mut fallback.connect()?)?)?;
+    workload::write_newer(&mut client, &mut Random::new(9), 300)?;
     write(&mut client, &mut Random::new(9), 1000)?;
     assert_replicated(&fallback, &mut client)?;
-    await_info(&mut client, "sync_full", "1")
+    await_info(&mut client, "sync_full", "1")?;
+    // Valkey needs a snapshot in its own dialect.
+    let home = oracle.start(&folder(root.path(), "home")?, PLAIN)?;
+    replicate(&home, server.address())?;
+    workload::write_newer(&mut client, &mut Random::new(10), 300)?;
+    assert_replicated(&home, &mut client)
 }
 
 #[test]

@@ -188,10 +188,16 @@ fn a_replica_that_stalls_in_its_snapshot_is_dropped_while_writes_continue() -> i
         .arguments(["--appendonly", "no"])
         .start(root.path())?;
     let mut client = server.connect()?;
+    client.call(&[
+        "CONFIG",
+        "SET",
+        "client-output-buffer-limit",
+        "replica 8mb 0 0",
+    ])?;
     // More than the sockets hold.
     write_mib(&mut client, "RPUSH", "list", 16)?;
     let (mut listener, bytes) = Listener::request(server.address(), "PING")?;
-    write_mib(&mut client, "SET", "string", 257)?;
+    write_mib(&mut client, "SET", "string", 9)?;
     await_info(
         &mut client,
         "client_output_buffer_limit_disconnections",

@@ -18,7 +18,7 @@ fn sample() -> Vec<u8> {
 
 #[test]
 fn a_version_that_is_not_written_is_refused() {
-    for version in [0, 8, 12, u16::MAX] {
+    for version in [0, 8, 13, u16::MAX] {
         let options = EncodeOptions {
             version,
             compress: true,

@@ -116,7 +116,7 @@ fn a_file_that_is_given_up_leaves_nothing() {
 fn a_version_that_is_not_written_touches_nothing() {
     let storage = FaultyStorage::new();
     let options = EncodeOptions {
-        version: 12,
+        version: 13,
         compress: true,
     };
     let writer = Writer::create(storage.clone(), "dump.rdb", options, &[], Sizes::default());
