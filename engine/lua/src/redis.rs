@@ -1,5 +1,6 @@
 //! The `redis` table.
 
+use trilith_redis::command::table::find;
 use trilith_redis::command::{Protocol, Reply};
 use trilith_redis::double;
 use trilith_redis::resp::REDIS_VERSION;
@@ -49,9 +50,9 @@ fn read_words(stack: &Stack<'_>, session: &mut Session) -> Result<(), Exit> {
         let word = match stack.kind(at) {
             Kind::String => stack.bytes(at).unwrap_or_default(),
             Kind::Number => {
-                // Lua's own conversion keeps only 14 digits.
+                // Lua's own conversion keeps only 14 digits. Adding zero turns -0 into the integer 0.
                 digits.clear();
-                double::format(&mut digits, stack.number(at).unwrap_or_default());
+                double::format(&mut digits, stack.number(at).unwrap_or_default() + 0.0);
                 &digits
             }
             _ => {
@@ -110,6 +111,12 @@ fn acl_check_cmd(stack: &Stack<'_>) -> Result<i32, Exit> {
     let read = read_words(stack, session);
     let words = std::mem::take(&mut session.words);
     read?;
+    if find(&words[0]).is_some_and(|spec| !spec.accepts(words.len())) {
+        return Err(raise(
+            stack,
+            "Wrong number of args for redis.acl_check_cmd()",
+        ));
+    }
     let may = stack
         .shared
         .with_host(|host| host.may_call(&words))
@@ -155,7 +162,7 @@ fn log(stack: &Stack<'_>) -> Result<i32, Exit> {
         }
         None => return Err(raise(stack, "First argument must be a number (log level).")),
         Some(level @ 0..=3) => level as u8,
-        Some(_) => return Err(raise(stack, "Invalid debug level.")),
+        Some(_) => return Err(raise(stack, "Invalid log level.")),
     };
     let parts: Vec<_> = (2..=stack.top()).filter_map(|at| stack.bytes(at)).collect();
     stack
@@ -185,7 +192,7 @@ fn setresp(stack: &Stack<'_>) -> Result<i32, Exit> {
 /// Checks its argument and does nothing else: all replicas have to hold the same data.
 fn set_repl(stack: &Stack<'_>) -> Result<i32, Exit> {
     match stack.number(1).unwrap_or_default() as i64 {
-        _ if stack.top() != 1 => Err(raise(stack, "redis.set_repl() requires two arguments.")),
+        _ if stack.top() != 1 => Err(raise(stack, "redis.set_repl() requires one argument.")),
         0..=3 => Ok(0),
         _ => Err(raise(
             stack,

@@ -223,6 +223,12 @@ impl Stack<'_> {
         api!(self.lua_getmetatable(at)) != 0
     }
 
+    /// Pops a table, and makes it the metatable of the table below it.
+    pub(super) fn set_metatable(&self) {
+        let [table, _] = [-2, -1].map(|at| self.table(at));
+        api!(self.lua_setmetatable(table));
+    }
+
     /// The absolute index of a table. Raw access does not check the type itself.
     fn table(&self, at: i32) -> i32 {
         assert!(self.kind(at) == Kind::Table, "not a table");

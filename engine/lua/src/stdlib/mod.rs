@@ -4,6 +4,7 @@
 //! 5.1.5. Many replacements only check their arguments and go on in the original.
 
 mod base;
+mod clock;
 mod pattern;
 mod random;
 mod strings;
@@ -41,6 +42,7 @@ pub(super) fn install(stack: &Stack<'_>) -> Result<(), Exit> {
     )?;
     stack.push_table(0, 0);
     stack.define(&[
+        ("clock", clock::clock),
         ("next_match", strings::next_match),
         ("note_failure", vm::note_failure),
         ("register_function", library::register_function),

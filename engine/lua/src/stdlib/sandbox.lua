@@ -109,6 +109,9 @@ for _, name in next, {
 } do
   globals[name] = type(_G[name]) == 'table' and read_only(_G[name]) or _G[name]
 end
+globals.os = read_only({ clock = native.clock })
+globals.server = globals.redis -- Valkey's name
+loading = read_only(setmetatable(loading, strict))
 getmetatable('').__metatable = read_only({ __index = globals.string })
 
 local view, metatable = read_only(globals, (read_only({ __index = read_only(globals) })))
@@ -116,5 +119,5 @@ globals._G = view
 setfenv(0, view)
 
 -- In the order of `Kept` in vm.rs.
-return globals, setmetatable({ redis = read_only(setmetatable(loading, strict)) }, strict), metatable, contents, {}, {},
+return globals, setmetatable({ redis = loading, server = loading }, strict), metatable, contents, {}, {},
   native.note_failure, function(items, key) return items[key] end, comparison, matches

@@ -13,7 +13,9 @@ fn results_become_replies() {
         return {verbatim_string = {format = 'md', string = 'x'}} => =5 md :x
         return setmetatable({}, {__index = error}) => *0
         return {redis.error_reply('x'), redis.error_reply('-A b\r\n'), redis.status_reply('s')} => -ERR x -A b +s
-        return redis.call('echo', 0.1, 2^53, '') => $19 0.10000000000000001 $16 9007199254740992 $0
+        return redis.call('echo', 19.99, 1e17, '') => $5 19.99 $18 100000000000000000 $0
+        local start = os.clock() repeat until os.clock() > start return server.call('ok') => +OK
+        local names = {} for name in pairs(os) do names[#names + 1] = name end return names => *1 $5 clock
         local t = {} for i = 1, 7999 do t[i] = i end return #redis.call('echo', unpack(t)) => :7999
         return {redis.acl_check_cmd('ok'), redis.acl_check_cmd('map'), redis.REDIS_VERSION_NUM} => :1 _ :458767
         return redis.sha1hex('') => da39a3ee5e6b4b0d3255bfef95601890afd80709
@@ -69,6 +71,8 @@ fn no_script_can_change_what_the_next_one_sees() {
         "
         a = 1 => user_script:1: Attempt to modify a readonly table
         redis.call = nil => readonly
+        server.call = nil => readonly
+        os.clock = nil => readonly
         rawset(_G, 'a', 1) => readonly
         rawget(_G, 'cjson').encode = nil => readonly
         setmetatable(string, nil) => readonly
@@ -80,7 +84,7 @@ fn no_script_can_change_what_the_next_one_sees() {
         coroutine.wrap(function() loadstring('a = 1')() end)() => readonly
         local _, t = pairs(redis) assert(t.call) t.call = nil return redis.call('ok') => +OK",
     );
-    for name in "os io debug require dofile loadfile print getfenv setfenv newproxy".split(' ') {
+    for name in "io debug require dofile loadfile print getfenv setfenv newproxy".split(' ') {
         assert!(
             eval(&format!("return {name}")).contains("nonexistent"),
             "{name}"
@@ -95,7 +99,7 @@ fn load(code: &str) -> Result<Library, Reply> {
 #[test]
 fn a_library_runs_on_any_thread() {
     let code = "redis.register_function('one', function(keys, args) return redis.call('echo', keys[1], #args) end)
-        redis.register_function{function_name = 'two', callback = function() return ARGV end, flags = {'no-writes'}}";
+        server.register_function{function_name = 'two', callback = function() return ARGV end, flags = {'no-writes'}}";
     let library = load(code).unwrap();
     assert_eq!(library.name(), "lib");
     assert!(library.functions()[1].flags.names().eq(["no-writes"]));

@@ -58,12 +58,6 @@ impl Host for ScriptHost<'_, '_, '_> {
             Ok(Parsed::Store(command)) if command.is_write() && self.invocation.is_read_only => {
                 Ok(READ_ONLY)
             }
-            Ok(Parsed::Store(command)) if command.may_block() && spec.name.starts_with("xread") => {
-                Ok(failed(format!(
-                    "{} command is not allowed with BLOCK option from scripts",
-                    spec.name
-                )))
-            }
             Ok(Parsed::Store(command)) => self.run(command),
             Ok(Parsed::Session(session)) => self.answer(session, words),
             Err(reply) => Ok(reply),
@@ -107,19 +101,21 @@ impl ScriptHost<'_, '_, '_> {
         if flags.contains(&Flag::NoScript) {
             return Err(NOT_ALLOWED);
         }
-        if let Some(Refusal::Denied { reason, object, .. }) = self.denial(spec, words) {
+        if let Some(Refusal::Denied {
+            reason,
+            object,
+            reply,
+        }) = self.denial(spec, words)
+        {
             self.note(Effect::Denial {
                 reason: reason.into(),
                 object,
             });
-            let what = match reason {
-                "key" => "access at least one of the keys mentioned in the command arguments",
-                "channel" => "publish to the channel mentioned in the command",
-                _ => "run this command or subcommand",
+            let Reply::Error(why) = &reply else {
+                return Err(reply);
             };
-            return Err(failed(format!(
-                "The user executing the script can't {what}"
-            )));
+            let why = why.split_once(' ').map_or(&**why, |(_code, text)| text);
+            return Err(failed(format!("ACL failure in script: {why}")));
         }
         let writes = || {
             flags.contains(&Flag::Write) || matches!(spec.name, "publish" | "spublish" | "pfcount")

@@ -1,7 +1,8 @@
 //! JSON to Lua values.
 
 use super::tokens::{Token, Tokens, unescape};
-use super::{DEPTH_MAX, ON, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, ON, Settings};
+use crate::convert::wrap;
 use crate::libs::{SLOTS, VALUE_WORK};
 use crate::stack::{Exit, Stack};
 
@@ -15,6 +16,7 @@ pub(super) fn decode(stack: &Stack<'_>, settings: Settings) -> Result<(), Exit> 
         stack,
         tokens: Tokens::new(text, settings.decodes_invalid_numbers == ON),
         depth_max: settings.decode_depth_max.min(DEPTH_MAX),
+        marks_arrays: settings.marks_arrays == ON,
     };
     let first = decoder.tokens.read();
     decoder.value(&first, 1)?;
@@ -28,6 +30,7 @@ struct Decoder<'a> {
     stack: &'a Stack<'a>,
     tokens: Tokens<'a>,
     depth_max: u32,
+    marks_arrays: bool,
 }
 
 impl<'a> Decoder<'a> {
@@ -61,6 +64,11 @@ impl<'a> Decoder<'a> {
     fn array(&mut self, depth: u32) -> Result<(), Exit> {
         self.stack.reserve(SLOTS)?;
         self.stack.push_table(0, 0);
+        if self.marks_arrays {
+            self.stack.push_bool(true);
+            wrap(self.stack, ARRAY_MARK);
+            self.stack.set_metatable();
+        }
         let mut len = 0;
         while let Some(token) = self.next_element(len == 0, b']', "comma or array end")? {
             len += 1;

@@ -3,7 +3,7 @@
 use trilith_redis::double;
 
 use super::tokens::ESCAPES;
-use super::{DEPTH_MAX, NULL, OFF, Settings};
+use super::{ARRAY_MARK, DEPTH_MAX, NULL, OFF, Settings};
 use crate::buffer::Buffer;
 use crate::libs::{SLOTS, integer, survey};
 use crate::stack::{Exit, Kind, Stack};
@@ -43,8 +43,18 @@ impl Encoder<'_> {
         }
     }
 
-    /// The length of a table that is written as an array. An empty one is an object.
+    /// The length of a table that is written as an array. An empty one is an object, unless it is marked.
     fn array_len(&self, table: i32) -> Result<Option<i32>, Exit> {
+        if self.stack.push_metatable(table) {
+            self.stack.get_field(-1, ARRAY_MARK);
+            let is_marked = self.stack.is_true(-1);
+            self.stack.pop(2);
+            if is_marked {
+                return Ok(Some(
+                    self.stack.length(table).try_into().unwrap_or(i32::MAX),
+                ));
+            }
+        }
         let (count, Some(len @ 1..)) = survey(self.stack, table)? else {
             return Ok(None);
         };
@@ -64,7 +74,7 @@ impl Encoder<'_> {
             self.value(self.stack.top(), depth + 1)?;
             self.stack.pop(1);
         }
-        self.out.put("]")
+        self.out.put(if len == 0 { "[]" } else { "]" })
     }
 
     fn object(&mut self, table: i32, depth: u32) -> Result<(), Exit> {

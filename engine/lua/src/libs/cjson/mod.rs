@@ -16,6 +16,9 @@ const OFF: u32 = 0;
 const ON: u32 = 1;
 const NULL: u32 = 2;
 
+/// The field of a metatable that makes its table an array, even if that is empty.
+const ARRAY_MARK: &str = "__is_cjson_array";
+
 #[derive(Clone, Copy)]
 pub struct Settings {
     /// Whether an array with too many holes becomes an object instead of an error.
@@ -29,6 +32,8 @@ pub struct Settings {
     keeps_buffer: u32,
     encodes_invalid_numbers: u32,
     decodes_invalid_numbers: u32,
+    /// Whether decoded arrays get the [`ARRAY_MARK`].
+    marks_arrays: u32,
 }
 
 const DEFAULTS: Settings = Settings {
@@ -41,6 +46,7 @@ const DEFAULTS: Settings = Settings {
     keeps_buffer: ON,
     encodes_invalid_numbers: OFF,
     decodes_invalid_numbers: ON,
+    marks_arrays: OFF,
 };
 
 impl Default for Settings {
@@ -70,7 +76,7 @@ type Parameter = (Domain, fn(&mut Settings) -> &mut u32);
 
 /// The arguments of all functions that set and return settings.
 #[rustfmt::skip]
-const PARAMETERS: [Parameter; 9] = [
+const PARAMETERS: [Parameter; 10] = [
     (SWITCH, |all| &mut all.converts_sparse),
     (NATURAL, |all| &mut all.sparse_ratio),
     (NATURAL, |all| &mut all.sparse_safe_len),
@@ -80,6 +86,7 @@ const PARAMETERS: [Parameter; 9] = [
     (SWITCH, |all| &mut all.keeps_buffer),
     (Domain::Switch { last: NULL }, |all| &mut all.encodes_invalid_numbers),
     (SWITCH, |all| &mut all.decodes_invalid_numbers),
+    (SWITCH, |all| &mut all.marks_arrays),
 ];
 
 #[rustfmt::skip]
@@ -94,6 +101,7 @@ const FUNCTIONS: &[(&str, Native)] = &[
     ("encode_keep_buffer", |stack| configure(stack, &PARAMETERS[6..7])),
     ("encode_invalid_numbers", |stack| configure(stack, &PARAMETERS[7..8])),
     ("decode_invalid_numbers", |stack| configure(stack, &PARAMETERS[8..9])),
+    ("decode_array_with_array_mt", |stack| configure(stack, &PARAMETERS[9..10])),
 ];
 
 pub fn push_library(stack: &Stack<'_>) {

@@ -16,6 +16,7 @@ use super::sorted_sets::members::map_scores;
 use super::sorted_sets::read_score;
 use super::{Reply, State, Stop};
 use crate::collection::SortedSet;
+use crate::double;
 use grid::{LATITUDE_MAX, LONGITUDE_MAX};
 pub(super) use search::{read_search, search};
 use sphere::Point;
@@ -47,11 +48,8 @@ fn distance_reply(distance: f64) -> Reply {
 
 fn position_reply(score: f64) -> Reply {
     let point = grid::point(score);
-    let coordinates = [point.longitude, point.latitude].map(|degrees| {
-        let mut text = format!("{degrees:.17}");
-        text.truncate(text.trim_end_matches('0').trim_end_matches('.').len());
-        Reply::Double(text.into())
-    });
+    let coordinates =
+        [point.longitude, point.latitude].map(|degrees| Reply::Double(double::text(degrees)));
     Reply::Array(coordinates.into())
 }
 

@@ -12,7 +12,7 @@ fn positions_are_scores() {
         ("ZSCORE g paris", "$3663832779122514"),
         (
             "GEOPOS g paris none",
-            "[[$2.35219806432723999 $48.8565995303492997] $-1]",
+            "[[$2.35219806432724 $48.8565995303493] $-1]",
         ),
         ("GEOHASH g paris none", "[$u09tvw0f640 $-1]"),
         ("GEODIST g paris vienna mi", "$642.3652"),
@@ -24,7 +24,7 @@ fn positions_are_scores() {
         ),
         ("GEOADD g NX XX 0 0 a", "-ERR syntax error"),
         ("GEOADD g 180 85.05112878 corner", ":1 | z zadd g"),
-        ("GEOPOS g corner", "[[$180 $85.0511287799999991]]"),
+        ("GEOPOS g corner", "[[$180 $85.05112878]]"),
     ]);
 }
 

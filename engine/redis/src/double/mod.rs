@@ -1,13 +1,14 @@
-//! Doubles as Redis reads and writes them: C's `strtod` and `%.17g`, without the platform's C library.
+//! Doubles as Redis reads and writes them, without the platform's C library.
 //!
 //! No parser here returns NaN.
 
+mod grisu;
+
 use bytes::Bytes;
 
-/// The significant digits that are written: enough for every double to read back exactly.
-const DIGITS: u8 = 17;
-/// Whole numbers below this are written without an exponent.
-const WHOLE_MAX: f64 = 1e17;
+const MAX_TEXT_BYTES: usize = 25;
+/// Whole numbers up to this are written with all their digits.
+const WHOLE_MAX: f64 = (1u64 << 62) as f64;
 /// The exponent of the lowest bit of the smallest doubles.
 const EXPONENT_MIN: i64 = -1074;
 
@@ -23,7 +24,8 @@ pub fn parse_lenient(text: &[u8]) -> Option<f64> {
     read_c_string(text).map(|(number, _)| number)
 }
 
-/// A number that SORT compares: as [`parse_lenient`], but it has to be in the range of normal doubles.
+/// A number that SORT compares in entries from before semantics 4: as [`parse_lenient`], but it has to be in the range of
+/// normal doubles.
 pub fn parse_sort_key(text: &[u8]) -> Option<f64> {
     let (number, is_rounded) = read_c_string(text)?;
     (!is_rounded || number.is_normal()).then_some(number)
@@ -118,21 +120,54 @@ pub fn text(number: f64) -> Bytes {
     if let Some(whole) = whole(number) {
         return Bytes::copy_from_slice(itoa::Buffer::new().format(whole).as_bytes());
     }
-    with_digits(number, DIGITS).into()
+    let mut text = Vec::with_capacity(MAX_TEXT_BYTES);
+    format(&mut text, number);
+    text.into()
 }
 
-/// Appends a number with up to 17 significant digits, or `inf` or `-inf`.
+/// Appends a number with as few digits as it needs to read back exactly.
 pub fn format(out: &mut Vec<u8>, number: f64) {
     match whole(number) {
         Some(whole) => out.extend_from_slice(itoa::Buffer::new().format(whole).as_bytes()),
-        None => out.extend_from_slice(with_digits(number, DIGITS).as_bytes()),
+        None if number.is_nan() => out.extend_from_slice(b"nan"),
+        None => {
+            out.extend(number.is_sign_negative().then_some(b'-'));
+            match number.abs() {
+                0.0 => out.push(b'0'),
+                f64::INFINITY => out.extend_from_slice(b"inf"),
+                size => format_decimal(out, grisu::decimal(size)),
+            }
+        }
+    }
+}
+
+/// Appends `digits` times ten to the `power`, with an exponent where Redis writes one.
+fn format_decimal(out: &mut Vec<u8>, (digits, power): (u64, i32)) {
+    let start = out.len();
+    out.extend_from_slice(itoa::Buffer::new().format(digits).as_bytes());
+    let len = out.len() - start;
+    let (exponent, places) = (power + len as i32 - 1, power.unsigned_abs() as usize);
+    if (0..8).contains(&power) {
+        out.resize(out.len() + places, b'0');
+    } else if (-6..0).contains(&power) || exponent.abs() < 4 {
+        out.splice(
+            start..start,
+            std::iter::repeat_n(b'0', (places + 1).saturating_sub(len)),
+        );
+        out.insert(out.len() - places, b'.');
+    } else {
+        if len > 1 {
+            out.insert(start + 1, b'.');
+        }
+        out.extend_from_slice(if exponent < 0 { b"e" } else { b"e+" });
+        out.extend_from_slice(itoa::Buffer::new().format(exponent).as_bytes());
     }
 }
 
 /// The integer that has the same text. Negative zero has none.
 fn whole(number: f64) -> Option<i64> {
     let whole = number as i64;
-    (number.abs() < WHOLE_MAX && (whole as f64).to_bits() == number.to_bits()).then_some(whole)
+    (number.abs() <= WHOLE_MAX && (whole as f64).to_bits() == number.to_bits()).then_some(whole)
 }
 
 /// A number rounded to so many significant digits, as C's `%g` writes it.
@@ -189,7 +224,16 @@ mod tests {
             (f64::MAX, "1.7976931348623157e+308"),
             (f64::NEG_INFINITY, "-inf"),
         ] {
-            assert_eq!(text(number), expected);
+            assert_eq!(with_digits(number, 17), expected);
+        }
+    }
+
+    #[test]
+    fn numbers_are_written_as_redis_writes_them() {
+        let texts = "0 -0 -inf 19.99 -0.1 100000000000000000 4611686018427387904 9223372036854776000 1e+19
+            99999999999999990000000 0.000001 1e-7 0.00123456789 1.23456789e-4 1.23456123456789e+5 5e-324";
+        for expected in texts.split_whitespace() {
+            assert_eq!(text(expected.parse().unwrap()), expected);
         }
     }
 
