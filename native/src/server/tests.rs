@@ -112,7 +112,7 @@ async fn replies_keep_the_order_of_their_commands() {
     .await;
     expect(
         &mut client,
-        "$-1\r\n+PONG\r\n+OK\r\n$1\r\n1\r\n-ERR unknown command 'NOPE', with args beginning with: \r\n\
+        "$-1\r\n+PONG\r\n+OK\r\n$1\r\n1\r\n-ERR unknown command 'NOPE'\r\n\
          $2\r\nhi\r\n:2\r\n$1\r\n2\r\n+OK\r\n-ERR DB index is out of range\r\n\
          -ERR wrong number of arguments for 'get' command\r\n",
     )

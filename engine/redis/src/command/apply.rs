@@ -2,7 +2,7 @@
 
 use super::keyspace::internal_key;
 use super::state::Stop;
-use super::{Command, Reply, State, dump, expiry, keys, moving, strings, transaction};
+use super::{Command, Reply, State, compare, dump, expiry, keys, moving, strings, transaction};
 use trilith_store::halt::Halt;
 
 /// Runs `command` and returns its reply. An error of the command itself is a reply, the same on every replica. A
@@ -45,6 +45,7 @@ fn run(command: &Command, state: &mut State<'_>) -> Result<Reply, Stop> {
         Command::Call(call) => call.run(state),
         Command::Get(key) => strings::get(key, state),
         Command::Set(set) => strings::set(set, state),
+        Command::SetIf(command) => compare::set_if(command, state),
         Command::GetEx { key, expiry } => strings::getex(key, *expiry, state),
         Command::IncrBy { key, by } => strings::incr_by(key, *by, state),
         Command::MGet(keys) => strings::mget(keys, state),

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use trilith_store::halt::Halt;
 
-use super::args::Args;
+use super::args::{Args, is};
 use super::elements::HANDLE_BYTES;
 use super::state::{Computed, Stop};
 use super::strings::length;
@@ -22,6 +22,14 @@ pub(super) enum BitOperation {
     Xor,
     /// NOT: set if the only one is not.
     Not,
+    /// DIFF: set in the first and in none of the others.
+    OnlyFirst,
+    /// DIFF1: set in any of the others but not in the first.
+    OnlyOthers,
+    /// ANDOR: set in the first and in any of the others.
+    FirstAndOther,
+    /// ONE: set in exactly one.
+    One,
 }
 
 impl BitOperation {
@@ -32,49 +40,66 @@ impl BitOperation {
             Self::Or => "OR",
             Self::Xor => "XOR",
             Self::Not => "NOT",
+            Self::OnlyFirst => "DIFF",
+            Self::OnlyOthers => "DIFF1",
+            Self::FirstAndOther => "ANDOR",
+            Self::One => "ONE",
         }
     }
 
-    fn combine(self, result: &mut [u8], value: &[u8]) {
-        let pairs = result.iter_mut().zip(value);
-        match self {
-            Self::And => pairs.for_each(|(byte, other)| *byte &= other),
-            Self::Or => pairs.for_each(|(byte, other)| *byte |= other),
-            Self::Xor | Self::Not => pairs.for_each(|(byte, other)| *byte ^= other),
-        }
+    fn named(word: &[u8]) -> Option<Self> {
+        use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
+        [And, Or, Xor, Not, OnlyFirst, OnlyOthers, FirstAndOther, One]
+            .into_iter()
+            .find(|operation| is(word, operation.name()))
+    }
+
+    /// Whether it combines the first value with the union of the others.
+    fn distinguishes_first(self) -> bool {
+        matches!(
+            self,
+            Self::OnlyFirst | Self::OnlyOthers | Self::FirstAndOther
+        )
     }
 
     /// `keys` without the repetitions that do not change the result.
     fn sources(self, keys: &[Bytes]) -> Vec<Bytes> {
-        let mut keys = keys.to_vec();
+        let (first, others) = keys.split_at(self.distinguishes_first().into());
+        let mut keys = others.to_vec();
         keys.sort_unstable();
         let needed = |count: usize| match self {
             // A pair cancels out, but still counts for the length.
             Self::Xor => 2 - count % 2,
+            Self::One => count.min(2),
             _ => 1,
         };
         let runs = keys.chunk_by(|a, b| a == b);
-        runs.flat_map(|run| &run[..needed(run.len())])
-            .cloned()
-            .collect()
+        let others = runs.flat_map(|run| &run[..needed(run.len())]);
+        first.iter().chain(others).cloned().collect()
     }
 }
 
 /// Reads the operation; then the key for the result, and the keys of the values.
 pub(super) fn read_bitop(args: &mut Args<'_>) -> Result<(BitOperation, Vec<Bytes>), Reply> {
-    use BitOperation::{And, Not, Or, Xor};
-    let name = args.take();
-    let operation = [And, Or, Xor, Not]
-        .into_iter()
-        .find(|operation| name.eq_ignore_ascii_case(operation.name().as_bytes()))
-        .ok_or(Reply::SYNTAX)?;
+    let operation = BitOperation::named(args.word()).ok_or(Reply::SYNTAX)?;
     let keys = args.rest();
-    if operation == Not && keys.len() != 2 {
+    if operation == BitOperation::Not && keys.len() != 2 {
         return Err(Reply::error(
             "ERR BITOP NOT must be called with a single source key.",
         ));
     }
+    if operation.distinguishes_first() && keys.len() < 3 {
+        let name = operation.name();
+        let text = format!("ERR BITOP {name} must be called with at least two source keys.");
+        return Err(Reply::Error(text.into()));
+    }
     Ok((operation, keys))
+}
+
+/// Whether the operation came with semantics 4.
+pub(super) fn has_newer_operation(args: &mut Args<'_>) -> bool {
+    use BitOperation::{And, Not, Or, Xor};
+    !matches!(BitOperation::named(args.word()), Some(And | Or | Xor | Not))
 }
 
 pub(super) fn bitop(
@@ -130,18 +155,44 @@ fn combine(
     nodes: &dyn Nodes,
     range: std::ops::Range<usize>,
 ) -> Result<Vec<u8>, Halt> {
-    nodes.charge(range.len() as u64)?;
-    let starts_set = matches!(operation, BitOperation::And | BitOperation::Not);
-    let mut combined = vec![if starts_set { 0xff } else { 0 }; range.len()];
-    for string in strings {
+    use BitOperation::{And, FirstAndOther, Not, One, OnlyFirst, OnlyOthers, Or, Xor};
+    let repeated_len = if operation == One { range.len() } else { 0 };
+    nodes.charge((range.len() + repeated_len) as u64)?;
+    let mut result = vec![
+        if matches!(operation, And | Not) {
+            0xff
+        } else {
+            0
+        };
+        range.len()
+    ];
+    // For ONE, the bits that are set in several values.
+    let mut repeated = vec![0; repeated_len];
+    // In reverse, so that the first value meets the union of the others.
+    for (index, string) in strings.iter().enumerate().rev() {
         let value = string.read(&PageByPage(nodes), range.clone())?;
-        operation.combine(&mut combined, &value);
+        let is_union = index > 0 && operation.distinguishes_first();
+        let operation = if is_union { Or } else { operation };
+        let pairs = result.iter_mut().zip(&value[..]);
+        match operation {
+            And | FirstAndOther => pairs.for_each(|(byte, new)| *byte &= new),
+            Or => pairs.for_each(|(byte, new)| *byte |= new),
+            Xor | Not => pairs.for_each(|(byte, new)| *byte ^= new),
+            OnlyFirst => pairs.for_each(|(byte, new)| *byte = new & !*byte),
+            OnlyOthers => pairs.for_each(|(byte, new)| *byte &= !new),
+            One => pairs
+                .zip(&mut repeated)
+                .for_each(|((byte, new), repeated): (_, &mut u8)| {
+                    *repeated |= *byte & new;
+                    *byte = (*byte | new) & !*repeated;
+                }),
+        }
         // A shorter value is padded with zeros.
-        if operation == BitOperation::And {
-            combined[value.len()..].fill(0);
+        if matches!(operation, And | FirstAndOther | OnlyFirst) {
+            result[value.len()..].fill(0);
         }
     }
-    Ok(combined)
+    Ok(result)
 }
 
 #[cfg(test)]

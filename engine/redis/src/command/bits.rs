@@ -89,7 +89,7 @@ pub(super) fn read_bitcount(args: &mut Args<'_>) -> Result<(Bytes, Option<Stretc
     let key = args.take();
     let within = match args.len() {
         0 => None,
-        1 => return Err(Reply::SYNTAX),
+        1 | 4.. => return Err(Reply::SYNTAX),
         _ => Some(Stretch {
             start: args.integer()?,
             end: Some(args.integer()?),
@@ -109,11 +109,19 @@ pub(super) fn read_bitpos(args: &mut Args<'_>) -> Result<(Bytes, bool, Option<St
     };
     let within = match args.len() {
         0 => None,
-        given => Some(Stretch {
-            start: args.integer()?,
-            end: (given > 1).then(|| args.integer()).transpose()?,
-            in_bits: parse_unit(args)?,
-        }),
+        4.. => return Err(Reply::SYNTAX),
+        _ => {
+            // Redis checks the unit before the end.
+            let (start, end, in_bits) = (args.integer()?, args.next_word(), parse_unit(args)?);
+            let end = end
+                .map(|end| parse_integer(end).ok_or(Reply::NOT_AN_INTEGER))
+                .transpose()?;
+            Some(Stretch {
+                start,
+                end,
+                in_bits,
+            })
+        }
     };
     Ok((key, is_on, within))
 }

@@ -73,7 +73,7 @@ impl ListOrder {
     /// A key that sorts as the element at `position` has to. `None` if that should be a number and is not.
     pub fn key(&self, position: u64, element: &[u8]) -> Option<Vec<u8>> {
         let key = match self.by {
-            SortBy::Number => Score::new(double::parse_sort_key(element)?).key(element),
+            SortBy::Number => Score::new(double::parse(element)?).key(element),
             SortBy::Bytes => element.to_vec(),
             SortBy::Position => position.to_be_bytes().into(),
         };

@@ -64,12 +64,14 @@ impl Call {
 
     fn unchecked(spec: &'static Spec, arguments: Vec<Bytes>) -> Self {
         let gathered_keys = match spec.movable {
-            Some(_) => [
-                fixed_keys(spec, &arguments),
-                &arguments[spec.movable_keys(&arguments)],
-            ]
-            .concat()
-            .into(),
+            Some(_) => {
+                let movable = spec.movable_keys(&arguments).map(|at| &arguments[at]);
+                fixed_keys(spec, &arguments)
+                    .iter()
+                    .chain(movable)
+                    .cloned()
+                    .collect()
+            }
             None => Box::default(),
         };
         let mut call = Self {
@@ -103,6 +105,15 @@ impl Call {
     /// Its row of the table.
     pub fn spec(&self) -> &'static Spec {
         self.spec
+    }
+
+    /// The oldest semantics of programs that know it with these options.
+    #[inline]
+    pub(super) fn semantics(&self) -> u8 {
+        match self.spec.has_newer_option {
+            Some(has) if has(&mut Args::shared(self.spec.name, &self.arguments)) => 4,
+            _ => self.spec.semantics,
+        }
     }
 
     /// The words after its name.

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use super::payload::Quota;
-use super::{Call, KeyRange, Published, Restore, SharedScript, Transaction};
+use super::{Call, KeyRange, Published, Restore, SetIf, SharedScript, Transaction};
 
 /// A request to the store. Commands about the connection are [`super::Session`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,6 +24,8 @@ pub enum Command {
     Get(Bytes),
     /// SET and its relatives that answer OK.
     Set(Set),
+    /// SET with IFEQ, IFNE, IFDEQ or IFDNE. It is separate so that a plain SET stays small.
+    SetIf(Box<SetIf>),
     /// GETEX: answer the value, and change when the key expires.
     GetEx {
         /// The key.
@@ -259,6 +261,7 @@ impl Command {
             Self::Script(script) => (script.0.keys(), 1),
             Self::Call(call) => call.keys(),
             Self::Set(set) => (std::slice::from_ref(&set.key), 1),
+            Self::SetIf(command) => (std::slice::from_ref(&command.set.key), 1),
             Self::Expire(expire) => (std::slice::from_ref(&expire.key), 1),
             Self::Restore(restore) => (std::slice::from_ref(&restore.key), 1),
             Self::Rename { keys, .. } | Self::Copy { keys, .. } => (keys, 1),
@@ -286,6 +289,7 @@ impl Command {
     pub fn is_write(&self) -> bool {
         match self {
             Self::Set(_)
+            | Self::SetIf(_)
             | Self::GetEx { .. }
             | Self::IncrBy { .. }
             | Self::MSet(_)
@@ -318,6 +322,7 @@ impl Command {
     pub fn writes_and_returns_values(&self) -> bool {
         match self.unwrapped().1 {
             Self::Set(set) => set.get,
+            Self::SetIf(command) => command.set.get,
             Self::GetEx { .. } => true,
             Self::Exec(_) => self.is_write(),
             Self::Call(call) => call.is_write() && call.spec().returns_values(),
@@ -422,6 +427,7 @@ impl Command {
             Self::MSet(pairs) => return sum(pairs),
             Self::Script(script) => return script.0.argument_bytes(),
             Self::Set(set) => set.value.len(),
+            Self::SetIf(command) => command.set.value.len() + command.operand.len(),
             Self::Restore(restore) => restore.value.len(),
             Self::Publish { published, .. } => published.channel.len() + published.message.len(),
             _ => 0,

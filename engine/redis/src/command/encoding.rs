@@ -78,7 +78,7 @@ impl Command {
     #[inline]
     pub fn semantics(&self) -> u8 {
         match self {
-            Self::Publish { .. } | Self::SwapDatabases(_) => 4,
+            Self::Publish { .. } | Self::SwapDatabases(_) | Self::SetIf(_) => 4,
             // Without `black_box`, Rust 1.95 miscompiles this recursion: it returns at least 3 for every command.
             Self::In { command, .. } => std::hint::black_box(command.semantics()).max(3),
             Self::ClearDatabase
@@ -87,7 +87,7 @@ impl Command {
                 ..
             } => 3,
             Self::Restore(restore) => restore.semantics(),
-            Self::Call(call) => call.spec().semantics,
+            Self::Call(call) => call.semantics(),
             Self::Explain { command, .. } => command.semantics(),
             Self::Exec(transaction) => {
                 let commands = transaction.commands().iter();
@@ -176,6 +176,7 @@ impl Command {
             Self::Rename { .. }
             | Self::Copy { .. }
             | Self::Restore(_)
+            | Self::SetIf(_)
             | Self::RandomKey
             | Self::Script(_)
             | Self::ScanRange(_) => put_list(out, operation::WORDS, &self.words()),
@@ -340,6 +341,13 @@ mod tests {
             ("EXPLAIN GET k", 1),
             ("GETRANGE k 0 1", 2),
             ("EXPLAIN GETRANGE k 0 1", 2),
+            ("BITOP OR one a b", 2),
+            ("BITOP ONE or a b", 4),
+            ("SET k v IFEQ w", 4),
+            ("ZRANK k withscore", 3),
+            ("ZRANK k a WITHSCORE", 4),
+            ("ZUNIONSTORE k 2 aggregate count", 3),
+            ("ZUNIONSTORE k 1 a AGGREGATE COUNT", 4),
         ] {
             let mut bytes = Vec::new();
             parse(line).unwrap().encode(&mut bytes);

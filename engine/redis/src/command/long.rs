@@ -124,7 +124,8 @@ pub(super) fn bulk(
     )
 }
 
-fn max_whole_bytes(state: &State<'_>) -> u64 {
+/// The size beyond which a reply is read in pages.
+pub(super) fn max_whole_bytes(state: &State<'_>) -> u64 {
     match state.scope.paging {
         Paging::Never => u64::MAX,
         _ if state.retained_bytes() > MAX_WHOLE_BYTES => MAX_FURTHER_BYTES,

@@ -95,8 +95,11 @@ pub fn unknown_command(words: &[Bytes]) -> Reply {
         }
         shown += &format!("'{}' ", cut(argument, SHOWN - shown.len()));
     }
+    if !arguments.is_empty() {
+        shown.insert_str(0, ", with args beginning with: ");
+    }
     let name = cut(name, SHOWN);
-    Reply::Error(format!("ERR unknown command '{name}', with args beginning with: {shown}").into())
+    Reply::Error(format!("ERR unknown command '{name}'{shown}").into())
 }
 
 #[cfg(test)]

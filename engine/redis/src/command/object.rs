@@ -34,12 +34,11 @@ impl ObjectAspect {
     ];
 }
 
-/// Redis allocates longer strings separately from their headers.
-const EMBEDDED_BYTES_MAX: usize = 44;
-/// Redis shares numbers below this, and reports this many references to them.
-const SHARED_BELOW: i64 = 10_000;
-const SHARED_REFERENCES: i64 = i32::MAX as i64;
-/// Redis's default limits of a listpack: fields of a hash, members of a sorted set, and bytes of an element.
+/// Redis allocates a string separately if it and its key are longer than this together.
+const EMBEDDED_BYTES_MAX: usize = 41;
+/// The elements of a list that fit into one listpack of 8 KiB.
+const LISTPACK_LIST_BYTES_MAX: usize = 8185;
+/// Redis's default limits of a listpack: fields of a hash, members of a set or sorted set, and bytes of an element.
 const LISTPACK_FIELDS_MAX: u64 = 512;
 const LISTPACK_MEMBERS_MAX: u64 = 128;
 const LISTPACK_ELEMENT_BYTES_MAX: usize = 64;
@@ -69,7 +68,6 @@ pub(super) fn object(
     let Some(value) = state.get(&key)? else {
         return Ok(Reply::Null);
     };
-    let number = parse_integer(&value.bytes).filter(|_| value.is_whole_string());
     Ok(match aspect {
         ObjectAspect::Bytes => Reply::Int(bytes(&key, &value, state)? as i64),
         ObjectAspect::Encoding => Reply::fixed(encoding(&key, &value, state)?),
@@ -82,10 +80,7 @@ pub(super) fn object(
                 "ERR idle time not tracked: the maxmemory policy is noeviction, so access times are not recorded",
             )
         }
-        ObjectAspect::References => Reply::Int(match number {
-            Some(0..SHARED_BELOW) => SHARED_REFERENCES,
-            _ => 1,
-        }),
+        ObjectAspect::References => Reply::Int(1),
     })
 }
 
@@ -100,24 +95,39 @@ fn bytes(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<u64, Stop>
     })
 }
 
-/// The encoding that Redis would choose if it loaded the value. What the value was earlier is not recorded.
+/// The encoding that Redis would choose for a new key with the value. What the value was earlier is not recorded.
 fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'static str, Stop> {
     let is_short = |element: &Bytes| element.len() <= LISTPACK_ELEMENT_BYTES_MAX;
     Ok(match value.of {
         Type::String if value.is_large => "raw",
         Type::String if parse_integer(&value.bytes).is_some() => "int",
-        Type::String if value.bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
+        Type::String if key.len() + value.bytes.len() <= EMBEDDED_BYTES_MAX => "embstr",
         Type::String => "raw",
-        Type::List => "quicklist",
+        Type::List => {
+            let list = state.open::<List>(key)?;
+            let is_compact = may_be_compact(&*list, LISTPACK_LIST_BYTES_MAX as u64)
+                && list
+                    .range(state, 0..list.len())?
+                    .iter()
+                    .map(Bytes::len)
+                    .sum::<usize>()
+                    <= LISTPACK_LIST_BYTES_MAX;
+            if is_compact { "listpack" } else { "quicklist" }
+        }
         Type::Stream => "stream",
         Type::Set => {
             let set = state.open::<Set>(key)?;
-            let is_compact = may_be_compact(&*set, Set::ORDERED_LEN_MAX)
-                && set
-                    .all(state)?
-                    .iter()
-                    .all(|member| parse_integer(member).is_some());
-            if is_compact { "intset" } else { "hashtable" }
+            if !may_be_compact(&*set, Set::ORDERED_LEN_MAX) {
+                return Ok("hashtable");
+            }
+            let members = set.all(state)?;
+            if members.iter().all(|member| parse_integer(member).is_some()) {
+                "intset"
+            } else if set.len() <= LISTPACK_MEMBERS_MAX && members.iter().all(is_short) {
+                "listpack"
+            } else {
+                "hashtable"
+            }
         }
         Type::Hash => {
             let hash = state.open::<Hash>(key)?;
@@ -171,7 +181,7 @@ mod tests {
             ("HSET k # v", 512, "$listpack", "$hashtable"),
             ("SADD k #", 512, "$intset", "$hashtable"),
             ("ZADD k 1 #", 128, "$listpack", "$skiplist"),
-            ("RPUSH k #", 1, "$quicklist", "$quicklist"),
+            ("SADD k m#", 128, "$listpack", "$hashtable"),
         ] {
             let mut store = Store::at(1_000_000);
             for number in 0..most {
@@ -189,6 +199,15 @@ mod tests {
     }
 
     #[test]
+    fn a_list_is_a_listpack_up_to_eight_kibibytes() {
+        let mut store = Store::at(1);
+        store.run(&format!("RPUSH k {}", "x".repeat(8185)));
+        assert_eq!(store.run("OBJECT ENCODING k"), "$listpack");
+        store.run("RPUSH k x");
+        assert_eq!(store.run("OBJECT ENCODING k"), "$quicklist");
+    }
+
+    #[test]
     fn encodings_have_redis_names() {
         let mut store = Store::at(1_000_000);
         store.run(&format!("MSET n 12 w word s {}", "x".repeat(45)));
@@ -198,7 +217,7 @@ mod tests {
                 format!("${encoding}")
             );
         }
-        assert_eq!(store.run("OBJECT REFCOUNT n"), ":2147483647");
+        assert_eq!(store.run("OBJECT REFCOUNT n"), ":1");
         assert_eq!(store.run("OBJECT REFCOUNT w"), ":1");
         assert_eq!(store.run("OBJECT ENCODING none"), "$-1");
         assert_eq!(

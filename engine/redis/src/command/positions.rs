@@ -1,6 +1,7 @@
 //! Where the keys are among a command's words. Routing and access control rely on it, so a command must touch no other
 //! key than those found here; the exception is [`Call::reads_unnamed_keys`](super::Call::reads_unnamed_keys).
 
+use std::iter::StepBy;
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -84,6 +85,8 @@ pub(super) const KEYS_BEFORE_LAST: KeyWords = KeyWords {
 pub enum Movable {
     /// The word at this position says how many keys follow it.
     Counted(usize),
+    /// The word at this position says how many pairs of a key and a value follow it.
+    CountedPairs(usize),
     /// The first half of the words after STREAMS, which is at this position or later.
     Streams(usize),
     /// The word after the last STORE or STOREDIST among the options, which begin at this position.
@@ -93,13 +96,19 @@ pub enum Movable {
 }
 
 impl Movable {
+    /// The distance between the keys.
+    pub(super) fn step(self) -> usize {
+        1 + usize::from(matches!(self, Self::CountedPairs(_)))
+    }
+
     /// The indexes of the keys among the words after the name; none if the words are malformed.
     fn find(self, arguments: &[Bytes]) -> Option<Range<usize>> {
         let after = |(at, _)| at + 1..at + 2;
         let keys = match self {
-            Self::Counted(position) => {
+            Self::Counted(position) | Self::CountedPairs(position) => {
                 let count = parse_integer(arguments.get(position - 1)?)?;
-                position..position.checked_add(count.try_into().ok()?)?
+                let words = self.step().checked_mul(count.try_into().ok()?)?;
+                position..position.checked_add(words)?
             }
             Self::Streams(_) => {
                 let (at, _) = options(arguments, 0).find(|(_, name)| is(name, "streams"))?;
@@ -145,17 +154,16 @@ impl Spec {
             self.keys
         };
         let movable = self.movable_keys(words.get(1..).unwrap_or_default());
-        fixed
-            .positions(words.len())
-            .chain(movable.start + 1..movable.end + 1)
+        fixed.positions(words.len()).chain(movable.map(|at| at + 1))
     }
 
     /// The indexes of its movable keys among the words after the name.
     #[inline]
-    pub(super) fn movable_keys(&self, arguments: &[Bytes]) -> Range<usize> {
+    pub(super) fn movable_keys(&self, arguments: &[Bytes]) -> StepBy<Range<usize>> {
         self.movable
             .and_then(|movable| movable.find(arguments))
             .unwrap_or_default()
+            .step_by(self.movable.map_or(1, Movable::step))
     }
 
     /// The first option among the words after the name that makes keys from a pattern: `BY` or `GET` of SORT.
@@ -195,6 +203,13 @@ mod tests {
             (NO_KEY, Movable::Counted(1), "LMPOP 2 a b LEFT", &[2, 3][..]),
             (NO_KEY, Movable::Counted(1), "LMPOP 9 a LEFT", &[]),
             (NO_KEY, Movable::Counted(1), "LMPOP -1 a LEFT", &[]),
+            (
+                NO_KEY,
+                Movable::CountedPairs(1),
+                "MSETEX 2 a 1 b 2 NX",
+                &[2, 4],
+            ),
+            (NO_KEY, Movable::CountedPairs(1), "MSETEX 2 a 1 b", &[]),
             (ONE_KEY, Movable::Counted(2), "ZUNIONSTORE to 1 a", &[1, 3]),
             (
                 NO_KEY,

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 
 use super::args::is;
+use super::compare::Comparison;
 use super::subcommands::Subcommand;
 use super::table::{Flag, Spec};
 
@@ -43,6 +44,7 @@ pub(super) const READ_AND_CACHED: KeyUse = used(&["RW", "access"], true, false);
 pub(super) const SHARD_CHANNEL: KeyUse = used(&["not_key"], false, false);
 /// It depends on the arguments: see [`Spec::key_use`].
 pub(super) const VARIABLE: KeyUse = used(&["RW", "access", "update", "variable_flags"], true, true);
+pub(super) const VARIABLY_REMOVED: KeyUse = used(&["RW", "delete", "variable_flags"], false, true);
 
 impl Spec {
     /// What it does to its first key, and to the others if that differs.
@@ -80,10 +82,14 @@ impl Spec {
             .filter(|_| self.is_container())
             .and_then(|name| self.subcommand(name));
         let uses = self.key_uses_of(subcommand);
+        let compares = |word: &Bytes| Comparison::named(word).is_some();
         match self.name {
+            "delex" if options.iter().any(compares) => &SHRUNK,
+            "delex" => &REMOVED,
             "bitfield" if only_gets(options) => &READ,
             "bitfield" => &CHANGED,
             "put" | "set" if options.iter().skip(1).any(|word| is(word, "get")) => &CHANGED,
+            "put" | "set" if options.iter().skip(1).any(compares) => &CHANGED_UNSEEN,
             "put" | "set" => &OVERWRITTEN,
             _ if position == self.keys.first => &uses[0],
             _ => &uses[uses.len() - 1],
@@ -128,6 +134,7 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
         | "cluster|getkeysinslot"
         | "cluster|info"
         | "cluster|links"
+        | "cluster|myshardid"
         | "cluster|nodes"
         | "cluster|replicas"
         | "cluster|shards"
@@ -138,10 +145,13 @@ pub(super) fn tips(name: &str) -> &'static [&'static str] {
         | "object|idletime"
         | "object|refcount"
         | "xinfo|consumers" => RANDOM,
-        "command|docs" | "command|info" | "command|list" | "function|list" => UNORDERED,
-        "config|set" | "latency|reset" | "script|flush" | "script|load" | "slowlog|reset" => {
-            ON_ALL_NODES
+        "command|docs" | "command|info" | "command|list" | "function|list" | "module|list" => {
+            UNORDERED
         }
+        "latency|reset" => &["request_policy:all_nodes", "response_policy:agg_sum"],
+        "acl|deluser" | "acl|save" | "acl|setuser" | "client|setinfo" | "client|setname"
+        | "config|resetstat" | "config|rewrite" | "config|set" | "script|flush" | "script|load"
+        | "slowlog|reset" => ON_ALL_NODES,
         "function|kill" | "script|kill" => {
             &["request_policy:all_shards", "response_policy:one_succeeded"]
         }

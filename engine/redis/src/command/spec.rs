@@ -46,6 +46,8 @@ pub struct Spec {
     /// The oldest [`SEMANTICS`](super::SEMANTICS) of programs that know it. Its log entries say so, so that an older
     /// program can tell them from damage.
     pub semantics: u8,
+    /// Whether the arguments use an option that came with semantics 4, for a command that is older.
+    pub has_newer_option: Option<fn(&mut Args<'_>) -> bool>,
     /// How it deals with values that do not fit in memory.
     pub growth: Growth,
 }
@@ -68,6 +70,7 @@ pub(super) const ROW: Spec = Spec {
     removal: ('g', "del"),
     tips: &[],
     semantics: 2,
+    has_newer_option: None,
     growth: Growth::Bounded,
 };
 

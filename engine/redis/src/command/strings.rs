@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 
-use super::args::Args;
+use super::args::{Args, is};
+use super::compare::{Comparison, SetIf};
 use super::events::EXPIRE;
 use super::expiry::{self, ExpiryOption, Unit, set_deadline};
 use super::number::{format_integer, parse_integer};
@@ -24,28 +25,50 @@ pub(super) fn parse_set(args: &mut Args<'_>) -> Result<Command, Reply> {
     let mut expiry = ExpiryOption::default();
     let mut condition = Condition::Always;
     let mut get = false;
+    let mut compared = None;
     while let Some(word) = args.next() {
-        if word.eq_ignore_ascii_case(b"get") {
+        if is(&word, "get") {
             get = true;
-        } else if word.eq_ignore_ascii_case(b"nx") && condition != Condition::Present {
-            condition = Condition::Absent;
-        } else if word.eq_ignore_ascii_case(b"xx") && condition != Condition::Absent {
-            condition = Condition::Present;
-        } else {
-            let keeps = word.eq_ignore_ascii_case(b"keepttl");
-            if !(keeps && expiry.take_plain(Expiry::Keep) || expiry.take(&word, args)) {
-                return Err(Reply::SYNTAX);
-            }
+        } else if !(condition.take(&word)
+            || is(&word, "keepttl") && expiry.take_plain(Expiry::Keep)
+            || expiry.take(&word, args))
+        {
+            // As in Redis, a comparison may be repeated, and NX or XX may follow it but not precede it.
+            let comparison = Comparison::named(&word).filter(|&new| {
+                condition == Condition::Always && compared.is_none_or(|(old, _)| old == new)
+            });
+            compared = Some(comparison.zip(args.next_word()).ok_or(Reply::SYNTAX)?);
         }
     }
     let expiry = expiry.read(args.command(), Expiry::Clear)?;
-    Ok(Command::Set(Set {
+    let set = Set {
         key,
         value,
         expiry,
         condition,
         get,
-    }))
+    };
+    Ok(match compared {
+        None => Command::Set(set),
+        Some((comparison, operand)) => Command::SetIf(Box::new(SetIf {
+            set,
+            comparison,
+            operand: operand.clone(),
+        })),
+    })
+}
+
+impl Condition {
+    /// Takes NX or XX. False if the word is neither, or conflicts with the one before.
+    #[inline]
+    pub(super) fn take(&mut self, word: &[u8]) -> bool {
+        *self = match *self {
+            Self::Always | Self::Absent if is(word, "nx") => Self::Absent,
+            Self::Always | Self::Present if is(word, "xx") => Self::Present,
+            _ => return false,
+        };
+        true
+    }
 }
 
 fn parse_set_in(args: &mut Args<'_>, unit: Unit) -> Result<Command, Reply> {
@@ -154,6 +177,7 @@ pub(super) fn mget(keys: &[Bytes], state: &mut State<'_>) -> Result<Reply, Stop>
     Ok(Reply::Array(values))
 }
 
+#[inline]
 pub(super) fn set(set: &Set, state: &mut State<'_>) -> Result<Reply, Stop> {
     // The old value is only read if the command depends on it: a plain SET stays blind.
     let mut old_value = Reply::Null;

@@ -34,7 +34,7 @@ impl Command {
             Self::In { command, .. } => command.name(),
             Self::Call(call) => call.name(),
             Self::Get(_) => "GET",
-            Self::Set(_) => "SET",
+            Self::Set(_) | Self::SetIf(_) => "SET",
             Self::GetEx { .. } => "GETEX",
             Self::IncrBy { .. } => "INCRBY",
             Self::MGet(_) => "MGET",
@@ -84,7 +84,11 @@ impl Command {
                 out.pop();
                 out.extend(script.0.words());
             }
-            Self::Set(set) => add_set(out, set),
+            Self::Set(set) => add_set(out, set, &[]),
+            Self::SetIf(command) => {
+                let comparison = [fixed(command.comparison.name()), command.operand.clone()];
+                add_set(out, &command.set, &comparison);
+            }
             Self::GetEx { key, expiry } => {
                 out.push(key.clone());
                 match expiry {
@@ -150,8 +154,9 @@ impl Command {
     }
 }
 
-fn add_set(out: &mut Vec<Bytes>, set: &Set) {
+fn add_set(out: &mut Vec<Bytes>, set: &Set, comparison: &[Bytes]) {
     out.extend([set.key.clone(), set.value.clone()]);
+    out.extend_from_slice(comparison);
     match set.condition {
         Condition::Always => {}
         Condition::Absent => out.push(fixed("NX")),

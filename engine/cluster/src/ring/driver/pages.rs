@@ -110,9 +110,11 @@ async fn next_pages(long: &Long) -> Result<Vec<Reply>> {
         && let Some(page) = long.next().await?
     {
         bytes += page.iter().map(Reply::logical_bytes).sum::<u64>();
+        // Those of deferred reads, and the empty ones of DIGEST, take more memory or time than their replies show.
+        let is_costly = long.shape == Shape::Deferred
+            || long.shape == Shape::Bulk && page == [Reply::fixed("")];
         all.extend(page);
-        // Such pages take more memory and time than their replies show.
-        if long.shape == Shape::Deferred {
+        if is_costly {
             break;
         }
     }

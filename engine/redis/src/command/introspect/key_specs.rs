@@ -27,8 +27,8 @@ pub(super) fn all(keys: KeyWords, movable: Option<Movable>, uses: &[KeyUse]) -> 
     };
     match movable {
         None => {}
-        Some(Movable::Counted(position)) => {
-            specs.push(key_spec(others, index(position), counted()))
+        Some(movable @ (Movable::Counted(position) | Movable::CountedPairs(position))) => {
+            specs.push(key_spec(others, index(position), counted(movable.step())))
         }
         Some(Movable::Streams(start)) => {
             specs.push(key_spec(others, keyword("STREAMS", start), range(-1, 1, 2)))
@@ -79,13 +79,13 @@ fn range(last: isize, step: usize, limit: usize) -> Reply {
     )
 }
 
-fn counted() -> Reply {
+fn counted(step: usize) -> Reply {
     method(
         "keynum",
         [
             ("keynumidx", count(0)),
             ("firstkey", count(1)),
-            ("keystep", count(1)),
+            ("keystep", count(step)),
         ],
     )
 }

@@ -77,9 +77,17 @@ fn list(filter: &[Bytes]) -> Reply {
 }
 
 fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
+    const NO_KEYS: Reply = Reply::error("ERR The command has no key arguments");
     let Some(spec) = table::find(&words[0]) else {
         return Reply::error("ERR Invalid command specified");
     };
+    if spec.keys == NO_KEY
+        && spec.movable.is_none()
+        && !spec.is_container()
+        && explained(words).is_none()
+    {
+        return NO_KEYS;
+    }
     if !spec.accepts(words.len()) {
         return Reply::error("ERR Invalid number of arguments specified for command");
     }
@@ -95,9 +103,9 @@ fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
     }
     let needs_movable = matches!(
         spec.movable,
-        Some(Movable::Counted(_) | Movable::Streams(_))
+        Some(Movable::Counted(_) | Movable::CountedPairs(_) | Movable::Streams(_))
     );
-    if needs_movable && spec.movable_keys(&words[1..]).is_empty() {
+    if needs_movable && spec.movable_keys(&words[1..]).next().is_none() {
         return match spec.is(Flag::NoMandatoryKeys) {
             true => Reply::Array(Vec::new()),
             false => Reply::error("ERR Invalid arguments specified for command"),
@@ -108,7 +116,7 @@ fn keys_of(words: &[Bytes], tell: impl Fn(Reply, &KeyUse) -> Reply) -> Reply {
         .map(|at| tell(Reply::Bulk(words[at].clone()), spec.key_use(words, at)))
         .collect();
     if keys.is_empty() {
-        return Reply::error("ERR The command has no key arguments");
+        return NO_KEYS;
     }
     Reply::Array(keys)
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use super::args::{Args, is};
 use super::elements::{bulks, count, index_range, position, read_end};
 use super::long::{self, Shape};
-use super::{Reply, State, Stop, parse_integer};
+use super::{METERED_SINCE, Reply, State, Stop, parse_integer};
 use crate::archive::rdb::Piece;
 use crate::collection::{Collection, End, List, Nodes, Page, ReadPages};
 
@@ -104,6 +104,11 @@ pub(super) fn linsert(
     Ok(count(len))
 }
 
+/// The reply to a count or rank that cannot be negated.
+const OUT_OF_RANGE: Reply = Reply::error(
+    "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807",
+);
+
 pub(super) fn read_lrem<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, i64, &'a Bytes), Reply> {
     Ok((args.word(), args.integer()?, args.word()))
 }
@@ -112,6 +117,9 @@ pub(super) fn lrem(
     (key, wanted, element): (&Bytes, i64, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
+    if wanted == i64::MIN && state.scope.semantics >= METERED_SINCE {
+        return Ok(OUT_OF_RANGE);
+    }
     let list = state.open::<List>(key)?;
     let count_max = unlimited_if_zero(wanted.unsigned_abs());
     let from = end_by_sign(wanted);
@@ -195,6 +203,7 @@ fn read_rank(args: &mut Args<'_>) -> Result<i64, Reply> {
             "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... \
              or use negative to start from the end of the list",
         )),
+        i64::MIN => Err(OUT_OF_RANGE),
         rank => Ok(rank),
     }
 }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use super::args::{Args, is};
 use super::build::{ListOrder, SortBy};
 use super::elements::{NOT_A_SCORE, count};
-use super::{Reply, State, Stop};
+use super::{METERED_SINCE, Reply, State, Stop};
 use crate::collection::{Collection, End, List, Set, SortedSet, Type};
 use crate::double;
 use patterns::Pattern;
@@ -190,9 +190,13 @@ fn sorted(
     if options.is_alpha {
         return Ok(options.select(&elements, |a, b| weights[a].cmp(&weights[b])));
     }
+    let parse = match state.scope.semantics {
+        METERED_SINCE.. => double::parse,
+        _ => double::parse_sort_key,
+    };
     let scores: Vec<f64> = weights
         .into_iter()
-        .map(|weight| weight.as_deref().map_or(Some(0.0), double::parse_sort_key))
+        .map(|weight| weight.as_deref().map_or(Some(0.0), parse))
         .collect::<Option<_>>()
         .ok_or(NOT_A_SCORE)?;
     Ok(options.select(&elements, |a, b| {

@@ -67,3 +67,16 @@ fn the_options_decide_whether_it_writes_and_reads_unnamed_keys() {
         );
     }
 }
+
+#[test]
+fn an_empty_string_is_a_number_only_in_older_entries() {
+    let mut store = Store::at(1);
+    store.run("RPUSH {k}a 1; SORT {k}a GET none STORE {k}a");
+    assert!(
+        store
+            .run("SORT {k}a STORE {k}b")
+            .contains("converted into double")
+    );
+    store.quota = crate::command::Quota::Saved(1 << 20);
+    assert_eq!(store.run("SORT {k}a STORE {k}b"), ":1");
+}

@@ -11,7 +11,7 @@ use crate::collection::{Merge, Nodes, Page, ReadPages, Type};
 use crate::command::args::{Args, is};
 use crate::command::elements::{HANDLE_BYTES, Operator, bytes_to_combine, count};
 use crate::command::state::Computed;
-use crate::command::{Reply, State, Stop};
+use crate::command::{METERED_SINCE, Reply, State, Stop};
 use crate::double;
 use trilith_store::halt::Halt;
 
@@ -28,6 +28,8 @@ struct Options {
     /// One for each key, or none.
     weights: Vec<f64>,
     aggregate: Aggregate,
+    /// Whether any AGGREGATE option is COUNT, even one that a later option overrides.
+    names_count: bool,
     with_scores: bool,
     /// 0 for none.
     limit: u64,
@@ -39,6 +41,8 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the inputs that have the member.
+    Count,
 }
 
 impl Aggregate {
@@ -47,14 +51,23 @@ impl Aggregate {
             _ if is(word, "sum") => Ok(Self::Sum),
             _ if is(word, "min") => Ok(Self::Min),
             _ if is(word, "max") => Ok(Self::Max),
+            _ if is(word, "count") => Ok(Self::Count),
             _ => Err(Reply::SYNTAX),
+        }
+    }
+
+    /// What one input contributes to a member's score.
+    fn term(self, score: f64, weight: f64) -> f64 {
+        match self {
+            Self::Count => weight,
+            _ => score * weight,
         }
     }
 
     /// Not `f64::min` and `max`, whose choice between 0 and -0 depends on the platform.
     fn function(self) -> Merge {
         match self {
-            Self::Sum => |total, score| nan_to_zero(total + score),
+            Self::Sum | Self::Count => |total, score| nan_to_zero(total + score),
             Self::Min => |total, score| if score < total { score } else { total },
             Self::Max => |total, score| if score > total { score } else { total },
         }
@@ -82,6 +95,13 @@ pub fn read<'a>(args: &mut Args<'a>) -> Result<Operands<'a>, Reply> {
     })
 }
 
+/// Whether the command has AGGREGATE COUNT.
+pub fn counts_inputs(args: &mut Args<'_>) -> bool {
+    read(args)
+        .and_then(|operands| operands.options)
+        .is_ok_and(|options| options.names_count)
+}
+
 fn read_options(args: &mut Args<'_>, keys: usize) -> Result<Options, Reply> {
     const NOT_A_WEIGHT: Reply = Reply::error("ERR weight value is not a float");
     let command = args.command();
@@ -94,6 +114,7 @@ fn read_options(args: &mut Args<'_>, keys: usize) -> Result<Options, Reply> {
             options.weights = weights.collect::<Option<_>>().ok_or(NOT_A_WEIGHT)?;
         } else if is(word, "aggregate") && combines_scores {
             options.aggregate = Aggregate::read(args.word())?;
+            options.names_count |= matches!(options.aggregate, Aggregate::Count);
         } else if is(word, "withscores") && matches!(command, "zunion" | "zinter" | "zdiff") {
             options.with_scores = true;
         } else if is(word, "limit") && command == "zintercard" && args.len() > 0 {
@@ -125,6 +146,10 @@ impl Operation {
         let inputs = operands.keys.iter().map(|key| Input::open(key, state));
         let inputs = inputs.collect::<Result<Vec<_>, _>>()?;
         let options = operands.options?;
+        // Older versions logged the command before they rejected this option.
+        if options.names_count && state.scope.semantics < METERED_SINCE {
+            return Err(Reply::SYNTAX.into());
+        }
         let weights = options
             .weights
             .iter()
@@ -165,6 +190,7 @@ impl Operation {
         index: usize,
     ) -> Result<Vec<Element>, Halt> {
         let aggregate = self.options.aggregate.function();
+        let term = |score, weight| self.options.aggregate.term(score, weight);
         let repetitions = if index == 0 {
             &self.repetitions[..]
         } else {
@@ -172,15 +198,15 @@ impl Operation {
         };
         for (_, score) in &mut elements {
             let terms = repetitions.iter().map(|weight| match self.operator {
-                Operator::Union => nan_to_zero(*score * weight),
-                _ => *score * weight,
+                Operator::Union => nan_to_zero(term(*score, *weight)),
+                _ => term(*score, *weight),
             });
-            *score = terms.fold(nan_to_zero(*score * self.inputs[index].1), aggregate);
+            *score = terms.fold(nan_to_zero(term(*score, self.inputs[index].1)), aggregate);
         }
         for (input, weight) in &self.inputs[self.scanned().len()..] {
             elements = input.join(nodes, elements, |total, found| match self.operator {
                 Operator::Difference => found.is_none().then_some(total),
-                _ => Some(aggregate(total, found? * weight)),
+                _ => Some(aggregate(total, term(found?, *weight))),
             })?;
         }
         Ok(elements)

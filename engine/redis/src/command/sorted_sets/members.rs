@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{elements_reply, flat, score_reply};
 use crate::collection::{Collection, Picks, SortedSet};
-use crate::command::args::Args;
+use crate::command::args::{Args, is};
 use crate::command::elements::{Sample, Scan, count};
 use crate::command::{Reply, State, Stop};
 use crate::double;
@@ -39,15 +39,43 @@ pub fn map_scores(
     Ok(Reply::Array(replies.collect::<Result<_, _>>()?))
 }
 
-pub fn zrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let set = state.open::<SortedSet>(key)?;
-    Ok(set.rank(state, member)?.map_or(Reply::Null, count))
+/// The arguments of ZRANK and ZREVRANK.
+pub struct Rank<'a> {
+    key: &'a Bytes,
+    member: &'a Bytes,
+    with_score: bool,
+    is_reversed: bool,
 }
 
-pub fn zrevrank((key, member): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let set = state.open::<SortedSet>(key)?;
-    let rank = set.rank(state, member)?;
-    Ok(rank.map_or(Reply::Null, |rank| count(set.len() - 1 - rank)))
+pub fn read_rank<'a>(args: &mut Args<'a>) -> Result<Rank<'a>, Reply> {
+    Ok(Rank {
+        key: args.word(),
+        member: args.word(),
+        with_score: match args.words() {
+            [] => false,
+            [option] if is(option, "withscore") => true,
+            [_] => return Err(Reply::SYNTAX),
+            _ => return Err(Reply::wrong_arity(args.command())),
+        },
+        is_reversed: args.command() == "zrevrank",
+    })
+}
+
+pub fn zrank(query: Rank<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let set = state.open::<SortedSet>(query.key)?;
+    let rank = set
+        .rank(state, query.member)?
+        .map(|rank| match query.is_reversed {
+            true => count(set.len() - 1 - rank),
+            false => count(rank),
+        });
+    if !query.with_score {
+        return Ok(rank.unwrap_or(Reply::Null));
+    }
+    let both = rank.zip(set.score(state, query.member)?);
+    Ok(both.map_or(Reply::NullArray, |(rank, score)| {
+        Reply::Array(vec![rank, score_reply(score)])
+    }))
 }
 
 pub fn zrem((key, members): (&Bytes, &[Bytes]), state: &mut State<'_>) -> Result<Reply, Stop> {

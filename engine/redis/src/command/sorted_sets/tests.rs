@@ -16,7 +16,7 @@ fn conditions_decide_which_scores_change() {
             "ZINCRBY z -inf a",
             "-ERR resulting score is not a number (NaN)",
         ),
-        ("ZMSCORE z a c x", "[$inf $0.10000000000000001 $-1]"),
+        ("ZMSCORE z a c x", "[$inf $0.1 $-1]"),
         ("ZADD z 1 x nan y", "-ERR value is not a valid float"),
         ("ZADD z NX XX 1", "-ERR syntax error"),
         (
@@ -123,4 +123,14 @@ fn sets_and_sorted_sets_are_combined() {
         ("ZINTERSTORE t 2 z none", ":0 | g del t"),
         ("ZDIFFSTORE t 2 z z", ":0"),
     ]);
+}
+
+#[test]
+fn aggregate_count_remains_an_error_in_older_entries() {
+    let mut store = Store::at(1);
+    store.run("ZADD {k}a 5 x");
+    let line = "ZUNIONSTORE {k}b 1 {k}a AGGREGATE COUNT";
+    assert_eq!(store.run(line), ":1");
+    store.quota = crate::command::Quota::Saved(1 << 20);
+    assert_eq!(store.run(line), "-ERR syntax error");
 }

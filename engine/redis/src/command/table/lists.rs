@@ -6,15 +6,15 @@ use crate::command::lists::{self, ends};
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
-    Spec { name: "blmove", arity: 6, group: Group::List, flags: &[Write, DenyOom, NoScript, Blocking], keys: TWO_KEYS, since: "6.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(ends::read_lmove, ends::lmove),
+    Spec { name: "blmove", arity: 6, group: Group::List, flags: &[Write, DenyOom, Blocking], keys: TWO_KEYS, since: "6.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(ends::read_lmove, ends::lmove),
         arguments: "source destination <LEFT | RIGHT> <LEFT | RIGHT> timeout", summary: "Same as LMOVE, but blocks while the source list is empty. The timeout is in seconds; 0 waits indefinitely.", ..ROW },
     Spec { name: "blmpop", arity: -5, group: Group::List, flags: &[Write, Blocking], keys: NO_KEY, movable: Some(Movable::Counted(2)), since: "7.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N) for M elements popped from a list of N", handler: call!(ends::read_blmpop, ends::lmpop),
         arguments: "timeout numkeys key [key ...] <LEFT | RIGHT> [COUNT count]", summary: "Same as LMPOP, but blocks while all the lists are empty. The timeout is in seconds; 0 waits indefinitely.", growth: Growth::Pops, ..ROW },
-    Spec { name: "blpop", arity: -3, group: Group::List, flags: &[Write, NoScript, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N) for N keys", handler: call!(ends::read_bpop, ends::blpop),
+    Spec { name: "blpop", arity: -3, group: Group::List, flags: &[Write, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N) for N keys", handler: call!(ends::read_bpop, ends::blpop),
         arguments: "key [key ...] timeout", summary: "Pop the head of the first non-empty list, blocking while all are empty. Returns the key and the element. The timeout is in seconds; 0 waits indefinitely.", ..ROW },
-    Spec { name: "brpop", arity: -3, group: Group::List, flags: &[Write, NoScript, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N) for N keys", handler: call!(ends::read_bpop, ends::brpop),
+    Spec { name: "brpop", arity: -3, group: Group::List, flags: &[Write, Blocking], keys: KEYS_BEFORE_LAST, since: "2.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(N) for N keys", handler: call!(ends::read_bpop, ends::brpop),
         arguments: "key [key ...] timeout", summary: "Pop the tail of the first non-empty list, blocking while all are empty. Returns the key and the element. The timeout is in seconds; 0 waits indefinitely.", ..ROW },
-    Spec { name: "brpoplpush", arity: 4, group: Group::List, flags: &[Write, DenyOom, NoScript, Blocking], keys: TWO_KEYS, since: "2.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(ends::read_rpoplpush, ends::lmove),
+    Spec { name: "brpoplpush", arity: 4, group: Group::List, flags: &[Write, DenyOom, Blocking], keys: TWO_KEYS, since: "2.2.0", uses: &[TAKEN, EXTENDED], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(ends::read_rpoplpush, ends::lmove),
         arguments: "source destination timeout", summary: "Same as RPOPLPUSH, but blocks while the source list is empty. The timeout is in seconds; 0 waits indefinitely.", ..ROW },
     Spec { name: "lindex", arity: 3, group: Group::List, flags: &[ReadOnly], keys: ONE_KEY, since: "1.0.0", semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(elements::read_one, lists::lindex),
         arguments: "key index", summary: "Return the list element at an index. Negative indexes count from the tail.", ..ROW },

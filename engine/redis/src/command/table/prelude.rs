@@ -8,7 +8,7 @@ pub(super) use crate::command::positions::{
 pub(super) use crate::command::routing::{
     ASKED_ABOUT, CHANGED, CHANGED_UNSEEN, EXTENDED, FROM_ALL_SHARDS, MADE, MERGED_INTO,
     ON_ALL_SHARDS, OVERWRITTEN, RANDOM, READ, READ_AND_CACHED, REMOVED, SHARD_CHANNEL, SHRUNK,
-    SUM_BY_KEY, TAKEN, UNORDERED, VARIABLE,
+    SUM_BY_KEY, TAKEN, UNORDERED, VARIABLE, VARIABLY_REMOVED,
 };
 pub(super) use crate::command::session::Session;
 pub(super) use crate::command::spec::Flag::*;

@@ -18,7 +18,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key [key ...]", summary: "Return the members common to all the given sets.", ..ROW },
     Spec { name: "sintercard", arity: -3, group: Group::Set, flags: &[ReadOnly], keys: NO_KEY, movable: Some(Movable::Counted(1)), since: "7.0.0", semantics: 3, complexity: "O(N * M) for M sets, the smallest with N members", handler: call!(algebra::read_sintercard, algebra::sintercard),
         arguments: "numkeys key [key ...] [LIMIT limit]", summary: "Count the members common to all the given sets, stopping at LIMIT if one is given.", ..ROW },
-    Spec { name: "sinterstore", arity: -3, group: Group::Set, flags: &[Write, DenyOom], keys: ALL_KEYS, since: "1.0.0", uses: &[CHANGED_UNSEEN, READ], semantics: 3, complexity: "O(N * M) for M sets, the smallest with N members", handler: call!(elements::read_many, algebra::sinterstore), event: Some(('s', "sinterstore")),
+    Spec { name: "sinterstore", arity: -3, group: Group::Set, flags: &[Write, DenyOom], keys: ALL_KEYS, since: "1.0.0", uses: &[OVERWRITTEN, READ], semantics: 3, complexity: "O(N * M) for M sets, the smallest with N members", handler: call!(elements::read_many, algebra::sinterstore), event: Some(('s', "sinterstore")),
         arguments: "destination key [key ...]", summary: "Store the result of SINTER at destination. Returns the number of members stored.", growth: Growth::Builds, ..ROW },
     Spec { name: "sismember", arity: 3, group: Group::Set, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[ASKED_ABOUT], semantics: 3, complexity: "O(1)", handler: call!(elements::read_one, sets::sismember),
         arguments: "key member", summary: "Return 1 if a set contains a member, otherwise 0.", ..ROW },

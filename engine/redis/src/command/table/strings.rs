@@ -1,9 +1,9 @@
 //! The commands on strings.
 
 use super::prelude::*;
-use crate::command::{args, floats, lcs, strings, substring};
+use crate::command::{args, compare, digest, floats, lcs, msetex, strings, substring};
 
-const SET_ARGUMENTS: &str = "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]";
+const SET_ARGUMENTS: &str = "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] [GET] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]";
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
@@ -13,6 +13,12 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key", summary: "Subtract 1 from the integer stored at a key; a missing key counts as 0. Returns the new value.", ..ROW },
     Spec { name: "decrby", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_decrby), event: Some(('$', "incrby")),
         arguments: "key decrement", summary: "Subtract an amount from the integer stored at a key; a missing key counts as 0. Returns the new value.", ..ROW },
+    Spec { name: "delex", arity: -2, group: Group::String, flags: &[Write, Fast], keys: ONE_KEY, since: "8.4.0", complexity: "O(N) in the length of the value", handler: call!(compare::read_delex, compare::delex), uses: &[VARIABLY_REMOVED], semantics: 4,
+        arguments: "key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]", summary: "Delete a key, optionally depending on its value (IFEQ, IFNE) or DIGEST (IFDEQ, IFDNE). Returns 1 if it was deleted, otherwise 0.", ..ROW },
+    Spec { name: "delifeq", arity: 3, group: Group::String, flags: &[Write, Fast], keys: ONE_KEY, since: "0.2.0", complexity: "O(N) in the length of the value", handler: call!(args::key_and_value, compare::delifeq), uses: &[REMOVED], semantics: 4,
+        arguments: "key value", summary: "Delete a string key if it has the given value, as in Valkey. Returns 1 if it was deleted, otherwise 0.", ..ROW },
+    Spec { name: "digest", arity: 2, group: Group::String, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "8.4.0", complexity: "O(N) in the length of the value", handler: call!(args::key, digest::digest), growth: Growth::LongReply, semantics: 4,
+        arguments: "key", summary: "Return the 64-bit XXH3 hash of a string in hexadecimal, or nil if the key does not exist.", ..ROW },
     Spec { name: "get", arity: 2, group: Group::String, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_get),
         arguments: "key", summary: "Return the string stored at a key, or nil if the key does not exist.", ..ROW },
     Spec { name: "getdel", arity: 2, group: Group::String, flags: &[Write, Fast], keys: ONE_KEY, since: "6.2.0", complexity: "O(1)", handler: call!(args::key, strings::getdel), uses: &[TAKEN],
@@ -35,14 +41,16 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key [key ...]", summary: "Return the values of several keys, with nil for each key that is missing or not a string.", ..ROW },
     Spec { name: "mset", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N) for N keys", handler: Store(strings::parse_mset), uses: &[OVERWRITTEN], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
         arguments: "key value [key value ...]", summary: "Set several string keys in one command. The write is atomic on a single node, and in a cluster if all keys are in one slot.", ..ROW },
-    Spec { name: "msetnx", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N) for N keys", handler: call!(strings::read_msetnx, strings::msetnx), uses: &[MADE], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:agg_min"],
+    Spec { name: "msetex", arity: -4, group: Group::String, flags: &[Write, DenyOom], keys: NO_KEY, movable: Some(Movable::CountedPairs(1)), since: "8.4.0", complexity: "O(N) for N keys", handler: call!(msetex::read_msetex, msetex::msetex), uses: &[OVERWRITTEN], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:all_succeeded"], semantics: 4,
+        arguments: "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]", summary: "Set several string keys with one TTL, optionally only if none (NX) or all (XX) of them exist. Returns 1 if they were set, otherwise 0.", ..ROW },
+    Spec { name: "msetnx", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N) for N keys", handler: call!(strings::read_msetnx, strings::msetnx), uses: &[MADE], event: Some(('$', "set")),
         arguments: "key value [key value ...]", summary: "Set several string keys, provided that none of them exists. Returns 1 if they were set, otherwise 0.", ..ROW },
     Spec { name: "psetex", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.6.0", complexity: "O(1)", handler: Store(strings::parse_psetex), uses: &[OVERWRITTEN], event: Some(('$', "set")),
         arguments: "key milliseconds value", summary: "Store a string with a TTL in milliseconds.", ..ROW },
     Spec { name: "put", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "0.1.0", complexity: "O(1)", handler: Store(strings::parse_set), uses: &[VARIABLE], event: Some(('$', "set")),
         arguments: SET_ARGUMENTS, summary: "Alias of SET.", ..ROW },
     Spec { name: "set", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_set), uses: &[VARIABLE], event: Some(('$', "set")),
-        arguments: SET_ARGUMENTS, summary: "Store a string at a key. Options make the write conditional (NX, XX), return the previous value (GET), and set or keep the TTL.", ..ROW },
+        arguments: SET_ARGUMENTS, summary: "Store a string at a key. Options make the write conditional on the key's existence (NX, XX), value (IFEQ, IFNE) or DIGEST (IFDEQ, IFDNE), return the previous value (GET), and set or keep the TTL.", ..ROW },
     Spec { name: "setex", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.0.0", complexity: "O(1)", handler: Store(strings::parse_setex), uses: &[OVERWRITTEN], event: Some(('$', "set")),
         arguments: "key seconds value", summary: "Store a string with a TTL in seconds.", ..ROW },
     Spec { name: "setnx", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: call!(args::key_and_value, strings::setnx), uses: &[MADE], event: Some(('$', "set")),

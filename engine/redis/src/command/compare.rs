@@ -1,0 +1,147 @@
+//! Writes that depend on a string's value or its digest: SET with IFEQ and its relatives, DELEX and DELIFEQ.
+
+use bytes::Bytes;
+
+use super::args::{Args, is};
+use super::digest::{DIGEST_BYTES, digest_of};
+use super::{Condition, Reply, Set, State, Stop, Type, strings};
+use crate::collection::{ByteString, Nodes};
+
+/// The arguments of a SET that compares the old value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SetIf {
+    /// The write.
+    pub set: Set,
+    pub(super) comparison: Comparison,
+    /// A value or a digest.
+    pub(super) operand: Bytes,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Comparison {
+    Equal,
+    NotEqual,
+    DigestEqual,
+    DigestNotEqual,
+}
+
+impl Comparison {
+    pub(super) fn named(word: &[u8]) -> Option<Self> {
+        [
+            Self::Equal,
+            Self::NotEqual,
+            Self::DigestEqual,
+            Self::DigestNotEqual,
+        ]
+        .into_iter()
+        .find(|comparison| is(word, comparison.name()))
+    }
+
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Equal => "IFEQ",
+            Self::NotEqual => "IFNE",
+            Self::DigestEqual => "IFDEQ",
+            Self::DigestNotEqual => "IFDNE",
+        }
+    }
+
+    /// A missing key is equal to no operand, not even the empty one.
+    fn holds(self, key: &[u8], operand: &[u8], state: &mut State<'_>) -> Result<bool, Stop> {
+        let string = state.open_string(key)?;
+        let is_equal = match self {
+            _ if !string.exists() => false,
+            Self::Equal | Self::NotEqual => has_value(&string, state, operand)?,
+            _ if operand.len() != DIGEST_BYTES => {
+                return Err(Reply::error("ERR must be exactly 16 hexadecimal characters").into());
+            }
+            _ => is(operand, &digest_of(&string, state)?),
+        };
+        Ok(is_equal == matches!(self, Self::Equal | Self::DigestEqual))
+    }
+}
+
+fn has_value(string: &ByteString, nodes: &dyn Nodes, value: &[u8]) -> Result<bool, Stop> {
+    let mismatch = |offset: usize, part: &[u8]| (!value[offset..].starts_with(part)).then_some(());
+    Ok(string.size() == value.len() && string.search(nodes, 0..value.len(), mismatch)?.is_none())
+}
+
+pub(super) fn set_if(command: &SetIf, state: &mut State<'_>) -> Result<Reply, Stop> {
+    let SetIf {
+        set,
+        comparison,
+        operand,
+    } = command;
+    // Redis checks NX before the key's type.
+    let fails_nx = set.condition == Condition::Absent && state.meta(&set.key)?.is_some();
+    if !fails_nx && comparison.holds(&set.key, operand, state)? {
+        strings::set(set, state)
+    } else if set.get {
+        strings::get(&set.key, state)
+    } else {
+        Ok(Reply::Null)
+    }
+}
+
+/// Reads the key, and the name and operand of a comparison if there is one. Redis checks the key before that name.
+pub(super) fn read_delex<'a>(args: &mut Args<'a>) -> Result<(&'a Bytes, &'a [Bytes]), Reply> {
+    match args.len() {
+        1 | 3 => Ok((args.word(), args.words())),
+        _ => Err(Reply::wrong_arity(args.command())),
+    }
+}
+
+pub(super) fn delex(
+    (key, condition): (&Bytes, &[Bytes]),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    const NOT_A_STRING: Reply =
+        Reply::error("ERR Key should be of string type if conditions are specified");
+    const UNKNOWN: Reply = Reply::error("ERR Invalid condition. Use IFEQ, IFNE, IFDEQ, or IFDNE");
+    let deletes = match (state.meta(key)?, condition) {
+        (Some(meta), [_, _]) if meta.of != Type::String => return Ok(NOT_A_STRING),
+        (Some(_), [name, operand]) => Comparison::named(name)
+            .ok_or(UNKNOWN)?
+            .holds(key, operand, state)?,
+        (meta, _) => meta.is_some(),
+    };
+    delete_if(deletes, key, state)
+}
+
+pub(super) fn delifeq(
+    (key, value): (&Bytes, &Bytes),
+    state: &mut State<'_>,
+) -> Result<Reply, Stop> {
+    delete_if(Comparison::Equal.holds(key, value, state)?, key, state)
+}
+
+fn delete_if(deletes: bool, key: &[u8], state: &mut State<'_>) -> Result<Reply, Stop> {
+    if deletes {
+        state.delete(key)?;
+    }
+    Ok(Reply::Int(deletes.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn long_values_are_compared_to_their_end() {
+        let mut store = Store::at(1);
+        let long = "x".repeat(300_000);
+        store.run(&format!("SET k {long}a"));
+        assert_eq!(store.run(&format!("DELIFEQ k {long}b")), ":0");
+        assert_eq!(store.run(&format!("DELEX k IFEQ {long}")), ":0");
+        assert_eq!(store.run(&format!("SET k v IFEQ {long}a")), "+OK");
+    }
+
+    #[test]
+    fn a_malformed_digest_is_the_only_reply_to_set_with_get() {
+        let mut store = Store::at(1);
+        store.run("SET k v");
+        assert!(store.run("SET k w IFDNE f7 GET").contains("16 hexadecimal"));
+        assert_eq!(store.run("SET k w IFDEQ F7042BE43FB80714 GET"), "$v");
+        assert_eq!(store.run("GET k"), "$w");
+    }
+}

@@ -1,0 +1,81 @@
+//! MSETEX: several strings with one condition and one expiry time.
+
+use bytes::Bytes;
+
+use super::args::{Args, is};
+use super::events::EXPIRE;
+use super::expiry::ExpiryOption;
+use super::{Condition, Expiry, Reply, State, Stop, Type, Value, parse_integer};
+
+/// The arguments of MSETEX.
+pub(super) struct SetMany<'a> {
+    /// Keys and values alternate.
+    pub pairs: &'a [Bytes],
+    pub expiry: Expiry,
+    /// It must hold for every key.
+    condition: Condition,
+}
+
+pub(super) fn read_msetex<'a>(args: &mut Args<'a>) -> Result<SetMany<'a>, Reply> {
+    let count = parse_integer(args.word())
+        .filter(|count| (1..=i32::MAX.into()).contains(count))
+        .ok_or(Reply::error("ERR invalid numkeys value"))?;
+    let pairs = args
+        .next_words(2 * count as usize)
+        .ok_or(Reply::error("ERR wrong number of key-value pairs"))?;
+    let (mut condition, mut expiry) = (Condition::Always, ExpiryOption::default());
+    while let Some(word) = args.next_word() {
+        let is_valid = condition.take(word)
+            || is(word, "keepttl") && expiry.take_plain(Expiry::Keep)
+            || expiry.take(word, args);
+        if !is_valid {
+            return Err(Reply::SYNTAX);
+        }
+    }
+    let expiry = expiry.read(args.command(), Expiry::Clear)?;
+    Ok(SetMany {
+        pairs,
+        expiry,
+        condition,
+    })
+}
+
+pub(super) fn msetex(set: SetMany<'_>, state: &mut State<'_>) -> Result<Reply, Stop> {
+    if set.condition != Condition::Always {
+        for key in set.pairs.iter().step_by(2) {
+            if state.meta(key)?.is_some() != (set.condition == Condition::Present) {
+                return Ok(Reply::Int(0));
+            }
+        }
+    }
+    for [key, value] in set.pairs.as_chunks().0 {
+        let deadline_ms = match set.expiry {
+            Expiry::Clear => 0,
+            Expiry::Keep => state.meta(key)?.map_or(0, |meta| meta.deadline_ms),
+            Expiry::Set(deadline) => {
+                let Some(deadline_ms) = deadline.resolve(state.now_ms()) else {
+                    state.delete(key)?;
+                    continue;
+                };
+                // Unlike for SET, Redis emits this event before that of the value.
+                state.notify(key, EXPIRE, Some(Type::String));
+                deadline_ms
+            }
+        };
+        state.put(key, Value::string(value.clone(), deadline_ms))?;
+    }
+    Ok(Reply::Int(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::Store;
+
+    #[test]
+    fn an_expiry_time_in_the_past_deletes_the_keys() {
+        let mut store = Store::at(1000);
+        store.run("SET a 1");
+        assert_eq!(store.run("MSETEX 2 a 2 b 2 PXAT 1000"), ":1");
+        assert!(store.is_empty());
+    }
+}
