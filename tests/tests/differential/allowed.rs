@@ -9,10 +9,15 @@ use crate::differential::streams;
 pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Frame) -> bool {
     let name = words[0].as_slice();
     if theirs.is_error() || ours.is_error() {
-        // Wrong words are refused whatever the key has; Redis looks at the key first.
-        let checks_words_first = matches!(name, b"BITCOUNT" | b"BITPOS" | b"GETEX" | b"RESTORE")
-            || name == b"LCS" && words.len() > 3 && theirs.is_error();
-        return checks_words_first && ours.is_error() || streams::may_differ(words, theirs, ours);
+        let is_allowed = match name {
+            // Wrong arguments are rejected before the command is routed or logged. Redis looks at the key first.
+            b"GETEX" | b"RESTORE" => {
+                ours.is_error() && !is_about_key(ours) && (is_about_key(theirs) || is_null(theirs))
+            }
+            b"LCS" => words.len() > 3 && ours.is_error() && is_about_key(theirs),
+            _ => false,
+        };
+        return is_allowed || streams::may_differ(words, theirs, ours);
     }
     match name {
         // A time to live began when the command came, which each server saw on its own clock.
@@ -20,20 +25,26 @@ pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Fram
             let both = theirs.number().zip(ours.number());
             both.is_some_and(|(theirs, ours)| theirs > 0 && (theirs - ours).abs() < 30_000)
         }
+        // The order of these follows from each server's hash function.
         b"KEYS" | b"HKEYS" | b"HVALS" | b"SMEMBERS" | b"SINTER" | b"SUNION" | b"SDIFF" => {
             is_permutation(theirs, ours, 1, Frame::eq)
         }
         b"HGETALL" => is_permutation(theirs, ours, 2, Frame::eq),
         b"SCAN" | b"SSCAN" => is_same_page(theirs, ours, 1, Frame::eq),
         b"HSCAN" => is_same_page(theirs, ours, 2, Frame::eq),
-        // Redis's ZSCAN writes whole scores from 1e17 on without an exponent if the set is small.
+        // Redis's ZSCAN writes scores with 17 digits if the set is large, unlike its other commands.
         b"ZSCAN" => is_same_page(theirs, ours, 2, |theirs, ours| is_near(theirs, ours, 0.0)),
+        // Each server draws its own random numbers.
         b"RANDOMKEY" => theirs.kind == ours.kind,
         b"SPOP" | b"SRANDMEMBER" | b"HRANDFIELD" | b"ZRANDMEMBER" => {
             is_alike(theirs, ours, |_, _| true) && is_picked_from(before, words, ours)
         }
+        // The footer names an older version of the format, so that Redis 7.0 accepts the payload.
+        b"DUMP" if is_plain_string(theirs) && is_plain_string(ours) => {
+            without_footer(theirs) == without_footer(ours)
+        }
         // Collections and compressed strings have several encodings. RESTORE is given those of both servers.
-        b"DUMP" => theirs.kind == ours.kind && !(is_plain_string(theirs) && is_plain_string(ours)),
+        b"DUMP" => theirs.kind == ours.kind,
         // The last bits of Redis's trigonometry depend on its C library.
         b"ZRANGE" if words[1] == b"distances" => {
             is_alike(theirs, ours, |theirs, ours| is_near(theirs, ours, 1e-12))
@@ -50,14 +61,30 @@ pub fn events_may_differ(words: &[Vec<u8>]) -> bool {
     words[0] == b"BITFIELD" && words.iter().any(|word| word == b"FAIL")
 }
 
-/// Whether a command in a transaction sees the keys as they were before the transaction, unlike in Redis.
+/// Whether a command in a transaction sees the keys as they were before the transaction, unlike in Redis. These scan the
+/// store, which does not have the buffered writes yet.
 pub fn ignores_transaction(words: &[Vec<u8>]) -> bool {
     matches!(&words[0][..], b"SCAN" | b"RANDOMKEY")
 }
 
+fn is_about_key(error: &Frame) -> bool {
+    ["WRONGTYPE", "BUSYKEY", "ERR The specified keys"]
+        .iter()
+        .any(|start| error.text.starts_with(start.as_bytes()))
+}
+
+fn is_null(frame: &Frame) -> bool {
+    matches!(frame.kind, 0 | b'_')
+}
+
+/// A payload without its version and checksum.
+fn without_footer(payload: &Frame) -> &[u8] {
+    &payload.text[..payload.text.len() - 10]
+}
+
 type Comparison = fn(&Frame, &Frame) -> bool;
 
-/// Redis stores a score of -0 as 0 in small sorted sets only; this server does in all.
+/// Whether Redis keeps the sign of a score of -0 depends on the encoding and the command. This server stores 0.
 fn unsigned(frame: &Frame) -> &[u8] {
     if frame.text == b"-0" {
         b"0"

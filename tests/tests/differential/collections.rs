@@ -12,8 +12,6 @@ pub const RULES: &[(&str, &str)] = &[
     ("timeout", r#"0|1|0.5|100|(-1|x|""|1e3)"#),
     ("lists", "1 $list|2 $list $list|3 $list $list $list|#-1..3 $list"),
     ("numbers", "numbers~$suffix"),
-    // Redis's SORT fails if an earlier command has left ERANGE in `errno`. Reading a score clears it.
-    ("clear_errno", "ZADD none XX 0 a ;"),
     ("sort_options", "[LIMIT (#0..3|#-3..30) #-1..12] [ASC|DESC] [<GET (#|weight*|object*-\\>field|string*|none)>]"),
 ];
 
@@ -58,12 +56,13 @@ pub const LISTS: &[(usize, &str)] = &[
     (8, "(LPOP|RPOP) $list [$count]"),
     (3, "LLEN $list"),
     (5, "LINDEX $list $index"),
-    (5, "LSET $list $index $member"),
+    // No huge indexes: Redis truncates them to 32 bits in a short list, and overwrites an element.
+    (5, "LSET $list (0|-1|#-4..4|#-12..12|#-60..60|(007|x|2147483647)) $member"),
     (9, "LRANGE $list (0 -1|$index $index)"),
     (3, "LTRIM $list (#0..3 #-4..-1|$index $index)"),
     (6, "LINSERT $list (BEFORE|after) $member $member"),
     (6, "LREM $list $index $member"),
-    (6, "LPOS $list $member [RANK (#-3..3|x|100)] [COUNT $count] [MAXLEN $count]"),
+    (6, "LPOS $list $member [RANK (#-3..3|#-3..3|$odd)] [COUNT $count] [MAXLEN $count]"),
     (7, "LMOVE $list $list $side $side|RPOPLPUSH $list $list"),
     (4, "LMPOP $lists $side [COUNT $count]"),
     (4, "RPUSH @list $member ; ((BLPOP|BRPOP) [$list] @list [$list] $timeout|BRPOPLPUSH @list $list $timeout
@@ -79,10 +78,10 @@ pub const SORT: &[(usize, &str)] = &[
     (4, "(RPUSH numbers~[{slot}]~0|SADD numbers1) <#0..12|#0..12|#-9..99~[.5|e1]> ;"),
     (2, "ZADD numbers{slot}1 <#0..5 #0..12> ;"),
     (6, "(SET weight~#0..12|HSET object~#0..12 field) #-9..9 ;"),
-    (8, "$clear_errno (SORT|SORT_RO) $numbers [ALPHA|BY (weight*|object*-\\>field)] $sort_options
-         [[STORE $list]] [[[x|LIMIT 1|LIMIT x 1|GET]]]"),
+    (8, "(SORT|SORT_RO) $numbers [ALPHA|BY (weight*|object*-\\>field)] $sort_options
+         [[STORE $list]] [[[x|LIMIT 1|LIMIT x 1|GET]]] ;"),
     (2, "SORT (numbers0|numbers{slot}1) BY nosort $sort_options [STORE $list] ;"),
     (1, "SORT numbers1 BY nosort $sort_options STORE $list ;"),
-    (3, "$clear_errno SORT $key $sort_options [ALPHA STORE sorted] ; LRANGE sorted 0 -1"),
+    (3, "SORT $key $sort_options [ALPHA STORE sorted] ; LRANGE sorted 0 -1"),
     (1, "DEL $numbers"),
 ];

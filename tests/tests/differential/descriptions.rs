@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use trilith_tests::{Client, RedisServer, Reply, ServerOptions, redis};
+use trilith_tests::redis::Oracle;
+use trilith_tests::{Client, Reply, ServerOptions};
 
 /// Subcommands of Redis for what there is not here: its way of operating a cluster, and a drawing.
-const ABSENT: [&str; 16] = [
+const ABSENT: &[&str] = &[
     "cluster|addslots",
     "cluster|addslotsrange",
     "cluster|bumpepoch",
@@ -16,11 +17,15 @@ const ABSENT: [&str; 16] = [
     "cluster|flushslots",
     "cluster|forget",
     "cluster|meet",
+    "cluster|migration",
+    "cluster|myshardid",
     "cluster|replicate",
     "cluster|reset",
     "cluster|saveconfig",
     "cluster|set-config-epoch",
     "cluster|setslot",
+    "cluster|slot-stats",
+    "cluster|syncslots",
     "latency|graph",
 ];
 
@@ -79,30 +84,37 @@ fn described(client: &mut Client) -> BTreeMap<String, Vec<String>> {
 
 #[test]
 fn shared_commands_are_described_as_redis_does() {
-    // Later versions tell more.
-    if !redis::has_version((7, 0)..=(7, 0)) {
+    if !Oracle::Redis.is_installed() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let theirs = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
+    let theirs = Oracle::Redis
+        .start(directory.path(), &["--appendonly", "no"])
+        .unwrap();
     let options = ServerOptions::default().appendfsync("no");
     let ours = options.start(&directory.path().join("store")).unwrap();
     let theirs = described(&mut theirs.connect().unwrap());
     let ours = described(&mut ours.connect().unwrap());
 
     let mut shared = 0;
-    let mut absent = Vec::new();
+    let (mut absent, mut differences) = (Vec::new(), Vec::new());
     for (name, expected) in &theirs {
         let command = name.split('|').next().unwrap();
         match ours.get(name) {
             Some(row) => {
-                assert_eq!(row, expected, "{name}");
+                let unequal = row
+                    .iter()
+                    .zip(expected)
+                    .filter(|(ours, theirs)| ours != theirs);
+                differences
+                    .extend(unequal.map(|(ours, theirs)| format!("{name}: {ours}, not {theirs}")));
                 shared += 1;
             }
             None if ours.contains_key(command) => absent.push(name.as_str()),
             None => {}
         }
     }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
     assert!(shared > 150, "only {shared} are shared");
     assert_eq!(absent, ABSENT);
 }

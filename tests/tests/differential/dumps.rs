@@ -1,6 +1,7 @@
 //! DUMP and RESTORE of strings between the two servers.
 
-use trilith_tests::{Client, RedisServer, Reply, ServerOptions, redis};
+use trilith_tests::redis::Oracle;
+use trilith_tests::{Client, Reply, ServerOptions};
 
 /// Values of all kinds.
 const VALUES: [&str; 18] = [
@@ -57,11 +58,13 @@ fn pass_on(from: &mut Client, to: &mut Client, value: &str) {
 
 #[test]
 fn a_value_that_one_server_dumps_the_other_restores() {
-    if !redis::has_version((7, 0)..) {
+    if !Oracle::Redis.is_installed() {
         return;
     }
     let directory = tempfile::tempdir().unwrap();
-    let theirs = RedisServer::start(directory.path(), &["--appendonly", "no"]).unwrap();
+    let theirs = Oracle::Redis
+        .start(directory.path(), &["--appendonly", "no"])
+        .unwrap();
     let options = ServerOptions::default().appendfsync("no");
     let ours = options.start(&directory.path().join("store")).unwrap();
     let mut theirs = theirs.connect().unwrap();

@@ -4,6 +4,7 @@
 //! template that relies on its exact words has a `;`, which protects it from being corrupted.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::sync::LazyLock;
 
 use trilith::random::Random;
@@ -13,27 +14,23 @@ use crate::differential::{collections, keys, large, scripts, sorted_sets, stream
 
 pub type Words = Vec<Vec<u8>>;
 
-/// The templates of each family, with their weights.
-static FAMILIES: LazyLock<Vec<Vec<(usize, Template)>>> = LazyLock::new(|| {
-    let families = [
-        keys::TEMPLATES,
-        strings::TEMPLATES,
-        strings::HYPERLOGLOG,
-        collections::HASHES,
-        collections::SETS,
-        collections::LISTS,
-        collections::SORT,
-        sorted_sets::TEMPLATES,
-        sorted_sets::GEO,
-        streams::TEMPLATES,
-        scripts::TEMPLATES,
-        large::TEMPLATES,
-    ];
-    let parse = |&(weight, text)| (weight, Template::parse(text));
-    families
-        .map(|family| family.iter().map(parse).collect())
-        .into()
-});
+/// Templates with their weights.
+pub type Family = &'static [(usize, &'static str)];
+
+pub const REDIS_FAMILIES: &[Family] = &[
+    keys::TEMPLATES,
+    strings::TEMPLATES,
+    strings::HYPERLOGLOG,
+    collections::HASHES,
+    collections::SETS,
+    collections::LISTS,
+    collections::SORT,
+    sorted_sets::TEMPLATES,
+    sorted_sets::GEO,
+    streams::TEMPLATES,
+    scripts::TEMPLATES,
+    large::TEMPLATES,
+];
 
 static RULES: LazyLock<BTreeMap<&str, Template>> = LazyLock::new(|| {
     let mut rules = BTreeMap::new();
@@ -62,6 +59,7 @@ const PAYLOADS_KEPT: usize = 64;
 
 /// Makes commands from a seed.
 pub struct Generator {
+    families: Rc<[Vec<(usize, Template)>]>,
     random: Random,
     serial: u64,
     /// The family that half of the commands are from, so that its collections grow.
@@ -78,8 +76,13 @@ struct Expansion {
 }
 
 impl Generator {
-    pub fn new(seed: u64) -> Self {
+    pub fn new(seed: u64, families: &[Family]) -> Self {
+        let parse = |&(weight, text)| (weight, Template::parse(text));
         Self {
+            families: families
+                .iter()
+                .map(|family| family.iter().map(parse).collect())
+                .collect(),
             random: Random::new(seed),
             serial: 0,
             focus: 0,
@@ -88,7 +91,7 @@ impl Generator {
     }
 
     pub fn focus_on_next_family(&mut self) {
-        self.focus = (self.focus + 1) % FAMILIES.len();
+        self.focus = (self.focus + 1) % self.families.len();
     }
 
     /// Keeps a reply to DUMP for later commands.
@@ -111,9 +114,10 @@ impl Generator {
     }
 
     fn of_any_template(&mut self) -> Vec<Words> {
+        let families = Rc::clone(&self.families);
         let family = match self.random.coin() {
-            true => &FAMILIES[self.focus],
-            false => self.pick(&FAMILIES),
+            true => &families[self.focus],
+            false => self.pick(&families),
         };
         let mut weighted = family
             .iter()

@@ -26,7 +26,7 @@ pub const RULES: &[(&str, &str)] = &[
     // A watched key is given something that it surely has not.
     ("change", "SET @key|(RPUSH|SADD) @key|(HSET|ZADD) @key 1"),
     ("begin", "[WATCH @key $key ; [$change unique~#serial ;]] MULTI ;"),
-    ("end", "(EXEC|EXEC|EXEC|EXEC|DISCARD|MULTI ; EXEC) ;"),
+    ("end", "(EXEC|EXEC|EXEC|EXEC|DISCARD) ;"),
 ];
 
 #[rustfmt::skip]
@@ -55,6 +55,8 @@ pub const TEMPLATES: &[(usize, &str)] = &[
          HGETALL copy ; SMEMBERS copy ; LRANGE copy 0 -1 ; ZRANGE copy 0 -1 WITHSCORES ; XRANGE copy - +"),
     // Redis never goes back to a compact encoding, so only that of a new collection follows from its elements.
     (2, "DEL new ; ((SADD|RPUSH) new <$member>|(HSET|ZADD) new <#0..999999 $member>) ; OBJECT ENCODING new"),
-    (2, "OBJECT ENCODING none|ECHO $value|NOSUCHCOMMAND $key $value|PING"),
+    (1, "SET @string x~<<<<x>>>> ; OBJECT ENCODING @string"),
+    (2, "OBJECT ENCODING none|ECHO $value|NOSUCHCOMMAND [$key $value]|PING"),
+    (1, "MULTI ; INCR $string ; MULTI ; EXEC"),
     (1, "EXEC|DISCARD|UNWATCH|(FLUSHALL|FLUSHDB|FLUSHDB) [ASYNC|SYNC|x]"),
 ];

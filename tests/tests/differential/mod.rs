@@ -1,4 +1,4 @@
-//! Random commands, the same for redis-server and for the real server, whose replies have to be equal byte by byte.
+//! Random commands, the same for Redis 8.8 and for the real server, whose replies have to be equal byte by byte.
 //!
 //! What may differ is listed in [`allowed::may_differ`]. `TRILITH_SEED` chooses other commands, and `TRILITH_COMMANDS`
 //! their number in each test.
@@ -6,8 +6,10 @@
 mod allowed;
 mod collections;
 mod descriptions;
+mod digests;
 mod dumps;
 mod generator;
+mod imports;
 mod keys;
 mod large;
 mod replies;
@@ -19,8 +21,11 @@ mod strings;
 mod template;
 
 use run::Run;
+use trilith_tests::redis::Oracle;
 
 const PACKED: Run = Run {
+    oracle: Oracle::Redis,
+    families: generator::REDIS_FAMILIES,
     seed: 1,
     commands: 500_000,
     protocol: "2",
@@ -59,6 +64,18 @@ fn large_collections_answer_as_redis_in_resp3() {
     Run {
         seed: 4,
         protocol: "3",
+        ..LARGE
+    }
+    .assert_no_difference();
+}
+
+#[test]
+fn commands_of_valkey_reply_as_there() {
+    Run {
+        oracle: Oracle::Valkey,
+        families: &[strings::VALKEY],
+        commands: 10_000,
+        compares_events: true,
         ..LARGE
     }
     .assert_no_difference();

@@ -5,11 +5,12 @@
 
 use std::collections::BTreeMap;
 
+use trilith_tests::ServerOptions;
 use trilith_tests::client::encode;
-use trilith_tests::{RedisServer, ServerOptions, redis};
+use trilith_tests::redis::Oracle;
 
 use crate::differential::allowed::{events_may_differ, ignores_transaction, may_differ};
-use crate::differential::generator::{Generator, Words};
+use crate::differential::generator::{Family, Generator, Words};
 use crate::differential::replies::{Connection, Frame};
 
 /// Commands in a round. They are sent at once.
@@ -21,6 +22,8 @@ const MARK: [&str; 3] = ["PUBLISH", "__keyspace@mark", ""];
 
 /// What a run sends, and how the servers are set up.
 pub struct Run {
+    pub oracle: Oracle,
+    pub families: &'static [Family],
     pub seed: u64,
     pub commands: u64,
     pub protocol: &'static str,
@@ -42,13 +45,14 @@ struct Differences(BTreeMap<String, (usize, String)>);
 
 impl Run {
     pub fn assert_no_difference(&self) {
-        // Later versions write doubles and some errors in other ways.
-        if !redis::has_version((7, 0)..=(7, 0)) {
+        if !self.oracle.is_installed() {
             return;
         }
         let directory = tempfile::tempdir().unwrap();
-        let theirs =
-            RedisServer::start(directory.path(), &["--appendonly", "no", "--hz", "500"]).unwrap();
+        let theirs = self
+            .oracle
+            .start(directory.path(), &["--appendonly", "no", "--hz", "500"])
+            .unwrap();
         let options = ServerOptions::default().appendfsync("no");
         let ours = options.start(&directory.path().join("store")).unwrap();
         let connect = || [theirs.address(), ours.address()].map(Connection::open);
@@ -56,7 +60,8 @@ impl Run {
         self.set_up(&mut clients, &mut subscribers);
 
         let seed = variable("TRILITH_SEED").unwrap_or(self.seed);
-        let (mut generator, mut differences) = (Generator::new(seed), Differences::default());
+        let (mut generator, mut differences) =
+            (Generator::new(seed, self.families), Differences::default());
         let (mut sent, mut refused) = (0, 0);
         while (sent as u64) < variable("TRILITH_COMMANDS").unwrap_or(self.commands) {
             let commands = self.round(&mut generator);

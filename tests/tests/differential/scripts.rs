@@ -5,8 +5,8 @@ pub const RULES: &[(&str, &str)] = &[
     // The arguments of EVAL for a script that runs one command whose reply is exact.
     ("scripted", "1 $string (GET|INCR|(SET|APPEND) $value|NOSUCHCOMMAND|GET x|WATCH)|1 $key (TYPE|DEL|PERSIST)
                   |1 $hash (HSET $member $value|HMGET <$member>)|1 $set (SADD|SREM|SMISMEMBER) <$member>
-                  |1 $list (RPUSH <$member>|LPOP [$count]|LRANGE $index $index|RPOPLPUSH $list)
-                  |1 scores (ZADD #1..9~[.1] $member|ZSCORE $member|ZPOPMIN [2]|ZRANGE 0 3 WITHSCORES)"),
+                  |1 $list (RPUSH <$member>|LPOP [$count]|LRANGE $index $index|RPOPLPUSH $list|BLPOP 0|BRPOPLPUSH $list 0)
+                  |1 scores (ZADD #1..9~[.1] $member|ZSCORE $member|ZPOPMIN [2]|BZPOPMAX 0|ZRANGE 0 3 WITHSCORES)"),
     ("call", "`redis.`~(call|pcall)~`(ARGV[1], KEYS[1], unpack(ARGV, 2))`"),
     // Not with `pcall`: Redis's error tables have a field for its own use.
     ("call_as_json", "`cjson.encode(redis.call(ARGV[1], KEYS[1], unpack(ARGV, 2)))`"),
@@ -31,12 +31,18 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (1, "EVAL `redis.call('SELECT', 1) `~$call~[` error('late')`] $scripted ;"),
     (1, "EVAL `return {KEYS, ARGV}` (#-1..3|x) <$string> ;"),
     (1, "EVAL `return redis.call('ECHO', `~$lua_value~`)` 0"),
+    (4, "EVAL `return redis.call('ECHO', `~($lua_number|#1..9007199254740991~*2^~(#-80..30|#-1074..970)|2^~#-1074..1023)~`)` 0"),
+    (1, "EVAL `local start = os.clock() return {type(start), os.clock() >= start, type(os.exit)}` 0"),
+    (1, "EVAL `return redis.`~(log|setresp|set_repl|sha1hex|error_reply|status_reply)~`(`~[9|'x'|9,9|'x',9]~`)` 0"),
     (3, "EVAL `return `~($lua_value|{~(ok|err|double)~=~($lua_number|'x'|`'MY text'`)~}) 0"),
     (4, "EVAL `return `~(cjson.encode|cmsgpack.pack)~`(`~$lua_value~`)` 0"),
     (1, "EVAL `local json = cjson.new() return {{json.encode_`~(sparse_array|max_depth|number_precision|invalid_numbers)
          ~`(`~(#0..15|true|'null'|true,1,2)~`)}, json.encode({`~$lua_value~[,1/0]~`})}` 0"),
     (4, r#"EVAL `return cmsgpack.pack(cjson.decode(ARGV[1]))` 0 ""~($json|<$json_junk>)"#),
     (1, r#"EVAL `local json = cjson.new() json.decode_invalid_numbers(false) json.decode(ARGV[1])` 0 ""~<$json_junk>"#),
+    (1, r#"EVAL `local json = cjson.new() json.decode_array_with_array_mt(true) return json.encode(json.decode(ARGV[1]))`
+           0 ""~$json"#),
+    (1, "EVAL `return redis.acl_check_cmd(unpack(ARGV))` 0 (GET|NOSUCHCOMMAND) [a] ;"),
     (2, "EVAL `return cjson.encode(cmsgpack.unpack(cmsgpack.pack(`~$lua_value~`)))` 0"),
     (2, "EVAL `return cjson.encode({cmsgpack.unpack`~[_one|_limit]~`(string.char(unpack(ARGV)),`~#-1..2~[,1]~`)})`
          0 <<$byte>> ;"),

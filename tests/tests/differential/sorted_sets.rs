@@ -19,7 +19,7 @@ pub const RULES: &[(&str, &str)] = &[
     ("by_lex", "($lex_up BYLEX|$lex_down BYLEX REV) [$offset_count]"),
     ("input", "$zset|$zset|$zset|$set"),
     ("inputs", "1 $input|2 $input $input|2 $input $input|3 $input $input $input|#-1..3 $input"),
-    ("weighted", "($inputs|2 $input $input WEIGHTS $score $score) [AGGREGATE (SUM|MIN|max)]"),
+    ("weighted", "($inputs|2 $input $input WEIGHTS $score $score) [AGGREGATE (SUM|MIN|max|COUNT)]"),
     // Positions are all different: no order is promised for equal distances.
     ("places", "places~$suffix"),
     ("place", "p~#0..5|p~#0..80"),
@@ -43,6 +43,7 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (4, "ZINCRBY $zset $score $member"),
     (5, "ZREM $zset <$member>"),
     (8, "(ZSCORE|ZRANK|ZREVRANK) $zset $member"),
+    (3, "(ZRANK|ZREVRANK) $zset $member WITHSCORE"),
     (3, "ZCARD $zset|ZMSCORE $zset <$member>"),
     (3, "ZCOUNT $zset $min_score $max_score"),
     (9, "ZRANGE $zset ($by_rank|$by_score) [WITHSCORES]"),

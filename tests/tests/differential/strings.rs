@@ -8,6 +8,12 @@ pub const RULES: &[(&str, &str)] = &[
                     |a-somewhat-longer-value,-longer-than-Redis-embeds"),
     ("fraction", "0.1|-1.5|3.0e3|1e-17|100|1e20|x|inf"),
     ("set_option", "NX|XX|GET|GET|KEEPTTL|EX $seconds|PX (100000000|0|-1|x)|EXAT $deadline|PXAT $deadline_ms"),
+    // The digests below are those of "v" and "".
+    ("known", r#"v|42|"""#),
+    ("digest", "f7042be43fb80714|F7042BE43FB80714|2d06800538d394c2|not-hexadecimal!"),
+    ("comparison", "(IFEQ|ifne) $known|(IFDEQ|IFDNE) $digest"),
+    ("pairs", "1 $string $known|2 $string $value $string $known|3 $string 1 $string 2 $key 3|$odd $string v"),
+    ("bit_operation", "AND|or|XOR|DIFF|diff1|ANDOR|ONE"),
     ("bit", r#"#0..200|#0..200|#0..200|(#0..200|#0..200|(-1|x|4294967296|\#1|""))"#),
     ("bits", r"(u1|i5|u8|i8|u13|i16|u32|u63|i64|u64) (0|3|\#1|\#2|17|100)"),
     ("bits_value", "0|1|-1|100|-100|255|1000000|x"),
@@ -17,6 +23,12 @@ pub const RULES: &[(&str, &str)] = &[
 #[rustfmt::skip]
 pub const TEMPLATES: &[(usize, &str)] = &[
     (6, "SET $string $value [$set_option] [$set_option]"),
+    // No malformed digest together with GET: Redis then sends two replies.
+    (5, "SET $string $known [[$set_option]] $comparison [$set_option|$set_option|($comparison|IFEQ|PXAT 1)] ;"),
+    (1, "SET $string $known (IFDEQ|IFDNE) $value ;"),
+    (2, "DELEX $string [$comparison|$comparison|(IFDEQ|x) $value]"),
+    (1, "DIGEST $string"),
+    (3, "MSETEX $pairs [$set_option] [[$set_option]]"),
     (3, "GET $string"),
     (1, "(SETNX|GETSET|APPEND) $string $value"),
     (1, "SETEX $string $seconds $value"),
@@ -35,10 +47,20 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (1, "SETBIT $string $bit (0|1|1|2)"),
     (2, "BITCOUNT $string [$index $index [BIT|BYTE|bit]]"),
     (2, "BITPOS $string (0|1) [$index $index [BIT|BYTE|bit]]"),
-    (1, "BITOP (AND|or|XOR|NOT|NAND) $string $string [$string]"),
+    (1, "BITOP ($bit_operation|NOT|NAND) $string $string [$string]"),
+    (2, "BITOP $bit_operation @string <$string> ; GET @string"),
     (2, "BITFIELD $string <GET $bits|(SET|INCRBY) $bits $bits_value|[OVERFLOW (WRAP|SAT|FAIL|x)]>"),
     (1, "BITFIELD_RO $string <[GET $bits]>"),
     (1, "LCS $string $string [LEN|IDX MINMATCHLEN (0|2|-1)|IDX WITHMATCHLEN]"),
+];
+
+/// What only Valkey has.
+#[rustfmt::skip]
+pub const VALKEY: &[(usize, &str)] = &[
+    (6, "SET $string ($known|#long~#long) [IFEQ $known] [GET] ;"),
+    (6, "DELIFEQ $string ($known|#long~#long)"),
+    (2, "GET $string|RPUSH $key a|DEL $key"),
+    (1, "EVAL `return {server == redis, server.call('TYPE', KEYS[1])}` 1 $key ;"),
 ];
 
 /// Redis writes the result of PFCOUNT with one key into the string, so that form is given a copy.

@@ -1,0 +1,45 @@
+//! DIGEST of a string that is larger than the node's memory.
+
+use trilith_tests::ServerOptions;
+use trilith_tests::process::most_resident_bytes;
+use trilith_tests::redis::Oracle;
+
+const MIB: usize = 1 << 20;
+const STRING_MIB: usize = 96;
+
+#[test]
+fn a_long_string_is_digested_in_bounded_memory() -> std::io::Result<()> {
+    if !Oracle::Redis.is_installed() {
+        return Ok(());
+    }
+    let directory = tempfile::tempdir()?;
+    let theirs = Oracle::Redis.start(directory.path(), &["--appendonly", "no"])?;
+    let options = ServerOptions::default()
+        .appendfsync("no")
+        .arguments(["--memory", "16mb", "--threads", "1"])
+        .variable("MIMALLOC_PURGE_DELAY", "0");
+    let ours = options.start(&directory.path().join("store"))?;
+    let mut clients = [theirs.connect()?, ours.connect()?];
+    for client in &mut clients {
+        for part in 0..STRING_MIB {
+            client.call(&[&b"APPEND"[..], b"k", &vec![part as u8; MIB]])?;
+        }
+    }
+    let before = most_resident_bytes(ours.pid())?;
+    let commands = [
+        "DIGEST k",
+        "MULTI",
+        "APPEND k x",
+        "DIGEST k",
+        "DEL k",
+        "EXEC",
+    ]
+    .map(|line| line.split(' ').collect());
+    assert_eq!(
+        clients[0].pipeline(&commands)?,
+        clients[1].pipeline(&commands)?
+    );
+    let growth = most_resident_bytes(ours.pid())?.saturating_sub(before) as usize / MIB;
+    assert!(growth < STRING_MIB / 2, "{growth} MiB");
+    Ok(())
+}
