@@ -50,6 +50,12 @@ impl Changes {
 
     /// Takes a write that ends at `offset`.
     pub fn push(&mut self, database: u8, mut command: Command, offset: u64) {
+        if let Some(writes) = command.unconditional_writes() {
+            for write in writes {
+                self.push(database, write, offset);
+            }
+            return;
+        }
         if let Command::Set(set) = &mut command {
             // The stream only has writes that were done.
             (set.condition, set.get) = (Condition::Always, false);

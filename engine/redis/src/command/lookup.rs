@@ -152,6 +152,7 @@ mod tests {
 
     /// The commands for which [`least`] does not find valid words.
     const EXAMPLES: &[&str] = &[
+        "bitop and to k",
         "blmove a b left left 0",
         "blmpop 0 1 k left",
         "bzmpop 0 1 k min",

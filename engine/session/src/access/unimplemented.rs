@@ -10,10 +10,10 @@ const COMMANDS: &str = "
     cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget
     cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|migration cluster|myshardid
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slot-stats
-    cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq
-    digest failover hexpire hexpireat hexpiretime hgetdel hgetex hotkeys hotkeys|get hotkeys|help hotkeys|reset
+    cluster|syncslots commandlog commandlog|get commandlog|help commandlog|len commandlog|reset
+    failover hexpire hexpireat hexpiretime hgetdel hgetex hotkeys hotkeys|get hotkeys|help hotkeys|reset
     hotkeys|start hotkeys|stop hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl increx latency|graph
-    migrate module module|help module|list module|load module|loadex module|unload msetex pfdebug pfselftest psync
+    migrate module module|help module|list module|load module|loadex module|unload pfdebug pfselftest psync
     replconf replicaof restore-asking script|show slaveof sync trimslots vadd vcard vdim vemb
     vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim waitaof xackdel xcfgset xdelex
     xidmprecord xnack";

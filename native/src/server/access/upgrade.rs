@@ -7,7 +7,7 @@ use trilith_session::access::is_unimplemented;
 const SINCE_SEMANTICS: u8 = 4;
 
 /// Commands that came with those semantics.
-const NEW_COMMANDS: [&str; 2] = ["role", "sentinel"];
+const NEW_COMMANDS: [&str; 6] = ["delex", "delifeq", "digest", "msetex", "role", "sentinel"];
 
 fn is_new(target: &str) -> bool {
     let command = target

@@ -42,12 +42,13 @@ fn parse<'a>(tokens: &mut impl Iterator<Item = &'a str>, is_optional: bool) -> S
     }
 }
 
-/// The arguments of a command. BITOP's first one is documented without brackets.
+/// The arguments of a command.
 fn arguments(text: &str) -> Vec<Syntax> {
-    let text = text.replace("AND | OR | XOR | NOT", "<AND | OR | XOR | NOT>");
-    let spaced = ["[", "]", "<", ">"].iter().fold(text, |text, bracket| {
-        text.replace(bracket, &format!(" {bracket} "))
-    });
+    let spaced = ["[", "]", "<", ">"]
+        .iter()
+        .fold(text.to_owned(), |text, bracket| {
+            text.replace(bracket, &format!(" {bracket} "))
+        });
     match parse(&mut spaced.split_whitespace(), false) {
         Syntax::Group {
             mut alternatives, ..

@@ -143,7 +143,15 @@ impl<'a, K: Sink> Interpreter<'a, K> {
         };
         match parse_any(&mut words) {
             Ok(Parsed::Store(command)) if !command.is_write() => Ok(()),
-            Ok(Parsed::Store(command)) => self.write(command).await,
+            Ok(Parsed::Store(command)) => match command.unconditional_writes() {
+                None => self.write(command).await,
+                Some(writes) => {
+                    for write in writes {
+                        self.write(write).await?;
+                    }
+                    Ok(())
+                }
+            },
             Ok(Parsed::Session(_)) => {
                 self.skip_command(&kept, &Reply::error("not a data command"))
                     .await

@@ -14,7 +14,7 @@ use super::route::{Route, ends_run};
 use super::scatter::Scattered;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
-use trilith_redis::command::{Bounds, Command, Reply, bounded_payload};
+use trilith_redis::command::{Bounds, Command, Quota, Reply, bounded_payload};
 use trilith_store::{Error, Result, Runtime, Storage};
 
 /// How long to wait until a range has a leader.
@@ -261,7 +261,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         bounds: Option<Bounds>,
         payload: impl FnOnce() -> Bytes,
     ) -> Result<Op<'a>, Reply> {
-        if bounds.is_none() && command.semantics() >= 3 {
+        let is_too_new = match bounds.map(|bounds| bounds.quota) {
+            None => command.semantics() >= 3,
+            Some(Quota::Saved(_)) => command.semantics() >= 4,
+            Some(Quota::Memory(_)) => false,
+        };
+        if is_too_new {
             return Err(NOT_UPGRADED);
         }
         let (kind, payload) = match command.needs_entry() {

@@ -161,7 +161,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             bounds: self.bounds(Quota::Memory(max_bytes)),
             ..Scope::at(self.mode(), now_ms, 0)
         };
-        command.keys().all(is_small) || read_now(command, overlay.records(), scope).is_some()
+        // One whole string always fits the quota, so a trial of DIGEST would read all of it and succeed.
+        let is_digest =
+            matches!(command.unwrapped().1, Command::Call(call) if call.name() == "digest");
+        command.keys().all(is_small)
+            || !is_digest && read_now(command, overlay.records(), scope).is_some()
     }
 
     /// Runs a read on a pinned state. With `streams` the reply may be a [`Reply::Long`].

@@ -1,8 +1,9 @@
 //! The replies and events are those of Redis 7.0.
 
 use crate::command::Command;
+use crate::command::Quota;
 use crate::command::elements::assert_replies;
-use crate::command::testing::parse;
+use crate::command::testing::{Store, parse};
 
 #[test]
 fn elements_are_sorted_as_numbers_or_as_text() {
@@ -77,6 +78,6 @@ fn an_empty_string_is_a_number_only_in_older_entries() {
             .run("SORT {k}a STORE {k}b")
             .contains("converted into double")
     );
-    store.quota = crate::command::Quota::Saved(1 << 20);
+    store.quota = Quota::Saved(1 << 20);
     assert_eq!(store.run("SORT {k}a STORE {k}b"), ":1");
 }

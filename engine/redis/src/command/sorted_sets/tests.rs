@@ -1,6 +1,8 @@
 //! The replies and events are those of Redis 7.0.
 
+use crate::command::Quota;
 use crate::command::elements::assert_replies;
+use crate::command::testing::Store;
 
 #[test]
 fn conditions_decide_which_scores_change() {
@@ -131,6 +133,6 @@ fn aggregate_count_remains_an_error_in_older_entries() {
     store.run("ZADD {k}a 5 x");
     let line = "ZUNIONSTORE {k}b 1 {k}a AGGREGATE COUNT";
     assert_eq!(store.run(line), ":1");
-    store.quota = crate::command::Quota::Saved(1 << 20);
+    store.quota = Quota::Saved(1 << 20);
     assert_eq!(store.run(line), "-ERR syntax error");
 }

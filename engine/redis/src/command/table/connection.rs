@@ -20,6 +20,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "", summary: "Restore the connection to its initial state.", ..ROW },
     Spec { name: "select", arity: 2, group: Group::Connection, flags: &[Loading, Stale, Fast], keys: NO_KEY, since: "1.0.0", complexity: "O(1)", handler: ForSession(Session::Select),
         arguments: "index", summary: "Switch this connection to a database from 0 to 15. Unlike in Redis, this also works in a cluster.", ..ROW },
-    Spec { name: "wait", arity: 3, group: Group::Connection, flags: &[NoScript], keys: NO_KEY, since: "3.0.0", complexity: "O(N) for N ranges", handler: ForSession(Session::Wait), tips: &["request_policy:all_shards", "response_policy:agg_min"],
+    Spec { name: "wait", arity: 3, group: Group::Connection, flags: &[Blocking], keys: NO_KEY, since: "3.0.0", complexity: "O(N) for N ranges", handler: ForSession(Session::Wait), tips: &["request_policy:all_shards", "response_policy:agg_min"],
         arguments: "replicas timeout", summary: "Return the number of other replicas guaranteed to hold this connection's acknowledged writes, which is the write quorum minus 1. Never blocks, even if that is fewer than requested. To require more replicas, use CONSISTENCY W before writing.", ..ROW },
 ];
