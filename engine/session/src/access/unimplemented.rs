@@ -10,10 +10,10 @@ const COMMANDS: &str = "
     cluster|delslotsrange cluster|failover cluster|flushslot cluster|flushslots cluster|forget
     cluster|getslotmigrations cluster|meet cluster|migrateslots cluster|migration cluster|replicate cluster|reset
     cluster|saveconfig cluster|set-config-epoch cluster|setslot cluster|slot-stats cluster|syncslots commandlog
-    commandlog|get commandlog|help commandlog|len commandlog|reset delex delifeq digest failover hotkeys hotkeys|get
-    hotkeys|help hotkeys|reset hotkeys|start hotkeys|stop increx latency|graph migrate module|load module|loadex
-    module|unload msetex pfdebug pfselftest replicaof restore-asking script|show slaveof trimslots vadd vcard vdim
-    vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
+    commandlog|get commandlog|help commandlog|len commandlog|reset failover hotkeys hotkeys|get hotkeys|help
+    hotkeys|reset hotkeys|start hotkeys|stop increx latency|graph migrate module|load module|loadex module|unload
+    pfdebug pfselftest replicaof restore-asking script|show slaveof trimslots vadd vcard vdim vemb vgetattr vinfo
+    vismember vlinks vrandmember vrange vrem vsetattr vsim xcfgset xidmprecord xnack";
 
 /// All but the first belong to the modules that are distributed with those servers.
 const CATEGORIES: &str = "array bloom cms cuckoo json search tdigest timeseries topk";
