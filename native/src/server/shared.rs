@@ -176,7 +176,7 @@ impl Shared {
     pub fn disconnections(&self) -> [Figure; 2] {
         let count = |loss| self.hub.clients.disconnections(loss);
         figures! {
-            /// Clients disconnected because their unread messages exceeded pubsub-buffer-limit.
+            /// Clients disconnected because their unread output exceeded client-output-buffer-limit or pubsub-buffer-limit.
             counter client_output_buffer_limit_disconnections = count(Loss::Overflow),
             /// Subscribers disconnected because another node dropped messages on their channels.
             counter pubsub_gap_disconnections = count(Loss::Gap),

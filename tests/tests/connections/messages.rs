@@ -15,7 +15,7 @@ fn subscribers_hear_what_is_published_in_either_protocol() {
     old.expect("*3\r\n$10\r\npsubscribe\r\n$2\r\nx*\r\n:3\r\n*2\r\n$4\r\npong\r\n$0\r\n\r\n");
     old.expect("-ERR Can't execute 'get': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context\r\n");
     new.send("HELLO 3\r\n");
-    new.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$6\r\n7.0.15\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n");
+    new.expect("%7\r\n$6\r\nserver\r\n$5\r\nredis\r\n$7\r\nversion\r\n$5\r\n8.4.0\r\n$5\r\nproto\r\n:3\r\n$2\r\nid\r\n");
     let mut rest = String::new();
     while !rest.ends_with("modules\r\n*0\r\n") {
         let mut byte = [0];

@@ -21,9 +21,11 @@ pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Fram
     }
     match name {
         // A time to live began when the command came, which each server saw on its own clock.
-        b"TTL" | b"PTTL" | b"EXPIRETIME" | b"PEXPIRETIME" => {
-            let both = theirs.number().zip(ours.number());
-            both.is_some_and(|(theirs, ours)| theirs > 0 && (theirs - ours).abs() < 30_000)
+        b"TTL" | b"PTTL" | b"EXPIRETIME" | b"PEXPIRETIME" => is_near_time(theirs, ours),
+        b"HTTL" | b"HPTTL" | b"HEXPIRETIME" | b"HPEXPIRETIME" => {
+            theirs.text == ours.text
+                && (theirs.items.iter().zip(&ours.items))
+                    .all(|(theirs, ours)| theirs == ours || is_near_time(theirs, ours))
         }
         // The order of these follows from each server's hash function.
         b"KEYS" | b"HKEYS" | b"HVALS" | b"SMEMBERS" | b"SINTER" | b"SUNION" | b"SDIFF" => {
@@ -31,6 +33,9 @@ pub fn may_differ(words: &[Vec<u8>], before: &Frame, theirs: &Frame, ours: &Fram
         }
         b"HGETALL" => is_permutation(theirs, ours, 2, Frame::eq),
         b"SCAN" | b"SSCAN" => is_same_page(theirs, ours, 1, Frame::eq),
+        b"HSCAN" if words.iter().any(|word| word == b"NOVALUES") => {
+            is_same_page(theirs, ours, 1, Frame::eq)
+        }
         b"HSCAN" => is_same_page(theirs, ours, 2, Frame::eq),
         // Redis's ZSCAN writes scores with 17 digits if the set is large, unlike its other commands.
         b"ZSCAN" => is_same_page(theirs, ours, 2, |theirs, ours| is_near(theirs, ours, 0.0)),
@@ -65,6 +70,11 @@ pub fn events_may_differ(words: &[Vec<u8>]) -> bool {
 /// store, which does not have the buffered writes yet.
 pub fn ignores_transaction(words: &[Vec<u8>]) -> bool {
     matches!(&words[0][..], b"SCAN" | b"RANDOMKEY")
+}
+
+fn is_near_time(theirs: &Frame, ours: &Frame) -> bool {
+    let both = theirs.number().zip(ours.number());
+    both.is_some_and(|(theirs, ours)| theirs > 0 && (theirs - ours).abs() < 30_000)
 }
 
 fn is_about_key(error: &Frame) -> bool {

@@ -6,7 +6,10 @@
 #[rustfmt::skip]
 pub const RULES: &[(&str, &str)] = &[
     // One call sees everything: cursors are not Redis's.
-    ("scan", "(0|0|0|0|x) COUNT (100000|100000|100000|0) [MATCH (*|m*|?|*1)] ([]|[]|[]|[TYPE set|MATCH])"),
+    ("scan", "(0|0|0|0|x) COUNT (100000|100000|100000|0) [MATCH (*|m*|?|*1)] ([]|[]|[]|[TYPE set|MATCH|NOVALUES])"),
+    ("fields", "FIELDS (1 $member|2 $member $member|4 $member $member $member $member|(1|#-1..3|x) $member)"),
+    // No field expires during a run, and GT and LT are given absolute times only, which both servers agree on.
+    ("field_expiry", "EX 500000|PX 600000000|EXAT #5000000000..5000000003|PXAT #5000000000000..5000000003000|(EX|PXAT) (0|-1|x|70368744177664)"),
     ("picks", "#-5..5|#-5..5|#-40..40|1000|(x|-9223372036854775808)"),
     ("side", "LEFT|RIGHT|left|right"),
     ("timeout", r#"0|1|0.5|100|(-1|x|""|1e3)"#),
@@ -29,6 +32,11 @@ pub const HASHES: &[(usize, &str)] = &[
     (3, "HGETALL @hash ; HRANDFIELD @hash ([$picks]|$picks (WITHVALUES|WITHVALUES [x]|x))"),
     (2, "HSCAN $hash $scan ;"),
     (2, "DEL $hash"),
+    (10, "(HEXPIREAT $hash (#5000000000..5000000003|#5000000000..5000000003|#-1..1)|HPEXPIREAT $hash #5000000000000..5000000003000) [NX|XX|GT|LT] $fields ([]|[]|[]|[NX|x|FIELDS])"),
+    (3, "(HEXPIRE|HPEXPIRE) $hash (700000000|700000000|0|x|70368744177663) [NX|XX] $fields ;"),
+    (12, "(HTTL|HPTTL|HEXPIRETIME|HPEXPIRETIME|HPERSIST|HGETDEL) $hash $fields"),
+    (5, "HGETEX $hash [$field_expiry|PERSIST] $fields ([]|[]|[]|[PERSIST|EX|KEEPTTL]) ;"),
+    (10, "HSETEX $hash [FNX|FXX] [$field_expiry|$field_expiry|KEEPTTL] FIELDS (1 $member $value|2 $member $value $member $value|(1|#0..2) $member $member) ([]|[]|[]|[FXX|KEEPTTL|PERSIST]) ;"),
 ];
 
 #[rustfmt::skip]

@@ -18,7 +18,6 @@ const ABSENT: &[&str] = &[
     "cluster|forget",
     "cluster|meet",
     "cluster|migration",
-    "cluster|myshardid",
     "cluster|replicate",
     "cluster|reset",
     "cluster|saveconfig",
@@ -27,6 +26,9 @@ const ABSENT: &[&str] = &[
     "cluster|slot-stats",
     "cluster|syncslots",
     "latency|graph",
+    "module|load",
+    "module|loadex",
+    "module|unload",
 ];
 
 /// The places of a row's parts that are sets: flags, categories, tips.

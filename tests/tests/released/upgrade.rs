@@ -170,6 +170,16 @@ fn assert_understood(cluster: &Cluster) {
 }
 
 fn upgrade(cluster: &mut Cluster, node: usize) -> io::Result<()> {
+    // This node is still old, so none may accept what it could not apply.
+    for other in cluster.running() {
+        let lines = "HSETEX @ EX 99 FIELDS 1 f v; SET @ v IFNE w; BITOP ONE @ @; XADD @ ACKED MAXLEN 1 * f v; \
+                     EVAL return(redis.call('HSETEX',KEYS[1],'EX',99,'FIELDS',1,'f','v')) 1 @";
+        let replies = run(&mut cluster.connect(other)?, lines, "too-new")?;
+        assert!(
+            replies.iter().all(|reply| matches!(reply, Reply::Error(_))),
+            "{replies:?}"
+        );
+    }
     assert_understood(cluster);
     cluster.set_server(ServerOptions::default());
     cluster.stop(node)?;

@@ -17,7 +17,7 @@ fn results_become_replies() {
         local start = os.clock() repeat until os.clock() > start return server.call('ok') => +OK
         local names = {} for name in pairs(os) do names[#names + 1] = name end return names => *1 $5 clock
         local t = {} for i = 1, 7999 do t[i] = i end return #redis.call('echo', unpack(t)) => :7999
-        return {redis.acl_check_cmd('ok'), redis.acl_check_cmd('map'), redis.REDIS_VERSION_NUM} => :1 _ :458767
+        return {redis.acl_check_cmd('ok'), redis.acl_check_cmd('map'), redis.REDIS_VERSION_NUM} => :1 _ :525312
         return redis.sha1hex('') => da39a3ee5e6b4b0d3255bfef95601890afd80709
         math.randomseed(10) return {tostring(math.random()), math.random(5, 1e6)} => 0.87885112309775 :795808",
     );

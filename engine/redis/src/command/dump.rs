@@ -9,7 +9,7 @@ use super::state::{Computed, Stop};
 use super::words::{fixed, number};
 use super::{Command, Deadline, Expiry, Reply, State, Type, Value};
 use crate::archive::rdb::{
-    Dumped, NotRestored, Piece, Strings, dump_string, dump_version, has_field_deadlines,
+    Dumped, NotRestored, Piece, Strings, dump_string, dump_version, may_have_newer_encoding,
     owned_pieces, read_dump, sealed,
 };
 use crate::collection::{
@@ -42,7 +42,7 @@ impl Restore {
     pub(super) fn semantics(&self) -> u8 {
         match self.of {
             Type::String => 2,
-            Type::Hash if has_field_deadlines(&self.value) => 4,
+            _ if may_have_newer_encoding(&self.value) => 4,
             _ => 3,
         }
     }

@@ -16,6 +16,7 @@ pub(super) const NOT_A_SCORE: Reply =
 /// What an open collection takes in memory, for commands that keep one for each of their keys.
 pub(super) const HANDLE_BYTES: usize = 256;
 
+pub(super) const ONLY_HSCAN: Reply = Reply::error("ERR NOVALUES option can only be used in HSCAN");
 /// The error for a number of keys that is not positive.
 pub(super) const NO_KEYS: &str = "ERR numkeys should be greater than 0";
 
@@ -172,9 +173,10 @@ pub(super) struct Scan<'a> {
 struct ScanOptions<'a> {
     pattern: Option<&'a Bytes>,
     count: usize,
+    with_values: bool,
 }
 
-/// Reads `key cursor [MATCH pattern] [COUNT count]`.
+/// Reads `key cursor [MATCH pattern] [COUNT count] [NOVALUES]`.
 pub(super) fn read_scan<'a>(args: &mut Args<'a>) -> Result<Scan<'a>, Reply> {
     Ok(Scan {
         key: args.word(),
@@ -196,9 +198,15 @@ fn read_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> 
     let mut options = ScanOptions {
         pattern: None,
         count: 10,
+        with_values: true,
     };
-    while args.len() >= 2 {
-        match args.word() {
+    while let Some(word) = args.next_word() {
+        match word {
+            word if is(word, "novalues") && args.command() == "hscan" => {
+                options.with_values = false
+            }
+            word if is(word, "novalues") => return Err(ONLY_HSCAN),
+            _ if args.len() == 0 => return Err(Reply::SYNTAX),
             word if is(word, "match") => {
                 options.pattern = args.next_word().filter(|pattern| *pattern != "*")
             }
@@ -209,7 +217,6 @@ fn read_scan_options<'a>(args: &mut Args<'a>) -> Result<ScanOptions<'a>, Reply> 
             _ => return Err(Reply::SYNTAX),
         }
     }
-    args.end()?;
     Ok(options)
 }
 
@@ -229,10 +236,14 @@ impl Scan<'_> {
         cursor: u64,
         found: impl Iterator<Item = (Bytes, Option<Bytes>)>,
     ) -> Reply {
+        let with_values = self
+            .options
+            .as_ref()
+            .is_ok_and(|options| options.with_values);
         let wanted = self.options.ok().and_then(|options| options.pattern);
         let items = found
             .filter(|(name, _)| wanted.is_none_or(|wanted| pattern::matches(wanted, name)))
-            .flat_map(|(name, value)| std::iter::once(name).chain(value))
+            .flat_map(|(name, value)| std::iter::once(name).chain(value.filter(|_| with_values)))
             .map(Reply::Bulk);
         Reply::Array(vec![
             Reply::text(cursor.to_string()),

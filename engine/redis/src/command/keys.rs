@@ -67,6 +67,7 @@ pub(super) fn parse_scan(args: &mut Args<'_>) -> Result<Command, Reply> {
                 }
                 scan.count = count;
             }
+            b"novalues" => return Err(super::elements::ONLY_HSCAN),
             b"type" => {
                 let of_type = args.next().ok_or(Reply::SYNTAX)?;
                 scan.of_type = Some(Bytes::from(of_type.to_ascii_lowercase()));

@@ -76,9 +76,7 @@ pub(super) fn object(
         ),
         ObjectAspect::IdleTime => {
             // Redis refuses this, in these words, under a policy that does not record it.
-            Reply::error(
-                "ERR idle time not tracked: the maxmemory policy is noeviction, so access times are not recorded",
-            )
+            Reply::error("ERR idle time not tracked: no maxmemory policy records access times")
         }
         ObjectAspect::References => Reply::Int(1),
     })
@@ -136,7 +134,11 @@ fn encoding(key: &Bytes, value: &Value, state: &mut State<'_>) -> Result<&'stati
                     .all(state)?
                     .iter()
                     .all(|(field, value)| is_short(field) && is_short(value));
-            if is_compact { "listpack" } else { "hashtable" }
+            match hash.first_deadline_ms() {
+                _ if !is_compact => "hashtable",
+                Some(_) => "listpackex",
+                None => "listpack",
+            }
         }
         Type::SortedSet => {
             let set = state.open::<SortedSet>(key)?;
@@ -165,7 +167,7 @@ mod tests {
         store.run("SET k v");
         let idle = store.run("OBJECT IDLETIME k");
         assert!(
-            idle.contains("policy is noeviction") && idle.contains("idle time not tracked"),
+            idle.contains("maxmemory policy") && idle.contains("idle time not tracked"),
             "{idle}"
         );
         let frequency = store.run("OBJECT FREQ k");

@@ -2,6 +2,7 @@
 
 mod contents;
 mod follow;
+mod newer;
 mod replicas;
 mod workload;
 

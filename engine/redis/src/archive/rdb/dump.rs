@@ -25,9 +25,14 @@ pub(crate) fn dump_version(of: u8) -> u16 {
     }
 }
 
-/// Whether a dumped hash has one of the types with deadlines, in either dialect.
-pub(crate) fn has_field_deadlines(dumped: &[u8]) -> bool {
+/// Whether a dumped collection is a hash with deadlines, or comes from a server that writes the shortest back-lengths.
+pub(crate) fn may_have_newer_encoding(dumped: &[u8]) -> bool {
+    const REDIS_8_8: u8 = 14;
     matches!(dumped, [22..=25, ..])
+        || matches!(
+            dumped.last_chunk::<{ VERSION_BYTES + CHECKSUM_BYTES }>(),
+            Some([REDIS_8_8..=u8::MAX, ..])
+        )
 }
 
 /// A string as DUMP returns it.

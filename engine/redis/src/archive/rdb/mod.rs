@@ -49,7 +49,7 @@ mod write;
 
 pub(crate) use dump::owned_pieces;
 pub use dump::{Dumped, DumpedPieces, NotRestored, dump_string, read_dump, sealed};
-pub(crate) use dump::{dump_version, has_field_deadlines};
+pub(crate) use dump::{dump_version, may_have_newer_encoding};
 pub use encode::{EncodeOptions, Encoder};
 pub(crate) use encode::{Strings, put_length, put_lzf_head, put_select, put_string, value_type};
 pub use item::{Ending, Item};

@@ -14,6 +14,9 @@ use crate::command::events::{DELETED, EventKind, UNNAMED};
 use crate::command::{METERED_SINCE, Quota, Reply};
 use trilith_store::ranges::Action;
 
+const NOT_UPGRADED: Reply =
+    Reply::error("ERR hash fields cannot have a TTL until every node of the cluster is upgraded");
+
 /// A collection that a command works on. Nothing changes until it is [saved](State::save).
 pub struct Open<C> {
     collection: C,
@@ -181,6 +184,13 @@ impl State<'_> {
         self.check_saved(lengths.chain([record.bytes.len()]))?;
         self.put_nodes(home, id.unwrap_or(0), saved.nodes);
         let value = Value::of_record(of, record, deadline_ms);
+        // Older members would store the effects of a script without being able to read them.
+        if self.scope.logs_effects
+            && self.scope.semantics < METERED_SINCE
+            && value.field_deadline_ms() != 0
+        {
+            return Err(NOT_UPGRADED.into());
+        }
         let replaced = self.replace_known(home, key, Some(value), target.read)?;
         self.discard(home, replaced.filter(|replaced| replaced.collection != id))?;
         self.journal(home, saved.journal_bytes, |out| {
