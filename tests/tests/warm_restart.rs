@@ -17,6 +17,8 @@ fn options(seconds: &str) -> ServerOptions {
         .appendfsync("everysec")
         // Small, so that most of what is written leaves memory for tables.
         .arguments(["--memory", "8mb", "--warm-restart", seconds])
+        // The first sweep after a start reads a record of each range, and those reads count as cold too.
+        .arguments(["--mode", "standalone"])
 }
 
 fn key(i: usize) -> String {

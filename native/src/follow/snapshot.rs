@@ -84,6 +84,13 @@ pub fn load(spool: Spool, copier: &mut Copier<'_>) -> Outcome<()> {
     let report =
         loaded.map_err(|error| sink.trouble.take().unwrap_or_else(|| unreadable(&error)))?;
     sink.drain_to(0)?;
+    if copier
+        .target
+        .may_have_truncated()
+        .map_err(Trouble::of_target)?
+    {
+        return Err(Trouble::lasting(Live::TRUNCATED, Live::TRUNCATED_REMEDY));
+    }
     if report.lost > 0 {
         // Without --skip-unsupported, the loader fails at everything but keys that are too long.
         if !copier.run.args.skip_unsupported {

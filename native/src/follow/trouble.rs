@@ -80,6 +80,12 @@ impl Trouble {
 
     /// The target has answered with an error.
     pub fn target_refuses(why: &str) -> Self {
+        if why.starts_with("OOM") {
+            return Self::lasting(
+                format!("the target (--at) is full: {why}"),
+                "raise its max-data and run the same command again",
+            );
+        }
         Self::refusal(
             "the target (--at)",
             why,

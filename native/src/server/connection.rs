@@ -272,12 +272,15 @@ impl Connection {
         (self.client.entry).count(commands, self.wire.bytes_in, self.wire.bytes_out);
         let counters = &self.shared.counters;
         counters.commands.fetch_add(commands, Relaxed);
-        counters
-            .bytes_in
-            .fetch_add(std::mem::take(&mut self.wire.bytes_in), Relaxed);
-        counters
-            .bytes_out
-            .fetch_add(std::mem::take(&mut self.wire.bytes_out), Relaxed);
+        let wire = &mut self.wire;
+        for (total, own) in [
+            (&counters.bytes_in, &mut wire.bytes_in),
+            (&counters.bytes_out, &mut wire.bytes_out),
+            (&counters.reads, &mut wire.reads),
+            (&counters.writes, &mut wire.writes),
+        ] {
+            total.fetch_add(std::mem::take(own), Relaxed);
+        }
     }
 
     async fn take(&mut self, words: &mut [Bytes]) -> io::Result<()> {
@@ -323,7 +326,7 @@ impl Connection {
             self.client.abort_multi();
             return Ok(());
         }
-        if self.member.is_full() && spec.is_some_and(|spec| adds_data(spec, words)) {
+        if self.member.is_full() && spec.is_some_and(|spec| adds_data(spec, words, &self.client)) {
             self.refuse(OOM);
             self.client.abort_multi();
             return Ok(());

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use clap::Args;
 use trilith::command::{Flag, Reply, Spec, subcommand};
 use trilith::ring::driver::{DataLimit, EvictionPolicy};
+use trilith_session::Client;
 
 use super::units::parse_size;
 
@@ -52,7 +53,10 @@ pub fn data_limit(bytes: u64, policy: EvictionPolicy) -> DataLimit {
 
 /// Whether a full node rejects this request with [`OOM`].
 #[cold]
-pub fn adds_data(spec: &Spec, words: &[Bytes]) -> bool {
+pub fn adds_data(spec: &Spec, words: &[Bytes], client: &Client) -> bool {
+    if spec.name == "exec" {
+        return client.has_queued_growth();
+    }
     spec.accepts(words.len())
         && subcommand(words)
             .map_or(spec.flags, |row| row.flags)

@@ -263,6 +263,7 @@ fn activity(shared: &Shared, samples: &Samples) -> Lines {
         ("pubsub_patterns", channels.count(Topic::Pattern)),
         ("pubsubshard_channels", channels.count(Topic::ShardChannel)),
         ("tracking_total_keys", tracked.keys()),
+        ("tracking_total_items", tracked.items()),
         ("tracking_total_prefixes", tracked.prefixes()),
         // A node never forks.
         ("latest_fork_usec", 0),

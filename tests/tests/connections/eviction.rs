@@ -18,10 +18,13 @@ fn a_full_node_rejects_only_what_adds_data() {
     let trial = Trial::new(&[]);
     let client = &mut trial.connect();
     fill(client);
+    let early = &mut trial.connect();
+    converse(early, &[("MULTI", "OK"), ("SET early v", "QUEUED")]);
     say(client, "CONFIG SET max-data 100kb");
     await_that("the data is measured", || {
         info_number(client, "data_bytes") > 200_000
     });
+    assert!(say(early, "EXEC").starts_with("EXECABORT "));
     for line in [
         "SET k v",
         "HSETEX h FIELDS 1 f v",

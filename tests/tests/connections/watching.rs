@@ -117,7 +117,7 @@ fn figures_are_there_that_dashboards_ask_for() {
     let time = say(&mut client, "TIME");
     assert!(time.split(' ').count() == 2, "{time}");
     assert_eq!(say(&mut client, "FUNCTION FLUSH"), "OK");
-    assert!(say(&mut client, "LOLWUT").contains("Redis ver. 7."));
+    assert!(say(&mut client, "LOLWUT").contains("Redis ver. 8."));
 }
 
 /// Commands that succeed, fail, are refused, and wait for others.

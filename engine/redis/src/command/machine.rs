@@ -369,13 +369,9 @@ fn run(payload: &Payload<'_>, range: u16, state: &mut State<'_>) -> Result<Reply
                 return Err(halt);
             }
         }
-        Payload::Evict {
-            bytes,
-            database,
-            keys,
-        } => {
+        Payload::Evict { database, keys } => {
             state.select(*database);
-            state.evict(*bytes, keys)?;
+            state.evict(keys)?;
         }
         Payload::Sweep(sweeps) => {
             for sweep in sweeps {

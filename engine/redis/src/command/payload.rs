@@ -14,7 +14,7 @@
 //!           13 · node bytes varint · database u8 · key   a step of pruning a key
 //!           14 · step                                 a step of building a value
 //!           15 · node bytes varint · database u8 · expired*   hashes with expired fields
-//!           16 · bytes varint · database u8 · expired*        keys to evict until so much is freed; deadline 0: any
+//!           16 · database u8 · expired*               keys to evict; deadline 0: any
 //!           20 · author u64 · payload                 a command, with the connection that sent it
 //! step      database u8 · id varint · owner varint · steps so far varint · (node varint · (0 | 1 · value bytes))*
 //! expired   deadline varint · key bytes
@@ -23,10 +23,16 @@
 //! sweep     database u8 · id varint · next node varint (0: none) · count varint · node varint*
 //! ```
 
+mod upkeep;
+
 use std::borrow::Cow;
 
 use bytes::Bytes;
 
+pub use self::upkeep::{
+    build_step_payload, evict_payload, expire_fields_payload, expire_payload, prune_payload,
+    sweep_payload,
+};
 use super::keyspace::DATABASES;
 use super::step_back::STEP_BACK;
 use super::{BuildStep, Stamp, author};
@@ -133,7 +139,6 @@ pub(super) enum Payload<'a> {
         keys: Vec<(u64, &'a [u8])>,
     },
     Evict {
-        bytes: u64,
         database: u8,
         keys: Vec<(u64, &'a [u8])>,
     },
@@ -189,7 +194,6 @@ impl<'a> Payload<'a> {
                 keys: read_all(from, expired)?,
             },
             EVICT => Self::Evict {
-                bytes: from.varint()?,
                 database: read_database(&mut from)?,
                 keys: read_all(from, expired)?,
             },
@@ -331,83 +335,6 @@ pub fn conditional_payload(read_set: &[u8], effects: Option<&[u8]>) -> Bytes {
             .and_then(|effects| effects.strip_prefix(&[EFFECTS]))
             .unwrap_or_default(),
     );
-    payload.into()
-}
-
-/// The payload that removes expired keys.
-pub fn expire_payload(database: u8, expired: &[(u64, Bytes)]) -> Bytes {
-    let head = match database {
-        0 => vec![EXPIRE],
-        _ => vec![EXPIRE_IN, database],
-    };
-    with_keys(head, expired)
-}
-
-/// The payload that removes expired fields from hashes.
-pub fn expire_fields_payload(limits: Limits, database: u8, due: &[(u64, Bytes)]) -> Bytes {
-    with_keys(
-        sized_head(EXPIRE_FIELDS, limits.node_bytes as u64, database),
-        due,
-    )
-}
-
-/// The payload that evicts keys until `bytes` are freed. A key that is listed with a deadline has to have that one.
-pub fn evict_payload(bytes: u64, database: u8, keys: &[(u64, Bytes)]) -> Bytes {
-    with_keys(sized_head(EVICT, bytes, database), keys)
-}
-
-fn sized_head(kind: u8, bytes: u64, database: u8) -> Vec<u8> {
-    let mut head = vec![kind];
-    put_varint(&mut head, bytes);
-    head.push(database);
-    head
-}
-
-fn with_keys(mut payload: Vec<u8>, keys: &[(u64, Bytes)]) -> Bytes {
-    for (deadline_ms, key) in keys {
-        put_varint(&mut payload, *deadline_ms);
-        put_bytes(&mut payload, key);
-    }
-    payload.into()
-}
-
-/// The payload that prunes a key by one step.
-pub fn prune_payload(limits: Limits, database: u8, key: &[u8]) -> Bytes {
-    let mut payload = sized_head(PRUNE, limits.node_bytes as u64, database);
-    payload.extend_from_slice(key);
-    payload.into()
-}
-
-/// The payload of a step of a build.
-pub fn build_step_payload(step: &BuildStep) -> Bytes {
-    let mut payload = vec![BUILD_STEP, step.database];
-    for number in [step.id, step.stamp.owner, step.stamp.steps] {
-        put_varint(&mut payload, number);
-    }
-    for (number, bytes) in &step.nodes {
-        put_varint(&mut payload, *number);
-        payload.push(bytes.is_some().into());
-        if let Some(bytes) = bytes {
-            put_bytes(&mut payload, bytes);
-        }
-    }
-    payload.into()
-}
-
-/// The payload that removes nodes.
-pub fn sweep_payload(sweeps: &[Sweep]) -> Bytes {
-    let mut payload = vec![SWEEP];
-    for sweep in sweeps {
-        payload.push(sweep.database);
-        let head = [
-            sweep.collection,
-            sweep.next_node.unwrap_or(0),
-            sweep.nodes.len() as u64,
-        ];
-        for &number in head.iter().chain(&sweep.nodes) {
-            put_varint(&mut payload, number);
-        }
-    }
     payload.into()
 }
 

@@ -53,6 +53,13 @@ impl TrackedKeys {
         self.ranges.iter().map(|keys| keys.lock().len()).sum()
     }
 
+    /// How many pairs of a key and one of its readers are remembered.
+    pub fn items(&self) -> usize {
+        let of_range =
+            |keys: &Mutex<KeyMap<Readers>>| keys.lock().values().map(Vec::len).sum::<usize>();
+        self.ranges.iter().map(of_range).sum()
+    }
+
     /// How many prefixes are heard of.
     pub fn prefixes(&self) -> usize {
         let all = self.broadcasting();

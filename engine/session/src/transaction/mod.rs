@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use trilith_redis::command::table::find;
-use trilith_redis::command::{Command, Parsed, Reply, Session, Watch, parse, subcommand};
+use trilith_redis::command::{Command, Flag, Parsed, Reply, Session, Watch, parse, subcommand};
 
 use crate::access::Refusal;
 use crate::clients::PauseClass;
@@ -137,6 +137,14 @@ impl Client {
             queue.is_aborted = true;
             queue.commands.clear();
         }
+    }
+
+    /// Whether a queued command is one that a full server rejects.
+    pub fn has_queued_growth(&self) -> bool {
+        let queued = self.multi.queue.iter().flat_map(|queue| &queue.commands);
+        queued
+            .filter_map(|(id, _)| id.and_then(CommandId::spec))
+            .any(|spec| spec.flags.contains(&Flag::DenyOom))
     }
 
     /// The reply to send for a command that is not run. A rejected EXEC still ends its transaction.

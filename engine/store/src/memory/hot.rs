@@ -36,10 +36,22 @@ pub struct Usage {
 }
 
 impl Memory {
-    /// How a key has been used, if it is in memory. Unlike a read, this does not mark it.
+    /// Records the use of a key whose value is too long to be cached here.
+    pub(crate) fn record_use(&self, hash: u64) {
+        self.doorkeeper.admits(hash);
+    }
+
+    /// How a key has been used, if it is in memory, or was read from below since the last call. Unlike a read, this does not mark it.
     pub fn usage(&self, key: &[u8], clears_mark: bool) -> Option<Usage> {
-        let home = self.table.lock(hash_key(key));
-        let found = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))?;
+        let hash = hash_key(key);
+        let home = self.table.lock(hash);
+        let Some(found) = home.find(|addr| self.arena.has_key(addr, self.arena.header(addr), key))
+        else {
+            return self.doorkeeper.take(hash).then_some(Usage {
+                seq: 0,
+                is_marked: true,
+            });
+        };
         let usage = Usage {
             seq: self.arena.header(found.held.addr()?).seq(),
             is_marked: home.is_referenced(found),

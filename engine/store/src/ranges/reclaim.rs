@@ -12,6 +12,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.tree.dead_bytes()
     }
 
+    /// Keeps each flush and compaction small beside this size of the live data, at the cost of more of them.
+    pub fn conserve_space(&self, live_bytes: Option<u64>) {
+        self.core.context.budget.set_space_bytes(live_bytes);
+    }
+
     /// Looks for dead records in the background, and has their tables compacted. Call it every few seconds.
     pub fn reclaim(&self) {
         if self.core.wal.is_replaying() || self.core.layer.is_surveying.swap(true, SeqCst) {

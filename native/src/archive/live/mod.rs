@@ -26,18 +26,30 @@ pub struct Live {
     databases: u8,
     /// What it says in its reply to HELLO; cluster mode if it does not.
     mode: Mode,
+    /// Its count of evicted keys at the start, if it has `max-data`.
+    evicted: Option<String>,
+    /// Whether a value may have been sent in several commands.
+    has_sent_pieces: bool,
 }
 
 /// A batch whose replies are yet to be read: runs of so many commands in a database.
 pub struct Sent(Vec<(u8, usize)>);
 
 impl Live {
+    /// The error for [`Self::may_have_truncated`].
+    pub const TRUNCATED: &str =
+        "the server has evicted keys during the load, so some collections may be incomplete";
+    /// What to do about it.
+    pub const TRUNCATED_REMEDY: &str =
+        "load them again with max-data 0, and set the limit afterwards";
+
     /// Connects to the server at `address`. FLUSHALL and FLUSHDB are sent only if it is empty, or if `may_flush`.
     pub fn connect(address: &str, may_flush: bool) -> io::Result<Self> {
         let mut live = Self::open(address)?;
         // A cluster of which some node cannot be asked is not taken to be empty.
         let may_be_empty = live.own_keys()? == 0;
         live.mode = live.ask_mode()?;
+        live.evicted = live.ask_evicted()?;
         live.may_flush = may_flush || may_be_empty && live.keys().is_ok_and(|keys| keys == 0);
         Ok(live)
     }
@@ -49,6 +61,8 @@ impl Live {
             may_flush: false,
             databases: 1,
             mode: Mode::Cluster,
+            evicted: None,
+            has_sent_pieces: false,
         })
     }
 
@@ -61,6 +75,23 @@ impl Live {
             _ => None,
         });
         Ok(mode.unwrap_or_default())
+    }
+
+    fn ask_evicted(&mut self) -> io::Result<Option<String>> {
+        let Reply::Bulk(info) = self.connection.ask(&["INFO", "memory", "stats"])? else {
+            return Ok(None);
+        };
+        let info = String::from_utf8_lossy(&info);
+        let field = |name| info.lines().find_map(|line| line.strip_prefix(name));
+        Ok(field("max_data:")
+            .filter(|&bytes| bytes != "0")
+            .and(field("evicted_keys:"))
+            .map(str::to_owned))
+    }
+
+    /// Whether a collection may have been evicted between two of its pieces, and created again by the second.
+    pub fn may_have_truncated(&mut self) -> io::Result<bool> {
+        Ok(self.has_sent_pieces && self.evicted.is_some() && self.ask_evicted()? != self.evicted)
     }
 
     /// The server's address.
@@ -139,6 +170,9 @@ impl Live {
 
     /// Sends commands. The connection is left in database 0.
     pub fn send(&mut self, batch: &[Command]) -> io::Result<Sent> {
+        self.has_sent_pieces |= batch
+            .iter()
+            .any(|command| matches!(command.unwrapped().1, Command::Call(call) if call.is_write()));
         let (mut request, mut runs) = (Vec::new(), Vec::new());
         for run in batch.chunk_by(|one, other| one.unwrapped().0 == other.unwrapped().0) {
             let (database, _) = run[0].unwrapped();
@@ -204,10 +238,16 @@ impl Sink for Live {
         if let Some(why) = batch.iter().find_map(|command| self.objection(command)) {
             return Err(Error::new(ErrorKind::Invalid, DOING, why));
         }
-        self.ask_all_nodes(&batch).map_err(|error| {
-            let why = crate::operate::in_words(&error);
-            Error::new(ErrorKind::Failed, DOING, why)
-        })
+        let failed = |error| Error::new(ErrorKind::Failed, DOING, crate::operate::in_words(&error));
+        let replies = self.ask_all_nodes(&batch).map_err(failed)?;
+        match self.may_have_truncated().map_err(failed)? {
+            true => Err(Error::new(
+                ErrorKind::Failed,
+                DOING,
+                format!("{}; {}", Self::TRUNCATED, Self::TRUNCATED_REMEDY),
+            )),
+            false => Ok(replies),
+        }
     }
 
     fn mode(&self) -> Mode {

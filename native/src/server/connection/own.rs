@@ -137,6 +137,10 @@ impl Connection {
     /// be as large.
     async fn answer_as_host(&mut self, session: Session, words: &[Bytes]) -> Option<Reply> {
         let is_write = || subcommand(words).is_ok_and(|row| row.flags.contains(&Flag::Write));
+        if session == Session::Ring {
+            // Earlier writes have their outcomes, so a RING FENCE in their transaction must not wait for them.
+            self.end_writes();
+        }
         if session == Session::Function && is_write() && !self.begin_writes() {
             return Some(fence::FENCED);
         }

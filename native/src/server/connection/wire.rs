@@ -46,6 +46,9 @@ pub struct Wire {
     pub bytes_in: u64,
     /// Likewise.
     pub bytes_out: u64,
+    /// The reads and writes that carried them.
+    pub reads: u64,
+    pub writes: u64,
     /// The last read filled the buffer, so the next one may not have to wait.
     was_filled: bool,
     /// What its buffers were said to take.
@@ -74,6 +77,8 @@ impl Wire {
             is_mute: false,
             bytes_in: 0,
             bytes_out: 0,
+            reads: 0,
+            writes: 0,
             was_filled: false,
             counted: 0,
             out_peak: 0,
@@ -106,6 +111,7 @@ impl Wire {
         self.count_buffers(0);
         let count = self.stream.read_buf(&mut self.input).await?;
         self.was_filled = self.input.len() == self.input.capacity();
+        self.reads += 1;
         self.ended = count == 0;
         self.bytes_in += count as u64;
         Ok(())
@@ -178,6 +184,7 @@ impl Wire {
             return Ok(());
         }
         self.bytes_out += bytes.len() as u64;
+        self.writes += u64::from(!bytes.is_empty());
         self.out_peak = self.out_peak.max(bytes.len());
         while !bytes.is_empty() {
             let stream = &mut self.stream;
@@ -242,6 +249,7 @@ impl Wire {
                 Step::Wrote(count) => break count,
                 Step::Read(count) => {
                     self.ended = count == 0;
+                    self.reads += 1;
                     self.unread = true;
                     self.bytes_in += count as u64;
                 }

@@ -20,6 +20,8 @@ pub(super) fn totals(shared: &Shared, stats: &Stats) -> Vec<(&'static str, u64)>
         ("total_commands_processed", &counters.commands),
         ("total_net_input_bytes", &counters.bytes_in),
         ("total_net_output_bytes", &counters.bytes_out),
+        ("total_reads_processed", &counters.reads),
+        ("total_writes_processed", &counters.writes),
         ("rejected_connections", &counters.connections_rejected),
         ("total_error_replies", &counters.errors),
     ];

@@ -1,6 +1,7 @@
 //! Settings that may change while the node runs: one table drives their checks, CONFIG GET and CONFIG SET.
 
 mod command;
+mod kind;
 mod log;
 mod options;
 mod output_limits;
@@ -18,6 +19,7 @@ use trilith::ring::driver::EvictionPolicy;
 use trilith_session::pubsub::Events;
 
 pub use command::{answer, set_keyspace_events};
+use kind::Kind;
 pub use options::{EncodingSettings, LimitSettings, WatchSettings};
 use output_limits::OUTPUT_LIMITS;
 pub use output_limits::OutputLimits;
@@ -25,8 +27,6 @@ pub use output_limits::OutputLimits;
 use super::access::Password;
 use super::archive::{SavePoints, Switch};
 use super::config::{Cli, Config};
-use super::eviction::parse_policy;
-use super::units::{parse_size, parse_size_or_share};
 
 /// One of them: its place in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,21 +63,6 @@ pub enum Setting {
     StreamNodeMaxEntries,
     StreamNodeMaxBytes,
     HllSparseMaxBytes,
-}
-
-/// What its values are.
-#[derive(Clone, Copy, Debug)]
-enum Kind {
-    Number(i64, i64),
-    /// Of bytes, in Redis's units.
-    Size(i64, i64),
-    /// Of bytes, or of the memory budget: below 0 it is percent.
-    SizeOrShare,
-    Switch,
-    Events,
-    LogLevel,
-    Policy,
-    RdbVersion,
 }
 
 const COUNT: Kind = Kind::Number(0, i64::MAX);
@@ -377,54 +362,6 @@ pub(crate) fn defaults() -> BTreeMap<&'static str, String> {
         .chain(limits.map(|limits| (OUTPUT_LIMITS, limits.to_string())))
         .chain(save.map(|save| (SAVE, save.to_string())))
         .collect()
-}
-
-impl Kind {
-    fn show(self, value: i64) -> String {
-        match self {
-            Self::SizeOrShare if value < 0 => format!("{}%", value.unsigned_abs()),
-            Self::Number(..) | Self::Size(..) | Self::RdbVersion | Self::SizeOrShare => {
-                value.to_string()
-            }
-            Self::Switch => if value == 0 { "no" } else { "yes" }.to_owned(),
-            Self::Policy => EvictionPolicy::NAMES[value as usize].to_owned(),
-            Self::LogLevel => log::show_level(value).to_owned(),
-            Self::Events => Events::of_bits(value).to_string(),
-        }
-    }
-
-    /// Reads a value; the error says what is wrong with it, as Redis does.
-    fn read(self, text: &str) -> Result<i64, String> {
-        let within = |value: i64, least: i64, most: i64| match (least..=most).contains(&value) {
-            true => Ok(value),
-            false => Err(format!(
-                "argument must be between {least} and {most} inclusive"
-            )),
-        };
-        match self {
-            Self::Number(least, most) => {
-                let value = text
-                    .parse()
-                    .map_err(|_| "argument couldn't be parsed into an integer".to_owned())?;
-                within(value, least, most)
-            }
-            Self::Size(least, most) => {
-                let bytes =
-                    parse_size(text).map_err(|_| "argument must be a memory value".to_owned())?;
-                within(i64::try_from(bytes).unwrap_or(i64::MAX), least, most)
-            }
-            Self::SizeOrShare => parse_size_or_share(text),
-            Self::Switch => match text.to_ascii_lowercase().as_str() {
-                "yes" => Ok(1),
-                "no" => Ok(0),
-                _ => Err("argument must be 'yes' or 'no'".to_owned()),
-            },
-            Self::Policy => parse_policy(text).map(|policy| policy as i64),
-            Self::RdbVersion => options::parse_repl_rdb_version(text).map(i64::from),
-            Self::LogLevel => log::read_level(text),
-            Self::Events => text.parse().map(Events::bits),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -104,21 +104,19 @@ impl ScriptHost<'_, '_, '_> {
         if flags.contains(&Flag::NoScript) {
             return Err(NOT_ALLOWED);
         }
-        if let Some(Refusal::Denied {
-            reason,
-            object,
-            reply,
-        }) = self.denial(spec, words)
-        {
+        if let Some(Refusal::Denied { reason, object, .. }) = self.denial(spec, words) {
             self.note(Effect::Denial {
                 reason: reason.into(),
                 object,
             });
-            let Reply::Error(why) = &reply else {
-                return Err(reply);
+            let what = match reason {
+                "key" => "access at least one of the keys mentioned in the command arguments",
+                "channel" => "publish to the channel mentioned in the command",
+                _ => "run this command or subcommand",
             };
-            let why = why.split_once(' ').map_or(&**why, |(_code, text)| text);
-            return Err(failed(format!("ACL failure in script: {why}")));
+            return Err(failed(format!(
+                "The user executing the script can't {what}"
+            )));
         }
         let writes = || {
             flags.contains(&Flag::Write) || matches!(spec.name, "publish" | "spublish" | "pfcount")

@@ -67,7 +67,14 @@ fn value(client: &mut Client, of: &str, key: &str) -> io::Result<Vec<String>> {
         "list" => ask(client, &format!("LRANGE {key} 0 -1")),
         "set" => Ok(sorted(&ask(client, &format!("SMEMBERS {key}"))?, 1)),
         "hash" => hash(client, key),
-        "zset" => ask(client, &format!("ZRANGE {key} 0 -1 WITHSCORES")),
+        "zset" => {
+            let mut lines = ask(client, &format!("ZRANGE {key} 0 -1 WITHSCORES"))?;
+            // Redis 7.0 writes the same scores with more digits.
+            for score in lines.iter_mut().skip(1).step_by(2) {
+                *score = score.parse::<f64>().unwrap().to_string();
+            }
+            Ok(lines)
+        }
         _ => stream(client, key),
     }
 }
@@ -123,19 +130,14 @@ fn stream(client: &mut Client, key: &str) -> io::Result<Vec<String>> {
 }
 
 /// Without what the source's own replicas lose: a group's counter of reads, and consumers that never got an entry.
-/// With scores in one notation, as newer servers have another.
 pub fn as_replicated(mut all: Contents) -> Contents {
     for lines in all.values_mut() {
-        let has_scores = lines[0] == "zset";
         for line in lines {
             line.truncate(line.find(" entries-read ").unwrap_or(line.len()));
             if let (Some(from), Some(to)) =
                 (line.find(" consumers "), line.find(" last-delivered-id "))
             {
                 line.replace_range(from..to, "");
-            }
-            if let (true, Ok(score)) = (has_scores, line.parse::<f64>()) {
-                *line = score.to_string();
             }
         }
     }

@@ -95,7 +95,7 @@ impl Form<'_> {
             "key" | "key1" | "key2" | "source" => key_of(self.spec),
             // In another slot, so that the command runs on an overlay.
             "destination" | "destkey" | "newkey" => "other",
-            "numkeys" => return (self.repetitions + 1).to_string(),
+            "numkeys" | "numfields" | "numids" => return (self.repetitions + 1).to_string(),
             "member" | "member1" | "member2" | "field" | "element" | "pivot" => "big",
             "start" | "min" if is_stream || is_lexical => "-",
             "end" | "max" if is_stream || is_lexical => "+",

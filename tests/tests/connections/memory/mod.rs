@@ -167,6 +167,8 @@ fn try_every_command(
             let began = Instant::now();
             match send(&mut server.connect().unwrap(), &request) {
                 Ok(reply) => ran |= has_run(&reply),
+                // A snapshot is framed like a bulk string, but has no line end.
+                Err(error) if spec.name == "sync" && error.to_string().contains("CR LF") => {}
                 Err(error) => {
                     assert_eq!(spec.name, "quit", "{shown}: {error}\n{}", server.output())
                 }

@@ -51,21 +51,18 @@ impl Field {
     }
 }
 
-/// The words of the commands that give fields a deadline, or none for 0.
+/// The words of the commands that give fields a deadline.
 pub fn field_deadline_commands(
     key: &Bytes,
     deadline_ms: u64,
     names: &[Bytes],
 ) -> impl Iterator<Item = Vec<Bytes>> {
     names.chunks(PIECE_ELEMENTS).map(move |names| {
-        let mut words = match deadline_ms {
-            0 => vec!["HPERSIST".into(), key.clone()],
-            _ => vec![
-                "HPEXPIREAT".into(),
-                key.clone(),
-                deadline_ms.to_string().into(),
-            ],
-        };
+        let mut words = vec![
+            "HPEXPIREAT".into(),
+            key.clone(),
+            deadline_ms.to_string().into(),
+        ];
         words.extend(["FIELDS".into(), names.len().to_string().into()]);
         words.extend_from_slice(names);
         words

@@ -163,8 +163,9 @@ impl Hash {
         (1..=self.now_ms).contains(&deadline_ms)
     }
 
+    /// The deadline of `field`, even if that has passed; 0 if it has none.
     #[inline]
-    fn stored_deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<u64, Halt> {
+    pub fn stored_deadline(&self, nodes: &dyn Nodes, field: &[u8]) -> Result<u64, Halt> {
         match &self.deadlines {
             Some(deadlines) => deadlines.get(nodes, &self.map.buffer, field),
             None => Ok(0),
@@ -177,6 +178,15 @@ impl Hash {
         deadline_ms: u64,
         fields: &[Bytes],
     ) -> Result<(), Halt> {
+        if deadline_ms == 0 {
+            // Redis 8.8 ignores an HPERSIST if it loads the AOF after the old deadline.
+            return fields.iter().try_for_each(|field| {
+                let value = self.map.get(nodes, field)?.unwrap_or_default();
+                self.map
+                    .buffer
+                    .journal_variadic(nodes, "HSET", &[field, &value])
+            });
+        }
         let key = self.map.buffer.key().clone();
         field_deadline_commands(&key, deadline_ms, fields)
             .try_for_each(|words| self.map.buffer.journal_words(nodes, &words))

@@ -9,10 +9,16 @@ pub use self::deadlines::first_field_deadline;
 pub(super) use self::deadlines::{DEADLINE_BYTES, Deadlines, deadline_in};
 
 use super::map::{Layout, Map, find};
+use super::overflow::ELEMENT_BYTES;
 use super::run::Part;
-use super::{Collection, Context, End, Expiring, Nodes, Pager, Picks, Saved, Stored, Type};
+use super::{
+    Collection, Context, End, Expiring, Nodes, PageByPage, Pager, Picks, Saved, Stored, Type,
+};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
+
+/// Where random picks mostly find hidden fields, they are made among all visible ones instead.
+const MAX_DRAWS_PER_PICK: usize = 256;
 
 /// Fields with their values. A packed hash keeps them in the order of insertion, as a small one does in Redis.
 #[derive(Clone, Debug)]
@@ -219,7 +225,19 @@ impl Hash {
 
     /// All fields and values.
     pub fn all(&self, nodes: &dyn Nodes) -> Result<Vec<(Bytes, Bytes)>, Halt> {
-        self.without_hidden(nodes, self.map.all(nodes)?)
+        if self.expired == 0 {
+            return self.map.all(nodes);
+        }
+        // Only the visible fields stay in memory, however many are hidden.
+        let (mut all, mut pager) = (Vec::new(), Pager::default());
+        nodes.charge(self.len() * ELEMENT_BYTES)?;
+        while (all.len() as u64) < self.len()
+            && let page = self.page(&PageByPage(nodes), &mut pager)?
+            && !page.is_empty()
+        {
+            all.extend(page);
+        }
+        Ok(all)
     }
 
     /// `count` fields with their values, each equally likely.
@@ -235,7 +253,7 @@ impl Hash {
         }
         let (mut picked, mut draws) = (Vec::new(), count);
         while picked.len() < count && !self.is_empty() {
-            if draws as u64 >= self.map.len() {
+            if draws as u64 >= self.map.len() || draws / count > MAX_DRAWS_PER_PICK {
                 return picks.among(nodes, self.all(nodes)?, random, count);
             }
             picked = self.without_hidden(nodes, self.map.random(nodes, random, draws, picks)?)?;

@@ -10,6 +10,10 @@ use trilith_store::halt::Halt;
 /// Up to this many entries are looked up one by one, instead of being divided further.
 const PAGE_ENTRIES: u64 = 128;
 
+/// Among more entries, equal counts are trusted even where some were deleted. That may spare an acknowledged entry for each
+/// deleted one that is pending, but a search that had to examine all would never get past them.
+const MAX_EXACT_ENTRIES: u64 = 8192;
+
 impl Stream {
     /// Those of `ids` that a group refers to, whether or not the stream has them.
     pub fn referenced_among(
@@ -64,7 +68,9 @@ impl Stream {
                     runs.push(rank..rank + 1);
                 }
                 effort = effort.saturating_sub(len);
-            } else if pending != len || *span.start() < self.counters.max_deleted_id {
+            } else if pending != len
+                || (*span.start() < self.counters.max_deleted_id && end <= MAX_EXACT_ENTRIES)
+            {
                 // Equal counts prove that all are pending only where no deleted entry can be.
                 let middle = ranks.start + len / 2;
                 stack.extend([middle..ranks.end, ranks.start..middle]);

@@ -4,11 +4,11 @@ use bytes::Bytes;
 use trilith_store::halt::Halt;
 
 use super::field_args::{FieldArgs, Late};
-use crate::archive::rdb::MAX_FIELD_DEADLINE_MS;
 use crate::collection::{Collection, Hash};
+use crate::command::args::Args;
 use crate::command::elements::count;
 use crate::command::events::DELETED;
-use crate::command::{Condition, Deadline, EventKind, Expiry, Reply, State, Stop};
+use crate::command::{Condition, EventKind, Expiry, Reply, State, Stop};
 
 const NO_FIELD: Reply = Reply::Int(-2);
 const NO_DEADLINE: Reply = Reply::Int(-1);
@@ -20,19 +20,6 @@ const HSET: EventKind = ('h', "hset");
 const HDEL: EventKind = ('h', "hdel");
 const HEXPIRE: EventKind = ('h', "hexpire");
 const HPERSIST: EventKind = ('h', "hpersist");
-
-/// The deadline that a command states. It may have passed.
-fn deadline_of(args: &FieldArgs<'_>, state: &State<'_>) -> Result<Option<u64>, Reply> {
-    let deadline_ms = match args.expiry {
-        Some(Expiry::Set(Deadline::In(ms))) => state.now_ms().saturating_add_signed(ms),
-        Some(Expiry::Set(Deadline::At(ms))) => ms.unsigned_abs(),
-        _ => return Ok(None),
-    };
-    match deadline_ms {
-        ..=MAX_FIELD_DEADLINE_MS => Ok(Some(deadline_ms)),
-        _ => Err(Reply::invalid_expire(args.command)),
-    }
-}
 
 /// Gives the fields a deadline, or removes them if it has passed. Returns the event, and the result for each field.
 fn expire(
@@ -65,11 +52,12 @@ fn expire(
 }
 
 pub(in crate::command) fn hexpire(
-    (key, args): Late<'_, FieldArgs<'_>>,
+    (key, mut args): (&Bytes, Args<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (mut hash, args) = (state.open::<Hash>(key)?, args?);
-    let deadline_ms = deadline_of(&args, state)?.ok_or(Reply::SYNTAX)?;
+    let mut hash = state.open::<Hash>(key)?;
+    let args = FieldArgs::parse_hexpire(&mut args, state.now_ms())?;
+    let deadline_ms = args.deadline(state.now_ms())?.ok_or(Reply::SYNTAX)?;
     hash.prefetch_writes(state, args.fields())?;
     let (event, results) = expire(&mut hash, &args, deadline_ms, state)?;
     state.save_as(hash, &[event])?;
@@ -119,8 +107,10 @@ fn deadlines(
     unit_ms: u64,
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (hash, fields) = (state.open::<Hash>(key)?, fields?);
-    hash.prefetch(state, fields)?;
+    let (hash, fields) = (
+        state.open_fields(key, fields.as_deref().unwrap_or_default())?,
+        fields?,
+    );
     let mut results = Vec::with_capacity(fields.len());
     for field in fields {
         let in_units = |deadline_ms: u64| count((deadline_ms - since_ms).div_ceil(unit_ms));
@@ -144,7 +134,7 @@ pub(in crate::command) fn hgetex(
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
     let (mut hash, args) = (state.open::<Hash>(key)?, args?);
-    let deadline = deadline_of(&args, state)?;
+    let deadline = args.deadline(state.now_ms())?;
     let has_passed = deadline.is_some_and(|deadline_ms| deadline_ms <= state.now_ms());
     let values = values_of(&mut hash, args.words, has_passed, state)?;
     if let Some(deadline_ms) = deadline {
@@ -178,7 +168,7 @@ pub(in crate::command) fn hsetex(
     (key, args): (&Bytes, FieldArgs<'_>),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let (deadline, mut hash) = (deadline_of(&args, state)?, state.open::<Hash>(key)?);
+    let (deadline, mut hash) = (args.deadline(state.now_ms())?, state.open::<Hash>(key)?);
     hash.prefetch_writes(state, args.fields())?;
     for field in args
         .fields()

@@ -9,7 +9,7 @@ use crate::command::{Call, Condition, Deadline, ExpireCondition, Expiry, Reply, 
 /// The arguments of HSETEX, HGETEX, or a command of the HEXPIRE family.
 #[derive(Debug)]
 pub struct FieldArgs<'a> {
-    pub(super) command: &'static str,
+    command: &'static str,
     /// The fields. For HSETEX, each is followed by its value.
     pub words: &'a [Bytes],
     /// What becomes of their deadlines; `None` without such an option.
@@ -32,7 +32,9 @@ impl<'a> FieldArgs<'a> {
         let args = &mut Args::shared(call.name(), call.arguments());
         let (key, parsed) = match call.name() {
             "hsetex" | "hgetex" => read_hgetex(args).ok()?,
-            "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" => read_hexpire(args).ok()?,
+            "hexpire" | "hpexpire" | "hexpireat" | "hpexpireat" => {
+                (args.word(), Self::parse_hexpire(args, 0))
+            }
             _ => return None,
         };
         Some((key, parsed.ok()?))
@@ -46,6 +48,19 @@ impl<'a> FieldArgs<'a> {
     /// Whether the command is HSETEX.
     pub fn has_values(&self) -> bool {
         self.command == "hsetex"
+    }
+
+    /// The deadline that they state. It may have passed.
+    pub(super) fn deadline(&self, now_ms: u64) -> Result<Option<u64>, Reply> {
+        let deadline_ms = match self.expiry {
+            Some(Expiry::Set(Deadline::In(ms))) => now_ms.saturating_add_signed(ms),
+            Some(Expiry::Set(Deadline::At(ms))) => ms.unsigned_abs(),
+            _ => return Ok(None),
+        };
+        match deadline_ms {
+            ..=MAX_FIELD_DEADLINE_MS => Ok(Some(deadline_ms)),
+            _ => Err(Reply::invalid_expire(self.command)),
+        }
     }
 
     fn words_per_field(&self) -> usize {
@@ -62,13 +77,14 @@ impl<'a> FieldArgs<'a> {
         }
     }
 
-    fn parse_hexpire(args: &mut Args<'a>) -> Result<Self, Reply> {
+    pub(super) fn parse_hexpire(args: &mut Args<'a>, now_ms: u64) -> Result<Self, Reply> {
         let (mut parsed, name) = (Self::new(args), args.command());
         parsed.expiry = Some(read_time(
             args,
             name.starts_with("hp"),
             name.ends_with("at"),
         )?);
+        parsed.deadline(now_ms)?;
         while let Some(word) = args.next_word() {
             match &word.to_ascii_lowercase()[..] {
                 b"fields" if !parsed.words.is_empty() => return Err(FIELDS_TWICE),
@@ -174,10 +190,11 @@ fn only_one_of(options: &str, last: &str) -> Reply {
     Reply::Error(format!("ERR Only one of {options} or {last} arguments can be specified").into())
 }
 
+/// Leaves the arguments to be parsed when the command runs: the first of their errors depends on the time.
 pub(in crate::command) fn read_hexpire<'a>(
     args: &mut Args<'a>,
-) -> Result<Late<'a, FieldArgs<'a>>, Reply> {
-    Ok((args.word(), FieldArgs::parse_hexpire(args)))
+) -> Result<(&'a Bytes, Args<'a>), Reply> {
+    Ok((args.word(), Args::shared(args.command(), args.words())))
 }
 
 pub(in crate::command) fn read_hgetex<'a>(

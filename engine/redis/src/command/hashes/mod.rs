@@ -6,6 +6,7 @@ pub(super) mod field_args;
 mod tests;
 
 use std::ops::Range;
+use std::slice::from_ref;
 
 use bytes::Bytes;
 
@@ -117,7 +118,7 @@ pub(super) fn hincrbyfloat(
 }
 
 pub(super) fn hget((key, field): (&Bytes, &Bytes), state: &mut State<'_>) -> Result<Reply, Stop> {
-    let value = state.open::<Hash>(key)?.get(state, field)?;
+    let value = state.open_fields(key, from_ref(field))?.get(state, field)?;
     Ok(value.map_or(Reply::Null, Reply::Bulk))
 }
 
@@ -125,8 +126,7 @@ pub(super) fn hmget(
     (key, fields): (&Bytes, &[Bytes]),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let hash = state.open::<Hash>(key)?;
-    hash.prefetch(state, fields)?;
+    let hash = state.open_fields(key, fields)?;
     let mut values = Vec::with_capacity(fields.len());
     for field in fields {
         values.push(hash.get(state, field)?.map_or(Reply::Null, Reply::Bulk));
@@ -138,7 +138,9 @@ pub(super) fn hexists(
     (key, field): (&Bytes, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let exists = state.open::<Hash>(key)?.contains(state, field)?;
+    let exists = state
+        .open_fields(key, from_ref(field))?
+        .contains(state, field)?;
     Ok(Reply::Int(exists.into()))
 }
 
@@ -146,7 +148,7 @@ pub(super) fn hstrlen(
     (key, field): (&Bytes, &Bytes),
     state: &mut State<'_>,
 ) -> Result<Reply, Stop> {
-    let value = state.open::<Hash>(key)?.get(state, field)?;
+    let value = state.open_fields(key, from_ref(field))?.get(state, field)?;
     Ok(count(value.map_or(0, |value| value.len() as u64)))
 }
 

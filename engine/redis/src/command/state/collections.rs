@@ -8,9 +8,10 @@ use super::builds::Sources;
 use super::write::{Replaced, journal_deadline};
 use super::{State, Stop, Value};
 use crate::archive::aof::encode;
-use crate::collection::{self, Collection, Context, Home, NodeKey, Saved, Type};
+use crate::collection::{self, Collection, Context, Expiring, Home, NodeKey, Saved, Stored, Type};
 use crate::command::build::Content;
 use crate::command::events::{DELETED, EventKind, UNNAMED};
+use crate::command::keyspace::internal_key;
 use crate::command::{METERED_SINCE, Quota, Reply};
 use trilith_store::ranges::Action;
 
@@ -80,21 +81,30 @@ impl State<'_> {
     /// # Errors
     /// WRONGTYPE, and those of [`State::get`].
     pub fn open<C: Collection>(&mut self, key: &Bytes) -> Result<Open<C>, Stop> {
+        let (open, expiring) = self.open_timeless(key)?;
+        self.reads.depend_on(expiring.has_expired, expiring.next_ms);
+        Ok(open)
+    }
+
+    /// The same, but the caller records how its reply depends on the deadlines of elements.
+    #[inline]
+    pub(super) fn open_timeless<C: Collection>(
+        &mut self,
+        key: &Bytes,
+    ) -> Result<(Open<C>, Expiring), Stop> {
         let mut target = self.target(key, Origin::Absent);
         let context = self.context(target.home, key);
-        let collection = match self.get_at(target.home, key)? {
+        let mut collection = match self.get_at(target.home, key)? {
             None => C::new(context),
             Some(value) if value.of != C::TYPE => return Err(Reply::WRONG_TYPE.into()),
             Some(value) => {
                 (target.origin, target.deadline_ms) = (Origin::Found, value.deadline_ms);
                 target.read = Some(Replaced::of(&value));
-                let mut collection = C::open(context, value.into_collection())?;
-                let expiring = collection.hide_expired(self, self.scope.now_ms)?;
-                self.reads.depend_on(expiring.has_expired, expiring.next_ms);
-                collection
+                C::open(context, value.into_collection())?
             }
         };
-        Ok(Open { collection, target })
+        let expiring = collection.hide_expired(self, self.scope.now_ms)?;
+        Ok((Open { collection, target }, expiring))
     }
 
     /// An empty collection. Saving it replaces whatever `key` has, and its deadline.
@@ -128,6 +138,32 @@ impl State<'_> {
         }
         let saved = collection.save(&mut || self.new_id(target.home.range))?;
         self.store(&target, C::TYPE, saved, events)
+    }
+
+    /// Saves a collection. If only bookkeeping in its nodes has changed, which the AOF lacks too, the key's record stays as it
+    /// is. That is then no change for WATCH or tracking, and a script or build that overlaps it may undo it.
+    pub(in crate::command) fn save_bookkeeping<C: Collection>(
+        &mut self,
+        open: Open<C>,
+    ) -> Result<(), Stop> {
+        let Open { collection, target } = open;
+        if !collection.is_changed() {
+            return Ok(());
+        }
+        let saved = collection.save(&mut || self.new_id(target.home.range))?;
+        let before = self.record(&internal_key(target.home, &target.key))?;
+        let unchanged = saved
+            .record
+            .as_ref()
+            .filter(|new| before.is_some_and(|(old, _)| new.has_shape_of(&old)));
+        match unchanged
+            .and_then(Stored::id)
+            .filter(|_| saved.journal_bytes == 0)
+        {
+            Some(id) => self.put_nodes(target.home, id, saved.nodes),
+            None => self.store(&target, C::TYPE, saved, &[])?,
+        }
+        Ok(())
     }
 
     pub(super) fn target(&self, key: &Bytes, origin: Origin) -> Target {

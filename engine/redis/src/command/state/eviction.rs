@@ -3,16 +3,11 @@
 use trilith_store::halt::Halt;
 
 use super::State;
-use crate::command::data_size::stored_size;
 use crate::command::keyspace::internal_key;
 
 impl State<'_> {
-    /// Removes keys in order until `bytes` are freed. A key that was chosen for its deadline stays if that has changed.
-    pub(in crate::command) fn evict(
-        &mut self,
-        mut bytes: u64,
-        keys: &[(u64, &[u8])],
-    ) -> Result<(), Halt> {
+    /// Removes keys. A key that was chosen for its deadline stays if that has changed.
+    pub(in crate::command) fn evict(&mut self, keys: &[(u64, &[u8])]) -> Result<(), Halt> {
         self.prefetch_records(keys.iter().map(|&(_, key)| key))?;
         for &(listed_ms, key) in keys {
             let home = self.home(key);
@@ -23,13 +18,10 @@ impl State<'_> {
                 self.expire(key, listed_ms)?;
                 continue;
             }
-            bytes = bytes.saturating_sub(stored_size(self.below, &place)?);
+
             if self.remove(home, key)? {
                 self.notify_at(home, key, ('e', "evicted"), None);
                 self.tally.evicted += 1;
-            }
-            if bytes == 0 {
-                break;
             }
         }
         Ok(())

@@ -12,6 +12,24 @@ use crate::command::keyspace::{field_deadline_key, internal_key};
 const FIELD_COST_BYTES: u64 = 2048;
 
 impl State<'_> {
+    /// Opens a hash to read only these fields. The expiry of others then does not make the read wait for the log.
+    #[inline]
+    pub(in crate::command) fn open_fields(
+        &mut self,
+        key: &Bytes,
+        fields: &[Bytes],
+    ) -> Result<Hash, Stop> {
+        let hash = self.open_timeless::<Hash>(key)?.0.into_inner();
+        hash.prefetch(self, fields)?;
+        for field in fields {
+            let deadline_ms = hash.stored_deadline(self, field)?;
+            let is_alive = is_alive(deadline_ms, self.scope.now_ms);
+            self.reads
+                .depend_on(!is_alive, is_alive.then_some(deadline_ms));
+        }
+        Ok(hash)
+    }
+
     /// Moves a hash in the index; 0 is not in it.
     #[cold]
     pub(super) fn move_field_deadline(

@@ -133,6 +133,10 @@ impl Reader<'_> {
         state: &mut State<'_>,
     ) -> Result<(), Stop> {
         let is_new = stream.deliver(state, &mut group, self.consumer, activity, deliveries)?;
+        if !is_new && deliveries.is_empty() && self.min_idle_ms.is_none() && !stream.is_legacy() {
+            // Consumers that poll must not abort every transaction that watches their stream.
+            return state.save_bookkeeping(stream);
+        }
         state.save_as(stream, if is_new { &[CONSUMER_CREATED] } else { &[] })
     }
 }

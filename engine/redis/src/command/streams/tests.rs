@@ -313,3 +313,17 @@ fn a_log_of_idempotent_producers_loads_without_their_duplicates() {
         "[[$1-0 [$f $v]] [$2-0 [$IDMP $*]]]"
     );
 }
+
+#[test]
+fn an_empty_poll_renews_the_consumer_but_does_not_change_the_key() {
+    let mut store = Store::at(1_000_000);
+    store.run("XGROUP CREATE s g 0 MKSTREAM; XREADGROUP GROUP g c STREAMS s >");
+    let before = store.keyspace.keys();
+    store.now_ms += 500;
+    store.run("XREADGROUP GROUP g c STREAMS s >");
+    assert_eq!(
+        (store.events(), store.keyspace.keys()),
+        (String::new(), before)
+    );
+    assert!(store.run("XINFO CONSUMERS s g").contains("$idle=:0"));
+}

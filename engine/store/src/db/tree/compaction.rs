@@ -65,10 +65,6 @@ impl Compactions {
         }
     }
 
-    pub(super) fn options(&self) -> &CompactionOptions {
-        &self.options
-    }
-
     /// The tables that are scheduled for their dead records. Forgets those that are gone.
     pub(super) fn scheduled_among(&self, present: &BTreeSet<u64>) -> BTreeSet<u64> {
         let tables = &mut self.reclaim.lock().tables;
@@ -82,6 +78,12 @@ impl Compactions {
 }
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
+    pub(super) fn compaction_options(&self) -> CompactionOptions {
+        let options = &self.compactions.options;
+        (self.context.budget.space_bytes())
+            .map_or_else(|| options.clone(), |bytes| options.within(bytes))
+    }
+
     /// Tells writers and compaction that memtables or tables have come or gone.
     pub(crate) fn tables_changed(&self) {
         self.update_pressure();
@@ -115,7 +117,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     fn choose(&self, complete_upto: u64) -> Choice {
         // Before the view, which then has the tables that a request was made for.
         let mut reclaim = self.compactions.reclaim.lock();
-        let (view, options) = (self.view(), &self.compactions.options);
+        let (view, options) = (self.view(), &self.compaction_options());
         let damaged = self.compactions.damaged.lock().clone();
         let deletes = collect(view.tables.range_deletes());
         let (oldest_snapshot, now_ms) = self.oldest_reader();
@@ -294,7 +296,8 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         outputs: &mut Outputs<S, R>,
     ) -> Result<()> {
         let mut retain = Retain::new(rules);
-        let mut cutter = Cutter::new(merge, &self.compactions.options);
+        let options = self.compaction_options();
+        let mut cutter = Cutter::new(merge, &options);
         let mut position = cursor.seek(None)?;
         loop {
             match position {

@@ -155,7 +155,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
 
     /// How full a memtable is, from 0 to 1: in bytes, or in entries of the hash table.
     fn fullness(&self, memtable: &Memtable) -> f64 {
-        let bytes = memtable.bytes() as f64 / self.context.budget.memtable_bytes() as f64;
+        let bytes = memtable.bytes() as f64 / self.context.budget.flush_bytes() as f64;
         // One memtable is filled while up to two are flushed, and the cache needs some slots too.
         let entries = memtable.entries() as f64 * 5.0 / self.memory.slots() as f64;
         bytes.max(entries)

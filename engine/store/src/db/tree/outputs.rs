@@ -249,7 +249,7 @@ impl<S: Storage, R: Runtime> Outputs<S, R> {
         if self.tree.context.policy.saves_space || matches!(self.large, LargeValues::Given(_)) {
             return false;
         }
-        let (levels, options) = (&self.tree.view().levels, self.tree.compactions.options());
+        let (levels, options) = (&self.tree.view().levels, &self.tree.compaction_options());
         self.level <= targets(levels, options).base.min(LAST - 1)
             && levels.bytes(LAST) > options.base_bytes / 4
             && levels.holder(LAST, first_key).is_some()

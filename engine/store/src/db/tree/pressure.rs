@@ -152,7 +152,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Measures the backlog again. Called whenever a memtable or a table comes or goes.
     pub(crate) fn update_pressure(&self) {
         let view = self.view();
-        let debt = crate::lsm::compaction::debt(&view.levels, self.compactions.options());
+        let debt = crate::lsm::compaction::debt(&view.levels, &self.compaction_options());
         let behind = Behind {
             frozen: view.frozen.len(),
             active: self.fullness(&view.active),
@@ -169,7 +169,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let memory = self.memory.stats();
         let reclaimable = (memory.free_chunks + memory.clean_chunks) * memory.chunk_bytes;
         let left = 1.0 - self.fullness(&view.active).min(1.0);
-        let wanted = (self.context.budget.memtable_bytes() as f64 * left) as usize;
+        let wanted = (self.context.budget.flush_bytes() as f64 * left) as usize;
         reclaimable < wanted + memory.chunk_bytes
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use super::levels::{Levels, Span, TableMeta};
 use super::range_deletes::RangeDeletes;
-use crate::sorted::SortedSet;
+use crate::sorted::{SortedSet, sort_short};
 
 pub use manual::manual;
 pub use targets::{Debt, Targets, debt, targets};
@@ -39,6 +39,10 @@ pub struct CompactionOptions {
     pub dead_percent: u64,
     /// A values file with more than this share of garbage is emptied.
     pub garbage_percent: u64,
+    /// The same in a full compaction.
+    pub full_garbage_percent: u64,
+    /// One merge empties values files with about this many live bytes at most.
+    pub max_rewritten_bytes: u64,
     /// Whether compaction removes what has expired: then the worker gives [`filter::Rules::expire_at_ms`] the
     /// clock of the [`State`] that the merge was chosen by, or a later one.
     pub expire: bool,
@@ -65,7 +69,23 @@ impl CompactionOptions {
             grandparent_bytes_max: table_bytes.saturating_mul(10),
             dead_percent: 50,
             garbage_percent: 50,
+            full_garbage_percent: 5,
+            max_rewritten_bytes: u64::MAX,
             expire: true,
+        }
+    }
+
+    /// These options for a store that has about `live_bytes`, and must not need much more space. The inputs and outputs of a merge
+    /// are on disk together, so no merge may cover more than a fraction of it.
+    #[must_use]
+    pub fn within(&self, live_bytes: u64) -> Self {
+        let scaled = Self::for_memtables_of((live_bytes / 96).min(2 * self.table_bytes));
+        Self {
+            garbage_percent: 30,
+            full_garbage_percent: 20,
+            max_rewritten_bytes: live_bytes / 8,
+            expire: self.expire,
+            ..scaled
         }
     }
 }
@@ -160,12 +180,23 @@ impl Choice {
     }
 }
 
-/// Files of large values that are mostly garbage.
+/// Files of large values that are mostly garbage; the worst of them, if they are too many for one merge.
 fn garbage_files(levels: &Levels, options: &CompactionOptions) -> SortedSet<u64> {
     let files = levels.values().iter();
     let rotten = files.filter(|(_, file)| {
         u128::from(file.garbage()) * 100
             > u128::from(file.bytes) * u128::from(options.garbage_percent)
     });
-    rotten.map(|(&id, _)| id).collect()
+    let mut rotten: Vec<_> = rotten
+        .map(|(&id, file)| (id, file.bytes.saturating_sub(file.garbage()), file.bytes))
+        .collect();
+    if options.max_rewritten_bytes != u64::MAX {
+        sort_short(&mut rotten, |&(_, live, all)| live / (all / 100).max(1));
+    }
+    let mut bytes = 0;
+    rotten.retain(|&(_, live, _)| {
+        bytes += live;
+        bytes - live < options.max_rewritten_bytes
+    });
+    rotten.into_iter().map(|(id, ..)| id).collect()
 }

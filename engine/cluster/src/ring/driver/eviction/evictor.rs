@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::collection::Home;
-use trilith_redis::command::evict_payload;
+use trilith_redis::command::{evict_payload, internal_key, stored_size};
 use trilith_store::{Result, Runtime, Storage};
 
 use super::{DELAY_DATA_PERCENT, EvictionPolicy, percent};
@@ -87,10 +87,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let homes = self.homes_with_candidates(&led, evictor.policy).await?;
             let mean_bytes = self.data_bytes() / self.store.commands().keys().max(1);
             let count = bytes.div_ceil(mean_bytes.max(1)).min(MAX_VICTIMS) as usize;
-            let victims = self.choose(evictor, &homes, count).await?;
+            let mut victims = self.choose(evictor, &homes, count).await?;
+            victims.truncate(self.count_needed(&victims, bytes).await?);
             if victims.is_empty() && !homes.is_empty() {
                 empty_laps += u32::from(evictor.hand.is_at_start());
-            } else if !victims.is_empty() && self.log_own(entries(victims, bytes)).await {
+            } else if !victims.is_empty() && self.log_own(entries(victims)).await {
                 empty_laps = 0;
             } else {
                 break;
@@ -120,6 +121,26 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(homes)
     }
 
+    /// How many of the victims have `bytes`. They were counted by the mean size of keys, and may be much larger.
+    async fn count_needed(&self, victims: &[Victim], mut bytes: u64) -> Result<usize> {
+        let (ranges, mut name_bytes) = (self.store.ranges(), 0);
+        let pin = ranges.pin();
+        for (index, victim) in victims.iter().enumerate() {
+            let key = internal_key(victim.home, &victim.key);
+            bytes = bytes.saturating_sub(
+                ranges
+                    .lookups(pin.seq())
+                    .run(|state| stored_size(state, &key))
+                    .await?,
+            );
+            name_bytes += key.len();
+            if bytes == 0 || name_bytes > MAX_NAME_BYTES {
+                return Ok(index + 1);
+            }
+        }
+        Ok(victims.len())
+    }
+
     async fn choose(
         &self,
         evictor: &mut Evictor,
@@ -142,32 +163,22 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if from_ms == 0 {
             evictor.rescan_at_ms = began_ms + (self.now_ms() - began_ms) * RESCAN_ONE_IN;
         }
-        // An entry may leave any of its keys.
+        // Only the first is certain to be evicted.
         evictor.from_ms = victims.first().map_or(0, |victim| victim.listed_ms);
         Ok(victims)
     }
 }
 
-/// The entries that evict these keys, or as many of them as have `bytes`. They were counted by their mean size, and may
-/// be much larger.
-fn entries<'a>(victims: Vec<Victim>, bytes: u64) -> Vec<Op<'a>> {
-    let (bytes_each, mut name_bytes) = (bytes.div_ceil(victims.len() as u64), 0);
+fn entries<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
     let mut by_home: BTreeMap<Home, Vec<(u64, Bytes)>> = BTreeMap::new();
     for victim in victims {
-        name_bytes += victim.key.len();
         by_home
             .entry(victim.home)
             .or_default()
             .push((victim.listed_ms, victim.key));
-        if name_bytes > MAX_NAME_BYTES {
-            break;
-        }
     }
     let entry = |(home, keys): (Home, Vec<_>)| {
-        Op::own(
-            home.range.into(),
-            evict_payload(bytes_each * keys.len() as u64, home.database, &keys),
-        )
+        Op::own(home.range.into(), evict_payload(home.database, &keys))
     };
     by_home.into_iter().map(entry).collect()
 }

@@ -22,9 +22,11 @@ use super::inner::Inner;
 /// Writers are delayed while the data exceeds this share of the limit, and evictions are catching up.
 const DELAY_DATA_PERCENT: u64 = 106;
 /// A full compaction begins when the tables exceed this share of the limit.
-const COMPACT_TABLES_PERCENT: u64 = 140;
+const COMPACT_TABLES_PERCENT: u64 = 135;
 /// Writers are delayed while it runs and the tables exceed this share.
-const DELAY_TABLES_PERCENT: u64 = 165;
+const DELAY_TABLES_PERCENT: u64 = 145;
+/// Flushes and compactions are sized as if the limit were at least this.
+const MIN_SPACE_BYTES: u64 = 32 << 20;
 /// Less dead data is not worth a full compaction.
 const MIN_DEAD_BYTES: u64 = 1 << 20;
 /// The longest delay of one batch of writes.
@@ -40,6 +42,9 @@ pub(super) struct Eviction {
     is_measuring: AtomicBool,
     is_evicting: AtomicBool,
     is_compacting: AtomicBool,
+    /// Whether there was nothing to evict at some time since the data was last within the limit. A trickle of keys with a TTL
+    /// must not let any amount of others in.
+    is_exhausted: AtomicBool,
     /// The least size of the tables since the last full compaction.
     compacted_bytes: AtomicU64,
     /// Taken by the task that evicts.
@@ -78,6 +83,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         let eviction = &self.inner.eviction;
         eviction.policy.store(limit.policy as u8, SeqCst);
         eviction.max_bytes.store(limit.bytes, SeqCst);
+        eviction.is_exhausted.store(false, SeqCst);
         self.inner.enforce_data_limit();
     }
 
@@ -97,7 +103,7 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         let inner = &self.inner;
         inner.eviction.is_on()
             && inner.data_bytes() > inner.eviction.limit().bytes
-            && !inner.can_evict()
+            && (inner.eviction.is_exhausted.load(SeqCst) || !inner.can_evict())
     }
 }
 
@@ -113,11 +119,29 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             && self.semantics() >= METERED_SINCE
     }
 
+    fn update_exhaustion(&self) {
+        let is_over = self.data_bytes() > self.eviction.limit().bytes;
+        if !is_over || !self.can_evict() {
+            self.eviction.is_exhausted.store(is_over, SeqCst);
+        }
+    }
+
     /// Starts the tasks that have something to do.
     pub(super) fn enforce_data_limit(self: &Arc<Self>) {
         if !self.eviction.is_on() {
+            self.store.ranges().conserve_space(None);
             return self.store.commands().data_size().stop();
         }
+        // The data may be far larger than a new limit, and not measured yet.
+        let live_bytes = self
+            .eviction
+            .limit()
+            .bytes
+            .max(self.store.ranges().stored_bytes() / 2);
+        self.store
+            .ranges()
+            .conserve_space(Some(live_bytes.max(MIN_SPACE_BYTES)));
+        self.update_exhaustion();
         if self.store.trouble().is_none() {
             self.start_measuring();
             self.start_evicting();
@@ -183,6 +207,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 this.sleep_ms(RETRY_MS).await;
             }
             *this.eviction.evictor.lock() = Some(evictor);
+            this.update_exhaustion();
             this.eviction.is_evicting.store(false, SeqCst);
         });
     }

@@ -113,15 +113,19 @@ fn a_node_is_full_while_its_policy_has_nothing_to_evict() {
 
 #[test]
 fn keys_in_use_survive_whether_or_not_the_data_fits_in_memory() {
-    for (limit, per_turn) in [(LIMIT, 50), (2 << 20, 1000)] {
+    for (limit, per_turn, hundreds) in [(LIMIT, 50, 1), (2 << 20, 1000, 1), (3 << 20, 30, 50)] {
+        let value = "$".repeat(hundreds);
         let mut cluster = Cluster::founded_in(Mode::Standalone, BALANCED, 1);
         cluster.memory_bytes = 2 << 20;
         cluster.restart(0);
         cluster.limit_data(limit, EvictionPolicy::AllKeysLru);
-        cluster.run_each(0..100, "SET hot# $");
+        cluster.run_each(0..100, &format!("SET hot# {value}"));
         for turn in 0..50 {
             cluster.run_each(0..100, "GET hot#");
-            cluster.run_each(turn * per_turn..(turn + 1) * per_turn, "SET cold# $");
+            cluster.run_each(
+                turn * per_turn..(turn + 1) * per_turn,
+                &format!("SET cold# {value}"),
+            );
             cluster.pass(50);
         }
         cluster.assert_at_limit(limit);
@@ -166,4 +170,22 @@ fn leaders_share_the_evictions_and_replicas_agree() {
         by_leader.iter().all(|&bytes| bytes > LIMIT / 5),
         "{by_leader:?}"
     );
+}
+
+#[test]
+fn large_keys_in_many_ranges_are_evicted_one_by_one() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    cluster.run_each(0..50, &format!("SET large# {} EX 999", "$".repeat(200)));
+    cluster.run_each(0..2000, "SET small# v EX 9999");
+    cluster.limit_data(1_050_000, EvictionPolicy::VolatileTtl);
+    cluster.assert_at_limit(1_050_000);
+}
+
+#[test]
+fn a_new_key_with_a_ttl_does_not_admit_others_to_a_full_node() {
+    let cluster = Cluster::founded(BALANCED, 1);
+    cluster.run_each(0..1000, "SET # $");
+    cluster.limit_data(LIMIT, EvictionPolicy::VolatileLru);
+    cluster.ask(0, "EXPIRE 1 999");
+    assert!(cluster.node(0).is_full());
 }

@@ -8,9 +8,6 @@ use crate::lsm::compaction::{Choice, CompactionOptions, Reason, State};
 use crate::lsm::levels::{LAST, Levels, TableMeta};
 use crate::sorted::{SortedMap, SortedSet};
 
-/// A full compaction empties the values files with more than this share of garbage.
-const FULL_GARBAGE_PERCENT: u64 = 5;
-
 /// What is to be compacted.
 #[derive(Clone, Debug, Default)]
 pub struct Reclaim {
@@ -32,7 +29,7 @@ impl Reclaim {
         let strategy = Strategy::new(levels, options, busy, state);
         if let Some((seq, first_id)) = self.full {
             let options = &CompactionOptions {
-                garbage_percent: FULL_GARBAGE_PERCENT,
+                garbage_percent: options.full_garbage_percent,
                 ..options.clone()
             };
             match strategy.compact_fully(seq, first_id).or_else(|| {
