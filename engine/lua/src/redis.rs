@@ -1,6 +1,5 @@
 //! The `redis` table.
 
-use trilith_redis::command::table::find;
 use trilith_redis::command::{Protocol, Reply};
 use trilith_redis::double;
 use trilith_redis::resp::REDIS_VERSION;
@@ -111,12 +110,6 @@ fn acl_check_cmd(stack: &Stack<'_>) -> Result<i32, Exit> {
     let read = read_words(stack, session);
     let words = std::mem::take(&mut session.words);
     read?;
-    if find(&words[0]).is_some_and(|spec| !spec.accepts(words.len())) {
-        return Err(raise(
-            stack,
-            "Wrong number of args for redis.acl_check_cmd()",
-        ));
-    }
     let may = stack
         .shared
         .with_host(|host| host.may_call(&words))

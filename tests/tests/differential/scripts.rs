@@ -42,7 +42,7 @@ pub const TEMPLATES: &[(usize, &str)] = &[
     (1, r#"EVAL `local json = cjson.new() json.decode_invalid_numbers(false) json.decode(ARGV[1])` 0 ""~<$json_junk>"#),
     (1, r#"EVAL `local json = cjson.new() json.decode_array_with_array_mt(true) return json.encode(json.decode(ARGV[1]))`
            0 ""~$json"#),
-    (1, "EVAL `return redis.acl_check_cmd(unpack(ARGV))` 0 (GET|NOSUCHCOMMAND) [a] ;"),
+    (1, "EVAL `return redis.acl_check_cmd(unpack(ARGV))` 0 (GET|NOSUCHCOMMAND) a ;"),
     (2, "EVAL `return cjson.encode(cmsgpack.unpack(cmsgpack.pack(`~$lua_value~`)))` 0"),
     (2, "EVAL `return cjson.encode({cmsgpack.unpack`~[_one|_limit]~`(string.char(unpack(ARGV)),`~#-1..2~[,1]~`)})`
          0 <<$byte>> ;"),
