@@ -22,9 +22,9 @@ use super::inner::Inner;
 /// Writers are delayed while the data exceeds this share of the limit, and evictions are catching up.
 const DELAY_DATA_PERCENT: u64 = 106;
 /// A full compaction begins when the tables exceed this share of the limit.
-const COMPACT_TABLES_PERCENT: u64 = 135;
-/// Writers are delayed while it runs and the tables exceed this share.
-const DELAY_TABLES_PERCENT: u64 = 145;
+const COMPACT_TABLES_PERCENT: u64 = 125;
+/// Writers are delayed while it runs and the tables exceed this share. A merge can need the excess once more for its outputs.
+const DELAY_TABLES_PERCENT: u64 = 133;
 /// Flushes and compactions are sized as if the limit were at least this.
 const MIN_SPACE_BYTES: u64 = 32 << 20;
 /// Less dead data is not worth a full compaction.
