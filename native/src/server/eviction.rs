@@ -22,7 +22,7 @@ pub struct EvictionSettings {
     /// applies. 0 means no limit.
     #[arg(long, value_name = "SIZE", default_value = "0", value_parser = parse_size, env = "TRILITH_MAX_DATA")]
     pub max_data: u64,
-    /// What to evict beyond --max-data: allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,
+    /// What to evict when --max-data is exceeded: allkeys-lru, allkeys-lfu, allkeys-random, volatile-lru, volatile-lfu,
     /// volatile-random or volatile-ttl. With noeviction, writes that add data are rejected.
     #[arg(long, value_name = "POLICY", default_value = "noeviction", value_parser = parse_policy, env = "TRILITH_MAXMEMORY_POLICY")]
     pub maxmemory_policy: EvictionPolicy,
