@@ -4,10 +4,11 @@
 mod web_socket;
 
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
 
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use bytes::BytesMut;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 #[cfg(unix)]
 use tokio::net::UnixStream;
@@ -16,7 +17,7 @@ use tokio_rustls::TlsStream;
 pub(crate) use web_socket::WebSocket;
 
 /// See the module.
-pub(crate) enum Stream {
+pub enum Stream {
     Plain(TcpStream),
     Private(Box<TlsStream<TcpStream>>),
     Page(Box<WebSocket>),
@@ -29,10 +30,36 @@ impl Stream {
     pub(crate) fn is_private(&self) -> bool {
         matches!(self, Self::Private(_))
     }
+}
 
-    /// Whether what is written may stay in it until it is flushed.
-    pub(crate) fn keeps_back(&self) -> bool {
+impl trilith_frontend::Stream for Stream {
+    fn poll_receive(
+        &mut self,
+        cx: &mut Context<'_>,
+        input: &mut BytesMut,
+    ) -> Poll<io::Result<usize>> {
+        pin!(self.read_buf(input)).poll(cx)
+    }
+
+    fn poll_readable(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match self {
+            Self::Plain(stream) => stream.poll_read_ready(cx),
+            #[cfg(unix)]
+            Self::Local(stream) => stream.poll_read_ready(cx),
+            Self::Private(_) | Self::Page(_) => Poll::Ready(Ok(())),
+        }
+    }
+
+    fn poll_send(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(self).poll_write(cx, bytes)
+    }
+
+    fn is_buffered(&self) -> bool {
         matches!(self, Self::Private(_) | Self::Page(_))
+    }
+
+    fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        AsyncWrite::poll_flush(Pin::new(self), cx)
     }
 }
 

@@ -2,18 +2,24 @@
 //!
 #![doc = include_str!("../INTERFACE.md")]
 
-#[cfg(all(feature = "store", target_arch = "wasm32"))]
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
+mod error;
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
 mod host;
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
+mod options;
 #[cfg(target_arch = "wasm32")]
 mod panic;
-#[cfg(all(feature = "store", target_arch = "wasm32"))]
+#[cfg(all(feature = "redis", target_arch = "wasm32"))]
+mod redis;
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
 mod storage;
 #[cfg(feature = "store")]
 mod store;
 
-#[cfg(all(feature = "store", target_arch = "wasm32"))]
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
 pub use host::WebRuntime;
-#[cfg(all(feature = "store", target_arch = "wasm32"))]
+#[cfg(all(feature = "storage", target_arch = "wasm32"))]
 pub use storage::{FileHost, HostFiles, IndexedDb, WebStorage};
 
 /// The version of the engine, as `trilith x.y.z`.

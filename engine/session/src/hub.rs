@@ -123,6 +123,12 @@ impl Hub {
         (self.tracked_keys).invalidate_all(mode, range, self.max_push_bytes());
     }
 
+    /// The clocks and randomness of the host.
+    #[inline]
+    pub fn host(&self) -> &dyn Host {
+        &*self.host
+    }
+
     /// The reply to TIME.
     pub fn time(&self) -> Reply {
         let now = self.host.unix_time();

@@ -133,8 +133,8 @@ impl Script for Invocation {
         self.process.spawn(Work::Ring, task);
     }
 
-    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
-        poll_now(scan).unwrap_or(Reply::error("ERR a simulated process cannot block"))
+    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Option<Reply> {
+        poll_now(scan)
     }
 
     fn export(&self, _with_code: bool) -> Bytes {

@@ -57,6 +57,11 @@ impl Backlog {
         Self(congested.collect())
     }
 
+    /// Whether no peer is congested.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Waits until every peer has caught up or is considered stalled.
     pub async fn wait(self) {
         for (peer, room) in self.0 {

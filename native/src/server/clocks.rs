@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Member;
-use super::shared::{Shared, stopped};
+use super::shared::Shared;
 
 /// As far as clocks may differ, in milliseconds: the ring gives no ranges to a node whose clock is further off.
 pub(crate) const APART_MS: u64 = 500;
@@ -56,14 +56,13 @@ impl Said {
 
 /// Says in the log when this node's clock is off, and when it is not any more.
 pub async fn follow(member: Member, shared: Arc<Shared>) {
-    let mut stopping = shared.stopping();
     let mut said = Said::default();
     loop {
         if let Some(text) = said.look(member.bus.clock_ahead_ms(), Instant::now()) {
             tracing::warn!("{text}");
         }
         tokio::select! {
-            () = stopped(&mut stopping) => return,
+            () = shared.stopped() => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }

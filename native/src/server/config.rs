@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use trilith::ring::Mode;
+use trilith_frontend::units::{parse_seconds, parse_size, parse_some_size};
 
 use super::access::AccessSettings;
 use super::archive::ArchiveSettings;
@@ -14,7 +15,6 @@ use super::manual::CompletionsArgs;
 use super::membership::Membership;
 use super::sentinel::SentinelSettings;
 use super::tls::TlsSettings;
-use super::units::{parse_seconds, parse_size, parse_some_size};
 
 /// A distributed, persistent key-value store compatible with Redis.
 #[derive(Debug, Parser)]

@@ -1,18 +1,9 @@
-//! `max-data` and `maxmemory-policy`, and the commands that a full node rejects. The driver evicts.
+//! The options of `serve` for use as a cache.
 
-use bytes::Bytes;
 use clap::Args;
-use trilith::command::{Flag, Reply, Spec, subcommand};
-use trilith::ring::driver::{DataLimit, EvictionPolicy};
-use trilith_session::Client;
-
-use super::units::parse_size;
-
-/// Clients recognize the error by Redis's text, with which it begins.
-pub const OOM: Reply = Reply::error(
-    "OOM command not allowed when used memory > 'maxmemory'. The data has reached max-data: delete keys, raise max-data \
-     or change maxmemory-policy",
-);
+use trilith::ring::driver::EvictionPolicy;
+use trilith_frontend::eviction::parse_policy;
+use trilith_frontend::units::parse_size;
 
 /// Settings for use as a cache.
 #[derive(Args, Clone, Debug)]
@@ -26,39 +17,4 @@ pub struct EvictionSettings {
     /// volatile-random or volatile-ttl. With noeviction, writes that add data are rejected.
     #[arg(long, value_name = "POLICY", default_value = "noeviction", value_parser = parse_policy, env = "TRILITH_MAXMEMORY_POLICY")]
     pub maxmemory_policy: EvictionPolicy,
-}
-
-/// Parses the name of a policy, in any case.
-pub fn parse_policy(text: &str) -> Result<EvictionPolicy, String> {
-    let mut all = EvictionPolicy::ALL.into_iter();
-    all.find(|policy| policy.name().eq_ignore_ascii_case(text))
-        .ok_or_else(|| {
-            format!(
-                "argument(s) must be one of the following: {}",
-                EvictionPolicy::NAMES.join(", ")
-            )
-        })
-}
-
-/// The limit for the driver. Logs a hint if the policy has no effect.
-pub fn data_limit(bytes: u64, policy: EvictionPolicy) -> DataLimit {
-    if bytes == 0 && policy != EvictionPolicy::NoEviction {
-        tracing::warn!(
-            policy = policy.name(),
-            "maxmemory-policy has no effect, because data beyond maxmemory stays on disk; set max-data to evict keys"
-        );
-    }
-    DataLimit { bytes, policy }
-}
-
-/// Whether a full node rejects this request with [`OOM`].
-#[cold]
-pub fn adds_data(spec: &Spec, words: &[Bytes], client: &Client) -> bool {
-    if spec.name == "exec" {
-        return client.has_queued_growth();
-    }
-    spec.accepts(words.len())
-        && subcommand(words)
-            .map_or(spec.flags, |row| row.flags)
-            .contains(&Flag::DenyOom)
 }

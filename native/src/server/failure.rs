@@ -8,6 +8,7 @@ use std::path::Path;
 use trilith::ErrorKind;
 
 use crate::sys;
+use trilith_frontend::stats::brief;
 
 const RAISE_FILE_LIMIT: &str =
     "raise the limit on open files (ulimit -n, LimitNOFILE; system-wide, fs.file-max on Linux)";
@@ -155,15 +156,6 @@ pub(super) fn diagnose(error: &trilith::Error) -> (String, Option<String>) {
         _ => None,
     };
     (text, advice)
-}
-
-/// A storage error, for a message that gives its own advice on a full disk. Which write found the disk full is of no
-/// use to the reader.
-pub(super) fn brief(error: &trilith::Error) -> String {
-    match error.kind() {
-        ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),
-        _ => error.to_string(),
-    }
 }
 
 impl fmt::Display for Failure {

@@ -1,7 +1,9 @@
 //! What the fuzz target needs of the server's settings.
 
-use super::archive::SavePoints;
-use super::{config_file, units};
+use trilith_frontend::archive::SavePoints;
+use trilith_frontend::units;
+
+use super::config_file;
 
 /// Whether a text is a configuration file, in our form or in Redis's.
 pub fn config_file(text: &str) -> bool {

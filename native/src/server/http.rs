@@ -27,8 +27,8 @@ use tokio::sync::Semaphore;
 use trilith_session::clients::Origin;
 
 use super::Member;
-use super::info;
-use super::shared::{Shared, stopped};
+use super::metrics;
+use super::shared::Shared;
 use super::surroundings;
 
 pub(super) use readiness::Readiness;
@@ -56,10 +56,9 @@ pub async fn serve(listener: Arc<TcpListener>, member: Member, shared: Arc<Share
             connection.with_upgrades().await
         }
     });
-    let mut stopping = shared.stopping();
     tokio::select! {
         () = catching_up => {}
-        () = stopped(&mut stopping) => {}
+        () = shared.stopped() => {}
         never = accepting => match never {},
     }
 }
@@ -155,7 +154,7 @@ async fn answer(
 async fn metrics(member: &Member, shared: &Arc<Shared>) -> String {
     let figures = member.figures();
     let stats = member.stats().await;
-    let page = info::metrics(shared, &stats, &figures);
+    let page = metrics::metrics(shared, &stats, &figures);
     let around = surroundings::metrics(shared).await;
     page + &shared.calls.metrics() + &around
 }

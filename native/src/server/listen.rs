@@ -15,13 +15,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 #[cfg(unix)]
 use tokio::net::{UnixListener, UnixStream};
+use trilith_frontend::Connection;
+use trilith_frontend::live::Setting;
 use trilith_session::clients::{Entry, Origin};
 
 use super::Member;
-use super::connection::Connection;
 use super::descriptors;
-use super::live::Setting;
-use super::shared::{Shared, stopped};
+use super::shared::Shared;
 use super::tls::ClientTls;
 use crate::stream::{Stream, WebSocket};
 
@@ -149,7 +149,7 @@ impl Arrival {
 }
 
 /// Makes the connection of a client that has come.
-pub type Connect = fn(Stream, Arc<Entry>, Member, Arc<Shared>) -> Connection;
+pub type Connect = fn(Stream, Arc<Entry>, Member, Arc<Shared>) -> Connection<Member>;
 
 /// Takes clients, for ever.
 pub async fn accept(entrance: Entrance, connect: Connect, member: Member, shared: Arc<Shared>) {
@@ -183,12 +183,7 @@ pub async fn receive<F>(
 ) where
     F: Future<Output = io::Result<()>> + Send + 'static,
 {
-    if let Some(why) = origin.ip().and_then(|ip| shared.keeps_out(ip)) {
-        return arrival.reject(why).await;
-    }
-    if shared.hub.clients.count() >= shared.live.size(Setting::MaxClients) {
-        shared.counters.connections_rejected.fetch_add(1, Relaxed);
-        let why = "-ERR max number of clients reached\r\n";
+    if let Err(why) = shared.admit(&origin) {
         return arrival.reject(why).await;
     }
     if arrival.takes_reserved_descriptor() {
@@ -198,17 +193,12 @@ pub async fn receive<F>(
         return arrival.reject(why).await;
     }
     arrival.set_options(shared.live.get(Setting::TcpKeepalive));
-    shared.counters.connections.fetch_add(1, Relaxed);
-    let present = Present {
-        entry: shared.hub.connect(origin, arrival.descriptor()),
-        shared,
-    };
+    let present = shared.register(origin, arrival.descriptor());
     tokio::spawn(async move {
         let served = async {
-            let mut stopping = present.shared.stopping();
             let stream = tokio::select! {
                 stream = arrival.open() => stream?,
-                () = stopped(&mut stopping) => return Ok(()),
+                () = shared.stopped() => return Ok(()),
             };
             serve(stream, Arc::clone(&present.entry)).await
         };
@@ -216,18 +206,6 @@ pub async fn receive<F>(
             tracing::debug!(id = present.entry.id, %error, "client connection lost");
         }
     });
-}
-
-/// Takes a client out however its task ends.
-struct Present {
-    entry: Arc<Entry>,
-    shared: Arc<Shared>,
-}
-
-impl Drop for Present {
-    fn drop(&mut self) {
-        self.shared.hub.disconnect(&self.entry);
-    }
 }
 
 /// Takes a socket of this machine, in the place of one that no process listens on any more.

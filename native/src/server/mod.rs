@@ -4,54 +4,43 @@
 //! connections, and [`Member`] is the cluster node that executes their commands.
 
 mod access;
-mod announcements;
 mod archive;
 mod clocks;
 mod cluster;
 mod config;
 mod config_file;
-mod connection;
-mod debug;
 mod descriptors;
 mod eviction;
 mod failure;
+mod foreign;
 #[doc(hidden)]
 pub mod fuzz;
 mod hint;
 mod http;
-mod info;
 mod joining;
 mod launch;
-mod leaderless;
 mod listen;
 mod live;
-mod lolwut;
 mod manual;
 mod member;
 mod membership;
-mod memory;
 mod messages;
+mod metrics;
 pub(crate) mod mode;
 mod notify;
 mod peers;
 mod recovery;
-mod replication;
 mod room;
-mod scripting;
 mod sensible;
 mod sentinel;
 mod shared;
 mod signal;
-mod stale_ranges;
 mod standing;
-mod stats;
 mod store;
 mod surroundings;
 #[cfg(test)]
 mod tests;
 mod tls;
-mod units;
-mod watch;
 
 use std::net::{self, SocketAddr};
 use std::path::Path;
@@ -65,7 +54,7 @@ pub use access::AccessSettings;
 #[cfg(feature = "operate")]
 pub(crate) use access::request_password;
 pub(crate) use access::{read_users, write_users};
-pub use archive::{ArchiveSettings, Asked};
+pub use archive::ArchiveSettings;
 #[cfg(feature = "operate")]
 pub(crate) use clocks::{APART_MS as CLOCKS_APART_MS, of_clock};
 #[cfg(feature = "operate")]
@@ -74,33 +63,29 @@ pub use config::{Action, AppendFsync, Cli, Config, LogFormat, LogLevel, RecoverW
 pub use config_file::template;
 pub use failure::Failure;
 pub use hint::Hint;
-pub use info::human;
 pub use launch::serve;
 pub(crate) use live::defaults;
 pub use manual::{completions, man};
 pub use member::Member;
 pub use membership::Membership;
 pub use signal::signalled;
-pub use stats::{Figure, Stats};
-pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
+pub use trilith_frontend::archive::Asked;
+pub use trilith_frontend::info::human;
+pub use trilith_frontend::stats::{Figure, Stats};
 #[cfg(feature = "operate")]
-pub(crate) use units::{parse_rdb_version, parse_size};
+pub(crate) use trilith_frontend::units::{parse_rdb_version, parse_size};
+pub(crate) use trilith_session::access::{Digest as PasswordDigest, User};
 
 use access::StartupUsers;
-use connection::Connection;
 use listen::Entrance;
 use notify::{Notice, notify};
 use shared::Shared;
 use tls::ClientTls;
-
-/// How long connections may take to finish what they are at when the server stops.
-const DRAIN: Duration = Duration::from_secs(10);
+use trilith_frontend::live::Setting;
+use trilith_frontend::{Connection, announcements, leaderless, stale_ranges};
 
 /// Ports that are tried where the system chooses one.
 const PAIRS_MOST: usize = 64;
-
-/// How often is looked whether they have.
-const DRAIN_STEP: Duration = Duration::from_millis(5);
 
 /// A server that has bound its ports but is not serving clients yet.
 pub struct Server {
@@ -147,7 +132,7 @@ impl Server {
             let local = listen::local(path.clone(), config.unixsocketperm);
             entrances.push(local.map_err(|error| Failure::of_socket(&error, path))?);
         }
-        let shared = Arc::new(Shared::new(config, port));
+        let shared = Arc::new(shared::new_shared(config, port));
         shared.hub.access.set_startup(Some(Box::new(users.clone())));
         Ok(Self {
             entrances,
@@ -161,7 +146,7 @@ impl Server {
 
     /// The client port. If the configured port is 0, this is the one that the operating system assigned.
     pub fn port(&self) -> u16 {
-        self.shared.port
+        self.shared.extension.port
     }
 
     /// Opens the node to serve. Its cluster bus port is derived from the client port. Meanwhile, `/healthz` returns
@@ -172,9 +157,9 @@ impl Server {
     /// else protects the node.
     pub async fn open(&mut self) -> Result<Member, Failure> {
         // Before the store opens its tables.
-        let clients = self.shared.live.get(live::Setting::MaxClients);
+        let clients = self.shared.live.get(Setting::MaxClients);
         descriptors::make_room(clients.unsigned_abs());
-        let config = &self.shared.config;
+        let config = &self.shared.extension.config;
         // A new node must fail before it founds or joins a cluster.
         let has_store = config.data.join("META").exists();
         self.users.check_missing_file(has_store)?;
@@ -212,7 +197,7 @@ impl Server {
             ..
         } = self;
         member.serve(&shared);
-        shared.heed_settings();
+
         let following = tokio::spawn(access::follow(member.clone(), Arc::clone(&shared), users));
         tokio::spawn(standing::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(stale_ranges::follow(member.clone(), Arc::clone(&shared)));
@@ -220,11 +205,7 @@ impl Server {
         tokio::spawn(clocks::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(leaderless::follow(member.clone(), Arc::clone(&shared)));
         tokio::spawn(sentinel::follow(member.clone(), Arc::clone(&shared)));
-        tokio::spawn(replication::keep_alive(member.clone(), Arc::clone(&shared)));
-        let measuring = {
-            let shared = Arc::clone(&shared);
-            tokio::spawn(async move { shared.measure().await })
-        };
+        tokio::spawn(Arc::clone(&shared).maintain(member.clone()));
         if let Some(listener) = http {
             tokio::spawn(http::serve(listener, member.clone(), Arc::clone(&shared)));
         }
@@ -256,15 +237,7 @@ impl Server {
         shared.stop();
         accepting.shutdown().await;
         tracing::info!("shutting down: no longer accepting connections");
-        let drained = async {
-            while shared.hub.clients.count() > 0 {
-                tokio::time::sleep(DRAIN_STEP).await;
-            }
-        };
-        if tokio::time::timeout(DRAIN, drained).await.is_err() {
-            tracing::warn!("timed out draining client connections; closing them");
-        }
-        measuring.abort();
+        shared.drain(&member).await;
         following.abort();
         member
             .close()

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 
-use super::info::human;
 use crate::sys;
+use trilith_frontend::info::human;
 
 /// From one look to the next.
 const LOOK_EVERY: Duration = Duration::from_secs(1);

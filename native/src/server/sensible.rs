@@ -1,8 +1,9 @@
 //! Whether settings fit each other, and this machine.
 
+use trilith_frontend::info::human;
+
 use super::config::Config;
 use super::failure::Failure;
-use super::info::human;
 
 /// A budget below it is most likely a number whose unit was forgotten.
 const MEMORY_USUAL_MIN: u64 = 1 << 20;

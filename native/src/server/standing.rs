@@ -7,9 +7,9 @@ use trilith::ErrorKind;
 use trilith::archive::ArchiveStats;
 use trilith::ring::driver::View;
 
-use super::failure::brief;
-use super::shared::{Shared, stopped};
+use super::shared::Shared;
 use super::{Member, Stats};
+use trilith_frontend::stats::brief;
 
 /// How often is looked whether it was removed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -54,7 +54,6 @@ fn is_alone(view: &View) -> bool {
 /// Says in the log when a second node has joined, and when this one has been removed: it goes on answering, and holds
 /// nothing.
 pub async fn follow(member: Member, shared: Arc<Shared>) {
-    let mut stopping = shared.stopping();
     let mut was_alone = false;
     while !was_removed(&member.view()) {
         let is_alone = is_alone(&member.view());
@@ -62,7 +61,7 @@ pub async fn follow(member: Member, shared: Arc<Shared>) {
             super::mode::explain_join(member.mode());
         }
         tokio::select! {
-            () = stopped(&mut stopping) => return,
+            () = shared.stopped() => return,
             () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }

@@ -69,7 +69,7 @@ fn size_of(metadata: &Metadata) -> u64 {
 
 fn page(shared: &Shared) -> String {
     let mut page = String::new();
-    if let Ok(Some(bytes)) = crate::sys::room(&shared.config.data) {
+    if let Ok(Some(bytes)) = crate::sys::room(&shared.extension.config.data) {
         let name = "trilith_disk_free_bytes";
         // Writing to a String cannot fail.
         let _ = writeln!(
@@ -78,7 +78,10 @@ fn page(shared: &Shared) -> String {
              # TYPE {name} gauge\n{name} {bytes}"
         );
     }
-    let (clients, nodes) = (&shared.config.tls, &shared.config.membership);
+    let (clients, nodes) = (
+        &shared.extension.config.tls,
+        &shared.extension.config.membership,
+    );
     let files = [
         ("tls-cert-file", &clients.tls_cert_file),
         ("tls-ca-cert-file", &clients.tls_ca_cert_file),
@@ -150,7 +153,7 @@ mod tests {
         config.data = directory.path().to_owned();
         config.tls.tls_cert_file = Some(file);
         config.membership.bus_tls_ca = Some(directory.path().join("missing"));
-        let page = page(&Shared::new(config, 0));
+        let page = page(&crate::server::shared::new_shared(config, 0));
         let expiries: Vec<_> = page
             .lines()
             .filter(|line| line.contains("setting="))
@@ -192,7 +195,7 @@ mod tests {
         let free = |data: &Path| {
             let mut config = config(&[]);
             config.data = data.to_owned();
-            let page = page(&Shared::new(config, 0));
+            let page = page(&crate::server::shared::new_shared(config, 0));
             let line = page
                 .lines()
                 .find_map(|line| line.strip_prefix("trilith_disk_free_bytes "));

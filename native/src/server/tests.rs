@@ -292,7 +292,7 @@ async fn a_busy_port_is_told_with_a_remedy() {
 #[tokio::test]
 async fn a_client_that_comes_from_elsewhere_needs_a_password() {
     let keeps_out = |options: &[&str], address: &str| {
-        let shared = shared::Shared::new(config(options), 0);
+        let shared = shared::new_shared(config(options), 0);
         shared
             .hub
             .set_users(UsersStatus::Current, 0, Default::default());
@@ -310,9 +310,9 @@ async fn a_client_that_comes_from_elsewhere_needs_a_password() {
 
 #[tokio::test]
 async fn clients_from_elsewhere_wait_until_it_is_known_whether_there_is_a_password() {
-    let shared = shared::Shared::new(config(&["--requirepass", "pw"]), 0);
+    let shared = shared::new_shared(config(&["--requirepass", "pw"]), 0);
     let told = |address: &str| shared.keeps_out(address.parse().unwrap());
-    assert_eq!(told("192.0.2.1"), Some(access::STARTING));
+    assert_eq!(told("192.0.2.1"), Some(trilith_frontend::access::STARTING));
     assert_eq!(told("127.0.0.1"), None);
     shared
         .hub

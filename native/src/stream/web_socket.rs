@@ -18,7 +18,7 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 const MESSAGE_BYTES_MAX: usize = 64 * 1024;
 
 /// See the module.
-pub(crate) struct WebSocket {
+pub struct WebSocket {
     messages: WebSocketStream<TokioIo<Upgraded>>,
     /// What is left of the message that was read last.
     rest: Bytes,

@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 
 use std::time::Duration;
 
-use js_sys::Function;
 use trilith::{Runtime, Work};
 use wasm_bindgen::prelude::*;
 
@@ -22,6 +21,8 @@ extern "C" {
     fn set_timeout(callback: &JsValue, ms: f64) -> JsValue;
     #[wasm_bindgen(js_name = clearTimeout)]
     fn clear_timeout(timer: &JsValue);
+    #[wasm_bindgen(js_name = setImmediate)]
+    fn set_immediate(callback: &JsValue);
 
     type MessageChannel;
     #[wasm_bindgen(constructor)]
@@ -128,8 +129,8 @@ impl Drop for Sleep {
 /// The tasks that wait for the next turn of the event loop, and the means to request one.
 struct Turns {
     callback: JsValue,
-    /// Node's `setImmediate`.
-    immediate: Option<Function>,
+    /// Whether there is Node's `setImmediate`.
+    has_immediate: bool,
     /// The port of a message that causes the next turn. Timers of a page take at least four milliseconds; messages do
     /// not.
     port: RefCell<Option<MessagePort>>,
@@ -156,7 +157,7 @@ impl Turns {
         });
         Self {
             callback: callback.into_js_value(),
-            immediate: global("setImmediate").dyn_into().ok(),
+            has_immediate: global("setImmediate").is_function(),
             port: RefCell::default(),
             waiting: RefCell::default(),
             asked: Cell::new(false),
@@ -167,8 +168,8 @@ impl Turns {
         if self.asked.replace(true) {
             return;
         }
-        if let Some(immediate) = &self.immediate {
-            let _ = immediate.call1(&JsValue::UNDEFINED, &self.callback);
+        if self.has_immediate {
+            set_immediate(&self.callback);
             return;
         }
         let channel = MessageChannel::new();

@@ -8,7 +8,7 @@ use trilith::Result;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::future_to_promise;
 
-use super::error;
+use crate::error;
 use crate::host::KeepAlive;
 use crate::panic::is_poisoned;
 

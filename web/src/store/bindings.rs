@@ -10,12 +10,12 @@ use super::answer::{Answer, answer, bytes};
 use super::cursor::Cursor;
 use super::encoding::{batch_of, deadline_of, keys_of, put_pair, put_value};
 use super::feed::Feed;
-use super::options::{StoreOptions, options_of, storage_of};
 use super::transfer::{Exporter, Importer};
-use super::{WebDb, describe, error};
+use super::{WebDb, describe};
 use crate::host::KeepAlive;
+use crate::options::{StoreOptions, options_of, storage_of};
 use crate::panic::is_poisoned;
-use crate::{WebRuntime, WebStorage};
+use crate::{WebRuntime, WebStorage, error};
 
 thread_local! {
     /// The buffer for values on their way to JavaScript.

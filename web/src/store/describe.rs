@@ -5,7 +5,7 @@ use trilith::db::{Access, Step, Verified};
 use trilith::{Error, Explanation, Stats};
 use wasm_bindgen::prelude::*;
 
-use super::error;
+use crate::error;
 
 #[wasm_bindgen(typescript_custom_section)]
 const TYPES: &str = r#"

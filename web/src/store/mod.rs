@@ -17,12 +17,10 @@ mod bindings;
 mod cursor;
 #[cfg(target_arch = "wasm32")]
 mod describe;
-#[cfg(target_arch = "wasm32")]
-mod error;
+
 #[cfg(target_arch = "wasm32")]
 mod feed;
-#[cfg(target_arch = "wasm32")]
-mod options;
+
 #[cfg(target_arch = "wasm32")]
 mod transfer;
 

@@ -119,7 +119,7 @@ impl Importer {
     pub fn push(&self, piece: &[u8]) -> std::result::Result<(), JsValue> {
         if let Some((_, writer)) = &mut *self.file.borrow_mut() {
             let pushed = writer.append(piece);
-            pushed.map_err(|error| super::error::to_js(&error))?;
+            pushed.map_err(|error| crate::error::to_js(&error))?;
         }
         Ok(())
     }

@@ -52,8 +52,9 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
     /// Runs the task of a [slow](Interrupt::Slow) script, on a thread that may block.
     fn spawn(&self, task: Pin<Box<dyn Task>>);
 
-    /// Blocks that thread until a scan of keys is done.
-    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply;
+    /// Blocks that thread until a scan of keys is done. A host that cannot block returns `None` if the scan has to wait,
+    /// and the script runs again once the reply is known.
+    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Option<Reply>;
 
     /// Encodes it for the host of its range's leader, which runs it there. Without `with_code` it may leave out code that
     /// the leader is likely to have.
@@ -128,8 +129,8 @@ impl Command {
     }
 }
 
-/// Answers a command that scans keys.
-pub type Scanner<'a> = &'a dyn Fn(&Command) -> Reply;
+/// Answers a command that scans keys. `None` ends the run as [slow](Interrupt::Slow).
+pub type Scanner<'a> = &'a dyn Fn(&Command) -> Option<Reply>;
 
 type IsHeld<'a> = &'a dyn Fn(&[u8]) -> bool;
 
@@ -235,7 +236,9 @@ impl<'a, 'b> Calls<'a, 'b> {
             let scan = self.scanner.filter(|_| !self.is_speculative);
             let scan = scan.ok_or(Interrupt::Slow)?;
             if command.scans() {
-                let reply = self.state.scanned(command, scan(command));
+                let reply = self
+                    .state
+                    .scanned(command, scan(command).ok_or(Interrupt::Slow)?);
                 return self.checked(reply);
             }
         }

@@ -9,6 +9,13 @@ use crate::access::{Refusal, WRONG_PASSWORD, text};
 use crate::{Cause, clients};
 
 impl Client {
+    /// Changes the protocol of replies.
+    pub fn set_protocol(&mut self, protocol: Protocol) {
+        self.protocol = protocol;
+        self.entry
+            .change(|attributes| attributes.protocol = protocol);
+    }
+
     /// Whether the client has to authenticate before anything else.
     #[inline]
     pub fn needs_authentication(&self) -> bool {
@@ -143,9 +150,8 @@ impl Client {
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
             );
         }
-        self.protocol = protocol;
+        self.set_protocol(protocol);
         self.entry.change(|attributes| {
-            attributes.protocol = protocol;
             if let Some(name) = name {
                 attributes.name = name;
             }

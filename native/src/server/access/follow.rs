@@ -9,10 +9,11 @@ use std::time::Duration;
 
 use trilith::ring::META;
 use trilith::ring::meta::{Map, Proposal, UserChange};
+use trilith_frontend::access::{confirm_map, take_users, too_new};
 use trilith_session::access::UsersStatus;
 
+use super::reset;
 use super::startup::StartupUsers;
-use super::{reset, upgrade};
 use crate::server::Member;
 use crate::server::shared::Shared;
 
@@ -28,35 +29,18 @@ const ASK_EVERY: Duration = Duration::from_millis(100);
 /// How long to wait before users are proposed again that could not be.
 const OFFER_EVERY: Duration = Duration::from_secs(1);
 
-/// Takes the users of the newest map that is known here. It is durable: a node that is killed never comes back with
-/// users that are older than those that it has answered for.
-pub fn take_users(member: &Member, shared: &Shared, status: UsersStatus) {
-    if let Some(map) = &member.view().map {
-        let users = map.users.clone().into_iter().collect();
-        shared.hub.set_users(status, map.version, users);
-    }
-}
-
 /// Ready once the users are known, or if that takes long: clients that come then are told to wait.
 pub async fn await_users(shared: &Shared) {
     let _in_time = tokio::time::timeout(HEAR_WITHIN * 2, shared.hub.access.known()).await;
-}
-
-/// Adopts a newer map's users now, instead of at the next poll.
-pub fn refresh_users(member: &Member, shared: &Shared) {
-    let is_newer = |map: &Map| map.version > shared.hub.access.version();
-    if member.view().map.as_ref().is_some_and(is_newer) {
-        take_users(member, shared, UsersStatus::Remembered);
-    }
 }
 
 /// See the module. For ever; also proposes the users that the node was started with.
 pub async fn follow(member: Member, shared: Arc<Shared>, startup: StartupUsers) {
     let member = &member;
     // Which goes before what the node is started with.
-    let is_reset = reset::is_asked(&shared.config.data);
+    let is_reset = reset::is_asked(&shared.extension.config.data);
     let asking = async {
-        while !member.confirm_map().await {
+        while !confirm_map(member).await {
             tokio::time::sleep(ASK_EVERY).await;
         }
         let mut offering = pin!(async {
@@ -123,7 +107,7 @@ async fn offer(member: &Member, startup: &StartupUsers) {
             if changes.is_empty() {
                 return startup.warn(&stored);
             }
-            if upgrade::too_new(&changes, map).is_none() {
+            if too_new(&changes, map).is_none() {
                 match member.propose(Proposal::Users(changes)).await {
                     Ok(()) => continue,
                     Err(error) => {

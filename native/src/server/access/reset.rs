@@ -10,10 +10,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use trilith::ring::meta::{Proposal, UserChange};
+use trilith_frontend::access::take_users;
 use trilith_session::access::{DEFAULT, UsersStatus, random_password, rules_of_default};
 
 use super::file;
-use super::follow::take_users;
 use crate::server::Member;
 use crate::server::shared::{Shared, SystemHost};
 use crate::sys;
@@ -95,7 +95,7 @@ fn read(path: &Path) -> Option<Result<String, String>> {
 
 /// Does what such a file asks for, whenever there is one. For ever.
 pub(super) async fn follow(member: &Member, shared: &Shared) {
-    let path = shared.config.data.join(NAME);
+    let path = shared.extension.config.data.join(NAME);
     let mut mistake = None;
     loop {
         match read(&path) {

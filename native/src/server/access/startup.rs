@@ -212,7 +212,7 @@ mod tests {
 
     #[test]
     fn the_file_is_enforced_before_the_cluster_has_stored_it() {
-        let shared = Shared::new(config(&[]), 0);
+        let shared = crate::server::shared::new_shared(config(&[]), 0);
         shared
             .hub
             .access

@@ -9,7 +9,7 @@ use trilith::ring::{Mode, NodeId};
 use trilith::slot::{SLOTS, slot_of};
 
 use super::topology::Run;
-use super::{ClusterSession, Topology, fsync, long_id, operate, parse_id, words};
+use super::{ClusterSession, Topology, long_id, operate, parse_id};
 use crate::bus::{Link, LinkState};
 use crate::server::Member;
 use crate::server::shared::unix_time_us;
@@ -27,17 +27,9 @@ pub async fn answer(
     cluster_session: &mut ClusterSession,
     member: &Member,
 ) -> Reply {
-    let (view, arguments) = (member.view(), &words[1..]);
+    let view = member.view();
     match session {
-        Session::Consistency => words::consistency(arguments, cluster_session, &view),
-        Session::Wait => words::wait(arguments, cluster_session, &view, &member.ranges()),
-        Session::WaitAof => fsync::wait_aof(arguments, cluster_session, member)
-            .await
-            .unwrap_or_else(|error| error),
         Session::Ring => operate::answer(words, cluster_session, member).await,
-        _ if member.mode() == Mode::Standalone => {
-            Reply::error("ERR This instance has cluster support disabled")
-        }
         Session::Asking => Reply::error(
             "ERR ASKING is not supported: Trilith never sends ASK redirections, so send the command without \
              ASKING",

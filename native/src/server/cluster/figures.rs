@@ -2,9 +2,9 @@
 
 use trilith::ring::driver::{RangeStatus, View};
 use trilith::ring::{META, Quorum};
+use trilith_frontend::stats::{Figure, figures};
 
 use crate::bus::{Link, LinkState};
-use crate::server::stats::{Figure, figures};
 
 /// A cluster at one moment, in numbers, from where this node stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

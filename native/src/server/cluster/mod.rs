@@ -8,7 +8,7 @@
 mod answer;
 mod backup;
 mod figures;
-mod fsync;
+
 mod operate;
 mod reached;
 mod redirect;
@@ -18,7 +18,6 @@ pub mod testing;
 #[cfg(test)]
 mod tests;
 mod topology;
-mod words;
 
 use serde::Serialize;
 use trilith::ring::NodeId;
@@ -28,44 +27,10 @@ use trilith::{Error, ErrorKind};
 pub use answer::answer;
 pub use backup::{Backups, OpenBackup, PinnedRanges};
 pub use figures::Figures;
-pub use fsync::fsync_here;
 pub use reached::Reached;
 pub use redirect::redirect;
 pub use topology::{Endpoint, Topology};
-
-/// What keeps a node from taking writes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Trouble {
-    /// It has to be started again; else it goes on by itself.
-    pub stopped: bool,
-    /// Its disk is full.
-    pub full: bool,
-    /// What has happened.
-    pub what: String,
-}
-
-impl Trouble {
-    /// An error of a store's, of which its node has stopped or has not.
-    pub fn of(error: &Error, stopped: bool) -> Self {
-        Self {
-            stopped,
-            full: error.kind() == ErrorKind::Full,
-            what: super::failure::brief(error),
-        }
-    }
-}
-
-/// What has happened, and what to do about it.
-impl std::fmt::Display for Trouble {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let remedy = match (self.stopped, self.full) {
-            (true, _) => "check its disk, then restart it",
-            (false, true) => "free some space, and writes resume automatically",
-            (false, false) => "writes resume automatically once this is fixed",
-        };
-        write!(f, "{}; {remedy}", self.what)
-    }
-}
+pub use trilith_frontend::stats::Trouble;
 
 /// What a connection has said about the cluster.
 #[derive(Debug, Default)]
@@ -76,10 +41,6 @@ pub struct ClusterSession {
     pub knows_map: bool,
     /// READONLY: it reads from replicas here that do not lead.
     pub reads_copies: bool,
-    /// How its commands are to be run.
-    pub consistency: Consistency,
-    /// The smallest W that a write of its was run with; 0 is the cluster's.
-    stored_by: Option<u8>,
     /// The range that it reads for a backup.
     backup: Option<OpenBackup>,
     /// The ranges that it has pinned for one.
@@ -93,12 +54,6 @@ impl ClusterSession {
             reached,
             ..Self::default()
         }
-    }
-
-    /// Records a write that is run.
-    pub fn writes(&mut self) {
-        let w = self.consistency.w;
-        self.stored_by = Some(self.stored_by.map_or(w, |least| least.min(w)));
     }
 
     /// Ends a backup that was begun and that no client goes on with; never ready while there is none.

@@ -8,16 +8,17 @@ use trilith::command::testing::{parse, words as split};
 use trilith::ring::driver::{Consistency, View};
 use trilith::ring::{META, NodeId, RangeId};
 use trilith::slot::{SLOTS, range_of_slot, slot_of};
+use trilith_frontend::consistency::{self, Quorums};
 
 use super::redirect::moved;
 use super::testing::{
     A, ADDRESS, B, C, cluster, copy, error, in_blocks, interleaved, replicas, resp2, text,
 };
-use super::{ClusterSession, Figures, Reached, Topology, words};
+use super::{Figures, Reached, Topology};
 use crate::bus::{Link, LinkState};
 use crate::server::shared::Shared;
 use crate::server::tests::{ask, config, expect, send, start};
-use crate::server::{Stats, info};
+use crate::server::{Stats, metrics};
 
 const A_ID: &str = "00000000000000000000000000000000000000a1";
 const B_ID: &str = "00000000000000000000000000000000000000b2";
@@ -342,8 +343,8 @@ fn info_and_the_metrics_count_members_and_replicas() {
          writes_survive:1 ranges_held:2 ranges_mastered:1 ranges_learning:0 ranges_without_master:0 map_version:3 \
          semantics:4 members:3 members_silent:0 ranges_in_place:0 ranges_moving:0 snapshot_sent_bytes:0 links:0"
     );
-    let shared = Shared::new(config(&[]), 0);
-    let page = info::metrics(&shared, &Stats::default(), &figures);
+    let shared = crate::server::shared::new_shared(config(&[]), 0);
+    let page = metrics::metrics(&shared, &Stats::default(), &figures);
     for line in [
         "trilith_members 3",
         "trilith_ranges_mastered 1",
@@ -353,36 +354,36 @@ fn info_and_the_metrics_count_members_and_replicas() {
     }
 }
 
-fn consistency(arguments: &str, cluster_session: &mut ClusterSession) -> Reply {
-    words::consistency(&split(arguments), cluster_session, &interleaved())
+fn consistency(arguments: &str, quorums: &mut Quorums) -> Reply {
+    consistency::consistency(&split(arguments), quorums, &interleaved())
 }
 
 #[test]
 fn a_connection_may_ask_for_more_copies_but_not_for_fewer() {
-    let cluster_session = &mut ClusterSession::default();
+    let quorums = &mut Quorums::default();
     for line in ["R 2 W 3", "W 3"] {
-        assert_eq!(consistency(line, cluster_session), Reply::OK, "{line}");
+        assert_eq!(consistency(line, quorums), Reply::OK, "{line}");
     }
     assert_eq!(
-        resp2(&consistency("", cluster_session)),
+        resp2(&consistency("", quorums)),
         "*6\r\n$1\r\nw\r\n:3\r\n$1\r\nr\r\n:2\r\n$4\r\nweak\r\n:0\r\n"
     );
-    assert_eq!(consistency("weak", cluster_session), Reply::OK);
-    assert!(cluster_session.consistency.weak && cluster_session.consistency.w == 0);
+    assert_eq!(consistency("weak", quorums), Reply::OK);
+    assert!(quorums.consistency.weak && quorums.consistency.w == 0);
     for line in ["W 1", "W 4", "R 0", "R", "W x", "R 3 WEAK", "DEFAULT W 2"] {
-        assert!(consistency(line, cluster_session).is_error(), "{line}");
+        assert!(consistency(line, quorums).is_error(), "{line}");
     }
     // What was refused has changed nothing.
-    assert!(cluster_session.consistency.weak);
-    assert_eq!(consistency("DEFAULT", cluster_session), Reply::OK);
-    assert_eq!(cluster_session.consistency, Consistency::default());
+    assert!(quorums.consistency.weak);
+    assert_eq!(consistency("DEFAULT", quorums), Reply::OK);
+    assert_eq!(quorums.consistency, Consistency::default());
 }
 
 #[test]
 fn wait_answers_how_many_others_are_sure_to_have_what_was_written() {
-    let (session, mut replicas) = (&mut ClusterSession::default(), replicas());
+    let (session, mut replicas) = (&mut Quorums::default(), replicas());
     let wait = |arguments, session: &_, replicas: &_| {
-        words::wait(&split(arguments), session, &interleaved(), replicas)
+        consistency::wait(&split(arguments), session, &interleaved(), replicas)
     };
     assert_eq!(wait("2 100", session, &replicas[..]), Reply::Int(1));
     // A range that is still to be replicated acknowledges by itself.

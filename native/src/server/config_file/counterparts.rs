@@ -1,11 +1,11 @@
 //! What the settings of a `redis.conf` are here, and which have no counterpart.
 
+use trilith_frontend::archive::SavePoints;
+use trilith_frontend::live::{OutputLimits, canonical};
 use trilith_session::access::rules_of_default;
 
 use super::redis_form::Directive;
 use super::{Entry, Wrong, security};
-use crate::server::archive::SavePoints;
-use crate::server::live::{OutputLimits, canonical};
 
 /// What a text in Redis's form comes to.
 #[derive(Debug, Default)]

@@ -25,13 +25,13 @@ use tokio::io::{AsyncWriteExt, copy_bidirectional};
 use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use trilith::ring::NodeId;
+use trilith_frontend::Connection;
 use trilith_session::clients::{Entry, Origin};
 
 use super::text;
 use crate::server::Member;
-use crate::server::connection::Connection;
 use crate::server::listen::{self, Arrival};
-use crate::server::shared::{Shared, stopped};
+use crate::server::shared::Shared;
 use crate::stream::Stream;
 
 /// Where it is; behind it may stand the id of another node.
@@ -97,7 +97,7 @@ fn admit(
     member: &Member,
     shared: &Shared,
 ) -> Result<Handshake, (StatusCode, &'static str)> {
-    if shared.config.tls.tls_port == Some(shared.config.port) {
+    if shared.extension.config.tls.tls_port == Some(shared.extension.config.port) {
         return Err((
             StatusCode::FORBIDDEN,
             "the console is unavailable because this node accepts only TLS clients; use `trilith cluster` or \
@@ -149,11 +149,10 @@ async fn pass_on(
         Err(_) => return unreached(&mut page, address, "connection timed out").await,
     };
     node.set_nodelay(true)?;
-    let mut stopping = shared.stopping();
     tokio::select! {
         passed = copy_bidirectional(&mut page, &mut node) => passed.map(drop),
         () = entry.outbox.ended() => Ok(()),
-        () = stopped(&mut stopping) => Ok(()),
+        () = shared.stopped() => Ok(()),
     }
 }
 

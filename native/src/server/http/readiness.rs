@@ -37,7 +37,7 @@ impl Readiness {
             return;
         }
         let mut ranges = member.ranges().iter().map(|status| status.range).collect();
-        while !member.confirm_map().await {
+        while !trilith_frontend::access::confirm_map(member).await {
             tokio::time::sleep(RETRY_AFTER).await;
         }
         loop {
@@ -96,7 +96,7 @@ mod tests {
     use crate::server::tests::config;
 
     fn obstacle(view: &View, stats: &Stats, knows_users: bool, has_caught_up: bool) -> String {
-        let shared = Shared::new(config(&[]), 0);
+        let shared = crate::server::shared::new_shared(config(&[]), 0);
         if knows_users {
             (shared.hub).set_users(UsersStatus::Remembered, 0, Default::default());
         }

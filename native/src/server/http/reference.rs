@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use trilith::command::table::find;
+use trilith_frontend::watch::Round;
 use trilith_session::CommandId;
 
 use crate::server::shared::Shared;
 use crate::server::tests::{config, start};
-use crate::server::watch::Round;
 
 const INTRODUCTION: &str = "\
 # Metrics
@@ -111,13 +111,13 @@ async fn complete_page() -> String {
     let mut config = config(&[]);
     config.data = directory.path().to_owned();
     config.tls.tls_cert_file = Some(file);
-    let shared = Arc::new(Shared::new(config, 0));
+    let shared = Arc::new(crate::server::shared::new_shared(config, 0));
 
     let words = [Bytes::from_static(b"get")];
     let mut round = Round::default();
-    round.begin();
+    round.begin(Duration::ZERO);
     round.take(Some(CommandId::new(find(b"get").unwrap(), &words)));
-    round.end(&shared.calls);
+    round.end(&shared.calls, Duration::ZERO);
 
     // Metrics that are read from files are omitted while the disk is slow.
     let deadline = Instant::now() + Duration::from_secs(60);

@@ -48,25 +48,6 @@ pub(super) fn set_level(value: i64) {
     }
 }
 
-/// Reads a value of the setting.
-pub(super) fn read_level(text: &str) -> Result<i64, String> {
-    const UNKNOWN: &str =
-        "argument(s) must be one of the following: debug, verbose, notice, warning, nothing";
-    Ok(LogLevel::from_str(text, true).map_err(|_| UNKNOWN)? as i64)
-}
-
-/// Its name in Redis, where it has one.
-pub(super) fn show_level(value: i64) -> &'static str {
-    match level(value) {
-        LogLevel::Error => "nothing",
-        LogLevel::Warn => "warning",
-        LogLevel::Info => "notice",
-        LogLevel::Verbose => "verbose",
-        LogLevel::Debug => "debug",
-        LogLevel::Trace => "trace",
-    }
-}
-
 fn level(value: i64) -> LogLevel {
     let mut all = LogLevel::value_variants().iter().copied();
     all.find(|level| *level as i64 == value)

@@ -2,20 +2,14 @@
 
 use clap::Args;
 
-use super::Events;
-use super::output_limits::{DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits};
-use crate::server::units::{
+use trilith_frontend::live::{
+    DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, parse_repl_rdb_version,
+};
+use trilith_frontend::units::{
     parse_microseconds, parse_milliseconds, parse_rdb_version, parse_seconds, parse_size,
     parse_size_or_share, parse_some_size,
 };
-
-pub(super) fn parse_repl_rdb_version(text: &str) -> Result<u16, String> {
-    if text == "0" {
-        Ok(0)
-    } else {
-        parse_rdb_version(text)
-    }
-}
+use trilith_session::pubsub::Events;
 
 /// Limits on clients and scripts.
 #[derive(Args, Clone, Debug)]
@@ -225,4 +219,15 @@ pub struct EncodingSettings {
         env = "TRILITH_HLL_SPARSE_MAX_BYTES"
     )]
     pub hll_sparse_max_bytes: u64,
+}
+
+impl LimitSettings {
+    /// `pubsub-buffer-limit` at startup. If both options are given it has precedence, as nearly every redis.conf has
+    /// the other.
+    pub(super) fn initial_pubsub_limit(&self) -> i64 {
+        match parse_size(DEFAULT_PUBSUB_LIMIT) == Ok(self.pubsub_buffer_limit) {
+            true => self.client_output_buffer_limit.pubsub_buffer_limit(),
+            false => self.pubsub_buffer_limit.try_into().unwrap_or(i64::MAX),
+        }
+    }
 }

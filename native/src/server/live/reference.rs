@@ -3,9 +3,9 @@
 use std::fmt::Write;
 
 use clap::{Arg, CommandFactory};
+use trilith_frontend::live::{ALIASES, PASSWORD};
 
-use super::command::PASSWORD;
-use super::{ALIASES, OUTPUT_LIMITS, SAVE, TABLE, option_of};
+use super::{defaults, option_of};
 use crate::server::config::Cli;
 use crate::server::manual::{default_of, described_values, description, value_list};
 
@@ -67,8 +67,7 @@ fn row(arg: &Arg) -> [String; 4] {
         false => format!("`--{long} {value}`"),
     };
     let default = default_of(arg).map_or_else(|| "none".to_owned(), |value| format!("`{value}`"));
-    let names = TABLE.iter().map(|&(_, name, _)| name);
-    let mut names = names.chain([SAVE, OUTPUT_LIMITS, PASSWORD]);
+    let mut names = defaults().into_keys().chain([PASSWORD]);
     let mutable = match names.find(|name| option_of(name) == long) {
         Some(name) if name == long => "yes".to_owned(),
         Some(name) => format!("yes, as `{name}`"),

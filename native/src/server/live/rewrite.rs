@@ -3,27 +3,35 @@
 //! Where the node may only read that file, a file in its own directory takes what was changed, and counts before the
 //! other.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::Path;
 
 use trilith::command::Reply;
 
-use super::command::{PASSWORD, is_quoted};
-use super::{Live, OUTPUT_LIMITS, Password, SAVE, option_of};
+use super::{initial, option_of};
 use crate::server::PasswordDigest;
+use crate::server::access::Password;
 use crate::server::config_file::{Text, read, rewritten_in};
 use crate::server::shared::Shared;
+use parking_lot::Mutex;
+use trilith_frontend::live::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
+
+/// What CONFIG REWRITE has to remember.
+#[derive(Debug, Default)]
+pub struct Rewrites {
+    /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
+    /// was started with, as the file has others.
+    rewritten: Mutex<BTreeSet<&'static str>>,
+    /// The last password from CONFIG SET, for CONFIG REWRITE.
+    pub password: Mutex<Option<Password>>,
+}
 
 /// Writes settings that differ from how the node was started. `is_alone` if the node is the whole cluster.
-pub fn rewrite(shared: &Shared, is_alone: bool) -> Result<Reply, Reply> {
-    let Some(path) = &shared.config.config else {
-        return Err(Reply::error(
-            "ERR The server is running without a config file",
-        ));
-    };
-    let started = Live::new(&shared.config);
-    let mut rewritten = shared.live.rewritten.lock();
+pub fn rewrite(shared: &Shared, path: &Path, is_alone: bool) -> Result<Reply, Reply> {
+    let started = initial(&shared.extension.config);
+    let mut rewritten = shared.extension.rewrites.rewritten.lock();
     let mut changed: Vec<_> = (shared.live.shown())
         .zip(started.shown())
         .filter(|(now, before)| now != before || rewritten.contains(now.0))
@@ -33,7 +41,7 @@ pub fn rewrite(shared: &Shared, is_alone: bool) -> Result<Reply, Reply> {
     let written = current_password(shared, path, is_alone).and_then(|password| {
         let password = password_entry(path, password)?;
         let all = [&changed[..], password.as_slice()].concat();
-        write(path, &rewritten_in(&shared.config.data), &all)
+        write(path, &rewritten_in(&shared.extension.config.data), &all)
     });
     written.map_err(|error| {
         tracing::warn!(path = %path.display(), %error, "cannot rewrite the configuration file");
@@ -46,13 +54,15 @@ pub fn rewrite(shared: &Shared, is_alone: bool) -> Result<Reply, Reply> {
 /// The password from CONFIG SET, unless ACL SETUSER or another node has revoked it since. Fails if the file would bring
 /// a revoked password back at the next start, which it does only on a node that is the whole cluster.
 fn current_password(shared: &Shared, path: &Path, is_alone: bool) -> io::Result<Option<Password>> {
-    let set = shared.live.password.lock().clone();
+    let set = shared.extension.rewrites.password.lock().clone();
     let is_revoked = |password: &Password| {
         let digest = PasswordDigest::of(password.reveal().as_bytes());
         let user = shared.hub.access.user("default");
         user.is_some_and(|user| !user.has_password(&digest))
     };
-    let next = set.as_ref().or(shared.config.access.requirepass.as_ref());
+    let next = set
+        .as_ref()
+        .or(shared.extension.config.access.requirepass.as_ref());
     if !next.is_some_and(is_revoked) {
         return Ok(set);
     }

@@ -1,5 +1,6 @@
 //! A node of a cluster behind a server: the ring's driver over files and the bus.
 
+mod host;
 mod stats;
 
 use std::fmt;
@@ -9,29 +10,27 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use tokio::runtime::Handle;
 use trilith::Result;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
 use trilith::ring::{META, Mode, Quorum, RangeId};
+use trilith_frontend::eviction;
 use trilith_session::pubsub::KeyEvents;
 
 use super::cluster::Backups;
 use super::config::Config;
 use super::failure::Failure;
-use super::info::{self, Baseline, Samples, human};
+
 use super::peers::Peers;
 use super::recovery::{self, Ready};
 use super::room::Room;
 use super::shared::Shared;
 use super::store::store_options;
-use super::{eviction, joining, mode};
+use super::{joining, mode};
 use crate::archive::alone::Node;
 use crate::bus::{Bus, BusConfig, PORT_OFFSET, Secret, Tls, without_any};
 use crate::last_map::LastMap;
 use crate::{FileStorage, NativeRuntime};
-
-/// How long a request that can do without waits for the replica on this node to catch up.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A running cluster node: its store, its replicas and its cluster bus. Clones share the same node.
 #[derive(Clone)]
@@ -45,8 +44,7 @@ pub struct Member {
     last_map: Arc<LastMap>,
     remembers_map: bool,
     room: Arc<Room>,
-    pub(super) baseline: Arc<Baseline>,
-    pub(super) samples: Arc<Mutex<Samples>>,
+    pub(super) tokio: Handle,
 }
 
 impl fmt::Debug for Member {
@@ -201,8 +199,7 @@ impl Member {
             last_map,
             remembers_map,
             room: Arc::default(),
-            baseline: Arc::default(),
-            samples: Arc::default(),
+            tokio: Handle::current(),
         })
     }
 
@@ -222,71 +219,13 @@ impl Member {
         self.remembers_map
     }
 
-    /// Asks the other nodes for the latest cluster map. Returns `false` if this node is not yet known to have it.
-    pub async fn confirm_map(&self) -> bool {
-        let view = self.driver.view();
-        let is_alone = view.map.as_ref().is_some_and(|map| map.members.len() == 1);
-        // There is no other node to ask.
-        (is_alone && self.driver.leads(META)) || self.driver.confirm_map().await
-    }
-
-    /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
-    pub fn holds(&self, range: RangeId) -> bool {
-        self.driver.store().holds(range)
-    }
-
-    /// Whether this node acts as one server together with others. A node that is still joining does.
-    #[inline]
-    pub fn is_standalone_cluster(&self) -> bool {
-        self.mode() == Mode::Standalone
-            && (self.view().map.as_ref()).is_none_or(|map| map.members.len() > 1)
-    }
-
-    /// In standalone mode, waits until the replica here has applied all acknowledged writes, unless that takes long.
-    pub async fn catch_up_briefly(&self) {
-        if self.holds(0) {
-            let _current = tokio::time::timeout(CATCH_UP_TIMEOUT, self.await_applied(0)).await;
-        }
-    }
-
-    /// Changes the memory budget at run time. Resizing the hash table, or growing memtables beyond their startup size,
-    /// requires a restart.
-    pub fn set_memory(&self, bytes: u64) {
-        let wanted = usize::try_from(bytes).unwrap_or(usize::MAX);
-        let present = self.driver.store().db().set_memory_bytes(wanted);
-        let (wanted, present) = (human(bytes), human(present as u64));
-        if wanted != present {
-            tracing::warn!(
-                "maxmemory {wanted} is below the minimum for the current hash table; the budget is {present} until \
-                 the node restarts"
-            );
-        } else {
-            tracing::info!(
-                "maxmemory set to {wanted}; caches are resized now, but resizing the hash table or growing \
-                 memtables beyond their startup size requires a restart"
-            );
-        }
-    }
-
     /// Connects a server: its clients receive keyspace events, and the messages that other nodes publish, and it
     /// runs their scripts.
     pub(super) fn serve(&self, shared: &Arc<Shared>) {
-        let driver = self.driver.clone();
-        let publishes = move |range| match driver.mode() {
-            Mode::Cluster => driver.leads(range),
-            Mode::Standalone => !driver.store().is_replaying(),
-        };
-        let (events, notifier) = KeyEvents::new(&shared.hub, self.mode(), publishes);
-        self.driver.watch(notifier);
-        if shared.key_events.set(events).is_err() {
-            tracing::error!(
-                "server is already attached to a node; ignoring keyspace events from the second"
-            );
-        }
-        shared.member.get_or_init(|| self.clone());
+        shared.attach(self);
+        shared.extension.member.get_or_init(|| self.clone());
         self.driver.set_service(Arc::new(Peers::new(shared)));
         super::messages::receive_from(&self.bus, &shared.hub);
-        tokio::spawn(info::sample(self.clone(), Arc::clone(shared)));
     }
 
     /// Syncs and closes the store, then closes the cluster bus.

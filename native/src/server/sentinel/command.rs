@@ -6,12 +6,13 @@ use bytes::Bytes;
 use trilith::command::{Reply, Session, subcommand};
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
+use trilith_frontend::info;
+use trilith_frontend::leaderless::leader;
 
 use super::{Leadership, failover};
+use crate::server::Member;
 use crate::server::cluster::{Endpoint, Reached, Topology, long_id};
-use crate::server::leaderless::leader;
 use crate::server::shared::Shared;
-use crate::server::{Member, info};
 
 /// How long after the loss of a leader requests wait for the next one. An election takes less, and a client that is
 /// told of no leader reports an error. Later they are answered at once, so that clients try another Sentinel.
@@ -36,7 +37,7 @@ pub async fn answer(
     shared: &Shared,
     member: &Member,
 ) -> Reply {
-    let name = &*shared.config.sentinel.sentinel_name;
+    let name = &*shared.extension.config.sentinel.sentinel_name;
     let asked = match session {
         Session::Role => {
             let names = Reply::Array(vec![Reply::text(name.to_owned())]);
@@ -69,7 +70,12 @@ pub async fn answer(
         "ckquorum" => report.check_quorum(),
         "failover" => failover::run(member).await,
         "get-master-addr-by-name" => report.address(),
-        "info" => Reply::Verbatim(info::of_sentinel(&words[1..], shared, report.info())),
+        "info" => Reply::Verbatim(info::of_sentinel(
+            &words[1..],
+            shared,
+            shared.extension.config.sentinel.sentinel_port,
+            report.info(),
+        )),
         "master" => report.master(),
         "masters" => Reply::Array(vec![report.master()]),
         "myid" => Reply::text(long_id(view.me)),
@@ -81,7 +87,7 @@ pub async fn answer(
 
 /// Waits for a leader, if one was lost only a moment ago.
 async fn await_election(shared: &Shared, member: &Member) {
-    let mut changes = shared.sentinel.leadership.subscribe();
+    let mut changes = shared.extension.sentinel.leadership.subscribe();
     while leader(&member.view()).is_none() {
         let Leadership { lost_at, .. } = *changes.borrow_and_update();
         let waited = lost_at.map_or(Duration::ZERO, |at| at.elapsed());
@@ -104,7 +110,7 @@ impl Report<'_> {
 
     /// The leader, or else the last one, and whether it is down.
     fn named(&self) -> (NodeId, bool) {
-        let last = self.shared.sentinel.leadership.borrow().last;
+        let last = self.shared.extension.sentinel.leadership.borrow().last;
         let leader = leader(self.view);
         (leader.or(last).unwrap_or(self.view.me), leader.is_none())
     }
@@ -139,7 +145,7 @@ impl Report<'_> {
     }
 
     fn others(&self) -> usize {
-        self.shared.sentinel.ports.borrow().len()
+        self.shared.extension.sentinel.ports.borrow().len()
     }
 
     fn sentinels(&self) -> Reply {
@@ -158,7 +164,7 @@ impl Report<'_> {
                 ("flags", flags.to_owned()),
             ])
         };
-        let ports = self.shared.sentinel.ports.borrow();
+        let ports = self.shared.extension.sentinel.ports.borrow();
         Reply::Array(ports.iter().map(describe).collect())
     }
 

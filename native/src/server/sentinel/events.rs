@@ -5,11 +5,11 @@ use std::time::{Duration, Instant};
 
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
+use trilith_frontend::leaderless::leader;
 
 use super::Leadership;
 use crate::server::Member;
 use crate::server::cluster::{Endpoint, Topology};
-use crate::server::leaderless::leader;
 use crate::server::shared::Shared;
 
 /// As often as the driver can publish a new view.
@@ -52,7 +52,7 @@ pub(super) async fn publish(member: &Member, shared: &Shared) {
 
 impl Events<'_> {
     fn of_leader(&self, switch: &mut Option<Switch>) {
-        let leadership = &self.shared.sentinel.leadership;
+        let leadership = &self.shared.extension.sentinel.leadership;
         let Leadership { last, lost_at } = *leadership.borrow();
         let leader = leader(self.view);
         let is_unchanged = match lost_at {
@@ -70,7 +70,7 @@ impl Events<'_> {
         let Some(last) = last else {
             return;
         };
-        let name = &self.shared.config.sentinel.sentinel_name;
+        let name = &self.shared.extension.config.sentinel.sentinel_name;
         let master = |topology: &Topology<'_>| format!("master {name} {}", address(topology, last));
         match leader {
             None => self.publish("+sdown", master),
@@ -87,7 +87,7 @@ impl Events<'_> {
         if let Some(leader) = leader(self.view)
             && let Some(Switch { from, .. }) = switch.take_if(|it| it.due <= Instant::now())
         {
-            let name = &self.shared.config.sentinel.sentinel_name;
+            let name = &self.shared.extension.config.sentinel.sentinel_name;
             if from == leader {
                 return self.publish("-sdown", |topology| {
                     format!("master {name} {}", address(topology, leader))
@@ -103,11 +103,11 @@ impl Events<'_> {
     /// `down` are the Sentinels that subscribers believe to be down. node-redis looks for a new leader on these events,
     /// and not on `+switch-master`.
     fn of_sentinels(&self, down: &mut BTreeSet<NodeId>) {
-        let sentinel = &self.shared.sentinel;
+        let sentinel = &self.shared.extension.sentinel;
         let Some(leader) = sentinel.leadership.borrow().last else {
             return;
         };
-        let name = &self.shared.config.sentinel.sentinel_name;
+        let name = &self.shared.extension.config.sentinel.sentinel_name;
         let ports = sentinel.ports.borrow();
         down.retain(|node| ports.contains_key(node));
         for (&node, port) in ports.iter() {
@@ -125,7 +125,7 @@ impl Events<'_> {
 
     fn publish(&self, channel: &'static str, text: impl Fn(&Topology<'_>) -> String) {
         self.shared.hub.publish_sentinel_event(channel, |origin| {
-            let reached = self.shared.reached(origin);
+            let reached = self.shared.extension.reached(origin);
             text(&Topology::new(self.view, self.member.address(), &reached))
         });
     }

@@ -7,11 +7,11 @@ use trilith::command::Reply;
 use trilith::ring::NodeId;
 use trilith::ring::meta::Proposal;
 use trilith::ring::replica::Replica;
+use trilith_frontend::broadcast::Broadcast;
+use trilith_frontend::leaderless::leader;
 
 use super::Request;
 use crate::server::Member;
-use crate::server::leaderless::leader;
-use crate::server::peers::Broadcast;
 
 /// How long the new preferred leader may take to lead.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ pub(super) async fn run(member: &Member) -> Reply {
             return LATE;
         }
         hand_over(member);
-        Broadcast::Sentinel(Request::HandOver).send(member).await;
+        Request::HandOver.send(member).await;
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
     Reply::OK
@@ -110,7 +110,7 @@ pub(super) fn encode_nodes(nodes: &[NodeId]) -> Reply {
 /// The nodes that the other members name in their replies to a request.
 async fn ask_for_nodes(member: &Member, request: Request) -> Vec<NodeId> {
     let mut nodes = Vec::new();
-    for reply in Broadcast::Sentinel(request).send(member).await {
+    for reply in request.send(member).await {
         let Reply::Array(ids) = reply else { continue };
         nodes.extend(ids.iter().filter_map(|id| match id {
             Reply::Int(node) => Some(NodeId(node.cast_unsigned())),

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use trilith::ring::NodeId;
 
 use super::Member;
-use super::shared::{Shared, stopped};
+use super::shared::Shared;
 
 pub use command::answer;
 pub use peers::Request;
@@ -42,12 +42,11 @@ struct Leadership {
 
 /// Follows the leader and the other Sentinels until the server stops, if this node has a Sentinel port.
 pub async fn follow(member: Member, shared: Arc<Shared>) {
-    if shared.config.sentinel.port().is_none() {
+    if shared.extension.config.sentinel.port().is_none() {
         return;
     }
-    let mut stopping = shared.stopping();
     tokio::select! {
-        () = stopped(&mut stopping) => {}
+        () = shared.stopped() => {}
         () = events::publish(&member, &shared) => {}
         () = peers::discover(&member, &shared) => {}
     }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use trilith::command::Reply;
 use trilith::ring::NodeId;
+use trilith_frontend::broadcast::Broadcast;
 
 use super::failover;
 use crate::server::Member;
-use crate::server::peers::Broadcast;
 use crate::server::shared::Shared;
 
 /// How often the other nodes are asked for their Sentinel ports, which may change when they restart.
@@ -28,14 +28,18 @@ pub enum Request {
 }
 
 impl Request {
+    /// Sends it to all other nodes, and returns the replies of those that are reachable.
+    pub async fn send(&self, member: &Member) -> Vec<Reply> {
+        Broadcast::Host(postcard::to_allocvec(self).unwrap_or_default().into())
+            .send(member)
+            .await
+    }
+
     /// Carries out the request on this node.
-    pub fn answer(self, shared: &Shared) -> Reply {
-        let Some(member) = shared.member.get() else {
-            return Reply::Null;
-        };
+    pub fn answer(self, shared: &Shared, member: &Member) -> Reply {
         match self {
             Self::Port(name) => {
-                let settings = &shared.config.sentinel;
+                let settings = &shared.extension.config.sentinel;
                 let port = settings.port().filter(|_| settings.sentinel_name == name);
                 let fields = [member.id().0.cast_signed(), port.unwrap_or(0).into()];
                 Reply::Array(fields.map(Reply::Int).into())
@@ -53,12 +57,12 @@ impl Request {
 
 /// Keeps the ports of the other Sentinels current. That of a member which is down is remembered. Never returns.
 pub(super) async fn discover(member: &Member, shared: &Shared) {
-    let request = Broadcast::Sentinel(Request::Port(shared.config.sentinel.sentinel_name.clone()));
+    let request = Request::Port(shared.extension.config.sentinel.sentinel_name.clone());
     loop {
         let replies = request.send(member).await;
         let view = member.view();
         let is_member = |node| (view.map.iter()).any(|map| map.members.contains_key(&node));
-        shared.sentinel.ports.send_modify(|ports| {
+        shared.extension.sentinel.ports.send_modify(|ports| {
             ports.extend(replies.iter().filter_map(node_and_port));
             ports.retain(|&node, port| *port != 0 && is_member(node));
         });

@@ -209,6 +209,18 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         self.inner.leads(range)
     }
 
+    /// Whether this node has a replica of `range`, and therefore sees every change to its keys.
+    pub fn holds(&self, range: RangeId) -> bool {
+        self.store().holds(range)
+    }
+
+    /// Whether this node acts as one server together with others. A node that is still joining does.
+    #[inline]
+    pub fn is_standalone_cluster(&self) -> bool {
+        self.mode() == Mode::Standalone
+            && (self.view().map.as_ref()).is_none_or(|map| map.members.len() > 1)
+    }
+
     /// The replicas on this node.
     pub fn ranges(&self) -> Vec<RangeStatus> {
         self.inner.range_statuses()

@@ -6,14 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 
 use super::super::inner::Inner;
 use super::super::view::Consistency;
+use super::scans::Scans;
 use super::{Job, Progress, Reach};
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Builds, Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, Scanner, Scope, State,
-    effect_payloads,
+    Builds, Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, ReplyQuota, Scanner, Scope,
+    State, effect_payloads,
 };
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Records};
@@ -106,19 +108,28 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let scope = self.scope_of_job(&batch.jobs[0], now_ms);
         let marks_lengths = self.semantics() >= METERED_SINCE;
         let mut halts = 0;
-        let run = |records: &dyn Records| {
+        let scans = Mutex::new(Scans::new(ReplyQuota::new(self.store.command_bytes())));
+        let mut run = |records: &dyn Records| {
+            scans.lock().rewind();
             let may_halt = batch.is_slow || halts < MAX_HALTS;
             halts += 1;
             if !batch.is_speculative {
-                return self.run_scripts(batch, records, &scope, may_halt);
+                return self.run_scripts(batch, records, &scope, &scans, may_halt);
             }
             let records = ReadSet::new(records, now_ms, marks_lengths);
-            let ran = self.run_scripts(batch, &records, &scope, may_halt)?;
+            let ran = self.run_scripts(batch, &records, &scope, &scans, may_halt)?;
             let read_set = records.encode();
             Ok(Ran { read_set, ..ran })
         };
         let mut overlay = self.store.overlay();
-        let mut ran = overlay.run_on_records(run).await?;
+        let mut ran = loop {
+            let ran = overlay.run_on_records(&mut run).await?;
+            let Some(scan) = scans.lock().pending.take() else {
+                break ran;
+            };
+            let reply = Box::pin(self.scan_for_overlay(&scan)).await;
+            scans.lock().record(scan, reply)?;
+        };
         if batch.is_slow {
             self.record_builds(&batch.jobs[0], ran.builds.take(), &overlay);
             if let Some(owner) = ran.held_by {
@@ -166,12 +177,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         batch: Batch<'_>,
         records: &dyn Records,
         scope: &Scope,
+        scans: &Mutex<Scans>,
         may_halt: bool,
     ) -> Result<Ran, Halt> {
         let host = batch.commands().next().and_then(Command::first_script);
         let scan = |command: &Command| {
-            let scan = pin!(self.scan_for_overlay(command));
-            host.map_or(Reply::Null, |host| host.block_on(scan))
+            let wait = || host?.block_on(pin!(self.scan_for_overlay(command)));
+            scans.lock().answer(command, wait)
         };
         let scanner = batch.is_slow.then_some::<Scanner<'_>>(&scan);
         let mut changes = Changes::default();

@@ -12,6 +12,7 @@ mod batch;
 mod follower;
 mod leader;
 mod remote;
+mod scans;
 mod single;
 mod slow;
 

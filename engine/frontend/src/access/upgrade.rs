@@ -1,0 +1,71 @@
+//! ACL rules that must wait until all members of the cluster are upgraded.
+
+use trilith_cluster::ring::meta::{Map, UserChange};
+use trilith_redis::command::table::find;
+use trilith_session::access::is_unimplemented;
+
+/// The first semantics whose nodes accept the names of unimplemented commands. An older node would disable the user.
+const SINCE_SEMANTICS: u8 = 4;
+
+/// Commands that came with those semantics, and are never logged, so that their rows do not say so.
+const NEW_COMMANDS: &[&str] = &[
+    "cluster|myshardid",
+    "compact",
+    "module",
+    "psync",
+    "replconf",
+    "ring|fence",
+    "role",
+    "sentinel",
+    "sync",
+    "waitaof",
+];
+
+fn is_new(target: &str) -> bool {
+    let command = target
+        .split_once('|')
+        .map_or(target, |(command, _)| command);
+    is_unimplemented(target)
+        || find(command.as_bytes()).is_some_and(|spec| spec.semantics >= SINCE_SEMANTICS)
+        || NEW_COMMANDS.contains(&command)
+        || NEW_COMMANDS.contains(&target)
+}
+
+/// A rule among `changes` that some member of the cluster is too old to read.
+pub fn too_new<'a>(changes: &'a [UserChange], map: &Map) -> Option<&'a str> {
+    if map.semantics >= SINCE_SEMANTICS {
+        return None;
+    }
+    let users = changes.iter().filter_map(|change| change.after.as_deref());
+    users
+        .flat_map(str::split_ascii_whitespace)
+        .map(|rule| rule.trim_end_matches(')'))
+        .find(|rule| rule.strip_prefix(['+', '-']).is_some_and(is_new))
+}
+
+#[cfg(test)]
+mod tests {
+    use trilith_cluster::ring::{NodeId, Quorum};
+
+    use super::*;
+
+    #[test]
+    fn rules_that_older_members_cannot_read_wait_for_the_upgrade() {
+        let mut map = Map::alone(NodeId(1), "127.0.0.1:1".into(), "a".into(), Quorum::ALONE);
+        let change = |rules: &str| {
+            [UserChange {
+                name: "app".to_owned(),
+                before: None,
+                after: Some(rules.to_owned()),
+            }]
+        };
+        let newer = change("on -@all +get (~a -@all +hexpire)");
+        map.semantics = SINCE_SEMANTICS - 1;
+        assert_eq!(too_new(&newer, &map), Some("+hexpire"));
+        let sentinel = change("on +sentinel|masters");
+        assert_eq!(too_new(&sentinel, &map), Some("+sentinel|masters"));
+        assert_eq!(too_new(&change("on ~json.a -@all +get"), &map), None);
+        map.semantics = SINCE_SEMANTICS;
+        assert_eq!(too_new(&newer, &map), None);
+    }
+}

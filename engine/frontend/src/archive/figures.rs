@@ -1,0 +1,110 @@
+//! INFO's section about persistence, by the names that Redis gives its fields, and metrics.
+
+use trilith_redis::archive::{ArchiveStats, JobStats};
+
+use crate::stats::{Figure, figures};
+
+/// The fields of INFO that are Redis's, and some more.
+pub fn persistence(stats: &ArchiveStats) -> Vec<(&'static str, String)> {
+    let (aof, rdb) = (&stats.aof, &stats.rdb);
+    let yes = |is: bool| u8::from(is).to_string();
+    let status = |is_ok: bool| if is_ok { "ok" } else { "err" }.to_owned();
+    let seconds = |ms: Option<u64>| ms.map_or("-1".to_owned(), |ms| (ms / 1000).to_string());
+    let (saves, rewrites) = (&rdb.saves, &aof.rewrites);
+    let share = |job: &JobStats| match job.keys_total {
+        0 => 0.0,
+        total => job.keys as f64 * 100.0 / total as f64,
+    };
+    let running = if saves.running_ms.is_some() {
+        saves
+    } else {
+        rewrites
+    };
+    let mut lines = vec![
+        ("loading", yes(false)),
+        ("async_loading", yes(false)),
+        ("current_fork_perc", format!("{:.2}", share(running))),
+        ("current_save_keys_processed", running.keys.to_string()),
+        ("current_save_keys_total", running.keys_total.to_string()),
+        ("rdb_changes_since_last_save", rdb.changes.to_string()),
+        ("rdb_bgsave_in_progress", yes(saves.running_ms.is_some())),
+        ("rdb_last_save_time", rdb.last_s.to_string()),
+        ("rdb_last_bgsave_status", status(saves.error.is_none())),
+        ("rdb_last_bgsave_time_sec", seconds(saves.last_ms)),
+        ("rdb_current_bgsave_time_sec", seconds(saves.running_ms)),
+        ("rdb_saves", saves.done.to_string()),
+        ("aof_enabled", yes(aof.is_enabled)),
+        (
+            "aof_rewrite_in_progress",
+            yes(rewrites.running_ms.is_some()),
+        ),
+        ("aof_rewrite_scheduled", yes(rewrites.is_scheduled)),
+        ("aof_last_rewrite_time_sec", seconds(rewrites.last_ms)),
+        ("aof_current_rewrite_time_sec", seconds(rewrites.running_ms)),
+        (
+            "aof_last_bgrewrite_status",
+            status(rewrites.error.is_none()),
+        ),
+        ("aof_rewrites", rewrites.done.to_string()),
+        (
+            "aof_rewrites_consecutive_failures",
+            rewrites.failures.to_string(),
+        ),
+        ("aof_last_write_status", status(aof.trouble.is_none())),
+    ];
+    if aof.is_enabled {
+        lines.extend([
+            ("aof_current_size", aof.bytes.to_string()),
+            ("aof_base_size", aof.rewritten_bytes.to_string()),
+            ("aof_pending_rewrite", yes(aof.gap_s.is_some())),
+            ("aof_buffer_length", aof.waiting_bytes.to_string()),
+            ("aof_history_size", aof.history_bytes.to_string()),
+            ("aof_gap_since", aof.gap_s.unwrap_or(0).to_string()),
+        ]);
+    }
+    let errors = [
+        ("aof_last_write_error", &aof.trouble),
+        ("aof_last_bgrewrite_error", &rewrites.error),
+        ("rdb_last_bgsave_error", &saves.error),
+    ];
+    for (name, error) in errors {
+        lines.extend(error.iter().map(|error| (name, error.to_string())));
+    }
+    lines
+}
+
+/// The same for Prometheus.
+pub fn figures(stats: &ArchiveStats) -> Vec<Figure> {
+    let (aof, rdb) = (&stats.aof, &stats.rdb);
+    let mut all = Vec::from(figures! {
+        /// RDB snapshots written.
+        counter snapshots = rdb.saves.done,
+        /// Consecutive failed RDB snapshots.
+        gauge snapshot_failures = rdb.saves.failures,
+        /// Unix time of the last completed RDB snapshot, or of startup if there is none.
+        gauge snapshot_time_seconds = rdb.last_s,
+        /// Keys written or deleted since the last RDB snapshot.
+        gauge snapshot_changes = rdb.changes,
+    });
+    if aof.is_enabled {
+        all.extend(figures! {
+            /// Size of the AOF, including its base file.
+            gauge aof_bytes = aof.bytes,
+            /// Size of the files retained from earlier AOF rewrites.
+            gauge aof_history_bytes = aof.history_bytes,
+            /// Bytes waiting to be written to the AOF.
+            gauge aof_waiting_bytes = aof.waiting_bytes,
+            /// Bytes appended to the AOF, excluding base files.
+            counter aof_written_bytes = aof.written_bytes,
+            /// 1 while the AOF cannot be written. The node retries; INFO persistence shows the error.
+            gauge aof_broken = aof.trouble.is_some().into(),
+            /// 1 while the AOF is missing writes. The next successful rewrite clears it.
+            gauge aof_gap = aof.gap_s.is_some().into(),
+            /// Completed AOF rewrites.
+            counter aof_rewrites = aof.rewrites.done,
+            /// Consecutive failed AOF rewrites.
+            gauge aof_rewrite_failures = aof.rewrites.failures,
+        });
+    }
+    all
+}

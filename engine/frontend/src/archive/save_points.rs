@@ -1,0 +1,89 @@
+//! The setting `save`: when snapshots are written without being asked for.
+
+use std::fmt;
+use std::time::Duration;
+
+use trilith_redis::archive::SavePoint;
+
+use crate::units::parse_seconds;
+
+/// Pairs of seconds and changes, as in Redis. An empty list disables automatic snapshots.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SavePoints {
+    points: Vec<SavePoint>,
+    /// Whether a large store puts its snapshots off until much has been written.
+    pub is_auto: bool,
+}
+
+impl SavePoints {
+    /// Parses `auto`, or pairs of seconds and changes. A single number means that many seconds and one change.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let is_auto = text.trim().eq_ignore_ascii_case("auto");
+        let text = if is_auto { "300" } else { text };
+        let words: Vec<&str> = text.split_ascii_whitespace().collect();
+        let points = match &words[..] {
+            [seconds] => point(seconds, "1").map(|point| vec![point]),
+            words => (words.chunks(2))
+                .map(|pair| match pair {
+                    [seconds, changes] => point(seconds, changes),
+                    _ => None,
+                })
+                .collect(),
+        };
+        let points = points.ok_or(
+            "Invalid save parameters: expected pairs of seconds and changes, such as 3600 1 300 100, or \"\"",
+        )?;
+        Ok(Self { points, is_auto })
+    }
+
+    /// The save points, for the engine.
+    pub fn points(&self) -> Vec<SavePoint> {
+        self.points.clone()
+    }
+
+    /// The longest interval, or `None` if automatic snapshots are disabled.
+    pub fn longest(&self) -> Option<Duration> {
+        self.points.iter().map(|point| point.after).max()
+    }
+}
+
+fn point(seconds: &str, changes: &str) -> Option<SavePoint> {
+    let seconds = parse_seconds(seconds).ok().filter(|&seconds| seconds > 0)?;
+    Some(SavePoint {
+        after: Duration::from_secs(seconds),
+        changes: changes.parse().ok()?,
+    })
+}
+
+impl fmt::Display for SavePoints {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (place, SavePoint { after, changes }) in self.points.iter().enumerate() {
+            let blank = if place == 0 { "" } else { " " };
+            write!(f, "{blank}{} {changes}", after.as_secs())?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn points_are_read_and_shown_as_redis_does() {
+        for (text, shown) in [
+            ("3600 1 300 100 60 10000", "3600 1 300 100 60 10000"),
+            ("  60   0 ", "60 0"),
+            ("900", "900 1"),
+            ("5m", "300 1"),
+            ("", ""),
+        ] {
+            let points = SavePoints::parse(text).unwrap();
+            assert_eq!(points.to_string(), shown, "{text:?}");
+        }
+        for text in ["0", "0 1", "-1 1", "60 -1", "60 1 300", "often", "60 many"] {
+            let refusal = SavePoints::parse(text).unwrap_err();
+            assert!(refusal.starts_with("Invalid save parameters"), "{text:?}");
+        }
+    }
+}

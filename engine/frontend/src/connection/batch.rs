@@ -1,0 +1,154 @@
+//! Runs a connection's batch of commands, and writes the replies in order.
+
+use std::io;
+
+use trilith_cluster::ring::driver::{Batch, Consistency};
+use trilith_redis::command::{KEY_EXISTS, Protocol, Reply, ReplyStream};
+use trilith_session::transaction::NO_REPLY;
+
+use super::wire::{SEND_BYTES, Wire};
+use super::{Connection, Slot, Slow};
+use crate::Host;
+use crate::watch::Stopwatch;
+
+/// A value from this size on is sent from where it lies instead of being copied among the replies.
+const COPY_BYTES_MAX: usize = 64 * 1024;
+
+/// A connection keeps the memory for a batch of this many commands.
+const KEPT_COMMANDS: usize = 32;
+
+impl<H: Host> Connection<H> {
+    /// Runs the batch and writes all replies that waited for it.
+    pub(super) async fn finish_batch(&mut self) -> io::Result<()> {
+        self.view = None;
+        let mut batch = std::mem::take(&mut self.batch);
+        while !self.slots.is_empty() {
+            let replies = self.run_some(&mut batch).await;
+            if batch.is_empty() {
+                // Before the replies, which the client may be slow to read.
+                self.end_writes();
+            }
+            // The slots of the commands that are left stay, with those after them.
+            let slots = self.slots.iter().enumerate();
+            let mut of_batch = slots.filter(|(_, slot)| !matches!(slot, Slot::Known(_)));
+            let next = (!batch.is_empty()).then(|| of_batch.nth(replies.len()));
+            let answered = next.flatten().map_or(self.slots.len(), |(index, _)| index);
+            self.write_replies(replies, answered).await?;
+        }
+        self.end_writes();
+        self.has_watched = self.client.has_watches();
+        batch.shrink_to(KEPT_COMMANDS);
+        self.batch = batch;
+        Ok(())
+    }
+
+    /// Runs commands from the front of a batch, until their replies take much memory.
+    async fn run_some(&mut self, batch: &mut Batch) -> Vec<Reply> {
+        let limit = self.shared.slow_from();
+        let watch = Stopwatch::start(limit, &self.shared);
+        let mut how = Consistency {
+            streams: true,
+            author: self.client.author(),
+            ..self.quorums.consistency
+        };
+        if self.has_watched {
+            how = how.strong();
+        }
+        let mut replies = self.host.execute_some(batch, how).await;
+        if let Some(limit) = limit {
+            let took = watch.elapsed(&self.shared);
+            if took >= limit {
+                self.slow.push(Slow {
+                    took,
+                    commands: replies.len(),
+                    first: self.first,
+                });
+            }
+        }
+        let has_effects = |slot: &Slot<H>| matches!(slot, Slot::Script(..) | Slot::Transaction(_));
+        if self.slots.iter().any(has_effects) {
+            // Boxed, so that a connection's task is no larger for it.
+            Box::pin(self.release_effects(&mut replies)).await;
+        }
+        replies
+    }
+
+    /// Writes the first `answered` slots, and fills in the replies of the batch.
+    async fn write_replies(&mut self, replies: Vec<Reply>, answered: usize) -> io::Result<()> {
+        let protocol = self.client.protocol;
+        let mut replies = replies.into_iter();
+        for slot in self.slots.drain(..answered) {
+            let reply = match slot {
+                Slot::Known(reply) => reply,
+                Slot::Batch(which) | Slot::Script(which, _) => {
+                    let reply = replies.next().unwrap_or(NO_REPLY);
+                    if reply.is_error() {
+                        self.shared.note_reply(&reply);
+                        self.round.fail(which);
+                    }
+                    reply
+                }
+                Slot::Unless(which, wrong) => {
+                    let reply = match replies.next() {
+                        Some(Reply::Int(0)) | None => wrong,
+                        Some(Reply::Int(_)) => KEY_EXISTS,
+                        Some(error) => error,
+                    };
+                    self.shared.note_reply(&reply);
+                    self.round.fail(which);
+                    reply
+                }
+                Slot::Transaction(_) => {
+                    let reply = replies.next().unwrap_or(NO_REPLY);
+                    self.shared.note_reply(&reply);
+                    reply
+                }
+            };
+            match reply {
+                Reply::Bulk(value) if value.len() > COPY_BYTES_MAX => {
+                    self.wire.encoder(protocol).bulk_header(value.len());
+                    self.wire.send().await?;
+                    self.wire.send_bytes(&value).await?;
+                    self.wire.out.extend_from_slice(b"\r\n");
+                }
+                reply if reply.has_long() => {
+                    Box::pin(send_paged(reply, protocol, &mut self.wire)).await?
+                }
+                reply => self.wire.encoder(protocol).reply(&reply),
+            }
+            if self.wire.out.len() >= SEND_BYTES {
+                self.wire.send().await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Sends a reply that is or contains long ones, as fast as the client reads it.
+async fn send_paged<H: Host>(
+    reply: Reply,
+    protocol: Protocol,
+    wire: &mut Wire<H>,
+) -> io::Result<()> {
+    if wire.is_mute {
+        return Ok(());
+    }
+    let broken = |error| {
+        tracing::warn!(%error, "closing client connection: cannot read the rest of a streamed reply");
+        io::Error::other(error)
+    };
+    let mut stream = ReplyStream::new(reply);
+    while !stream.is_done() {
+        stream
+            .write_some(&mut wire.encoder(protocol))
+            .await
+            .map_err(broken)?;
+        if wire.out.len() >= SEND_BYTES {
+            wire.send().await?;
+        }
+        // Pages in memory and a fast client would keep the thread from other connections.
+        H::yield_now().await;
+    }
+
+    Ok(())
+}

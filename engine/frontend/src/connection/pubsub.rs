@@ -1,0 +1,55 @@
+//! Publishing and subscribing in a standalone cluster, where messages travel in the log.
+
+use bytes::Bytes;
+use trilith_redis::command::{Reply, Session};
+use trilith_session::pubsub::{self, Published};
+
+use super::{Connection, Slot};
+use crate::Host;
+use crate::announcements::announce;
+use crate::consistency::catch_up_briefly;
+use crate::leaderless::misses_messages;
+
+const NO_REPLICA: Reply = Reply::error(
+    "TRYAGAIN cannot subscribe: this node is joining or drained, and receives no messages; use another node",
+);
+
+const UNWRITABLE: Reply = Reply::error(
+    "TRYAGAIN cannot subscribe: this node cannot write to its disk, and receives no messages; use another node",
+);
+
+impl<H: Host> Connection<H> {
+    /// Adds PUBLISH or SPUBLISH to the batch, like a write.
+    pub(super) fn log_message(&mut self, session: Session, words: &[Bytes]) {
+        if let Some(error) = self.client.check_subscribed_mode(Some(session), &words[0]) {
+            return self.refuse(error);
+        }
+        match Published::parse(session, words) {
+            Ok(published) => {
+                let command = self.shared.hub.channels.logged(published);
+                self.push(command, Slot::Batch(self.last));
+            }
+            Err(reply) => self.reply(reply),
+        }
+    }
+
+    /// Changes subscriptions between the messages that were acknowledged before the command, and those that are published
+    /// after its confirmation. The publishers of the latter count the change.
+    pub(super) async fn change_shared_subscriptions(&mut self, session: Session, words: &[Bytes]) {
+        if pubsub::subscribes(session) {
+            if misses_messages(&self.host) {
+                return self.reply(UNWRITABLE);
+            }
+            // Few clients repeat a SUBSCRIBE that has failed, so it succeeds without a leader too. The subscriber is
+            // disconnected if it then misses a message.
+            if !self.host.await_applied(0).await && !self.host.holds(0) {
+                return self.reply(NO_REPLICA);
+            }
+        } else {
+            catch_up_briefly(&self.host).await;
+        }
+        self.client
+            .change_subscriptions(session, words, &mut self.wire.out);
+        announce(&self.shared, &self.host).await;
+    }
+}

@@ -1,0 +1,77 @@
+//! MULTI and WATCH: the parts that need the store or the cluster.
+
+use std::io;
+
+use bytes::Bytes;
+use trilith_redis::command::{Command, Reply, Session};
+use trilith_session::transaction::{Action, Enqueued};
+
+use super::{Connection, redirect};
+use crate::Host;
+
+impl<H: Host> Connection<H> {
+    /// Handles a request within MULTI.
+    pub(super) async fn enqueue(&mut self, words: &mut [Bytes]) -> io::Result<()> {
+        let redirect = |command: &Command| {
+            redirect(
+                command,
+                &self.host,
+                &self.cluster_session,
+                &mut self.quorums,
+                &mut self.view,
+            )
+        };
+        let memory_bytes = self.shared.live.memory();
+        match self
+            .client
+            .enqueue(self.last, words, memory_bytes, redirect)
+        {
+            Enqueued::Queued(reply) => {
+                self.round.put_back();
+                self.reply(reply);
+            }
+            Enqueued::Rejected(reply) => self.refuse(reply),
+            Enqueued::Immediate(session) => self.take_own(session, words).await?,
+        }
+        Ok(())
+    }
+
+    /// Answers MULTI, EXEC, DISCARD, WATCH and UNWATCH.
+    pub(super) async fn transact(
+        &mut self,
+        session: Session,
+        words: &mut [Bytes],
+    ) -> io::Result<()> {
+        let reply = match self.client.transact(session, words) {
+            Action::Reply(reply) => reply,
+            Action::Watch(command) => self.watch(command).await?,
+            Action::Exec(exec) => return self.exec(exec).await,
+        };
+        self.reply(reply);
+        Ok(())
+    }
+
+    async fn watch(&mut self, command: Command) -> io::Result<Reply> {
+        // The client's earlier writes must not count as changes.
+        self.finish_batch().await?;
+        if let Some(reply) = self.redirect(&command) {
+            return Ok(reply);
+        }
+        let keys = self.client.unwatched(&command);
+        if !self.host.is_upgraded() {
+            let mut reads = keys.iter().map(|key| Command::Watch(vec![key.clone()]));
+            if let Some(moved) = reads.find_map(|read| self.move_to_leader(&read)) {
+                return Ok(moved);
+            }
+        }
+        let watches = self.host.watch_keys(self.client.database(), keys).await;
+        self.has_watched = true;
+        Ok(self.client.add_watches(watches))
+    }
+
+    /// Redirects even a client that does not know the map. During an upgrade, a leader may run nothing for other nodes.
+    pub(super) fn move_to_leader(&mut self, command: &Command) -> Option<Reply> {
+        self.host
+            .force_redirect(command, &self.cluster_session, &mut self.view)
+    }
+}

@@ -1,0 +1,391 @@
+//! The command INFO.
+
+mod counters;
+
+mod samples;
+
+use std::sync::atomic::Ordering::Relaxed;
+
+use bytes::Bytes;
+use trilith_cluster::ring::Mode;
+use trilith_redis::command::Databases;
+use trilith_redis::resp::REDIS_VERSION;
+use trilith_session::pubsub::Topic;
+
+use crate::Host;
+use crate::live::Setting;
+use crate::stats::{self, Figure, Stats};
+use crate::{Shared, archive, replication};
+
+pub(crate) use counters::{Baseline, reset};
+pub(crate) use samples::{Samples, sample};
+
+/// Names and their values.
+pub type Lines = Vec<(&'static str, String)>;
+
+/// What INFO reports about the process. Numbers that the platform does not provide are 0.
+#[derive(Debug, Default)]
+pub struct Process {
+    /// The operating system and the architecture.
+    pub os: String,
+    /// The process ID.
+    pub id: u32,
+    /// The port for clients.
+    pub port: u16,
+    /// The name of the event loop.
+    pub event_loop: &'static str,
+    /// Whether several threads serve clients.
+    pub is_threaded: bool,
+    /// The path of the program.
+    pub executable: String,
+    /// The path of the configuration file.
+    pub config_file: String,
+    /// The name of the memory allocator.
+    pub allocator: &'static str,
+    /// The resident set size.
+    pub resident_bytes: u64,
+    /// The memory of the machine.
+    pub system_bytes: u64,
+    /// User and system CPU time.
+    pub cpu_seconds: Option<(f64, f64)>,
+}
+
+/// What INFO reports about the cluster.
+#[derive(Debug, Default)]
+pub struct ClusterInfo {
+    /// Fields of the section Replication.
+    pub replication: Lines,
+    /// Fields of the section Cluster.
+    pub cluster: Lines,
+    /// The metrics among them, for CONFIG RESETSTAT.
+    pub metrics: Vec<Figure>,
+}
+
+/// INFO's text. Without sections: all of them.
+pub async fn text<H: Host>(sections: &[Bytes], shared: &Shared<H>, host: &H) -> String {
+    let stats = &stats::collect(host).await;
+    let databases = match is_wanted(sections, "Keyspace") {
+        true => stats::databases(host).await,
+        false => None,
+    };
+    let scripts = joined(scripts(shared, host).await);
+    let (cluster, process) = (host.cluster_info(), &H::process(shared));
+    let samples = &shared
+        .samples
+        .lock()
+        .record_memory(stats.memory_bytes, &shared.hub);
+    let since_reset = |lines| joined(shared.baseline.subtract(lines));
+    let totals = since_reset(numbers(counters::totals(shared, stats)));
+    let all: [(&str, String); 14] = [
+        (
+            "Server",
+            joined(server(shared, host.mode().name(), process)),
+        ),
+        ("Clients", joined(clients(shared))),
+        (
+            "Memory",
+            joined(memory(shared, stats, samples, process)) + &scripts,
+        ),
+        (
+            "Persistence",
+            since_reset(persistence(host.fixed_settings(shared), stats)),
+        ),
+        ("Stats", totals + &joined(activity(shared, samples))),
+        (
+            "Replication",
+            joined(replication::info(shared, host, cluster.replication)),
+        ),
+        ("CPU", joined(processor(process))),
+        ("Modules", String::new()),
+        ("Commandstats", shared.calls.commandstats()),
+        ("Errorstats", shared.errors.errorstats()),
+        ("Latencystats", shared.calls.latencystats()),
+        (
+            "Cluster",
+            since_reset(membership(cluster.cluster, host.mode())),
+        ),
+        ("Store", since_reset(store(stats))),
+        ("Keyspace", keyspace(&databases.unwrap_or_default())),
+    ];
+    wanted(sections, all)
+}
+
+/// INFO's text on the Sentinel port, where `sentinel` is the section of that name.
+pub fn of_sentinel<H: Host>(
+    sections: &[Bytes],
+    shared: &Shared<H>,
+    port: u16,
+    sentinel: Lines,
+) -> String {
+    let process = &Process {
+        port,
+        ..H::process(shared)
+    };
+    let all = [
+        ("Server", joined(server(shared, "sentinel", process))),
+        ("Clients", joined(clients(shared))),
+        ("CPU", joined(processor(process))),
+        ("Sentinel", joined(sentinel)),
+    ];
+    wanted(sections, all)
+}
+
+fn wanted<const N: usize>(sections: &[Bytes], all: [(&str, String); N]) -> String {
+    let mut text = String::new();
+    for (name, lines) in all {
+        if !is_wanted(sections, name) {
+            continue;
+        }
+        if !text.is_empty() {
+            text.push_str("\r\n");
+        }
+        text += &format!("# {name}\r\n{lines}");
+    }
+    text
+}
+
+fn joined(lines: Lines) -> String {
+    let lines = lines.into_iter();
+    lines
+        .map(|(field, value)| format!("{field}:{value}\r\n"))
+        .collect()
+}
+
+fn numbers<N: ToString>(fields: impl IntoIterator<Item = (&'static str, N)>) -> Lines {
+    let fields = fields.into_iter();
+    fields
+        .map(|(name, value)| (name, value.to_string()))
+        .collect()
+}
+
+/// Sections with a line for each command: only if they are asked for by name, or with all.
+const LONG: [&str; 2] = ["Commandstats", "Latencystats"];
+
+fn is_wanted(sections: &[Bytes], name: &str) -> bool {
+    let is_usual = !LONG.contains(&name);
+    let names: &[&str] = match is_usual {
+        true => &[name, "all", "everything", "default"],
+        false => &[name, "all", "everything"],
+    };
+    let is_named = |section: &Bytes| {
+        let mut names = names.iter();
+        names.any(|name| section.eq_ignore_ascii_case(name.as_bytes()))
+    };
+    match sections {
+        [] => is_usual,
+        sections => sections.iter().any(is_named),
+    }
+}
+
+fn server<H: Host>(shared: &Shared<H>, mode: &str, process: &Process) -> Lines {
+    let uptime_s = shared.uptime().as_secs();
+    vec![
+        ("redis_version", REDIS_VERSION.into()),
+        ("trilith_version", env!("CARGO_PKG_VERSION").into()),
+        ("redis_git_sha1", "00000000".into()),
+        ("redis_mode", mode.into()),
+        ("os", process.os.clone()),
+        ("arch_bits", usize::BITS.to_string()),
+        ("multiplexing_api", process.event_loop.into()),
+        ("process_id", process.id.to_string()),
+        ("run_id", format!("{:040x}", shared.run_id)),
+        ("tcp_port", process.port.to_string()),
+        (
+            "server_time_usec",
+            shared.hub.host().unix_time().as_micros().to_string(),
+        ),
+        ("uptime_in_seconds", uptime_s.to_string()),
+        ("uptime_in_days", (uptime_s / 86_400).to_string()),
+        (
+            "io_threads_active",
+            u8::from(process.is_threaded).to_string(),
+        ),
+        ("executable", process.executable.clone()),
+        ("config_file", process.config_file.clone()),
+    ]
+}
+
+fn clients<H: Host>(shared: &Shared<H>) -> Lines {
+    let clients = &shared.hub.clients;
+    let summary = clients.summary();
+    numbers([
+        ("connected_clients", clients.count()),
+        ("maxclients", shared.live.size(Setting::MaxClients)),
+        ("client_recent_max_input_buffer", summary.max_input_bytes),
+        ("client_recent_max_output_buffer", summary.max_output_bytes),
+        ("blocked_clients", clients.blocked()),
+        ("tracking_clients", shared.hub.tracked_keys.clients()),
+        ("pubsub_clients", summary.subscribers),
+        ("watching_clients", summary.watching),
+    ])
+}
+
+fn memory<H: Host>(
+    shared: &Shared<H>,
+    stats: &Stats,
+    samples: &Samples,
+    process: &Process,
+) -> Lines {
+    let (used, peak) = (stats.memory_bytes, samples.peak_bytes);
+    let resident = process.resident_bytes;
+    let ratio = resident as f64 / used.max(1) as f64;
+    let percent = used as f64 * 100.0 / peak.max(1) as f64;
+    let excess = i128::from(resident) - i128::from(used);
+    let system = process.system_bytes;
+    vec![
+        ("used_memory", used.to_string()),
+        ("used_memory_human", human(used)),
+        ("used_memory_rss", resident.to_string()),
+        ("used_memory_rss_human", human(resident)),
+        ("used_memory_peak", peak.to_string()),
+        ("used_memory_peak_human", human(peak)),
+        ("used_memory_peak_time", samples.peak_time_s.to_string()),
+        ("used_memory_peak_perc", format!("{percent:.2}%")),
+        ("used_memory_dataset", used.to_string()),
+        ("total_system_memory", system.to_string()),
+        ("total_system_memory_human", human(system)),
+        (
+            "mem_clients_normal",
+            shared.hub.clients.buffered().to_string(),
+        ),
+        (
+            "mem_aof_buffer",
+            stats.archive.aof.waiting_bytes.to_string(),
+        ),
+        ("mem_fragmentation_ratio", format!("{ratio:.2}")),
+        ("mem_fragmentation_bytes", excess.to_string()),
+        ("mem_allocator", process.allocator.into()),
+        ("maxmemory", shared.live.memory().to_string()),
+        ("maxmemory_human", human(shared.live.memory())),
+        ("maxmemory_policy", shared.live.policy().name().into()),
+        ("max_data", shared.live.max_data().to_string()),
+        ("data_bytes", stats.data_bytes.to_string()),
+        ("data_measuring", u8::from(stats.is_measuring).to_string()),
+    ]
+}
+
+async fn scripts<H: Host>(shared: &Shared<H>, host: &H) -> Lines {
+    let (libraries, functions) = shared.scripts.libraries.current(host).await.counts();
+    let (cached, cached_bytes) = shared.scripts.cache.size();
+    // Scripts and functions share their interpreters.
+    let lua_bytes = trilith_lua::memory_bytes();
+    let mut lines = numbers([
+        ("used_memory_lua", lua_bytes),
+        ("used_memory_vm_total", lua_bytes),
+        ("used_memory_scripts", cached_bytes),
+        ("used_memory_scripts_eval", cached_bytes),
+        ("number_of_cached_scripts", cached),
+        ("number_of_functions", functions),
+        ("number_of_libraries", libraries),
+    ]);
+    lines.extend([
+        ("used_memory_lua_human", human(lua_bytes as u64)),
+        ("used_memory_scripts_human", human(cached_bytes as u64)),
+    ]);
+    lines
+}
+
+fn persistence(settings: Lines, stats: &Stats) -> Lines {
+    let fsync = settings
+        .into_iter()
+        .find(|(name, _)| *name == "appendfsync");
+    let mut lines = archive::persistence(&stats.archive);
+    lines.extend([
+        (
+            "rdb_saves_consecutive_failures",
+            stats.archive.rdb.saves.failures.to_string(),
+        ),
+        ("appendfsync", fsync.unwrap_or_default().1),
+        ("disk_bytes", stats.disk_bytes.to_string()),
+        ("disk_live_bytes", stats.space.live.to_string()),
+        ("disk_dead_bytes", stats.space.dead.to_string()),
+        ("disk_archived_bytes", stats.space.archived.to_string()),
+        ("disk_full", u8::from(stats.disk_full).to_string()),
+        ("read_only", u8::from(stats.read_only.is_some()).to_string()),
+        (
+            "read_only_reason",
+            stats.read_only.clone().unwrap_or_default(),
+        ),
+    ]);
+    lines
+}
+
+/// The fields of the section Stats that are not [`counters`].
+fn activity<H: Host>(shared: &Shared<H>, samples: &Samples) -> Lines {
+    let (channels, tracked) = (&shared.hub.channels, &shared.hub.tracked_keys);
+    let commands = shared.counters.commands_per_second.load(Relaxed);
+    let [input, output] = samples.bytes_per_second.map(|bytes| bytes / 1024.0);
+    let mut lines = vec![
+        ("instantaneous_ops_per_sec", commands.to_string()),
+        ("instantaneous_input_kbps", format!("{input:.2}")),
+        ("instantaneous_output_kbps", format!("{output:.2}")),
+    ];
+    lines.extend(numbers([
+        ("pubsub_channels", channels.count(Topic::Channel)),
+        ("pubsub_patterns", channels.count(Topic::Pattern)),
+        ("pubsubshard_channels", channels.count(Topic::ShardChannel)),
+        ("tracking_total_keys", tracked.keys()),
+        ("tracking_total_items", tracked.items()),
+        ("tracking_total_prefixes", tracked.prefixes()),
+        // A node never forks.
+        ("latest_fork_usec", 0),
+        ("total_forks", 0),
+    ]));
+    lines
+}
+
+/// Seconds that the processors have worked for this process, where the system tells.
+fn processor(process: &Process) -> Lines {
+    let Some((user_s, system_s)) = process.cpu_seconds else {
+        return Vec::new();
+    };
+    vec![
+        ("used_cpu_sys", format!("{system_s:.6}")),
+        ("used_cpu_user", format!("{user_s:.6}")),
+        ("used_cpu_sys_children", "0.000000".into()),
+        ("used_cpu_user_children", "0.000000".into()),
+    ]
+}
+
+fn membership(cluster: Lines, mode: Mode) -> Lines {
+    let mut lines = vec![(
+        "cluster_enabled",
+        u8::from(mode == Mode::Cluster).to_string(),
+    )];
+    lines.extend(cluster);
+    lines
+}
+
+fn store(stats: &Stats) -> Lines {
+    stats
+        .more
+        .iter()
+        .map(|figure| (figure.name, figure.value.to_string()))
+        .collect()
+}
+
+fn keyspace(databases: &Databases) -> String {
+    let databases = databases.iter().enumerate();
+    let used = databases.filter(|(_, counts)| counts.keys > 0);
+    used.map(|(number, counts)| {
+        let (keys, expires) = (counts.keys, counts.with_deadline);
+        format!("db{number}:keys={keys},expires={expires},avg_ttl=0\r\n")
+    })
+    .collect()
+}
+
+/// Formats a size as Redis does in `INFO`, for example `512.00M`.
+pub fn human(bytes: u64) -> String {
+    let mut value = bytes as f64;
+    for unit in ["B", "K", "M", "G"] {
+        if value < 1024.0 {
+            return if unit == "B" {
+                format!("{bytes}B")
+            } else {
+                format!("{value:.2}{unit}")
+            };
+        }
+        value /= 1024.0;
+    }
+    format!("{value:.2}T")
+}

@@ -1,0 +1,84 @@
+//! The counters of INFO, and CONFIG RESETSTAT.
+//!
+//! A reset records the value of each counter, and INFO subtracts it. The code that counts therefore needs no way to
+//! reset, and its metrics keep increasing. A new counter is a row of [`totals`] or a `counter` in [`Stats::more`].
+
+use std::collections::BTreeMap;
+use std::sync::atomic::Ordering::Relaxed;
+
+use parking_lot::Mutex;
+
+use super::Lines;
+use crate::Host;
+use crate::shared::Shared;
+use crate::stats::{self, Stats};
+
+/// The counters of the section Stats.
+pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'static str, u64)> {
+    let (counters, hub) = (&shared.counters, &shared.hub);
+    let of_connections = [
+        ("total_connections_received", &counters.connections),
+        ("total_commands_processed", &counters.commands),
+        ("total_net_input_bytes", &counters.bytes_in),
+        ("total_net_output_bytes", &counters.bytes_out),
+        ("total_reads_processed", &counters.reads),
+        ("total_writes_processed", &counters.writes),
+        ("rejected_connections", &counters.connections_rejected),
+        ("total_error_replies", &counters.errors),
+    ];
+    let mut all = Vec::from(of_connections.map(|(name, count)| (name, count.load(Relaxed))));
+    all.extend([
+        ("expired_keys", stats.expired),
+        ("expired_subkeys", stats.expired_fields),
+        ("evicted_keys", stats.evicted),
+        ("evicted_clients", hub.clients.evicted()),
+        ("evicted_scripts", shared.scripts.cache.evicted()),
+        ("keyspace_hits", stats.hits),
+        ("keyspace_misses", stats.misses),
+        ("acl_access_denied_auth", hub.denials("auth")),
+        ("acl_access_denied_cmd", hub.denials("command")),
+        ("acl_access_denied_key", hub.denials("key")),
+        ("acl_access_denied_channel", hub.denials("channel")),
+    ]);
+    all.extend(shared.replicas.stats());
+    all.extend(
+        shared
+            .disconnections()
+            .map(|counter| (counter.name, counter.value)),
+    );
+    all
+}
+
+/// The values of the counters at the last reset, by their names in INFO.
+#[derive(Debug, Default)]
+pub struct Baseline(Mutex<BTreeMap<&'static str, u64>>);
+
+impl Baseline {
+    /// Makes the counters among these fields relative to the last reset.
+    pub(super) fn subtract(&self, mut lines: Lines) -> Lines {
+        let baseline = self.0.lock();
+        for (name, text) in &mut lines {
+            if let Some(&before) = baseline.get(name)
+                && let Ok(now) = text.parse::<u64>()
+            {
+                *text = now.saturating_sub(before).to_string();
+            }
+        }
+        lines
+    }
+}
+
+/// Runs CONFIG RESETSTAT.
+pub async fn reset<H: Host>(shared: &Shared<H>, host: &H) {
+    let (stats, cluster) = (stats::collect(host).await, host.cluster_info().metrics);
+    let mut baseline = shared.baseline.0.lock();
+    shared.reset_counts();
+    baseline.extend(totals(shared, &stats));
+    let figures = stats.more.iter().chain(&cluster);
+    let counters = figures.filter(|figure| figure.is_counter);
+    baseline.extend(counters.map(|counter| (counter.name, counter.value)));
+    baseline.extend([
+        ("rdb_saves", stats.archive.rdb.saves.done),
+        ("aof_rewrites", stats.archive.aof.rewrites.done),
+    ]);
+}

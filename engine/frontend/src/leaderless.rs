@@ -1,0 +1,72 @@
+//! Closes the connections of a standalone node that has no leader, so that its clients look for another node.
+//!
+//! A standalone client has no redirects to follow. It stays with a node that is cut off from the others for as long as
+//! the connection lasts. Subscribers are also closed while a full disk keeps their node from applying the log.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use trilith_cluster::ring::driver::View;
+use trilith_cluster::ring::{Mode, NodeId};
+
+use super::shared::Shared;
+use crate::Host;
+use crate::stats::Trouble;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Five seconds, which is several elections. Polls are counted instead of time, so that a process that was suspended
+/// first gets to hear from the others.
+const MAX_POLLS: u32 = 20;
+
+/// The leader of a standalone cluster, if this node knows one and hears from it.
+pub fn leader(view: &View) -> Option<NodeId> {
+    let is_led = view.led.first() == Some(&true);
+    view.routes.first().copied().filter(|_| is_led)
+}
+
+/// Whether messages that others publish cannot reach this node's subscribers, because its store accepts no entries.
+pub fn misses_messages<H: Host>(host: &H) -> bool {
+    Trouble::of_node(host).is_some() && host.is_standalone_cluster() && !host.leads(0)
+}
+
+/// See the module. Runs until the server stops.
+pub async fn follow<H: Host>(host: H, shared: Arc<Shared<H>>) {
+    if host.mode() != Mode::Standalone {
+        return;
+    }
+    let (mut polls, mut unwritable_polls) = (0_u32, 0_u32);
+    while shared.sleep(&host, POLL_INTERVAL).await {
+        polls = match leader(&host.view()) {
+            Some(_) => 0,
+            None => polls.wrapping_add(1),
+        };
+        // Repeatedly, because a load balancer may send a client here again.
+        if polls > 0 && polls.is_multiple_of(MAX_POLLS) {
+            close_connections(&shared);
+        }
+        unwritable_polls = match misses_messages(&host) {
+            true => unwritable_polls.saturating_add(1),
+            false => 0,
+        };
+        if unwritable_polls >= MAX_POLLS {
+            shared.hub.channels.report_gap(None);
+        }
+    }
+}
+
+/// A command in progress still gets its reply, which says whether it has had an effect.
+fn close_connections<H: Host>(shared: &Shared<H>) {
+    let mut clients = shared.hub.clients.all();
+    // Operators need this very node, to see what is wrong and to recover it.
+    clients.retain(|entry| !entry.command().starts_with("ring|") && !entry.outbox.is_cut());
+    if !clients.is_empty() {
+        tracing::warn!(
+            clients = clients.len(),
+            "no leader is reachable; closing client connections so that clients try another node"
+        );
+    }
+    for entry in clients {
+        entry.outbox.cut();
+    }
+}

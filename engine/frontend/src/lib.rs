@@ -1,0 +1,36 @@
+//! The Redis front end of a node: it turns a client's bytes into commands for the driver, and the replies into bytes.
+//!
+//! The native server and the npm package both serve their clients with this crate. Each implements [`Host`], creates one
+//! [`Shared`], and runs a [`Connection`] for every client. Nothing here opens a socket or starts a task.
+#![cfg_attr(
+    target_family = "wasm",
+    allow(clippy::arc_with_non_send_sync, reason = "nothing is `Send` there")
+)]
+
+pub mod access;
+pub mod announcements;
+pub mod archive;
+pub mod broadcast;
+mod connection;
+pub mod consistency;
+mod debug;
+pub mod eviction;
+mod host;
+pub mod info;
+pub mod leaderless;
+pub mod live;
+mod lolwut;
+mod memory;
+mod messages;
+mod replication;
+pub mod scripting;
+mod shared;
+pub mod stale_ranges;
+pub mod stats;
+pub mod units;
+mod wait;
+pub mod watch;
+
+pub use connection::Connection;
+pub use host::{Backpressure, Host, Stream};
+pub use shared::{Registration, Shared};

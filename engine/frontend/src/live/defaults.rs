@@ -1,0 +1,38 @@
+//! The default values of the settings. A test of the native server compares them with those of its flags.
+
+use trilith_cluster::ring::driver::EvictionPolicy;
+
+use super::Setting;
+use super::kind::NOTICE;
+
+impl Setting {
+    /// Its value unless one is configured.
+    pub fn default_value(self) -> i64 {
+        match self {
+            Self::LatencyMonitorThreshold
+            | Self::ListCompressDepth
+            | Self::MaxData
+            | Self::NotifyKeyspaceEvents
+            | Self::ReplRdbVersion
+            | Self::Timeout => 0,
+            Self::AclLogMaxLen | Self::SlowLogMaxLen | Self::ZsetMaxListpackEntries => 128,
+            Self::BusyReplyThreshold | Self::ScriptTimeLimit => 5_000,
+            Self::HashMaxListpackEntries | Self::SetMaxIntsetEntries => 512,
+            Self::HashMaxListpackValue | Self::ZsetMaxListpackValue => 64,
+            Self::HllSparseMaxBytes => 3_000,
+            Self::ListMaxListpackSize => -2,
+            Self::LogLevel => NOTICE,
+            Self::MaxClients | Self::SlowLogLogSlowerThan => 10_000,
+            Self::MaxMemory | Self::ProtoMaxBulkLen => 512 << 20,
+            Self::MaxMemoryClients | Self::QueryBufferLimit => 1 << 30,
+            Self::MaxMemoryPolicy => EvictionPolicy::NoEviction as i64,
+            Self::ProtectedMode => 1,
+            Self::PubSubBufferLimit => 32 << 20,
+            Self::ScriptMemoryLimit => 256 << 20,
+            Self::StreamNodeMaxBytes => 4_096,
+            Self::StreamNodeMaxEntries => 100,
+            Self::TcpKeepalive => 300,
+            Self::WriteTimeout => 60,
+        }
+    }
+}

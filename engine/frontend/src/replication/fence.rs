@@ -1,0 +1,101 @@
+//! RING FENCE: rejects clients' writes on every node, so that a replica can take over without losing any.
+//!
+//! A connection counts as a writer from the admission of a write until its outcome. The fence is confirmed only when no
+//! writer is left, so no write is acknowledged afterwards that a later read would miss. It is not persistent.
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_lite::future::zip;
+use trilith_redis::command::Reply;
+
+use crate::Host;
+use crate::broadcast::Broadcast;
+use crate::shared::Shared;
+use crate::wait::{sleep, timeout};
+
+/// How long a node waits for the writes that it has admitted.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The code is that of a Redis which `trilith follow` has fenced.
+pub const FENCED: Reply = Reply::error(
+    "NOREPLICAS writes are blocked for a migration, and nothing was written: use the new server, or run RING FENCE OFF",
+);
+
+const UNCONFIRMED: Reply = Reply::error(
+    "TRYAGAIN not every node has confirmed RING FENCE, although some may have applied it: check that all members are \
+     running and upgraded, and try again",
+);
+
+/// This node's part of the fence.
+#[derive(Debug, Default)]
+pub struct Fence {
+    is_up: AtomicBool,
+    writers: AtomicUsize,
+}
+
+impl Fence {
+    /// Whether writes are rejected.
+    pub fn is_up(&self) -> bool {
+        self.is_up.load(SeqCst)
+    }
+
+    /// Admits a writer, which has to [leave](Self::leave), unless the fence is up.
+    pub fn enter(&self) -> bool {
+        // In this order, either the writer sees the fence or the fence sees the writer.
+        self.writers.fetch_add(1, SeqCst);
+        let is_up = self.is_up();
+        if is_up {
+            self.leave();
+        }
+        !is_up
+    }
+
+    /// Called when all writes of a writer have an outcome.
+    pub fn leave(&self) {
+        self.writers.fetch_sub(1, SeqCst);
+    }
+}
+
+/// Answers RING FENCE, given the words after those two.
+pub async fn answer<H: Host>(arguments: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
+    let wanted = match arguments {
+        [] => None,
+        [word] if word.eq_ignore_ascii_case(b"on") => Some(true),
+        [word] if word.eq_ignore_ascii_case(b"off") => Some(false),
+        _ => return Reply::SYNTAX,
+    };
+    let request = Broadcast::Fence(wanted);
+    let (own, mut replies) = zip(set_here(wanted, shared, host), request.send(host)).await;
+    replies.push(own);
+    replies.retain(|reply| matches!(reply, Reply::Int(_)));
+    if (host.view().map.as_ref()).is_none_or(|map| replies.len() < map.members.len()) {
+        return UNCONFIRMED;
+    }
+    match wanted {
+        Some(_) => Reply::OK,
+        None => Reply::Int(replies.iter().all(|reply| *reply == Reply::Int(1)).into()),
+    }
+}
+
+/// Raises or lifts this node's fence, or with `None` leaves it. Returns whether it is up, once that has taken effect.
+pub async fn set_here<H: Host>(wanted: Option<bool>, shared: &Shared<H>, host: &H) -> Reply {
+    let fence = &shared.fence;
+    if let Some(is_up) = wanted
+        && fence.is_up.swap(is_up, SeqCst) != is_up
+    {
+        tracing::warn!(writes_blocked = is_up, "RING FENCE changed");
+        // Clients that wait in a blocking pop are writers, and give up when they notice.
+        shared.hub.clients.wake_all();
+    }
+    let drained = async {
+        while fence.is_up() && fence.writers.load(SeqCst) > 0 {
+            sleep(host, Duration::from_millis(1)).await;
+        }
+    };
+    match timeout(host, DRAIN_TIMEOUT, drained).await {
+        Some(()) => Reply::Int(fence.is_up().into()),
+        None => UNCONFIRMED,
+    }
+}

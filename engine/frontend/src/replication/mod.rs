@@ -1,0 +1,117 @@
+//! Redis's replication protocol, as a primary speaks it: SYNC, PSYNC and REPLCONF.
+//!
+//! A *replica* here is a client of that protocol. It is no member of the cluster and counts towards no quorum. Every
+//! synchronization is a full one. The snapshot and the stream come from the archiver, and `connection::replica` sends them.
+
+pub mod fence;
+mod handshake;
+mod registry;
+mod supervise;
+
+use trilith_cluster::ring::Mode;
+use trilith_redis::archiver::StreamPosition;
+use trilith_redis::command::Reply;
+
+use super::leaderless::misses_messages;
+use super::shared::Shared;
+use crate::Host;
+use crate::access::confirm_map;
+use crate::info::Lines;
+
+pub use handshake::{Handshake, acknowledged_offset};
+pub use registry::{Replica, Replicas};
+pub use supervise::{keep_alive, max_backlog_bytes, supervise};
+
+const SHARDED: Reply = Reply::error(
+    "ERR cannot replicate from a cluster of several nodes in cluster mode, because no node orders all writes: use \
+     `trilith backup`",
+);
+
+/// Redis retries after this error code, instead of falling back to SYNC.
+pub const NOT_CURRENT: Reply = Reply::error(
+    "NOMASTERLINK cannot replicate from this node: it is joining, drained, or not receiving writes; try again, or use \
+     another node",
+);
+
+/// Fails unless this node applies every write of the cluster.
+fn check_source<H: Host>(host: &H) -> Result<(), Reply> {
+    let members = host.view().map.as_ref().ok_or(NOT_CURRENT)?.members.len();
+    match host.mode() {
+        Mode::Cluster if members > 1 => Err(SHARDED),
+        Mode::Standalone if !host.holds(0) || misses_messages(host) => Err(NOT_CURRENT),
+        _ => Ok(()),
+    }
+}
+
+/// Waits until this node has every acknowledged change of keys and function libraries.
+pub async fn await_current<H: Host>(host: &H) -> Result<(), Reply> {
+    check_source(host)?;
+    for range in host.mode().ranges() {
+        if !host.await_applied(range).await {
+            return Err(NOT_CURRENT);
+        }
+    }
+    if host.is_standalone_cluster() && !confirm_map(host).await {
+        return Err(NOT_CURRENT);
+    }
+    Ok(())
+}
+
+/// The replication ID of the history that a position belongs to.
+pub fn replication_id<H: Host>(shared: &Shared<H>, position: StreamPosition) -> String {
+    format!("{:016x}{:024x}", shared.run_id, position.history)
+}
+
+/// REPLCONF POSITION. Unlike INFO, it waits until the offset includes every acknowledged write.
+pub async fn exact_position<H: Host>(shared: &Shared<H>, host: &H) -> Result<Reply, Reply> {
+    await_current(host).await?;
+    let position = host.store().archiver().exact_stream_position().await?;
+    Ok(Reply::text(format!(
+        "master_replid:{}\r\nmaster_repl_offset:{}\r\n",
+        replication_id(shared, position),
+        position.offset
+    )))
+}
+
+/// The reply to ROLE. Every node accepts writes, so each is a `master`.
+pub fn role<H: Host>(shared: &Shared<H>, host: &H) -> Reply {
+    Reply::Array(vec![
+        Reply::fixed("master"),
+        Reply::Int(
+            host.store()
+                .archiver()
+                .stream_position()
+                .offset
+                .cast_signed(),
+        ),
+        Reply::Array(shared.replicas.for_role()),
+    ])
+}
+
+/// The Replication section of INFO.
+pub fn info<H: Host>(shared: &Shared<H>, host: &H, cluster: Lines) -> Lines {
+    let (replicas, position) = (
+        shared.replicas.for_info(),
+        host.store().archiver().stream_position(),
+    );
+    let mut lines = vec![
+        ("role", "master".into()),
+        ("connected_slaves", replicas.len().to_string()),
+    ];
+    lines.extend(replicas);
+    lines.push(("master_repl_offset", position.offset.to_string()));
+    lines.extend(cluster);
+    lines.extend([
+        ("master_replid", replication_id(shared, position)),
+        // Without partial resynchronization there is neither a second history nor a backlog.
+        ("master_replid2", "0".repeat(40)),
+        ("second_repl_offset", "-1".into()),
+        ("repl_backlog_active", "0".into()),
+        ("repl_backlog_size", "0".into()),
+        ("repl_backlog_first_byte_offset", "0".into()),
+        ("repl_backlog_histlen", "0".into()),
+        ("master_failover_state", "no-failover".into()),
+        ("writes_fenced", u8::from(shared.fence.is_up()).to_string()),
+    ]);
+    lines
+}

@@ -1,0 +1,119 @@
+//! The replicas that are connected to this node, for INFO and ROLE.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Weak};
+
+use parking_lot::Mutex;
+use trilith_redis::command::Reply;
+use trilith_session::clients::Origin;
+
+use super::Handshake;
+
+/// INFO's field for each replica. Their number is limited, as each holds buffers and pins a snapshot.
+const FIELDS: [&str; 16] = [
+    "slave0", "slave1", "slave2", "slave3", "slave4", "slave5", "slave6", "slave7", "slave8",
+    "slave9", "slave10", "slave11", "slave12", "slave13", "slave14", "slave15",
+];
+
+const TOO_MANY: Reply =
+    Reply::error("ERR this node already serves 16 replicas: disconnect one, or use another node");
+
+/// One replica. It is listed until it is dropped.
+#[derive(Debug, Default)]
+pub struct Replica {
+    host: String,
+    port: u16,
+    /// Whether it has received the snapshot.
+    pub is_online: AtomicBool,
+    /// The offset that it has acknowledged.
+    pub offset: AtomicU64,
+    /// Seconds since its last sign of life.
+    pub silent_s: AtomicU64,
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub struct Replicas {
+    connected: Mutex<Vec<Weak<Replica>>>,
+    /// Synchronizations that were started.
+    pub full_syncs: AtomicU64,
+    /// Those for which the replica had asked to continue at an offset.
+    pub denied_partial_syncs: AtomicU64,
+    /// Bytes of snapshots and commands sent.
+    pub sent_bytes: AtomicU64,
+}
+
+impl Replicas {
+    /// Lists a new replica, unless there are too many.
+    pub fn register(&self, handshake: &Handshake, origin: &Origin) -> Result<Arc<Replica>, Reply> {
+        let mut connected = self.connected.lock();
+        connected.retain(|replica| replica.strong_count() > 0);
+        if connected.len() >= FIELDS.len() {
+            return Err(TOO_MANY);
+        }
+        let peer = || {
+            origin
+                .ip()
+                .map_or("localhost".into(), |ip| ip.to_canonical().to_string())
+        };
+        let replica = Arc::new(Replica {
+            host: handshake.host.clone().unwrap_or_else(peer),
+            port: handshake.port,
+            ..Replica::default()
+        });
+        connected.push(Arc::downgrade(&replica));
+        Ok(replica)
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<Replica>> {
+        self.connected
+            .lock()
+            .iter()
+            .filter_map(Weak::upgrade)
+            .collect()
+    }
+
+    pub(super) fn for_info(&self) -> Vec<(&'static str, String)> {
+        let describe = |replica: Arc<Replica>| {
+            let state = if replica.is_online.load(Relaxed) {
+                "online"
+            } else {
+                "send_bulk"
+            };
+            let (offset, lag) = (replica.offset.load(Relaxed), replica.silent_s.load(Relaxed));
+            format!(
+                "ip={},port={},state={state},offset={offset},lag={lag}",
+                replica.host, replica.port
+            )
+        };
+        FIELDS
+            .into_iter()
+            .zip(self.all().into_iter().map(describe))
+            .collect()
+    }
+
+    pub(super) fn for_role(&self) -> Vec<Reply> {
+        let describe = |replica: Arc<Replica>| {
+            let fields = [
+                replica.host.clone(),
+                replica.port.to_string(),
+                replica.offset.load(Relaxed).to_string(),
+            ];
+            Reply::Array(fields.map(Reply::text).into())
+        };
+        let all = self.all().into_iter();
+        all.filter(|replica| replica.is_online.load(Relaxed))
+            .map(describe)
+            .collect()
+    }
+
+    /// The counters, for the Stats section of INFO.
+    pub fn stats(&self) -> [(&'static str, u64); 4] {
+        [
+            ("sync_full", self.full_syncs.load(Relaxed)),
+            ("sync_partial_ok", 0),
+            ("sync_partial_err", self.denied_partial_syncs.load(Relaxed)),
+            ("total_net_repl_output_bytes", self.sent_bytes.load(Relaxed)),
+        ]
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the script or function that a command runs.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith_lua::{Flags, Library, Program};
+use trilith_redis::command::{Reply, parse_integer};
+
+use super::cache::SentBy;
+use super::failed;
+use super::invocation::HEAD_WORDS;
+use super::libraries::Loaded;
+use super::running::Kind;
+use crate::Host;
+use crate::shared::Shared;
+
+pub(super) const FUNCTION_NOT_FOUND: Reply = Reply::error("ERR Function not found");
+
+#[derive(Debug)]
+pub(super) enum Code {
+    Script(Arc<Program>),
+    Function {
+        library: Arc<Library>,
+        index: usize,
+        /// The version of the cluster map that the library is from; `None` if a transaction is about to load it.
+        map_version: Option<u64>,
+    },
+}
+
+impl Code {
+    /// What a command runs, and its number of keys. Errors come in Redis's order.
+    pub(super) async fn of<H: Host>(
+        words: &[Bytes],
+        staged: Option<&Arc<Loaded>>,
+        shared: &Shared<H>,
+        host: &H,
+    ) -> Result<(Self, usize), Reply> {
+        let is = |name: &[u8]| {
+            words[0]
+                .get(..name.len())
+                .is_some_and(|start| start.eq_ignore_ascii_case(name))
+        };
+        let scripts = &shared.scripts;
+        if is(b"fcall") {
+            let function = match staged {
+                Some(staged) => Self::function_in(staged, &words[1], None)?,
+                None => {
+                    let loaded = scripts.libraries.current(host).await;
+                    Self::function_in(&loaded, &words[1], Some(loaded.version))?
+                }
+            };
+            let keys = key_count(words, Reply::error("ERR Bad number of keys provided"))?;
+            return Ok((function, keys));
+        }
+        let keys = key_count(words, Reply::NOT_AN_INTEGER)?;
+        let program = match is(b"evalsha") {
+            true => scripts.cache.get(&words[1]),
+            false => Some(scripts.cache.load::<H>(&words[1], SentBy::Eval).await?),
+        };
+        let program = program.ok_or(Reply::error(
+            "NOSCRIPT No matching script. Please use EVAL.",
+        ))?;
+        Ok((Self::Script(program), keys))
+    }
+
+    pub(super) fn function_in(
+        loaded: &Loaded,
+        name: &[u8],
+        map_version: Option<u64>,
+    ) -> Result<Self, Reply> {
+        let (library, index) = loaded.function(name).ok_or(FUNCTION_NOT_FOUND)?;
+        Ok(Self::Function {
+            library,
+            index,
+            map_version,
+        })
+    }
+
+    /// `None` for a script without a shebang.
+    pub(super) fn flags(&self) -> Option<Flags> {
+        match self {
+            Self::Script(program) => program.flags(),
+            Self::Function { library, index, .. } => Some(library.functions()[*index].flags),
+        }
+    }
+
+    pub(super) fn kind(&self) -> Kind {
+        match self {
+            Self::Script(_) => Kind::Script,
+            Self::Function { .. } => Kind::Function,
+        }
+    }
+}
+
+fn key_count(words: &[Bytes], no_number: Reply) -> Result<usize, Reply> {
+    let count = parse_integer(&words[2]).ok_or(no_number)?;
+    match usize::try_from(count) {
+        Ok(count) if count <= words.len() - HEAD_WORDS => Ok(count),
+        _ if count < 0 => Err(failed("Number of keys can't be negative")),
+        _ => Err(failed(
+            "Number of keys can't be greater than number of args",
+        )),
+    }
+}

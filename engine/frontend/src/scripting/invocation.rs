@@ -1,0 +1,293 @@
+//! One EVAL or FCALL, as the engine runs it: first on the serving thread, and again on a thread of its own if it takes
+//! too long for that.
+
+use std::fmt;
+use std::pin::Pin;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+use trilith_cluster::ring::Mode;
+use trilith_lua::{Limits, Stopped};
+use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
+use trilith_session::access::Identity;
+use trilith_session::clients::Entry;
+use trilith_session::{Cause, Client};
+
+use super::code::Code;
+use super::deferred::Deferred;
+use super::host::ScriptHost;
+use super::libraries::Loaded;
+use super::running::{Listed, Run, duration};
+use super::{failed, remote};
+use crate::Host;
+
+use crate::eviction::OOM;
+
+use crate::live::Setting;
+use crate::shared::Shared;
+
+/// What a script may take on a thread that serves clients.
+const INLINE_TIME: Duration = Duration::from_millis(5);
+const INLINE_BYTES: usize = 16 << 20;
+
+/// The words before the keys: the command, the script or function, and the number of keys.
+pub(super) const HEAD_WORDS: usize = 3;
+
+/// What all scripts of one connection share.
+pub struct Caller<H: Host> {
+    pub(super) shared: Arc<Shared<H>>,
+    /// `None` for a client of another node.
+    pub(super) entry: Option<Arc<Entry>>,
+    pub(super) host: H,
+}
+
+impl<H: Host> Caller<H> {
+    /// For the scripts of this client.
+    pub fn new(shared: &Arc<Shared<H>>, entry: Option<&Arc<Entry>>, host: H) -> Self {
+        Self {
+            shared: Arc::clone(shared),
+            entry: entry.cloned(),
+            host,
+        }
+    }
+}
+
+impl<H: Host> fmt::Debug for Caller<H> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.entry {
+            Some(entry) => write!(f, "client {}", entry.id),
+            None => f.write_str("a client of another node"),
+        }
+    }
+}
+
+fn is_sharded<H: Host>(host: &H) -> bool {
+    (host.view().map.as_ref()).is_some_and(|map| map.mode == Mode::Cluster && map.members.len() > 1)
+}
+
+/// What a script takes from its client's connection and node.
+#[derive(Debug)]
+pub(super) struct Context {
+    pub(super) database: u8,
+    /// `None` where every client may do everything.
+    pub(super) identity: Option<Identity>,
+    pub(super) time_limit: Duration,
+    pub(super) memory_bytes: usize,
+    /// Whether some client of that node has sent MONITOR.
+    pub(super) is_monitored: bool,
+    /// Whether that node rejects writes that add data.
+    pub(super) is_full: bool,
+}
+
+/// See the module.
+#[derive(Debug)]
+pub struct Invocation<H: Host> {
+    pub(super) caller: Arc<Caller<H>>,
+    pub(super) context: Context,
+    pub(super) is_read_only: bool,
+    pub(super) code: Code,
+    pub(super) words: Vec<Bytes>,
+    pub(super) key_count: usize,
+    /// Of the last run.
+    deferred: Mutex<Deferred>,
+    slow: OnceLock<Arc<Run>>,
+}
+
+impl<H: Host> Invocation<H> {
+    /// Takes the words of EVAL, EVALSHA, FCALL or a read-only form of these. `staged` replaces the node's libraries.
+    pub async fn new(
+        words: &mut [Bytes],
+        staged: Option<&Arc<Loaded>>,
+        client: &mut Client,
+        caller: Arc<Caller<H>>,
+        host: &H,
+    ) -> Result<Self, Reply> {
+        let shared = &caller.shared;
+        let (code, key_count) = Code::of(words, staged, shared, host).await?;
+        let attention = &shared.hub.attention;
+        let context = Context {
+            database: client.database(),
+            identity: (attention.is_for(Cause::Access)).then(|| client.identity.clone()),
+            time_limit: duration(&shared.live, Setting::ScriptTimeLimit),
+            memory_bytes: shared.live.size(Setting::ScriptMemoryLimit),
+            is_monitored: attention.is_for(Cause::Monitor),
+            is_full: host.is_full(),
+        };
+        let words = words.iter_mut().map(std::mem::take).collect();
+        let this = Self::of(code, words, key_count, context, caller)?;
+        if this.context.is_full
+            && (this.code.flags()).is_some_and(|flags| !flags.allow_oom && !flags.no_writes)
+        {
+            return Err(OOM);
+        }
+        if this.code.flags().is_some_and(|flags| flags.no_cluster) && is_sharded(host) {
+            return Err(failed(
+                "Can not run script on cluster, 'no-cluster' flag is set.",
+            ));
+        }
+        Ok(this)
+    }
+
+    pub(super) fn of(
+        code: Code,
+        words: Vec<Bytes>,
+        key_count: usize,
+        context: Context,
+        caller: Arc<Caller<H>>,
+    ) -> Result<Self, Reply> {
+        let asks_read_only = words[0]
+            .last_chunk::<3>()
+            .is_some_and(|end| end.eq_ignore_ascii_case(b"_ro"));
+        let is_read_only = (code.flags()).map_or(asks_read_only, |flags| flags.no_writes);
+        if asks_read_only && !is_read_only {
+            return Err(failed(
+                "Can not execute a script with write flag using *_ro command.",
+            ));
+        }
+        Ok(Self {
+            caller,
+            context,
+            is_read_only,
+            code,
+            words,
+            key_count,
+            deferred: Mutex::default(),
+            slow: OnceLock::new(),
+        })
+    }
+
+    /// Lists it among the node's slow scripts, until the result is dropped.
+    fn list(&self) -> Listed {
+        let run = self.slow.get_or_init(|| {
+            Arc::new(Run {
+                kind: self.code.kind(),
+                words: self.words(),
+                began: self.caller.shared.now(),
+                is_killed: AtomicBool::new(false),
+            })
+        });
+        Listed::new(run, &self.caller.shared)
+    }
+
+    /// Does what the script has left to do outside the store, now that it has this reply.
+    pub async fn finish(&self, reply: &Reply, host: &H) {
+        let deferred = std::mem::take(&mut *self.deferred.lock());
+        if let Some(backpressure) = deferred.release(reply, &self.caller, host) {
+            backpressure.await;
+        }
+    }
+
+    fn run_within(
+        &self,
+        limits: &Limits<'_>,
+        calls: &mut Calls<'_, '_>,
+    ) -> Result<Reply, Interrupt> {
+        let mut server = ScriptHost {
+            invocation: self,
+            calls,
+            database: self.context.database,
+            deferred: Deferred::default(),
+            memory_bytes: limits.memory_bytes,
+            published_bytes: 0,
+            rejects_growth: self.context.is_full && self.code.flags().is_none(),
+            interrupt: None,
+        };
+        let (keys, args) = self.words[HEAD_WORDS..].split_at(self.key_count);
+        let ran = match &self.code {
+            Code::Script(program) => program.run(keys, args, &mut server, limits),
+            Code::Function { library, index, .. } => {
+                library.run(*index, keys, args, &mut server, limits)
+            }
+        };
+        match (ran, server.interrupt) {
+            (_, Some(interrupt)) => Err(interrupt),
+            (Err(stopped), None) if server.calls.may_take_long() => {
+                Err(Interrupt::Abort(self.aborted(stopped)))
+            }
+            (Err(_), None) => Err(Interrupt::Slow),
+            (Ok(reply), None) => {
+                server.deferred.own_error = reply.is_error().then(|| reply.clone());
+                *self.deferred.lock() = server.deferred;
+                Ok(reply)
+            }
+        }
+    }
+
+    fn aborted(&self, stopped: Stopped) -> Reply {
+        let limit = match stopped {
+            Stopped::Time => "script-time-limit",
+            Stopped::Memory => "script-memory-limit",
+            Stopped::Killed | Stopped::Host => {
+                let command = self.code.kind().command();
+                return failed(format!("Script killed by user with {command} KILL..."));
+            }
+        };
+        failed(format!(
+            "Script exceeded {limit} and was stopped. Nothing was written."
+        ))
+    }
+}
+
+impl<H: Host> Script for Invocation<H> {
+    fn keys(&self) -> &[Bytes] {
+        &self.words[HEAD_WORDS..][..self.key_count]
+    }
+
+    fn words(&self) -> Vec<Bytes> {
+        self.words.clone()
+    }
+
+    fn argument_bytes(&self) -> usize {
+        self.words.iter().map(Bytes::len).sum()
+    }
+
+    fn run(&self, calls: &mut Calls<'_, '_>) -> Result<Reply, Interrupt> {
+        let memory_bytes = self.context.memory_bytes;
+        if !calls.may_take_long() {
+            let limits = Limits {
+                time: INLINE_TIME,
+                processor_time: None,
+                memory_bytes: memory_bytes.min(INLINE_BYTES),
+                kill: None,
+            };
+            return self.run_within(&limits, calls);
+        }
+        let listed = self.list();
+        let run = &listed.run;
+        let mut limits = Limits::new(self.context.time_limit, memory_bytes);
+        // Each record that has to be loaded restarts the script, so only a limit over all attempts is sure to end it.
+        limits.time = limits
+            .time
+            .saturating_sub(run.elapsed(&self.caller.shared.hub));
+        limits.kill = Some(&run.is_killed);
+        self.run_within(&limits, calls)
+    }
+
+    fn spawn(&self, task: Pin<Box<dyn Task>>) {
+        self.caller.host.spawn_slow(task);
+    }
+
+    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Option<Reply> {
+        H::block_on(scan)
+    }
+
+    fn export(&self, with_code: bool) -> Bytes {
+        remote::export(self, with_code)
+    }
+
+    fn output(&self) -> Bytes {
+        self.deferred.lock().encode()
+    }
+
+    fn set_output(&self, output: &[u8]) {
+        *self.deferred.lock() = Deferred::decode(output);
+    }
+
+    fn runs_remotely(&self) -> Box<dyn Send> {
+        Box::new(self.list())
+    }
+}

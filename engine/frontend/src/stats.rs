@@ -1,0 +1,117 @@
+//! The statistics of a node, for INFO and the metrics.
+
+mod keys;
+mod store;
+mod trouble;
+
+use trilith_redis::archive::ArchiveStats;
+
+pub(crate) use keys::{answer_count_keys, databases};
+pub use store::collect;
+pub(crate) use store::stats_of;
+pub use trouble::{Trouble, brief};
+
+/// Node statistics, as reported by `INFO` and `/metrics`.
+#[derive(Clone, Debug, Default)]
+pub struct Stats {
+    /// Number of keys in all replicas on this node.
+    pub keys: u64,
+    /// Number of keys that have a TTL.
+    pub keys_with_deadline: u64,
+    /// Key lookups that found the key.
+    pub hits: u64,
+    /// Key lookups that did not find the key.
+    pub misses: u64,
+    /// Keys deleted because their TTL expired.
+    pub expired: u64,
+    /// Hash fields deleted because their TTL expired.
+    pub expired_fields: u64,
+    /// Keys evicted because of `max-data`.
+    pub evicted: u64,
+    /// The size of the data as `max-data` counts it; 0 without that limit.
+    pub data_bytes: u64,
+    /// Whether that size is still incomplete.
+    pub is_measuring: bool,
+    /// Bytes of the memory budget in use.
+    pub memory_bytes: u64,
+    /// Disk space in use, in bytes.
+    pub disk_bytes: u64,
+    /// What it is used for.
+    pub space: Space,
+    /// The reason why the store is read-only, if it is.
+    pub read_only: Option<String>,
+    /// Whether the disk is full, or too full to flush the memtables.
+    pub disk_full: bool,
+    /// A condition that will cause writes to be rejected unless an operator acts.
+    pub warning: Option<String>,
+    /// AOF and RDB snapshot statistics.
+    pub archive: ArchiveStats,
+    /// Further metrics, reported in the `Store` section of `INFO` and by `/metrics`.
+    pub more: Vec<Figure>,
+}
+
+/// A counter or gauge without labels.
+#[derive(Clone, Debug)]
+pub struct Figure {
+    /// The name without the `trilith_` prefix and `_total` suffix, such as `compaction_written_bytes`.
+    pub name: &'static str,
+    /// The text of the Prometheus `HELP` line.
+    pub help: &'static str,
+    /// `true` for a counter, `false` for a gauge.
+    pub is_counter: bool,
+    /// The current value.
+    pub value: u64,
+}
+
+impl Figure {
+    /// The metric in Prometheus's text format.
+    pub fn to_prometheus(&self) -> String {
+        let (kind, suffix) = match self.is_counter {
+            true => ("counter", "_total"),
+            false => ("gauge", ""),
+        };
+        let (name, help, value) = (
+            format!("trilith_{}{suffix}", self.name),
+            self.help,
+            self.value,
+        );
+        format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n")
+    }
+}
+
+/// An array of [`Figure`]s, from rows such as `counter flushes = stats.flushes,`. The doc comment of a row is its help.
+#[macro_export]
+macro_rules! figures {
+    ($(#[doc = $help:literal] $kind:ident $name:ident = $value:expr,)*) => {
+        [$($crate::stats::Figure {
+            name: stringify!($name),
+            help: $help.trim_ascii_start(),
+            is_counter: figures!(@is_counter $kind),
+            value: $value,
+        }),*]
+    };
+    (@is_counter counter) => { true };
+    (@is_counter gauge) => { false };
+}
+pub use figures;
+
+/// The uses of disk space besides the WAL, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Space {
+    /// Current data in SSTables and values files.
+    pub live: u64,
+    /// Deleted and overwritten data in them.
+    pub dead: u64,
+    /// AOF and RDB files.
+    pub archived: u64,
+}
+
+impl Space {
+    fn of(stored: u64, dead: u64) -> Self {
+        Self {
+            live: stored.saturating_sub(dead),
+            dead: dead.min(stored),
+            archived: 0,
+        }
+    }
+}

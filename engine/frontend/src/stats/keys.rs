@@ -1,0 +1,62 @@
+//! Counts the keys of each database, for INFO.
+
+use std::time::Duration;
+
+use trilith_cluster::ring::{Mode, RangeId};
+use trilith_redis::command::{Databases, Reply};
+
+use crate::Host;
+use crate::broadcast::Broadcast;
+use crate::wait::timeout;
+
+/// How long INFO waits for the counts of keys, which are not known for a while after a crash.
+const COUNT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long it waits for the leader.
+const READ_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Key counts per database, or `None` if they are not available yet, as can happen shortly after a crash.
+pub async fn databases<H: Host>(host: &H) -> Option<Databases> {
+    if host.mode() == Mode::Standalone {
+        if !host.holds(0) {
+            let replies = Broadcast::CountKeys.send(host).await;
+            return replies.iter().find_map(databases_in);
+        }
+        // Without a leader, the counts are reported as they are.
+        let _current = timeout(host, READ_TIMEOUT, host.await_applied(0)).await;
+    }
+    databases_here(host).await
+}
+
+/// Answers `Broadcast::CountKeys` with two numbers for each database, or with nil if they are not known here.
+pub async fn answer_count_keys<H: Host>(host: &H) -> Reply {
+    // A replica that is still being filled has only some of the keys.
+    let is_current = timeout(host, READ_TIMEOUT, host.await_applied(0));
+    if !host.holds(0) || is_current.await != Some(true) {
+        return Reply::Null;
+    }
+    databases_here(host).await.map_or(Reply::Null, |all| {
+        let numbers = all.iter().flat_map(|it| [it.keys, it.with_deadline]);
+        Reply::Array(numbers.map(Reply::Int).collect())
+    })
+}
+
+async fn databases_here<H: Host>(host: &H) -> Option<Databases> {
+    let ranges: Vec<RangeId> = host.mode().ranges().collect();
+    let counted = host.store().databases(&ranges);
+    timeout(host, COUNT_TIMEOUT, counted).await?.ok()
+}
+
+/// Reads a reply of [`answer_count_keys`].
+fn databases_in(reply: &Reply) -> Option<Databases> {
+    let Reply::Array(numbers) = reply else {
+        return None;
+    };
+    let mut databases = Databases::default();
+    for (counts, pair) in databases.iter_mut().zip(numbers.chunks(2)) {
+        let &[Reply::Int(keys), Reply::Int(with_deadline)] = pair else {
+            return None;
+        };
+        (counts.keys, counts.with_deadline) = (keys, with_deadline);
+    }
+    Some(databases)
+}

@@ -1,0 +1,57 @@
+//! Describes why a node rejects writes.
+
+use serde::Serialize;
+use trilith_store::{Error, ErrorKind};
+
+use crate::Host;
+
+/// What keeps a node from taking writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Trouble {
+    /// It has to be started again; else it goes on by itself.
+    pub stopped: bool,
+    /// Its disk is full.
+    pub full: bool,
+    /// What has happened.
+    pub what: String,
+}
+
+impl Trouble {
+    /// The storage error that makes a node reject writes, if any.
+    pub fn of_node<H: Host>(host: &H) -> Option<Self> {
+        let failure = host.failure();
+        let stopped = failure.is_some();
+        let error = failure.or_else(|| host.trouble());
+        error.map(|error| Trouble::of(&error, stopped))
+    }
+
+    /// An error of a store's, of which its node has stopped or has not.
+    pub fn of(error: &Error, stopped: bool) -> Self {
+        Self {
+            stopped,
+            full: error.kind() == ErrorKind::Full,
+            what: brief(error),
+        }
+    }
+}
+
+/// What has happened, and what to do about it.
+impl std::fmt::Display for Trouble {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let remedy = match (self.stopped, self.full) {
+            (true, _) => "check its disk, then restart it",
+            (false, true) => "free some space, and writes resume automatically",
+            (false, false) => "writes resume automatically once this is fixed",
+        };
+        write!(f, "{}; {remedy}", self.what)
+    }
+}
+
+/// A storage error, for a message that gives its own advice on a full disk. Which write found the disk full is of no
+/// use to the reader.
+pub fn brief(error: &Error) -> String {
+    match error.kind() {
+        ErrorKind::Full => error.detail().replace("; free disk space or inodes", ""),
+        _ => error.to_string(),
+    }
+}

@@ -1,0 +1,240 @@
+//! Sizes and times as people write them in settings.
+
+use std::num::IntErrorKind;
+
+/// A unit's spellings, in small push messages, and how many bytes or nanoseconds it is.
+type Unit = (&'static [&'static str], u128);
+
+/// Redis's: `k`, `m`, `g` and `t` are powers of 1000, with a `b` powers of 1024.
+const SIZES: [Unit; 9] = [
+    (&["", "b", "byte", "bytes"], 1),
+    (&["k"], 1_000),
+    (&["kb", "kib"], 1 << 10),
+    (&["m"], 1_000_000),
+    (&["mb", "mib"], 1 << 20),
+    (&["g"], 1_000_000_000),
+    (&["gb", "gib"], 1 << 30),
+    (&["t"], 1_000_000_000_000),
+    (&["tb", "tib"], 1 << 40),
+];
+
+const MICROSECOND: u128 = 1_000;
+const MILLISECOND: u128 = 1_000_000;
+const SECOND: u128 = 1_000_000_000;
+
+const TIMES: [Unit; 6] = [
+    (&["us", "µs", "usec", "microseconds"], MICROSECOND),
+    (&["ms", "msec", "milliseconds"], MILLISECOND),
+    (&["s", "sec", "secs", "second", "seconds"], SECOND),
+    (&["m", "min", "mins", "minute", "minutes"], 60 * SECOND),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600 * SECOND),
+    (&["d", "day", "days"], 86_400 * SECOND),
+];
+
+const TOO_LARGE: &str = "value is too large";
+
+/// A number of bytes, such as 512mb, 512 MiB, 1.5gb or 1024.
+pub fn parse_size(text: &str) -> Result<u64, String> {
+    let how = "expected a size such as 512mb (units: k, kb, m, mb, g, gb, t, tb)";
+    let (number, unit) = split(text);
+    let unit = unit_of(unit, &SIZES).ok_or(how)?;
+    let bytes = multiply(number, unit).ok_or(how)??;
+    u64::try_from(bytes).map_err(|_| TOO_LARGE.to_owned())
+}
+
+/// A number of bytes, or below 0 so many percent of the memory budget, such as 5%.
+pub fn parse_size_or_share(text: &str) -> Result<i64, String> {
+    let Some(percent) = text.trim().strip_suffix('%') else {
+        let bytes = parse_size(text).map_err(|how| format!("{how}, or a percentage such as 5%"))?;
+        return Ok(i64::try_from(bytes).unwrap_or(i64::MAX));
+    };
+    match percent.trim_end().parse::<u32>() {
+        Ok(percent @ ..=100) => Ok(-i64::from(percent)),
+        Ok(_) => Err("percentage argument must be less or equal to 100".to_owned()),
+        Err(_) => Err("argument must be a memory or percent value".to_owned()),
+    }
+}
+
+/// The same of something that there has to be some of.
+pub fn parse_some_size(text: &str) -> Result<u64, String> {
+    match parse_size(text)? {
+        0 => Err("must be greater than 0".to_owned()),
+        bytes => Ok(bytes),
+    }
+}
+
+/// A number of seconds, or a time with a unit, such as 300, 300s or 5m.
+pub fn parse_seconds<T: TryFrom<u128>>(text: &str) -> Result<T, String> {
+    parse_time(text, Some(SECOND), SECOND)
+}
+
+/// A number of milliseconds, or a time with a unit.
+pub fn parse_milliseconds(text: &str) -> Result<u32, String> {
+    parse_time(text, Some(MILLISECOND), MILLISECOND)
+}
+
+/// A number of microseconds, or a time with a unit. -1 is what Redis has for none.
+pub fn parse_microseconds(text: &str) -> Result<i64, String> {
+    match text.trim().parse() {
+        Ok(number @ ..0) => Ok(number),
+        _ => parse_time(text, Some(MICROSECOND), MICROSECOND),
+    }
+}
+
+/// Seconds from a time that has to have a unit.
+pub fn parse_time_with_unit(text: &str) -> Result<u64, String> {
+    parse_time(text, None, SECOND)
+}
+
+/// A time in `wanted`, of which a number without a unit is so many of `bare`.
+fn parse_time<T: TryFrom<u128>>(text: &str, bare: Option<u128>, wanted: u128) -> Result<T, String> {
+    let how = match bare {
+        Some(SECOND) => "expected seconds or a duration with a unit, such as 300, 300s or 5m",
+        Some(_) => "expected a number or a duration with a unit, such as 10ms or 1s",
+        None => "expected a duration such as 24h (units: s, m, h, d)",
+    };
+    let (number, unit) = split(text);
+    let unit = match unit {
+        "" => bare,
+        unit => unit_of(unit, &TIMES),
+    };
+    let time = multiply(number, unit.ok_or(how)?).ok_or(how)??;
+    if !time.is_multiple_of(wanted) {
+        let unit = match wanted {
+            SECOND => "seconds",
+            MILLISECOND => "milliseconds",
+            _ => "microseconds",
+        };
+        return Err(format!("must be a whole number of {unit}"));
+    }
+    T::try_from(time / wanted).map_err(|_| TOO_LARGE.to_owned())
+}
+
+/// The number at the beginning, and what is behind it.
+fn split(text: &str) -> (&str, &str) {
+    let text = text.trim();
+    let is_of_number = |push: char| push.is_ascii_digit() || push == '.';
+    let end = text.find(|push| !is_of_number(push));
+    let (number, unit) = text.split_at(end.unwrap_or(text.len()));
+    (number, unit.trim())
+}
+
+fn unit_of(text: &str, units: &[Unit]) -> Option<u128> {
+    let text = text.to_lowercase();
+    let mut units = units.iter();
+    let found = units.find(|(names, _)| names.contains(&text.as_str()));
+    found.map(|(_, unit)| *unit)
+}
+
+/// So many units, rounded down; none if that is no number.
+fn multiply(number: &str, unit: u128) -> Option<Result<u128, String>> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    // Of something that cannot be divided there are no fractions.
+    if number.contains('.') && (fraction.is_empty() || unit == 1) {
+        return None;
+    }
+    let scale = 10_u128.checked_pow(u32::try_from(fraction.len()).ok()?)?;
+    let digits: u128 = match format!("{whole}{fraction}").parse() {
+        Ok(digits) if !whole.is_empty() => digits,
+        Err(error) if *error.kind() == IntErrorKind::PosOverflow => {
+            return Some(Err(TOO_LARGE.to_owned()));
+        }
+        _ => return None,
+    };
+    let product = digits.checked_mul(unit).map(|product| product / scale);
+    Some(product.ok_or_else(|| TOO_LARGE.to_owned()))
+}
+
+/// Parses an RDB version that can be written.
+pub fn parse_rdb_version(text: &str) -> Result<u16, String> {
+    let versions = trilith_redis::archive::rdb::VERSIONS_WRITTEN;
+    text.parse()
+        .ok()
+        .filter(|version| versions.contains(version))
+        .ok_or_else(|| format!("expected one of the RDB versions {versions:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_are_read_as_people_write_them() {
+        for (text, bytes) in [
+            ("1024", 1024),
+            ("512MB", 512 << 20),
+            ("512 MiB", 512 << 20),
+            ("4 gb", 4 << 30),
+            ("5k", 5000),
+            ("1.5GB", 3 << 29),
+            ("2tb", 2 << 40),
+            (" 64mb ", 64 << 20),
+        ] {
+            assert_eq!(parse_size(text), Ok(bytes), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn what_is_no_size_is_refused() {
+        for text in [
+            "",
+            "mb",
+            "1pb",
+            "-1",
+            "1.5",
+            "1,5gb",
+            "1.gb",
+            ".5gb",
+            "1.2.3gb",
+            "512mb.",
+            "5 5mb",
+            "５mb",
+            "99999999999999gb",
+            "9999999999999999999999999999999999999999",
+        ] {
+            assert!(parse_size(text).is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn nothing_is_no_size_for_what_a_node_needs() {
+        assert_eq!(parse_some_size("1"), Ok(1));
+        assert!(parse_some_size("0").is_err() && parse_some_size("0mb").is_err());
+    }
+
+    #[test]
+    fn times_have_a_unit_or_that_of_the_setting() {
+        for (text, seconds) in [
+            ("300", 300),
+            ("300s", 300),
+            ("5m", 300),
+            ("5 Minutes", 300),
+            ("1.5h", 5400),
+            ("2D", 172_800),
+            ("60000ms", 60),
+        ] {
+            assert_eq!(parse_seconds(text), Ok(seconds), "{text:?}");
+        }
+        assert_eq!(parse_milliseconds("1s"), Ok(1_000));
+        assert_eq!(parse_microseconds("10ms"), Ok(10_000));
+        assert_eq!(parse_microseconds("-1"), Ok(-1));
+        assert_eq!(parse_time_with_unit("24h"), Ok(86_400));
+    }
+
+    #[test]
+    fn what_is_no_time_is_refused() {
+        for text in [
+            "",
+            "s",
+            "-5",
+            "5x",
+            "1h30m",
+            "1500ms",
+            "5,5m",
+            "99999999999d",
+        ] {
+            assert!(parse_seconds::<u32>(text).is_err(), "{text:?}");
+        }
+        assert!(parse_time_with_unit("24").is_err());
+    }
+}

@@ -1,0 +1,59 @@
+//! Ways to wait that need no particular executor.
+
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use event_listener::Event;
+use futures_lite::future::or;
+use trilith_store::Runtime as _;
+
+use crate::Host;
+
+pub async fn sleep(host: &impl Host, time: Duration) {
+    host.store().db().runtime().sleep(time).await;
+}
+
+/// The output of `work`, or `None` if `interrupt` completes first. `work` wins a tie.
+pub async fn unless<T>(interrupt: impl Future, work: impl Future<Output = T>) -> Option<T> {
+    let interrupted = async {
+        interrupt.await;
+        None
+    };
+    or(async { Some(work.await) }, interrupted).await
+}
+
+/// The output of `work`, or `None` if it takes longer than `limit`.
+pub async fn timeout<T>(
+    host: &impl Host,
+    limit: Duration,
+    work: impl Future<Output = T>,
+) -> Option<T> {
+    // Boxed, because each level of `async` above would hold another copy of a large future.
+    unless(sleep(host, limit), Box::pin(work)).await
+}
+
+/// A flag that is set once, and can be waited for.
+#[derive(Debug, Default)]
+pub struct Latch {
+    is_set: AtomicBool,
+    event: Event,
+}
+
+impl Latch {
+    pub fn set(&self) {
+        self.is_set.store(true, SeqCst);
+        self.event.notify(usize::MAX);
+    }
+
+    #[inline]
+    pub fn is_set(&self) -> bool {
+        self.is_set.load(SeqCst)
+    }
+
+    pub async fn wait(&self) {
+        let listener = self.event.listen();
+        if !self.is_set() {
+            listener.await;
+        }
+    }
+}

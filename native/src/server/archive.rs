@@ -1,0 +1,194 @@
+//! The options of `serve` that are about the archive.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use trilith::archive::{ArchiveOptions, Fsync};
+
+use trilith_frontend::archive::SavePoints;
+use trilith_frontend::units::{parse_size, parse_time_with_unit};
+
+/// Settings of the archive: the AOF and RDB snapshots.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Archive (AOF and RDB)")]
+pub struct ArchiveSettings {
+    /// Write a Redis-compatible append-only file (AOF) in the data directory. Durability comes from the WAL and does
+    /// not depend on this setting.
+    #[arg(long, value_name = "YES|NO", value_enum, default_value_t = Switch::Yes, env = "TRILITH_APPENDONLY")]
+    pub appendonly: Switch,
+    /// When to fsync the AOF. Replies never wait for it; see --appendfsync for the durability of writes.
+    #[arg(
+        long,
+        value_name = "WHEN",
+        value_enum,
+        default_value_t = ArchiveFsync::Everysec,
+        env = "TRILITH_ARCHIVE_FSYNC"
+    )]
+    pub archive_fsync: ArchiveFsync,
+    /// Maximum age and total size of the old files kept after an AOF rewrite, for point-in-time restore. 0 keeps none.
+    #[arg(long, value_name = "TIME,SIZE", default_value = "24h,1gb", value_parser = Retain::parse, env = "TRILITH_ARCHIVE_RETAIN")]
+    pub archive_retain: Retain,
+    /// Rewrite the AOF when it has grown by this percentage since the last rewrite. 0 disables automatic rewrites.
+    #[arg(
+        long,
+        value_name = "PERCENT",
+        default_value_t = 100,
+        env = "TRILITH_AUTO_AOF_REWRITE_PERCENTAGE"
+    )]
+    pub auto_aof_rewrite_percentage: u32,
+    /// Minimum AOF size for an automatic rewrite.
+    #[arg(long, value_name = "SIZE", default_value = "64mb", value_parser = parse_size, env = "TRILITH_AUTO_AOF_REWRITE_MIN_SIZE")]
+    pub auto_aof_rewrite_min_size: u64,
+    /// Write an RDB snapshot after SECONDS if there were at least CHANGES changes since the last one. Accepts several
+    /// pairs, such as "3600 1 300 100". SECONDS alone means any change; "" disables automatic snapshots. "auto" means
+    /// 300 seconds, but a store of over 256 MiB waits up to a day until as many bytes were written as it holds.
+    #[arg(
+        long,
+        value_name = "SECONDS CHANGES",
+        default_value = "auto",
+        value_parser = SavePoints::parse,
+        env = "TRILITH_SAVE"
+    )]
+    pub save: SavePoints,
+}
+
+/// When the AOF is synced to disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum ArchiveFsync {
+    /// After every append, in the background.
+    Always,
+    /// Once per second.
+    Everysec,
+    /// Only before the WAL drops the same writes; otherwise leave it to the operating system.
+    No,
+}
+
+impl ArchiveFsync {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Always => "always",
+            Self::Everysec => "everysec",
+            Self::No => "no",
+        }
+    }
+}
+
+/// A boolean setting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Switch {
+    /// Enabled.
+    #[value(aliases = ["true", "on", "1"], help = None)]
+    Yes,
+    /// Disabled.
+    #[value(aliases = ["false", "off", "0"], help = None)]
+    No,
+}
+
+/// The maximum age and total size of archive files that a rewrite has replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retain {
+    time: Duration,
+    bytes: u64,
+}
+
+impl Retain {
+    fn parse(text: &str) -> Result<Self, String> {
+        const HOW: &str = "expected a duration and a size, such as 24h,1gb, or 0";
+        if text.trim() == "0" {
+            return Ok(Self {
+                time: Duration::ZERO,
+                bytes: 0,
+            });
+        }
+        let (time, size) = text.split_once([',', ' ']).ok_or(HOW)?;
+        Ok(Self {
+            time: Duration::from_secs(parse_time_with_unit(time)?),
+            bytes: parse_size(size)?,
+        })
+    }
+}
+
+impl ArchiveSettings {
+    /// As the engine takes them.
+    pub(in crate::server) fn options(&self) -> ArchiveOptions {
+        ArchiveOptions {
+            aof: self.appendonly == Switch::Yes,
+            fsync: match self.archive_fsync {
+                ArchiveFsync::Always => Fsync::Always,
+                ArchiveFsync::Everysec => Fsync::EverySecond,
+                ArchiveFsync::No => Fsync::No,
+            },
+            rewrite_percent: self.auto_aof_rewrite_percentage,
+            rewrite_least_bytes: self.auto_aof_rewrite_min_size,
+            retain: self.archive_retain.time,
+            retain_bytes: self.archive_retain.bytes,
+            // The store hears of all points once it is open.
+            save_every: self.save.longest(),
+        }
+    }
+
+    /// As CONFIG GET answers them.
+    pub(in crate::server) fn settings(&self) -> Vec<(&'static str, String)> {
+        let switch = match self.appendonly {
+            Switch::Yes => "yes",
+            Switch::No => "no",
+        };
+        let Retain { time, bytes } = self.archive_retain;
+        vec![
+            ("appenddirname", "appendonlydir".to_owned()),
+            ("appendfilename", "appendonly.aof".to_owned()),
+            ("appendonly", switch.to_owned()),
+            ("archive-fsync", self.archive_fsync.name().to_owned()),
+            ("archive-retain", format!("{}s,{bytes}b", time.as_secs())),
+            (
+                "auto-aof-rewrite-min-size",
+                self.auto_aof_rewrite_min_size.to_string(),
+            ),
+            (
+                "auto-aof-rewrite-percentage",
+                self.auto_aof_rewrite_percentage.to_string(),
+            ),
+            ("dbfilename", "dump.rdb".to_owned()),
+        ]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::server::Cli;
+
+    fn archive(words: &[&str]) -> Result<ArchiveSettings, clap::Error> {
+        let words = ["trilith"].iter().chain(words);
+        Ok(Cli::try_parse_from(words)?.serve.archive)
+    }
+
+    #[test]
+    fn both_are_on_and_go_off_by_one_setting_each() {
+        let on = archive(&[]).unwrap().options();
+        assert!(on.aof);
+        assert_eq!(on.save_every, Some(Duration::from_secs(300)));
+        assert_eq!(on.retain, Duration::from_secs(24 * 3600));
+        assert_eq!(on.retain_bytes, 1 << 30);
+        let off = archive(&["--appendonly", "no", "--save", ""]).unwrap();
+        assert!(!off.options().aof);
+        assert_eq!(off.options().save_every, None);
+    }
+
+    #[test]
+    fn times_and_sizes_are_read() {
+        let kept = |text: &str| {
+            let options = archive(&["--archive-retain", text]).ok()?.options();
+            Some((options.retain.as_secs(), options.retain_bytes))
+        };
+        assert_eq!(kept("90m,5mb"), Some((5400, 5 << 20)));
+        assert_eq!(kept("2d 1k"), Some((172_800, 1000)));
+        assert_eq!(kept("86400s,1073741824b"), Some((86_400, 1 << 30)));
+        assert_eq!(kept("0"), Some((0, 0)));
+        for text in ["", "24h", "1gb", "1gb,24h", "1y,1gb"] {
+            assert_eq!(kept(text), None, "{text:?}");
+        }
+    }
+}

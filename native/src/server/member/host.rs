@@ -1,0 +1,193 @@
+//! The native server as a host of the front end.
+
+use std::io;
+use std::path::PathBuf;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use trilith::command::{Command, Reply, Session, Task};
+use trilith::ring::driver::View;
+use trilith_frontend::info::{ClusterInfo, Lines, Process};
+use trilith_frontend::{Backpressure, Host};
+use trilith_session::access::Users;
+use trilith_session::clients::Origin;
+
+use super::Member;
+use crate::bus::Published;
+use crate::resp::Foreign;
+use crate::server::access::{self, Password};
+use crate::server::cluster::{self, ClusterSession, Reached};
+use crate::server::sensible::physical_bytes;
+use crate::server::shared::{Extension, Shared, processor_seconds, resident_bytes};
+use crate::server::{Stats, live, mode, peers, sentinel};
+use crate::stream::Stream;
+use crate::{FileStorage, NativeRuntime};
+
+impl Host for Member {
+    type Storage = FileStorage;
+    type Runtime = NativeRuntime;
+    type Stream = Stream;
+    type Extension = Extension;
+    type ClusterSession = ClusterSession;
+
+    async fn yield_now() {
+        tokio::task::yield_now().await;
+    }
+
+    fn coarse_ms() -> u64 {
+        crate::sys::coarse_wall_ms()
+    }
+
+    async fn off_thread<T: Send + 'static>(
+        work: impl FnOnce() -> Result<T, Reply> + Send + 'static,
+    ) -> Result<T, Reply> {
+        let done = tokio::task::spawn_blocking(work).await;
+        done.unwrap_or_else(|error| Err(Reply::Error(format!("ERR {error}").into())))
+    }
+
+    fn spawn_slow(&self, task: Pin<Box<dyn Task>>) {
+        peers::spawn_slow(self.tokio.clone(), task);
+    }
+
+    fn block_on<T>(future: impl Future<Output = T>) -> Option<T> {
+        Some(crate::block_on(future))
+    }
+
+    fn cluster_session(shared: &Shared, origin: &Origin) -> ClusterSession {
+        ClusterSession::new(shared.extension.reached(origin))
+    }
+
+    async fn answer_cluster(
+        &self,
+        session: Session,
+        words: &[Bytes],
+        state: &mut ClusterSession,
+    ) -> Reply {
+        cluster::answer(session, words, state, self).await
+    }
+
+    async fn answer_sentinel(
+        &self,
+        session: Session,
+        words: &[Bytes],
+        state: &ClusterSession,
+        shared: &Shared,
+    ) -> Reply {
+        sentinel::answer(session, words, &state.reached, shared, self).await
+    }
+
+    fn answer_peer(&self, request: &[u8], shared: &Shared) -> Reply {
+        postcard::from_bytes(request).map_or(Reply::Null, |request: sentinel::Request| {
+            request.answer(shared, self)
+        })
+    }
+
+    #[inline]
+    fn redirect(
+        &self,
+        command: &Command,
+        state: &ClusterSession,
+        view: &mut Option<Arc<View>>,
+    ) -> Option<Reply> {
+        cluster::redirect(command, state, self, view)
+    }
+
+    fn force_redirect(
+        &self,
+        command: &Command,
+        state: &ClusterSession,
+        view: &mut Option<Arc<View>>,
+    ) -> Option<Reply> {
+        let mut state = ClusterSession::new(state.reached.clone());
+        state.knows_map = true;
+        cluster::redirect(command, &state, self, view)
+    }
+
+    async fn lapse(state: &mut ClusterSession) {
+        state.lapse().await;
+    }
+
+    fn relay(&self, published: &Published) -> Backpressure {
+        let backlog = self.bus.publish(published);
+        if backlog.is_empty() {
+            None
+        } else {
+            Some(Box::pin(backlog.wait()))
+        }
+    }
+
+    fn fixed_settings(&self, shared: &Shared) -> Lines {
+        shared.extension.config.settings(self.mode())
+    }
+
+    fn apply_settings(shared: &Shared) {
+        live::apply(&shared.live);
+    }
+
+    fn record_password(shared: &Shared, password: &[u8]) {
+        *shared.extension.rewrites.password.lock() = Some(Password::of_bytes(password));
+    }
+
+    fn rewrite_config(&self, shared: &Shared) -> Option<Reply> {
+        let path = shared.extension.config.config.as_deref()?;
+        let is_alone = (self.view().map.as_ref()).is_none_or(|map| map.members.len() == 1);
+        Some(live::rewrite(shared, path, is_alone).unwrap_or_else(|error| error))
+    }
+
+    fn read_acl_file(shared: &Shared) -> Option<Result<Users, String>> {
+        shared
+            .extension
+            .config
+            .access
+            .aclfile
+            .as_deref()
+            .map(access::read_users)
+    }
+
+    fn write_acl_file(shared: &Shared, users: &Users) -> Option<io::Result<()>> {
+        let path = shared.extension.config.access.aclfile.as_deref()?;
+        Some(access::write_users(path, users).inspect_err(|error| {
+            tracing::warn!(path = %path.display(), %error, "cannot write the ACL file");
+        }))
+    }
+
+    fn process(shared: &Shared) -> Process {
+        let config = &shared.extension.config;
+        let shown = |path: Option<PathBuf>| path.unwrap_or_default().display().to_string();
+        Process {
+            os: format!("{} {}", std::env::consts::OS, std::env::consts::ARCH),
+            id: std::process::id(),
+            port: shared.extension.port,
+            event_loop: "tokio",
+            is_threaded: config.thread_count() > 1,
+            executable: shown(std::env::current_exe().ok()),
+            config_file: shown(config.config.clone()),
+            allocator: "mimalloc",
+            resident_bytes: resident_bytes().unwrap_or(0),
+            system_bytes: physical_bytes().unwrap_or(0),
+            cpu_seconds: processor_seconds(),
+        }
+    }
+
+    fn cluster_info(&self) -> ClusterInfo {
+        let figures = self.figures();
+        ClusterInfo {
+            replication: figures.replication(),
+            cluster: figures.cluster(),
+            metrics: figures.metrics(),
+        }
+    }
+
+    async fn complete_stats(&self, stats: &mut Stats) {
+        self.add_stats(stats).await;
+    }
+
+    fn report_foreign(shared: &Shared, origin: &Origin, spoke: Foreign) {
+        shared.extension.foreign.note(origin, spoke);
+    }
+
+    fn report_crossslot() {
+        mode::explain_crossslot();
+    }
+}

@@ -1,0 +1,106 @@
+//! A Redis server for JavaScript: one standalone node behind the front end of the native server.
+//!
+//! Only bytes cross the boundary. The package's TypeScript connects them to TCP sockets, other tabs and its own client.
+#![expect(
+    clippy::arc_with_non_send_sync,
+    reason = "the engine's interfaces take `Arc`"
+)]
+
+mod allocator;
+mod host;
+mod open;
+mod pipe;
+mod runtime;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use js_sys::Promise;
+use trilith_frontend::{Connection, Shared};
+use trilith_session::clients::Origin;
+use wasm_bindgen::prelude::*;
+use wasm_bindgen_futures::{future_to_promise, spawn_local};
+
+use crate::error::to_js;
+use crate::host::KeepAlive;
+use crate::options::StoreOptions;
+use host::WebHost;
+use pipe::{Pipe, PipeEvents};
+
+/// A running server.
+#[wasm_bindgen]
+pub struct Server {
+    host: WebHost,
+    shared: Arc<Shared<WebHost>>,
+}
+
+#[wasm_bindgen]
+impl Server {
+    /// Opens a server's store, or creates one. `name` is what CONFIG GET reports as `dir`.
+    pub async fn open(name: String, options: StoreOptions) -> Result<Server, JsValue> {
+        let _opening = KeepAlive::new();
+        let (host, shared) = open::open(name, &options)
+            .await
+            .map_err(|error| to_js(&error))?;
+        spawn_local(Arc::clone(&shared).maintain(host.clone()));
+        Ok(Self { host, shared })
+    }
+
+    /// Sets the port that INFO and CONFIG GET report.
+    #[wasm_bindgen(js_name = setPort)]
+    pub fn set_port(&self, port: u16) {
+        self.shared.extension.port.set(port);
+    }
+
+    /// Serves a new connection. Without the socket addresses of its two ends it is in-process, and uses RESP3.
+    pub fn connect(
+        &self,
+        events: PipeEvents,
+        from: Option<String>,
+        to: Option<String>,
+    ) -> Result<Pipe, JsError> {
+        let origin = match from.zip(to) {
+            Some((from, to)) => Origin::Network {
+                from: from.parse::<SocketAddr>()?,
+                to: to.parse()?,
+            },
+            None => Origin::Local("in-process".into()),
+        };
+        let (pipe, stream) = pipe::pair(events);
+        if let Err(error) = self.shared.admit(&origin) {
+            spawn_local(async move { stream.send(error.as_bytes()) });
+            return Ok(pipe);
+        }
+        let registration = self.shared.register(origin, -1);
+        let entry = Arc::clone(&registration.entry);
+        let mut connection =
+            Connection::new(stream, entry, self.host.clone(), Arc::clone(&self.shared));
+        if registration.entry.origin.ip().is_none() {
+            connection.use_resp3();
+        }
+        spawn_local(async move {
+            let _disconnected = connection.run().await;
+            drop(registration);
+        });
+        Ok(pipe)
+    }
+
+    /// Waits for `stop` or SHUTDOWN. Then lets connections finish their commands, and closes the store.
+    #[wasm_bindgen(unchecked_return_type = "Promise<void>")]
+    pub fn run(&self) -> Promise {
+        let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
+        future_to_promise(async move {
+            shared.asked_to_leave().await;
+            let _closing = KeepAlive::new();
+            shared.stop();
+            shared.drain(&host).await;
+            host.close().await.map_err(|error| to_js(&error))?;
+            Ok(JsValue::UNDEFINED)
+        })
+    }
+
+    /// Makes `run` close the server.
+    pub fn stop(&self) {
+        self.shared.leave();
+    }
+}

@@ -1,0 +1,103 @@
+//! Opens a node, and checks that it can serve without other nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Opened, Start};
+use trilith::ring::{META, Mode, Quorum};
+use trilith::{Error, ErrorKind, Result, Runtime as _};
+use trilith_frontend::Shared;
+use trilith_frontend::access::take_users;
+use trilith_frontend::archive::SavePoints;
+use trilith_frontend::live::{Live, OutputLimits, Setting};
+use trilith_session::access::{UsersStatus, rules_of_default};
+use wasm_bindgen::JsValue;
+
+use super::host::{Extension, WebHost};
+use super::runtime::ServerRuntime;
+use crate::options::{options_of, storage_of};
+
+/// The node's address in its map. The native server replaces it with its own.
+const ADDRESS: &str = "127.0.0.1:6379";
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+/// Polls are counted instead of time, so that a suspended tab does not time out.
+const MAX_POLLS: u32 = 10_000;
+
+pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
+    trilith_lua::set_clock(|| ServerRuntime.monotonic());
+    // The native server's default, which applies if nodes join it later.
+    let quorum =
+        Quorum::new(3, 2, 2).map_err(|error| failure(ErrorKind::Invalid, &error.to_string()))?;
+    let options = DriverOptions {
+        store: options_of(given)?,
+        mode: Mode::Standalone,
+        ..DriverOptions::new(ADDRESS, Start::Found { quorum })
+    };
+    let store = Opened::open(storage_of(given)?, ServerRuntime, options.store.clone()).await?;
+    if store.mode() == Some(Mode::Cluster) {
+        store.close().await?;
+        return Err(failure(
+            ErrorKind::Invalid,
+            "its data is in cluster mode, which only the native server can open",
+        ));
+    }
+    let shared = Arc::new(new_shared(name, &options.store));
+    let host = WebHost(Driver::start(store, Arc::new(NoPeers), options).await?);
+    host.catch_up().await;
+    if let Err(error) = await_map(&host).await {
+        let _closed = host.close().await;
+        return Err(error);
+    }
+    shared.attach(&host);
+    take_users(&host, &shared, UsersStatus::Current);
+    Ok((host, shared))
+}
+
+fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
+    let value = |setting| match setting {
+        Setting::MaxMemory => options.memory_bytes as i64,
+        _ => setting.default_value(),
+    };
+    let live = Live::new(value, SavePoints::default(), OutputLimits::standard());
+    let extension = Extension {
+        name,
+        sync: options.sync,
+        port: 0.into(),
+    };
+    Shared::new(
+        Box::new(ServerRuntime),
+        live,
+        rules_of_default(b""),
+        extension,
+    )
+}
+
+/// Waits for the newest map, which has the users and function libraries.
+async fn await_map(host: &WebHost) -> Result<()> {
+    for _ in 0..MAX_POLLS {
+        if let Some(error) = host.failure() {
+            return Err(error);
+        }
+        match &host.view().map {
+            Some(map) if map.members.len() > 1 => {
+                return Err(failure(
+                    ErrorKind::Invalid,
+                    "its data belongs to a cluster of several nodes, which only the native server can join",
+                ));
+            }
+            Some(_) if host.leads(META) && host.confirm_map().await => return Ok(()),
+            _ => ServerRuntime.sleep(POLL_INTERVAL).await,
+        }
+    }
+    let timed_out = || {
+        failure(
+            ErrorKind::Failed,
+            "timed out loading its users; if it is a member of a cluster, use the native server",
+        )
+    };
+    Err(host.trouble().unwrap_or_else(timed_out))
+}
+
+fn failure(kind: ErrorKind, detail: &str) -> Error {
+    Error::new(kind, "starting the server", detail)
+}
