@@ -9,13 +9,15 @@
 //! | `vm` | a thread's VM, and one run on it |
 //! | `interpreter`, `stack` | Lua's C API: all unsafe code |
 //! | `arguments` | how native functions read theirs |
-//! | `limits`, `buffer` | when a run has to stop, and strings that are built within its limits |
+//! | `limits`, `clock`, `buffer` | when a run has to stop, and strings that are built within its limits |
 //! | `redis`, `convert` | the `redis` table, and replies as Lua values |
 //! | `stdlib` | what is changed in Lua's own library, and the read-only globals |
 //! | `libs` | `cjson`, `cmsgpack`, `struct` and `bit` |
+//! | `wasm` | how Lua is compiled for WebAssembly |
 
 mod arguments;
 mod buffer;
+mod clock;
 mod convert;
 mod interpreter;
 mod library;
@@ -33,6 +35,8 @@ mod vm;
 use bytes::Bytes;
 use trilith_redis::command::Reply;
 
+#[cfg(target_os = "unknown")]
+pub use clock::set_clock;
 pub use library::{Function, Library};
 pub use limits::{Limits, Stopped};
 pub use program::{Program, sha1_hex};

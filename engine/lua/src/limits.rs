@@ -5,8 +5,9 @@
 
 use std::cell::Cell;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use super::clock::{self, thread_time};
 use super::interpreter::Shared;
 
 /// The work between two looks at the clock, in bytes handled or steps taken.
@@ -17,6 +18,9 @@ const HOOK_INSTRUCTIONS_MAX: u64 = 1000;
 /// A block of this size stops the run under any limit. Lua raises an error when a table's hash part would outgrow
 /// 2^26 nodes, even in a native function; a table gets that far only after it has taken such a block.
 const BLOCK_BYTES_MAX: usize = 1 << 31;
+
+/// Caps the memory limit where addresses have 32 bits: a stopped run may still double a block, which has to fit.
+const MAX_RUN_BYTES: usize = usize::MAX / 8;
 
 /// Processor time does not pass while a run waits, for the disk or for a processor. So that one that mostly waits ends
 /// too, it is stopped after this multiple of its processor time, but not before [`ELAPSED_TIME_MIN`].
@@ -68,17 +72,6 @@ pub enum Stopped {
     Memory,
 }
 
-/// The processor time that this thread has used, where the system reports it.
-pub(super) fn thread_time() -> Option<Duration> {
-    #[cfg(unix)]
-    {
-        let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-        time.try_into().ok()
-    }
-    #[cfg(not(unix))]
-    None
-}
-
 /// What a VM uses, and what the current run may use.
 #[derive(Default)]
 pub(super) struct Budget {
@@ -89,11 +82,11 @@ pub(super) struct Budget {
     /// The size of the largest string or table that the VM has ever asked for.
     largest_block: Cell<usize>,
     bytes_max: Cell<Option<usize>>,
-    deadline: Cell<Option<Instant>>,
+    deadline: Cell<Option<Duration>>,
     /// The reading of the thread's processor clock at which the run has to stop.
     processor_deadline: Cell<Option<Duration>>,
     /// The earliest moment at which a deadline can have passed. Reading the processor clock takes a system call.
-    next_reading: Cell<Option<Instant>>,
+    next_reading: Cell<Option<Duration>>,
     /// How late the run may notice that it has to stop.
     tolerance_ns: Cell<u64>,
     work: Cell<usize>,
@@ -102,12 +95,14 @@ pub(super) struct Budget {
 
 impl Budget {
     pub(super) fn begin(&self, limits: &Limits<'_>) {
-        self.bytes_max
-            .set(self.used_bytes().checked_add(limits.memory_bytes));
+        self.bytes_max.set(
+            self.used_bytes()
+                .checked_add(limits.memory_bytes.min(MAX_RUN_BYTES)),
+        );
         let time = limits
             .time
             .min(limits.processor_time.unwrap_or(Duration::MAX));
-        let now = Instant::now();
+        let now = clock::now();
         self.deadline.set(now.checked_add(limits.time));
         self.processor_deadline.set(
             limits
@@ -154,7 +149,7 @@ impl Budget {
     }
 
     fn is_out_of_time(&self) -> bool {
-        let now = Instant::now();
+        let now = clock::now();
         if self.next_reading.get().is_none_or(|next| now < next) {
             return false;
         }

@@ -158,10 +158,9 @@ fn log(stack: &Stack<'_>) -> Result<i32, Exit> {
         Some(_) => return Err(raise(stack, "Invalid log level.")),
     };
     let parts: Vec<_> = (2..=stack.top()).filter_map(|at| stack.bytes(at)).collect();
-    stack
-        .shared
-        .budget
-        .afford(parts.iter().map(|part| part.len() + 1).sum())?;
+    let lengths = parts.iter().map(|part| part.len() + 1);
+    let bytes = lengths.fold(0, usize::saturating_add);
+    stack.shared.budget.afford(bytes)?;
     stack.shared.check()?;
     stack
         .shared

@@ -218,12 +218,13 @@ fn unpack(stack: &Stack<'_>) -> Result<i32, Exit> {
 }
 
 fn size(stack: &Stack<'_>) -> Result<i32, Exit> {
-    let (format, mut total) = (stack.string_argument(1)?, 0usize);
+    let (format, mut total) = (stack.string_argument(1)?, 0u64);
     for_each_field(stack, format, |field| match (field.kind, field.size) {
         (Kind::Terminated, _) => Err(stack.bad_argument(1, "option 's' has no fixed size")),
         (Kind::Characters, 0) => Err(stack.bad_argument(1, "option 'c0' has no fixed size")),
         (_, size) => {
-            total = total.saturating_add(field.gap(total) + size);
+            // The gap depends only on the low bits.
+            total = total.saturating_add((field.gap(total as usize) + size) as u64);
             Ok(())
         }
     })?;

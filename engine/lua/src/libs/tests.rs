@@ -1,6 +1,6 @@
 //! Each test is a Lua chunk. Those about results and errors pass in Redis 7.0 too.
 
-use crate::tests::eval;
+use crate::tests::{eval, with_stack};
 
 const PRELUDE: &str = "
     local function same(found, expected) assert(found == expected, tostring(found)) end
@@ -11,11 +11,9 @@ const PRELUDE: &str = "
 
 /// Runs a chunk with as much stack as the server's threads have.
 fn run(chunk: &'static str) {
-    let thread = std::thread::Builder::new().stack_size(crate::STACK_BYTES);
-    let thread = thread.spawn(move || {
+    with_stack(crate::STACK_BYTES, move || {
         assert_eq!(eval(&format!("{PRELUDE} {chunk} return 1")), ":1");
     });
-    thread.unwrap().join().unwrap();
 }
 
 #[test]

@@ -117,6 +117,7 @@ fn a_library_runs_on_any_thread() {
         assert!(call(1).ends_with("variable 'ARGV' script: two, on @user_function:3."));
     };
     check();
+    #[cfg(not(target_arch = "wasm32"))]
     std::thread::scope(|scope| scope.spawn(check).join().unwrap());
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 fn thread_time() -> Duration {
-    crate::limits::thread_time().unwrap_or_default()
+    crate::clock::thread_time().unwrap_or_default()
 }
 
 fn assert_stopped(scripts: &str, limits: &Limits<'_>, reason: Stopped) {
@@ -139,12 +139,7 @@ fn deep_recursion_is_an_error_on_a_small_stack() {
         return select(2, loadstring(('('):rep(1e5))) => too many syntax levels
         return #('a'):rep(2e5):match(('a?'):rep(2e5)) => :200000
         local t = {} t[1] = t return t => *1 -ERR reached lua stack limit";
-    let thread = std::thread::Builder::new().stack_size(1 << 20);
-    thread
-        .spawn(|| assert_replies(cases))
-        .unwrap()
-        .join()
-        .unwrap();
+    with_stack(1 << 20, || assert_replies(cases));
 }
 
 #[test]

@@ -81,7 +81,7 @@ fn memory_outside_the_vm_counts_against_the_limit() {
         cjson.decode('"\\n' .. s:rep(2) .. '"')
         cmsgpack.pack(t)
         cmsgpack.pack(s, s, s, s)
-        cmsgpack.unpack('\221\0\1\0\0' .. ('\144'):rep(2^16))
+        cmsgpack.unpack('\221\0\1\0\0' .. ('\145\1'):rep(2^16))
         struct.pack(('s'):rep(100), unpack(t))
         struct.pack('ssss', s, s, s, s)
         s:rep(4)

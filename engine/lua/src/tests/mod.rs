@@ -4,6 +4,7 @@ mod api;
 mod heap;
 mod limits;
 mod memory;
+mod portability;
 mod stdlib;
 
 use std::sync::Arc;
@@ -82,6 +83,15 @@ fn run(body: &str, limits: &Limits<'_>) -> Result<Reply, Stopped> {
         ),
         Err(reply) => Ok(reply),
     }
+}
+
+/// Runs `test` on a thread with a stack of this size. WebAssembly has no threads, and a stack of 1 MiB.
+pub(super) fn with_stack(bytes: usize, test: impl FnOnce() + Send + 'static) {
+    if cfg!(target_arch = "wasm32") {
+        return test();
+    }
+    let thread = std::thread::Builder::new().stack_size(bytes);
+    thread.spawn(test).unwrap().join().unwrap();
 }
 
 /// A reply on the wire, with blanks for line ends.
