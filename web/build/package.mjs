@@ -16,6 +16,7 @@ const replaced = (text, found, by) => {
 const instanceOf = async (folder, name) => {
   let text = await readFile(new URL(`${folder}/${name}.js`, dist), 'utf8');
   if (/^import /m.test(text)) throw new Error('unexpected wasm-bindgen output: the glue code has an import');
+  if (text.includes('WebAssembly.Tag')) throw new Error('unexpected wasm-bindgen output: the glue code is for panics that unwind');
   const exported = [...text.matchAll(/^export (?:class|function) (\w+)/gm)].map(([, found]) => found);
   text = text.replace(/^export (class|function) /gm, '$1 ');
   text = replaced(text, 'export { initSync, __wbg_init as default };', '');

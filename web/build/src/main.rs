@@ -19,6 +19,7 @@ use wasm_bindgen_cli_support::Bindgen;
 type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// What wasm-opt is told. The features are those that rustc's wasm32 has by default, and every browser of ours.
+/// It reads from a module with Lua that it also uses exceptions.
 const WASM_OPT: [&str; 10] = [
     "-Oz",
     // Instances of one generic function then lie side by side, and compress better.
@@ -49,7 +50,7 @@ fn main() -> Result<()> {
     let compiled = compile(&args, web)?;
     fs::create_dir_all(&args.out)?;
     Bindgen::new()
-        .input_path(&compiled)
+        .input_module(&args.name, load(&compiled)?)
         .out_name(&args.name)
         .web(true)?
         .typescript(true)
@@ -119,6 +120,26 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
         .next_back()
         .ok_or("cargo reported no .wasm artifact")?;
     Ok(PathBuf::from(last))
+}
+
+/// Reads the compiled module for wasm-bindgen.
+///
+/// Lua's errors are WebAssembly exceptions, from which wasm-bindgen would conclude that panics unwind. It would then wrap
+/// every call, and replace the package's errors after a panic with its own. Without the export removed here, it does not.
+fn load(compiled: &Path) -> Result<walrus::Module> {
+    let mut module = walrus::ModuleConfig::new()
+        .strict_validate(false)
+        .parse_file(compiled)?;
+    if module.tags.iter().next().is_some() {
+        let mut exports = module.exports.iter();
+        let flag = exports.find(|export| export.name == "__instance_terminated");
+        let flag = flag
+            .ok_or("the module does not export __instance_terminated")?
+            .id();
+        drop(exports);
+        module.exports.delete(flag);
+    }
+    Ok(module)
 }
 
 fn optimise(module: &Path, web: &Path) -> Result<()> {
