@@ -61,7 +61,7 @@ export const packing_rebuilds_quick_and_outdated_stages_only = () =>
 export const the_root_packs_the_same_code_and_shows_progress_when_redirected = () =>
   withCopy(TOOLS, async ({ at, sh }) => {
     const filesOf = async (name) => Object.values(JSON.parse(await readFile(at(name), 'utf8')))[0].files.map((file) => file.path).filter((file) => !file.endsWith('README.md'));
-    assert.match(await sh('.', 'npm pack --json >root.json 2>/dev/null'), /compiling module 2 of 2/);
+    assert.match(await sh('.', 'npm pack --json >root.json 2>/dev/null'), /compiling module 3 of 3/);
     await sh('web', 'npm pack --json >../web.json');
     const files = await filesOf('root.json');
     assert.ok(files.includes('dist/wasm/trilith_bg.wasm'));

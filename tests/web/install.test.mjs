@@ -46,7 +46,7 @@ const installAndCheck = async (t, name, source) => {
   return shown;
 };
 
-const assertProgress = (shown) => assert.match(shown, /compiling module 1 of 2[^]*Compiling trilith-web [^]*the package is built/);
+const assertProgress = (shown) => assert.match(shown, /compiling module 1 of 3[^]*Compiling trilith-web [^]*the package is built/);
 
 describe('from source', { concurrency: 2 }, () => {
   test('the package from a git URL stores and reads a key', async (t) => {

@@ -46,7 +46,7 @@ const typesOf = async (folder, name) => {
   await writeFile(new URL(`${folder}/types.d.ts`, dist), `/// <reference lib="esnext.disposable" />\n${text.slice(0, end)}`);
 };
 
-for (const folder of ['wasm', 'wasm-ring']) {
+for (const folder of ['wasm', 'wasm-ring', 'wasm-redis']) {
   await instanceOf(folder, 'trilith');
   await typesOf(folder, 'trilith');
 }

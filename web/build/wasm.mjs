@@ -1,4 +1,4 @@
-// The build's first stage: compiles the package's two modules, the store and the one with rings.
+// The build's first stage: compiles the package's modules: the store, the ring and the Redis server.
 import { mkdir, rm, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { log, run, WEB } from './progress.mjs';
@@ -7,6 +7,7 @@ import { filesIn, stampOf } from './stamp.mjs';
 const MODULES = [
   { directory: 'dist/wasm', flags: [] },
   { directory: 'dist/wasm-ring', flags: ['--features', 'ring'] },
+  { directory: 'dist/wasm-redis', flags: ['--features', 'redis'] },
 ];
 const BUILDER = ['run', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--'];
 /** Tells the demo's build that the modules are not optimised. */
@@ -16,7 +17,7 @@ const QUICK_MARKER = path.join(WEB, 'dist/quick');
 export const moduleFiles = () =>
   filesIn(...MODULES.flatMap(({ directory }) => ['trilith_bg.wasm', 'trilith.js', 'trilith.d.ts'].map((name) => `${directory}/${name}`)));
 
-/** Current only if the modules are optimised. The lock file of npm pins wasm-opt. */
+/** Current only if the modules are optimised. The lock file of npm pins wasm-opt and Clang. */
 export const wasmStamp = stampOf('wasm', {
   inputs: () => [
     ...filesIn('../Cargo.toml', '../Cargo.lock', '../rust-toolchain.toml', 'Cargo.toml', 'src', 'package-lock.json'),
