@@ -16,6 +16,7 @@ const replaced = (text, found, by) => {
 const instanceOf = async (folder, name) => {
   let text = await readFile(new URL(`${folder}/${name}.js`, dist), 'utf8');
   if (/^import /m.test(text)) throw new Error('unexpected wasm-bindgen output: the glue code has an import');
+  if (text.includes('WebAssembly.Tag')) throw new Error('unexpected wasm-bindgen output: the glue code is for panics that unwind');
   const exported = [...text.matchAll(/^export (?:class|function) (\w+)/gm)].map(([, found]) => found);
   text = text.replace(/^export (class|function) /gm, '$1 ');
   text = replaced(text, 'export { initSync, __wbg_init as default };', '');
@@ -45,7 +46,7 @@ const typesOf = async (folder, name) => {
   await writeFile(new URL(`${folder}/types.d.ts`, dist), `/// <reference lib="esnext.disposable" />\n${text.slice(0, end)}`);
 };
 
-for (const folder of ['wasm', 'wasm-ring']) {
+for (const folder of ['wasm', 'wasm-ring', 'wasm-redis']) {
   await instanceOf(folder, 'trilith');
   await typesOf(folder, 'trilith');
 }
