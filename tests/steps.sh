@@ -18,9 +18,9 @@
 FULL=(
   "build/server       cargo  3600 -                       -                          build_server"
   "build/unit         cargo  3600 -                       -                          build unit test --no-run --workspace --lib --bins"
-  "build/wasm         cargo  3600 wasm32-wasip1           -                          build_wasm --lib"
+  "build/wasm         cargo  3600 wasm32-wasip1           install/npm                build_wasm --lib"
   "doc-tests          cargo  3600 -                       -                          cargo test --workspace --doc"
-  "wasm32             cargo  3600 wasm32-unknown-unknown  -                          lint_wasm32"
+  "wasm32             cargo  3600 wasm32-unknown-unknown  install/npm                lint_wasm32"
   "windows            cargo  3600 x86_64-pc-windows-gnu   -                          check_embedded --target x86_64-pc-windows-gnu"
   "embedded           cargo  3600 -                       -                          check_embedded --all-targets"
   "docs               cargo  3600 -                       -                          env RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps"
@@ -44,6 +44,7 @@ FULL=(
   "processes/suites   timed  2400 redis,+oracles,+prometheus,+openssl build/server               suites_except sim cluster_security"
   "redis-suite        timed   900 -                       build/server               tests/redis-suite/run target/debug/trilith"
   "redis-follower     timed   900 -                       build/server               tests/redis-suite/run --follower target/debug/trilith unit/{pubsub,pubsubshard,multi,keyspace,expire,scripting,functions,scan,type/list,type/stream-cgroups}"
+  "redis-npm          timed  1200 -                       build/model                tests/redis-suite/run --npm web"
   "real-input         timed  1200 -                       build/server               tests/real-input target/debug/trilith"
   "examples           timed  1200 -                       build/server               examples"
   "web/node           timed   900 -                       build/package              web_node"
@@ -91,7 +92,7 @@ LONG=(
   "web-install        alone  3600 node,wasm32-unknown-unknown -                      web_install"
   "www/size           alone   900 -                       build/demo                 node www/build/budget.mjs"
   "wasm-pack          alone  1800 -                       build/model                tests/web/wasm-pack"
-  "wasm-models        alone  3600 node,wasm32-wasip1      build/server               build_wasm --test store; wasm"
+  "wasm-models        alone  3600 node,wasm32-wasip1      build/server,install/npm   build_wasm --test store; wasm"
   "soaks              alone 14400 -                       -                          cargo test --release --workspace -- --ignored --skip make_the_fixture"
 )
 
@@ -135,7 +136,7 @@ build_server() {
 
 # The engine's tests that these cargo options select, for 32 bits and no threads.
 build_wasm() {
-  build wasm test --no-run $(engine_packages) --target wasm32-wasip1 "$@"
+  build wasm test --no-run $(engine_packages) -p trilith-lua --target wasm32-wasip1 "$@"
   cargo build $(engine_packages) --target wasm32-wasip1 --example trace_hash
 }
 
@@ -237,7 +238,7 @@ examples() {
 
 web_node() {
   cd tests/web
-  node --test --test-reporter=tap package.test.mjs ring.test.mjs keyv.test.mjs
+  node --test --test-reporter=tap package.test.mjs ring.test.mjs keyv.test.mjs redis/in-process.test.mjs
 }
 
 # abstract-level's own suite. It reports thousands of assertions, which are not counted as tests.
@@ -292,7 +293,7 @@ format() {
 }
 
 lint_wasm32() {
-  cargo clippy $(engine_packages) -p trilith-web -p trilith-web-model --features trilith-web/ring \
+  cargo clippy $(engine_packages) -p trilith-web -p trilith-web-model --features trilith-web/ring,trilith-web/redis \
     --target wasm32-unknown-unknown -- -D warnings
 }
 
@@ -331,7 +332,9 @@ notices() {
     grep -q "$wanted" "$LOGS/notices-server.txt" || { echo "the notices lack $wanted" && return 1; }
   done
   packaging/notices npm >"$LOGS/notices-npm.txt"
-  grep -q '^wasm-bindgen v' "$LOGS/notices-npm.txt"
+  for wanted in '^wasm-bindgen v' 'Copyright.*Lua.org' musl; do
+    grep -q "$wanted" "$LOGS/notices-npm.txt" || { echo "the package's notices lack $wanted" && return 1; }
+  done
 }
 
 # The types come in part from the package's build.
@@ -345,7 +348,7 @@ test_lints() {
   [ -x target/ruff/bin/ruff ] || python3 -m pip install --quiet --target target/ruff ruff==0.17.8
   target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/{libraries,queues,queues/run} tests/follow-timing tests/redis-suite/run \
     tests/sizes/{rig.py,cache,keys,values}
-  web/node_modules/.bin/oxlint --deny-warnings tests/clients/{libraries,queues}
+  web/node_modules/.bin/oxlint --deny-warnings tests/clients/{libraries,queues} tests/web/redis web/examples
 }
 
 # The console in the native crate is what www builds.

@@ -11,6 +11,7 @@ const READMES = [
   '../../README.md',
   '../../web/README.md',
   '../../docs/embedding-javascript.md',
+  '../../docs/redis-in-javascript.md',
   '../fixtures/0.1.0/programs/web/README.md',
 ];
 
@@ -40,7 +41,7 @@ const printedBy = (code) => {
   });
 };
 
-const PACKAGES = ['abstract-level@3.1.1', 'keyv@6.1.0'];
+const PACKAGES = ['abstract-level@3.1.1', 'keyv@6.1.0', 'ioredis@6.0.0'];
 /** These are made for Node or a bundler. */
 const NEEDS_NODE = /from '(?!trilith)|trilith\/level/;
 

@@ -12,6 +12,7 @@ import * as lockTests from './locks.mjs';
 import * as nodeTests from './node.mjs';
 import * as portTests from './ports.mjs';
 import * as readmeTests from './readme.mjs';
+import * as packedRedisTests from './redis/packed.mjs';
 import * as releasedTests from './released.mjs';
 import { Skipped } from './skip.mjs';
 import * as tabsTests from './tabs.mjs';
@@ -55,6 +56,7 @@ const run = async (name, test) => {
 for (const [name, test] of Object.entries({ ...nodeTests, ...diskTests, ...lockTests })) await run(`node: ${name}`, test);
 for (const [name, test] of Object.entries(releasedTests)) await run(`released: ${name}`, test);
 for (const [name, test] of Object.entries({ ...readmeTests, ...appTests })) await run(`apps: ${name}`, test);
+for (const [name, test] of Object.entries(packedRedisTests)) await run(`redis: ${name}`, test);
 for (const [name, test] of Object.entries(typeTests)) await run(`types: ${name}`, test);
 for (const [name, test] of Object.entries(buildTests)) await run(`build: ${name}`, test);
 // Their installation takes long.

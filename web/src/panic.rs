@@ -30,7 +30,7 @@ pub(crate) fn install() {
     }));
 }
 
-#[cfg(feature = "store")]
+#[cfg(feature = "storage")]
 pub(crate) fn is_poisoned() -> bool {
     POISONED.get()
 }

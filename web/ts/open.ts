@@ -8,20 +8,19 @@ import type { Backend } from './engine/calls.js';
 import { Engine } from './engine/engine.js';
 import { moduleOf } from './engine/instance.js';
 import { ownSession } from './engine/session.js';
+import { settingsOf, storeOptionsOf } from './engine/settings.js';
 import type { Platform } from './platform/platform.js';
 import { inWorker } from './remote/in-worker.js';
 import { unlessAborted } from './store/abort.js';
-import { checkChoice, checkProperties } from './store/arguments.js';
 import { codecOf, Text } from './store/codec.js';
 import { TrilithError } from './store/errors.js';
 import { Gathered } from './store/gather.js';
-import { OPEN_OPTIONS, type EngineSettings, type OpenOptions } from './store/options.js';
+import type { EngineSettings, OpenOptions } from './store/options.js';
 import type { KeyForm } from './store/reader.js';
 import { Store, type Place } from './store/store.js';
 import { Watches } from './store/watch.js';
 import { canShare, TabsBackend } from './tabs/tabs.js';
 
-const OPEN_TIMEOUT_MS = 10_000;
 const CLOSE_TIMEOUT_MS = 30_000;
 /** The browser takes its time to let go of what a dead worker held. Who owns a shared store knows that nobody else is left;
  *  others are told soon that it is taken. */
@@ -66,42 +65,12 @@ export interface Destroy {
   <V = unknown, F extends KeyForm = 'string'>(name: string, options?: OpenOptions<V, F>): Promise<void>;
 }
 
-const settingsOf = (platform: Platform, name: string, options: AnyOptions): EngineSettings => {
-  if (typeof name !== 'string' || name === '') throw new TrilithError('invalid', 'the store name must be a non-empty string');
-  checkProperties(options, OPEN_OPTIONS, 'options');
-  const storage = options.storage ?? platform.defaultStorage();
-  if (!platform.storages.includes(storage)) {
-    const those = platform.storages.map((one) => JSON.stringify(one)).join(', ');
-    throw new TrilithError('invalid', `storage ${JSON.stringify(storage)} is not available here (available: ${those})`);
-  }
-  const { durability = 'everysec', wasm, memoryBytes, memtableBytes, largeValueBytes } = options;
-  checkChoice('durability', durability, ['always', 'everysec', 'no']);
-  checkChoice('keys', options.keys, ['string', 'bytes']);
-  checkChoice('shared', options.shared, [true, false]);
-  if (typeof options.worker !== 'function') checkChoice('worker', options.worker, [true, false]);
-  const shared = storage !== 'memory' && storage !== 'files' && (options.shared ?? true);
-  const openTimeoutMs = options.openTimeoutMs ?? OPEN_TIMEOUT_MS;
-  return { name, storage, durability, shared, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
-};
-
-const defined = <T extends object>(options: T): { [P in keyof T]?: Exclude<T[P], undefined> } =>
-  Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
-
 /** The engine of a store, in this realm. */
 export const openEngine = async (platform: Platform, settings: EngineSettings): Promise<Engine> => {
-  const { name, storage, durability, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs } = settings;
-  const storageOf = () => {
-    if (storage === 'memory') return 'memory' as const;
-    return storage === 'indexeddb' ? { indexedDB: name } : { files: platform.files(settings) };
-  };
+  const { storage } = settings;
   return Engine.open({
     module: await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address)),
-    storeOptions: () => ({
-      storage: storageOf(),
-      sync: durability,
-      openTimeoutMs,
-      ...defined({ memoryBytes, memtableBytes, largeValueBytes }),
-    }),
+    storeOptions: () => storeOptionsOf(platform, settings),
     isKept: storage !== 'memory',
     patienceMs: PATIENCE_MS[settings.shared ? 'shared' : storage === 'opfs' ? 'opfs' : 'other'],
   });

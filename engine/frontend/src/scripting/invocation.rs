@@ -16,6 +16,7 @@ use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
 use trilith_session::access::Identity;
 use trilith_session::clients::Entry;
 use trilith_session::{Cause, Client};
+use trilith_store::MaybeSend;
 
 use super::code::Code;
 use super::deferred::Deferred;
@@ -287,7 +288,7 @@ impl<H: Host> Script for Invocation<H> {
         *self.deferred.lock() = Deferred::decode(output);
     }
 
-    fn runs_remotely(&self) -> Box<dyn Send> {
+    fn runs_remotely(&self) -> Box<dyn MaybeSend> {
         Box::new(self.list())
     }
 }

@@ -69,7 +69,7 @@ pub trait Script: fmt::Debug + MaybeSend + MaybeSync {
     fn set_output(&self, _output: &[u8]) {}
 
     /// Reports that it is running as a slow script at the leader, until the result is dropped.
-    fn runs_remotely(&self) -> Box<dyn Send> {
+    fn runs_remotely(&self) -> Box<dyn MaybeSend> {
         Box::new(())
     }
 }

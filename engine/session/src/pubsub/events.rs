@@ -9,18 +9,21 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use trilith_redis::Mode;
 use trilith_redis::command::{Event, Message, Published, Watcher};
+use trilith_store::{MaybeSend, MaybeSync};
 
 use super::Events;
 use crate::Hub;
 
 /// Reports whether this node publishes the change of a range that is being applied: in cluster mode if it leads the
 /// range, and in standalone mode unless it is replaying.
-type Publishes = dyn Fn(u32) -> bool + Send + Sync;
+trait Publishes: Fn(u32) -> bool + MaybeSend + MaybeSync {}
+
+impl<F: Fn(u32) -> bool + MaybeSend + MaybeSync> Publishes for F {}
 
 /// Keyspace notifications are published while this exists. It is separate from the [`Notifier`] so that the store,
 /// which owns the notifier, is not kept alive by it.
 pub struct KeyEvents {
-    _publishes: Arc<Publishes>,
+    _publishes: Arc<dyn Publishes>,
 }
 
 /// The [`Watcher`] to register with the store.
@@ -28,7 +31,7 @@ pub struct KeyEvents {
 pub struct Notifier {
     hub: Arc<Hub>,
     mode: Mode,
-    publishes: Weak<Publishes>,
+    publishes: Weak<dyn Publishes>,
 }
 
 impl KeyEvents {
@@ -36,9 +39,9 @@ impl KeyEvents {
     pub fn new(
         hub: &Arc<Hub>,
         mode: Mode,
-        publishes: impl Fn(u32) -> bool + Send + Sync + 'static,
+        publishes: impl Fn(u32) -> bool + MaybeSend + MaybeSync + 'static,
     ) -> (Self, Arc<Notifier>) {
-        let publishes: Arc<Publishes> = Arc::new(publishes);
+        let publishes: Arc<dyn Publishes> = Arc::new(publishes);
         let notifier = Notifier {
             hub: Arc::clone(hub),
             mode,

@@ -24,7 +24,7 @@ use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::node::{OldestWaiter, Said};
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, Source, Wait};
-use trilith_store::{Runtime, Storage};
+use trilith_store::{MaybeSend, MaybeSync, Runtime, Storage};
 
 use queues::Request;
 pub(super) use waiters::Waiters;
@@ -34,7 +34,7 @@ use waiters::{Round, Ticket};
 const TIMEOUT_MAX_MS: u64 = 1 << 40;
 
 /// Decides whether a blocked client may still be served: its permissions can change while it waits.
-pub trait Permit: Debug + Send + Sync {
+pub trait Permit: Debug + MaybeSend + MaybeSync {
     /// The reply that ends the wait, if the command may no longer run. Called before each attempt, from any task.
     fn denial(&self) -> Option<Reply>;
 }

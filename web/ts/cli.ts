@@ -1,0 +1,106 @@
+#!/usr/bin/env node
+// `npx trilith`: a Redis server on loopback.
+import { readFile } from 'node:fs/promises';
+import { parseArgs } from 'node:util';
+import { createServer, type Server } from './redis-node.js';
+import type { Durability } from './store/options.js';
+
+const USAGE = `Starts a Redis-compatible server on 127.0.0.1.
+
+Usage: npx trilith [OPTIONS]
+
+  --port PORT             Port for Redis clients; 0 picks a free one [default: 6379]
+  --data DIR              Data directory, created if it does not exist [default: trilith-data]
+  --in-memory             Keep the data in memory only
+  --appendfsync WHEN      When to fsync: always, everysec or no [default: everysec]
+  --memory SIZE           Memory budget in mb or gb, up to 1gb [default: 512mb]
+  --requirepass PASSWORD  Require this password. It is stored with the data [env: TRILITH_REQUIREPASS]
+  -h, --help              Print this text
+  -V, --version           Print the version
+
+Change other settings with CONFIG SET. Clusters, TLS and remote clients need the native server.`;
+
+const FLAGS = {
+  port: { type: 'string', default: '6379' },
+  data: { type: 'string' },
+  'in-memory': { type: 'boolean' },
+  appendfsync: { type: 'string', default: 'everysec' },
+  memory: { type: 'string', default: '512mb' },
+  requirepass: { type: 'string' },
+  help: { type: 'boolean', short: 'h' },
+  version: { type: 'boolean', short: 'V' },
+} as const;
+
+interface Settings {
+  port: number;
+  /** Undefined for memory. */
+  data: string | undefined;
+  durability: Durability;
+  memoryBytes: number;
+  password: string | undefined;
+}
+
+const checked = (flag: string, value: string, pattern: RegExp, expected: string): string => {
+  if (pattern.test(value.toLowerCase())) return value.toLowerCase();
+  throw new Error(`invalid value ${JSON.stringify(value)} for --${flag}: expected ${expected}`);
+};
+
+const parse = (): Settings | 'help' | 'version' => {
+  const { values } = parseArgs({ options: FLAGS, args: process.argv.slice(process.argv[2] === 'serve' ? 3 : 2) });
+  if (values.help) return 'help';
+  if (values.version) return 'version';
+  if (values['in-memory'] && values.data !== undefined) throw new Error('--in-memory and --data cannot be combined');
+  const memory = checked('memory', values.memory, /^\d+ ?[mg]i?b$/, 'a size such as 256mb');
+  return {
+    port: Number(checked('port', values.port, /^\d{1,5}$/, 'a number from 0 to 65535')),
+    data: values['in-memory'] ? undefined : (values.data ?? 'trilith-data'),
+    durability: checked('appendfsync', values.appendfsync, /^(always|everysec|no)$/, 'always, everysec or no') as Durability,
+    memoryBytes: parseInt(memory, 10) * 2 ** (memory.includes('g') ? 30 : 20),
+    password: values.requirepass ?? process.env['TRILITH_REQUIREPASS'],
+  };
+};
+
+const version = async (): Promise<string> => {
+  return (JSON.parse(await readFile(new URL('../package.json', import.meta.url), 'utf8')) as { version: string }).version;
+};
+
+/** Sets the password. If the data already has another, the server does not start. */
+const requirePassword = async (server: Server, password: string): Promise<void> => {
+  if (password === '') throw new Error('the password is empty; give one, or leave out --requirepass and TRILITH_REQUIREPASS');
+  const connection = server.connect();
+  await connection.call('AUTH', 'default', password).catch(() => {
+    throw new Error('the data has another password; start without --requirepass, and change it with CONFIG SET requirepass');
+  });
+  await connection.call('CONFIG', 'SET', 'requirepass', password);
+  await connection.close();
+};
+
+const serve = async ({ port, data, password, ...options }: Settings): Promise<void> => {
+  const server = await createServer(data, options);
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void server.close());
+  try {
+    if (password !== undefined) await requirePassword(server, password);
+    const address = await server.listen(port);
+    console.log(`Trilith ${await version()} is ready for Redis clients on ${address.host}:${address.port}.
+  data     ${data === undefined ? 'in memory, lost at exit' : `${data} (appendfsync ${options.durability})`}
+  url      ${address.url}
+  stop     Ctrl-C`);
+    await server.closed;
+  } finally {
+    await server.close();
+  }
+};
+
+const report = (error: unknown, status: number, advice = ''): void => {
+  console.error(`trilith: ${(error as Error).message}${advice}`);
+  process.exitCode = status;
+};
+
+try {
+  const settings = parse();
+  if (settings === 'help') console.log(USAGE);
+  else if (settings === 'version') console.log(`trilith ${await version()}`);
+  else await serve(settings).catch((error: unknown) => { report(error, 1); });
+} catch (error) {
+  report(error, 2, '\nRun `npx trilith --help` for the options.');
+}

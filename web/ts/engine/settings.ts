@@ -1,0 +1,40 @@
+// Checks the options of a store, and converts them for its module.
+import type { Platform } from '../platform/platform.js';
+import { checkChoice, checkProperties } from '../store/arguments.js';
+import { TrilithError } from '../store/errors.js';
+import { OPEN_OPTIONS, type EngineSettings, type OpenOptions } from '../store/options.js';
+import type { KeyForm } from '../store/reader.js';
+import type { StoreOptions } from '../wasm/types.js';
+
+const OPEN_TIMEOUT_MS = 10_000;
+
+export const settingsOf = (platform: Platform, name: string, options: OpenOptions<unknown, KeyForm>): EngineSettings => {
+  if (typeof name !== 'string' || name === '') throw new TrilithError('invalid', 'the store name must be a non-empty string');
+  checkProperties(options, OPEN_OPTIONS, 'options');
+  const storage = options.storage ?? platform.defaultStorage();
+  if (!platform.storages.includes(storage)) {
+    const those = platform.storages.map((one) => JSON.stringify(one)).join(', ');
+    throw new TrilithError('invalid', `storage ${JSON.stringify(storage)} is not available here (available: ${those})`);
+  }
+  const { durability = 'everysec', wasm, memoryBytes, memtableBytes, largeValueBytes } = options;
+  checkChoice('durability', durability, ['always', 'everysec', 'no']);
+  checkChoice('keys', options.keys, ['string', 'bytes']);
+  checkChoice('shared', options.shared, [true, false]);
+  if (typeof options.worker !== 'function') checkChoice('worker', options.worker, [true, false]);
+  const shared = storage !== 'memory' && storage !== 'files' && (options.shared ?? true);
+  const openTimeoutMs = options.openTimeoutMs ?? OPEN_TIMEOUT_MS;
+  return { name, storage, durability, shared, wasm, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs };
+};
+
+const defined = <T extends object>(options: T): { [P in keyof T]?: Exclude<T[P], undefined> } =>
+  Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
+
+/** The options for one instance of a module. A host of files cannot be reused. */
+export const storeOptionsOf = (platform: Platform, settings: EngineSettings): StoreOptions => {
+  const { name, storage, durability, memoryBytes, memtableBytes, largeValueBytes, openTimeoutMs } = settings;
+  const storageOf = () => {
+    if (storage === 'memory') return 'memory' as const;
+    return storage === 'indexeddb' ? { indexedDB: name } : { files: platform.files(settings) };
+  };
+  return { storage: storageOf(), sync: durability, openTimeoutMs, ...defined({ memoryBytes, memtableBytes, largeValueBytes }) };
+};

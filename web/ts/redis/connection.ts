@@ -1,0 +1,201 @@
+// An in-process client. The commands of one turn are sent together, as a pipeline.
+import { checkProperties } from '../store/arguments.js';
+import { TrilithError } from '../store/errors.js';
+import type { Backend, Link } from './backend.js';
+import { clearInterval, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval } from './clock.js';
+import { ReplyParser, textOf, type BytesReply, type Reply } from './reply.js';
+import { RequestBuffer, type Argument } from './request.js';
+
+/** A Pub/Sub message. */
+export interface Message {
+  channel: string;
+  /** The payload, decoded as UTF-8. */
+  text: string;
+  bytes: Uint8Array;
+  /** The pattern that has matched, after `PSUBSCRIBE`. */
+  pattern: string | undefined;
+}
+
+/** Options for `Server.connect`. */
+export interface ConnectOptions {
+  /** Receives the messages of the connection's subscriptions. */
+  onMessage?: ((message: Message) => void) | undefined;
+  /** Called once the connection has ended, for whatever reason. */
+  onClose?: (() => void) | undefined;
+}
+
+interface Call {
+  name: string;
+  wantsBytes: boolean;
+  /** For SUBSCRIBE and its relatives, which get a push for each channel instead of a reply. */
+  unconfirmed: number;
+  resolve(reply: unknown): void;
+  reject(error: Error): void;
+  next: Call | undefined;
+}
+
+/** Commands after which replies no longer match requests one to one, or are not RESP3. */
+const NEEDS_SOCKET = /^(monitor|psync|replconf|reset|sync) |^(hello 2|client reply|client tracking)$/i;
+/** A loop of awaited calls runs in microtasks. It lets timers and I/O run this often. */
+const YIELD_INTERVAL_MS = 10;
+
+/** The name of a command, in lower case. */
+export const nameOf = (command: unknown): string => {
+  if (typeof command === 'string') return command.toLowerCase();
+  throw new TrilithError('invalid', "the first argument must be the name of a command, as in call('GET', 'key')");
+};
+
+const checkSupported = (name: string, first: Argument = ''): void => {
+  const subcommand = name !== 'hello' && name !== 'client' ? '' : ArrayBuffer.isView(first) ? textOf(first) : first;
+  const command = `${name} ${subcommand}`;
+  if (!NEEDS_SOCKET.test(command)) return;
+  throw new TrilithError('invalid', `${command.trim().toUpperCase()} is not available in process; use listen() and a Redis client`);
+};
+
+/** A connection with its own transaction, database, user and subscriptions. */
+export class Connection {
+  readonly #link: Link;
+  readonly #options: ConnectOptions;
+  readonly #requests = new RequestBuffer();
+  /** The calls without a reply, as a linked list. */
+  #first: Call | undefined;
+  #last: Call | undefined;
+  /** The channels of each kind of subscription, to count the confirmations of an UNSUBSCRIBE without arguments. */
+  readonly #channels = new Map<string, Set<string>>();
+  /** Keeps Node alive while a call waits. */
+  readonly #timer;
+  #yieldedAtMs = elapsedMs();
+  #isOpen = true;
+  readonly #closed: Promise<void>;
+
+  /** @internal */
+  constructor(backend: Backend, options: ConnectOptions) {
+    checkProperties(options, ['onMessage', 'onClose'], 'options');
+    this.#options = options;
+    this.#timer = setInterval(() => {}, 2 ** 31 - 1);
+    keepsAlive(this.#timer, false);
+    const parser = new ReplyParser({
+      wantsBytes: () => this.#first?.wantsBytes ?? false,
+      reply: (reply) => { this.#settle(reply); },
+      push: (items) => { this.#receive(items); },
+    });
+    let onClosed: () => void;
+    this.#closed = new Promise((resolve) => (onClosed = resolve));
+    this.#link = backend.connect({
+      data: (bytes) => this.#read(parser, bytes),
+      close: (cause) => {
+        this.#fail(cause?.message ?? 'the connection was closed');
+        onClosed();
+      },
+    });
+    void this.#closed.then(options.onClose);
+  }
+
+  /** Whether it accepts commands. */
+  get isOpen(): boolean {
+    return this.#isOpen;
+  }
+
+  /**
+   * Runs a command. `T` is not checked at run time.
+   *
+   * @throws {ReplyError} if the server replies with an error
+   * @throws {TrilithError} `unknown` if the connection ends before the reply; also `closed` or `invalid`
+   */
+  call<T = Reply>(command: string, ...args: Argument[]): Promise<T> {
+    return this.send(command, args, false);
+  }
+
+  /** Like `call`, but returns strings as bytes. */
+  callBytes<T = BytesReply>(command: string, ...args: Argument[]): Promise<T> {
+    return this.send(command, args, true);
+  }
+
+  /** Waits for the replies to earlier commands, and disconnects. A command that is blocked is cancelled. */
+  close(): Promise<void> {
+    this.#flush();
+    this.#isOpen = false;
+    this.#link.end();
+    return this.#closed;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** @internal */
+  send<T>(command: string, args: Argument[], wantsBytes: boolean): Promise<T> {
+    return new Promise((resolve, reject) => {
+      if (!this.#isOpen) throw new TrilithError('closed', 'the connection is closed');
+      const name = nameOf(command);
+      checkSupported(name, args[0]);
+      if (this.#requests.isEmpty) queueMicrotask(() => { this.#flush(); });
+      this.#requests.add([command, ...args]);
+      const call = { name, wantsBytes, unconfirmed: args.length, resolve, reject, next: undefined };
+      if (this.#last) this.#last.next = call;
+      else keepsAlive(this.#timer, true);
+      this.#first ??= call;
+      this.#last = call;
+    });
+  }
+
+  #flush(): void {
+    if (!this.#requests.isEmpty) this.#link.write(this.#requests.take());
+  }
+
+  /** Replies are delayed to yield, and not requests, so that connections keep the order in which they have sent. */
+  #read(parser: ReplyParser, bytes: Uint8Array): boolean {
+    try {
+      parser.feed(bytes);
+    } catch (error) {
+      // For example, a value is longer than a string can be.
+      this.#fail(`cannot decode a reply (${String(error)})`);
+      this.#link.destroy();
+    }
+    if (elapsedMs() - this.#yieldedAtMs < YIELD_INTERVAL_MS) return true;
+    nextTurn(() => {
+      this.#yieldedAtMs = elapsedMs();
+      this.#link.resume();
+    });
+    return false;
+  }
+
+  #settle(reply: unknown): void {
+    const call = this.#first;
+    this.#first = call?.next;
+    if (!this.#first) {
+      this.#last = undefined;
+      keepsAlive(this.#timer, false);
+    }
+    if (reply instanceof Error) call?.reject(reply);
+    else call?.resolve(reply);
+  }
+
+  #receive([type, ...rest]: BytesReply[]): void {
+    const kind = textOf(type as Uint8Array);
+    if (kind.endsWith('subscribe')) {
+      this.#confirm(kind, (rest[0] as Uint8Array | null)?.join() ?? '', rest[1]);
+    } else if (kind.endsWith('message')) {
+      const [bytes, channel, pattern] = rest.reverse() as [Uint8Array, Uint8Array, Uint8Array?];
+      const message = { channel: textOf(channel), text: textOf(bytes), bytes, pattern: pattern && textOf(pattern) };
+      // The callback may throw, and the server is on the stack.
+      queueMicrotask(() => this.#options.onMessage?.(message));
+    }
+  }
+
+  #confirm(kind: string, channel: string, count: unknown): void {
+    const subscribe = kind.replace('un', '');
+    const channels = this.#channels.get(subscribe) ?? new Set();
+    this.#channels.set(subscribe, channels);
+    channels[kind === subscribe ? 'add' : 'delete'](channel);
+    const call = this.#first;
+    if (call?.name !== kind) return;
+    if (call.unconfirmed === 0 ? channels.size === 0 : --call.unconfirmed === 0) this.#settle(count);
+  }
+
+  #fail(why: string): void {
+    this.#isOpen = false;
+    while (this.#first) this.#settle(new TrilithError('unknown', `${this.#first.name.toUpperCase()} got no reply: ${why}`));
+    clearInterval(this.#timer);
+  }
+}

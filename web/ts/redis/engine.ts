@@ -1,0 +1,105 @@
+// A server in this realm: an instance of the module, with its clock and its connections.
+import { instantiate, moduleOf } from '../engine/instance.js';
+import { storeOptionsOf } from '../engine/settings.js';
+import type { Platform } from '../platform/platform.js';
+import { TrilithError } from '../store/errors.js';
+import type { EngineSettings } from '../store/options.js';
+import { makeInstance } from '../wasm-redis/instance.js';
+import type { Pipe, Server } from '../wasm-redis/types.js';
+import type { Backend, Link, LinkEvents, Peer } from './backend.js';
+import { Clock, nextTurn, queueMicrotask } from './clock.js';
+
+export class Engine implements Backend {
+  readonly closed: Promise<void>;
+  /** Unset once it has closed, so that the instance can be collected. */
+  #server: Server | undefined;
+  readonly #clock: Clock;
+  readonly #pipes = new Map<LinkEvents, Pipe | undefined>();
+
+  private constructor(server: Server, clock: Clock, ended: Promise<void>) {
+    this.#server = server;
+    this.#clock = clock;
+    this.closed = ended.then(
+      () => { this.#disconnectAll(); },
+      (error: unknown) => {
+        this.#disconnectAll(TrilithError.from(error));
+        throw TrilithError.from(error);
+      },
+    );
+  }
+
+  static async open(platform: Platform, settings: EngineSettings): Promise<Engine> {
+    const module = await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address));
+    const clock = new Clock();
+    const releases: (() => void)[] = [];
+    const release = (): void => {
+      clock.stop();
+      for (const one of releases.splice(0)) one();
+    };
+    let fail: (error: TrilithError) => void;
+    const panic = new Promise<never>((_, reject) => (fail = reject));
+    const onPanic = (message: string): void => { fail(new TrilithError('lost', `the server panicked (${message})`)); };
+    try {
+      const { instance } = await instantiate((guarded) => makeInstance(guarded, clock.globals), module, onPanic);
+      const name = settings.storage === 'memory' ? '' : platform.resolve(settings.name);
+      const server = await Promise.race([instance.Server.open(name, { ...storeOptionsOf(platform, settings), releases }), panic]);
+      return new Engine(server, clock, Promise.race([server.run(), panic]).finally(release));
+    } catch (error) {
+      release();
+      throw TrilithError.from(error);
+    }
+  }
+
+  connect(events: LinkEvents, peer?: Peer): Link {
+    // A call fails only after a panic, which closes every link.
+    const withPipe = (use: (pipe: Pipe) => void): void => {
+      const pipe = this.#pipes.get(events);
+      try {
+        if (pipe) use(pipe);
+      } catch (error) {
+        if (!(error instanceof TrilithError)) throw error;
+      }
+    };
+    const destroy = (): void => {
+      withPipe((pipe) => {
+        this.#pipes.set(events, undefined);
+        pipe.free();
+      });
+    };
+    const close = (): void => {
+      destroy();
+      if (this.#pipes.delete(events)) events.close();
+    };
+    const data = (bytes: Uint8Array): boolean => events.data(bytes);
+    this.#pipes.set(events, this.#server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
+    if (!this.#server) queueMicrotask(close);
+    return {
+      write: (bytes) => { withPipe((pipe) => { pipe.write(bytes); }); },
+      end: () => { withPipe((pipe) => { pipe.end(); }); },
+      resume: () => { withPipe((pipe) => { pipe.resume(); }); },
+      destroy,
+    };
+  }
+
+  async advanceClock(ms: number): Promise<void> {
+    // Commands that were sent before have to start their timeouts first.
+    await new Promise<void>(nextTurn);
+    this.#clock.advance(ms);
+    await new Promise<void>(nextTurn);
+  }
+
+  setPort(port: number): void {
+    this.#server?.setPort(port);
+  }
+
+  stop(): void {
+    this.#server?.stop();
+  }
+
+  #disconnectAll(cause?: TrilithError): void {
+    const all = [...this.#pipes.keys()];
+    this.#server = undefined;
+    this.#pipes.clear();
+    for (const events of all) events.close(cause);
+  }
+}
