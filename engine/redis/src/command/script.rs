@@ -10,7 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::transaction::is_unchanged;
-use super::{Command, Paging, Quota, Reply, State, Watched, step};
+use super::{Command, Paging, Quota, Reply, STORAGE_FULL, State, Watched, step};
 use crate::Mode;
 use trilith_store::halt::Halt;
 use trilith_store::{MaybeSend, MaybeSync};
@@ -223,6 +223,9 @@ impl<'a, 'b> Calls<'a, 'b> {
     fn command(&mut self, command: &Command) -> Result<Reply, Interrupt> {
         if self.is_out_of_reach(command) {
             return Ok(OTHER_SLOT);
+        }
+        if self.state.scope.is_delete_only && command.adds_data() {
+            return Err(Interrupt::Abort(STORAGE_FULL));
         }
         if let Some(is_held) = self.is_held
             && command.is_write()

@@ -63,6 +63,8 @@ pub struct Scope {
     pub journals: bool,
     /// Whether the changes are logged as effects, which copies them several times more than applying them does.
     pub logs_effects: bool,
+    /// Whether a command that [adds data](super::Command::adds_data) aborts its script or transaction on an overlay.
+    pub is_delete_only: bool,
     /// Whether a string may be set without a look-up on disk: see [`Records::is_unseen`].
     pub writes_blindly: bool,
     pub paging: Paging,
@@ -85,6 +87,7 @@ impl Scope {
             semantics: SEMANTICS,
             journals: false,
             logs_effects: false,
+            is_delete_only: false,
             writes_blindly: false,
             paging: Paging::Never,
         }
