@@ -49,7 +49,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         loop {
             let flushed = self.flush(&memtables).await;
             let is_full = matches!(&flushed, Err(error) if error.kind() == ErrorKind::Full);
-            if !is_full || !self.reserve.is_short() || memtables.len() > 1 {
+            if !is_full || !self.is_short() || memtables.len() > 1 {
                 return flushed;
             }
             // The deletes that are to free space are in newer memtables. Flushing them all as one drops the deleted
@@ -205,7 +205,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             .reach(Ticket { epoch, position }, Durability::Synced)
             .await?
         {
-            true => self.wal.rotate(epoch).await,
+            true => self.wal.rotate(epoch, self.cuts_full_log()).await,
             false => Ok(()),
         }
     }

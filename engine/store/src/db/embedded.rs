@@ -114,9 +114,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
 
     #[inline]
     fn appended(core: &Core<S, R, Self>, appended: &Appended) {
-        if appended.ticket.position >= core.reserve.grows_at() {
-            core.grow_reserve();
-        }
+        core.grow_reserve_for(appended.ticket.position);
     }
 
     /// Admission bounds the memory of new writes, and lets deletes through a stall. So only replay waits here.
@@ -177,6 +175,21 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
 
     fn is_flushed(core: &Core<S, R, Self>) -> bool {
         core.tree.view().active.entries() == 0
+    }
+
+    fn drop_flushed_segments(
+        core: &Core<S, R, Self>,
+    ) -> impl Future<Output = Result<()>> + crate::MaybeSend {
+        core.drop_flushed_segments()
+    }
+
+    async fn cut_log(core: &Core<S, R, Self>, cause: &Error) -> Result<bool> {
+        if !core.wal.cut_back(cause).await? {
+            return Ok(false);
+        }
+        core.await_space_after_cut().await;
+        core.wal.end_repair();
+        Ok(true)
     }
 
     /// Nothing has been acknowledged that is not in tables, so the manifest can give the old log up first.

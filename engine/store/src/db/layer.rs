@@ -14,7 +14,7 @@ use super::tree::Frozen;
 use super::wal::{Appended, Pending};
 use crate::log::Replayed;
 use crate::lsm::manifest::Manifest;
-use crate::{Contents, MaybeSend, MaybeSync, Object, Result, Runtime, Storage};
+use crate::{Contents, Error, MaybeSend, MaybeSync, Object, Result, Runtime, Storage};
 
 /// Where the log continues after it was read.
 pub struct ReplayEnd {
@@ -123,9 +123,28 @@ pub trait Layer<S: Storage, R: Runtime>: MaybeSend + MaybeSync + Sized + 'static
     }
 
     /// Called when the log has failed in a way that may have lost records.
-    fn log_failed(_core: &Core<S, R, Self>) -> impl Future<Output = ()> + MaybeSend {
+    fn log_failed(
+        _core: &Core<S, R, Self>,
+        _error: &Error,
+    ) -> impl Future<Output = ()> + MaybeSend {
         async {}
     }
+
+    /// Removes the segments before the current one, after all memtables were flushed.
+    fn drop_flushed_segments(
+        core: &Core<S, R, Self>,
+    ) -> impl Future<Output = Result<()>> + MaybeSend;
+
+    /// Whether the log can do without the space of the released reserve.
+    fn may_refill_reserve(_core: &Core<S, R, Self>) -> bool {
+        true
+    }
+
+    /// Repairs a log that is out of space by cutting it back to its durable part. False if it has to be rewritten instead.
+    fn cut_log(
+        core: &Core<S, R, Self>,
+        cause: &Error,
+    ) -> impl Future<Output = Result<bool>> + MaybeSend;
 
     /// Writes everything that is not in tables to a new segment and switches to it. Returns the old segments.
     fn rewrite_log(

@@ -55,6 +55,7 @@ use self::context::Effect;
 pub(crate) use self::core::Core;
 pub(crate) use self::layer::ReplayEnd;
 pub(crate) use self::open::Opening;
+pub(crate) use self::reserve::unless_full;
 use self::tree::Timed;
 pub(crate) use self::write::as_rejection;
 use crate::record::hash_key;

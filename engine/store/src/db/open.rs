@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use super::applier::ApplyLock;
 use super::contents::{new_store, note_objects, orphans, segments_of};
-use super::context::{Context, OnFull, Options};
+use super::context::{Context, Options};
 use super::core::Core;
 use super::layer::{Layer, ReplayEnd};
 use super::reserve::unless_full;
@@ -173,7 +173,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.wal.queue_replayed(&mut committed);
         let no_space = self.commit_at_all(manifest.encode()).await?;
         let has_data = manifest.install().applied_seq > 0;
-        let opens_full = L::POLICY.on_full == OnFull::Reject;
+        let opens_full = self.cuts_full_log();
         if let Some(error) = no_space.as_ref().filter(|_| is_new || !opens_full) {
             return Err(error.clone());
         }

@@ -41,7 +41,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                 return tracing::info!("WAL repaired; accepting writes again");
             };
             tracing::error!(%error, "cannot repair the WAL; read-only until the store is reopened");
-            L::log_failed(&this).await;
+            L::log_failed(&this, &error).await;
             this.wal.set_broken(error);
         });
     }
@@ -51,19 +51,14 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let waits_for_space =
             |error: &Error| L::POLICY.on_full == OnFull::Wait && error.kind() == ErrorKind::Full;
         // A new log needs a flush, which may need deletes first, which need a log. A cut needs no space.
-        if L::POLICY.on_full == OnFull::Reject
-            && cause.kind() == ErrorKind::Full
-            && self.wal.cut_back(&cause).await?
-        {
-            self.await_space_after_cut().await;
-            self.wal.end_repair();
+        if cause.kind() == ErrorKind::Full && L::cut_log(self, &cause).await? {
             return Ok(());
         }
         let (mut error, mut attempts) = (cause.clone(), 0);
         loop {
             match waits_for_space(&error) {
                 true => self.await_space().await,
-                false => L::log_failed(self).await,
+                false => L::log_failed(self, &error).await,
             }
             if self.context.is_stopping() {
                 return Err(error);
@@ -90,8 +85,8 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Where there is a reserve, it decides which writes there is space for, so very little is enough.
-    async fn await_space_after_cut(&self) {
-        while self.reserve.is_short() && !self.context.is_stopping() {
+    pub(crate) async fn await_space_after_cut(&self) {
+        while self.is_short() && !self.context.is_stopping() {
             if self.has_some_room().await {
                 return;
             }

@@ -65,18 +65,6 @@ impl Default for Reserve {
     }
 }
 
-impl Reserve {
-    /// Whether room is being made.
-    pub(super) fn is_short(&self) -> bool {
-        self.is_short.load(SeqCst)
-    }
-
-    /// The log position at which the log outgrows the reserve.
-    pub(super) fn grows_at(&self) -> u64 {
-        self.grows_at.load(Relaxed)
-    }
-}
-
 fn piece(number: u64) -> Object {
     Object::Archive(format!("{PIECE_PREFIX}{number}").into())
 }
@@ -91,8 +79,28 @@ fn piece_number(object: &Object) -> Option<u64> {
 }
 
 impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
-    pub(super) fn keeps_reserve(&self) -> bool {
-        self.context.storage.keeps_reserve() && L::POLICY.on_full == OnFull::Reject
+    #[inline]
+    pub(crate) fn keeps_reserve(&self) -> bool {
+        self.context.storage.keeps_reserve()
+    }
+
+    /// Whether a log without space is cut back. Otherwise it waits for space, and is rewritten.
+    #[inline]
+    pub(super) fn cuts_full_log(&self) -> bool {
+        L::POLICY.on_full == OnFull::Reject || self.keeps_reserve()
+    }
+
+    /// Whether room is being made.
+    pub(crate) fn is_short(&self) -> bool {
+        self.reserve.is_short.load(SeqCst)
+    }
+
+    /// Grows the reserve if the log, which ends at `position`, has outgrown it.
+    #[inline]
+    pub(crate) fn grow_reserve_for(&self, position: u64) {
+        if position >= self.reserve.grows_at.load(Relaxed) {
+            self.grow_reserve();
+        }
     }
 
     /// Counts the pieces that an earlier run has left.
@@ -128,7 +136,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             return;
         }
         self.spawn(Work::Upkeep, |this| async move {
-            if !this.reserve.is_short()
+            if !this.is_short()
                 && let Err(error) = this.fill_reserve().await
                 && error.kind() == ErrorKind::Full
             {
@@ -171,7 +179,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Removes the reserve. Returns how many complete pieces it had.
-    async fn give_up_reserve(&self) -> u64 {
+    pub(crate) async fn give_up_reserve(&self) -> u64 {
         let mut pieces = self.reserve.pieces.lock().await;
         match self
             .context
@@ -205,9 +213,22 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         !matches!(self.commit_at_all(manifest.encode()).await, Ok(Some(_)))
     }
 
+    /// Whether there is room for one piece while the reserve is released.
+    pub(crate) async fn has_room_for_piece(&self) -> bool {
+        let mut pieces = self.reserve.pieces.lock().await;
+        if pieces.complete > 0 {
+            return true;
+        }
+        // If it stays behind, it is removed with the reserve.
+        pieces.end = pieces.end.max(1);
+        let is_written = self.write_piece(0).await.is_ok();
+        self.context.discard(vec![piece(0)]).await;
+        is_written
+    }
+
     /// Leaves as much of the reserve as there is room for to the next opening of the store.
     pub(super) async fn leave_reserve(&self) {
-        if self.reserve.is_short()
+        if self.is_short()
             && let Err(error) = self.fill_reserve().await
         {
             tracing::debug!(%error, "cannot refill reserved space");
@@ -215,7 +236,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     }
 
     /// Something has found no room: from now on only deletes are taken, until there is enough again.
-    pub(super) fn run_short(&self, error: &Error) {
+    pub(crate) fn run_short(&self, error: &Error) {
         if error.kind() != ErrorKind::Full || !self.keeps_reserve() {
             return;
         }
@@ -244,7 +265,10 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
                     Err(error) => tracing::debug!(%error, "cannot reclaim space"),
                 }
             }
-            if self.is_at_ease() && self.fill_reserve().await.is_ok() {
+            if self.is_at_ease()
+                && L::may_refill_reserve(&self)
+                && self.fill_reserve().await.is_ok()
+            {
                 break;
             }
             pause = match self.give_up_reserve().await {
@@ -288,7 +312,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         self.context.counters.set_background_error(FLUSH, None);
         self.context.counters.set_background_error(COMPACTION, None);
         self.flush_all().await?;
-        self.drop_flushed_segments().await?;
+        L::drop_flushed_segments(self).await?;
         self.tree.quiesce().await?;
         let levels = Arc::clone(&self.tree.view().levels);
         let holds_deletes = |meta: &TableMeta| meta.deletes > 0 || meta.range_deletes > 0;
@@ -305,7 +329,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         error: &Error,
         deadline: &mut Option<Duration>,
     ) -> bool {
-        if error.kind() != ErrorKind::Full || !self.reserve.is_short() {
+        if error.kind() != ErrorKind::Full || !self.is_short() {
             return false;
         }
         let now = self.context.runtime.monotonic();
@@ -318,7 +342,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 }
 
 /// Ignores a lack of room, for writes that the store can do without, such as a note that it was closed.
-pub(super) fn unless_full(done: Result<()>) -> Result<()> {
+pub(crate) fn unless_full(done: Result<()>) -> Result<()> {
     match done {
         Err(error) if error.kind() == ErrorKind::Full => Ok(()),
         done => done,

@@ -5,7 +5,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use super::context::Effect;
+use super::context::{Effect, OnFull};
 use super::core::Core;
 use super::layer::Layer;
 use super::wal::{Pending, Reached, Ticket, WalGuard};
@@ -164,7 +164,11 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
     /// `Full` if the entry was rolled back for lack of space; `Unknown` if it may or may not survive.
     pub(crate) async fn finish(&self, ticket: Ticket) -> Result<()> {
         self.await_durable(ticket, self.wal.durability()).await?;
-        self.apply_upto(ticket.position).await
+        let position = match L::POLICY.on_full == OnFull::Wait && self.keeps_reserve() {
+            true => self.wal.lock().durable_position_of(ticket),
+            false => ticket.position,
+        };
+        self.apply_upto(position).await
     }
 
     /// Waits until the log has reached `to` up to the ticket, however long a repair takes.

@@ -40,6 +40,13 @@ impl<E: Into<Halt>> From<E> for Blocked {
     }
 }
 
+/// Whether applying has to wait for a flush. Not on a full storage with a reserve: the flush may need the very deletes that
+/// would wait.
+#[inline]
+pub(super) fn must_stall<S: Storage, R: Runtime, M: Machine>(core: &RangeCore<S, R, M>) -> bool {
+    core.tree.lacks_memory() && !core.is_short()
+}
+
 /// Applies some entries from the log's queue, and returns how many.
 pub(super) async fn apply_queued<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
@@ -270,7 +277,7 @@ impl<S: Storage, R: Runtime, M: Machine> Applying<'_, S, R, Ranges<M>> {
     /// Waits until there is memory for the next step. Other tasks may take the right to apply meanwhile.
     pub async fn with_memory(mut self) -> Result<Self> {
         let core = self.core();
-        while core.tree.lacks_memory() {
+        while must_stall(core) {
             Ranges::before_stall(core).await?;
             drop(self);
             core.context

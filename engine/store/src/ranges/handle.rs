@@ -10,13 +10,14 @@ use parking_lot::Mutex;
 use super::layer::update_settings;
 use super::{
     Applied, ApplyHook, Counts, LocalEntry, LogOperation, Lookups, Machine, Progress, RangeCore,
-    RangeStatus, Ranges, StoredRange, Submission, blind,
+    RangeStatus, Ranges, StoredRange, Submission, blind, full,
 };
 use crate::db::Usage;
 use crate::db::context::{APPLY, Effect};
 use crate::db::wal::Pending;
 use crate::db::{
     Applying, Context, Meta, Needs, Opening, Pin, ScopedPin, Sync, Ticket, as_rejection,
+    unless_full,
 };
 use crate::sorted::SortedMap;
 use crate::{Contents, Db, Durability, Error, MaybeSend, Options, Result, Runtime, Storage, Work};
@@ -84,6 +85,10 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
             blind::count_forever(&core).await
         });
         let db = self.0.finish().await?;
+        if core.keeps_reserve() {
+            core.stop_on_error(full::await_writable(&core).await)
+                .await?;
+        }
         let always = core.context.options.sync == Sync::Always;
         let synced = update_settings(&core, |settings| {
             // A flush during replay may have found that the log fails.
@@ -91,7 +96,12 @@ impl<S: Storage, R: Runtime, M: Machine> OpeningRanges<S, R, M> {
                 (settings.always, settings.failed) = (always, false);
             }
         });
-        core.stop_on_error(synced.await).await?;
+        let synced = match synced.await {
+            // The old settings only assume less of the log.
+            synced if core.keeps_reserve() => unless_full(synced),
+            synced => synced,
+        };
+        core.stop_on_error(synced).await?;
         Ok(db)
     }
 }
@@ -133,7 +143,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         core.end_append(wal)
     }
 
-    /// Logs entries that are applied as soon as they are durable.
+    /// Logs entries that are applied as soon as they are durable, also while the store [is delete-only](Self::is_delete_only).
     ///
     /// # Errors
     /// `Full` or `ReadOnly` during a repair; final if the store [has stopped](Self::has_stopped). `entries` is not read.
@@ -146,7 +156,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             continues: local.continues,
             ..Pending::new(local.range, local.entry, Some(submission.clone()))
         });
-        let appended = self.core.append(Effect::Grows, |_| entries);
+        let appended = self.core.append(Effect::Frees, |_| entries);
         appended.map_err(|error| {
             self.core
                 .wal
@@ -177,7 +187,7 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         };
         let is_stalled = || {
             counters.error_of(APPLY).is_some()
-                || (counters.flush_error().is_some() && core.tree.lacks_memory())
+                || (self.flush_error().is_some() && core.tree.lacks_memory())
         };
         core.context
             .wait_until(|| (has_failed() || is_stalled()).then_some(()))
@@ -189,8 +199,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         let Context {
             health, counters, ..
         } = &*self.core.context;
-        let stall = || counters.flush_error().or_else(|| counters.error_of(APPLY));
-        health.trouble().or_else(|| stall().map(as_rejection))
+        let stall = || self.flush_error().or_else(|| counters.error_of(APPLY));
+        health.stopped().or_else(|| stall().map(as_rejection))
     }
 
     /// Whether the store has stopped for good, so that no error will pass.

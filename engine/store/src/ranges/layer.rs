@@ -4,15 +4,17 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
 use super::apply::{self, MAX_STEP_ENTRIES};
 use super::blind::{self, BlindWrites};
 use super::gather::PendingRequests;
+use super::headroom::Probe;
 use super::step::Step;
 use super::table::{Forwarded, RangeTable, Replay, Settings};
-use super::{ApplyHook, Machine, RangeCore, Submission};
+use super::{ApplyHook, Machine, RangeCore, Submission, full};
 use crate::db::context::{OnFull, Policy};
 use crate::db::tree::Frozen;
 use crate::db::wal::{Appended, Pending};
@@ -43,6 +45,9 @@ pub struct Ranges<M> {
     pub(super) log_retention: AtomicU64,
     /// The segment at whose beginning the log was last trimmed.
     trimmed_at: AtomicU64,
+    /// The monotonic time from which the reserve may be refilled.
+    pub(super) refills_from: Mutex<Duration>,
+    pub(super) probe: Mutex<Probe>,
 }
 
 impl<M> Ranges<M> {
@@ -58,6 +63,8 @@ impl<M> Ranges<M> {
             single_range: AtomicBool::new(false),
             log_retention: AtomicU64::new(0),
             trimmed_at: AtomicU64::new(0),
+            refills_from: Mutex::default(),
+            probe: Mutex::default(),
         }
     }
 }
@@ -166,6 +173,9 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     /// Frees the segments that only idle ranges need, once for each new segment.
     #[inline]
     fn appended(core: &RangeCore<S, R, M>, appended: &Appended) {
+        if core.keeps_reserve() {
+            core.grow_reserve_for(appended.ticket.position);
+        }
         if appended.segments <= MAX_SEGMENTS
             || core.layer.trimmed_at.fetch_max(appended.segment, Relaxed) >= appended.segment
         {
@@ -185,7 +195,7 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     /// A node's writers may have logged more at once than memory has room for.
     #[inline]
     fn check_memory(core: &RangeCore<S, R, M>) -> Option<Result<()>> {
-        if !core.tree.lacks_memory() {
+        if !apply::must_stall(core) {
             return Some(Ok(()));
         }
         if let Some(error) = core.context.health.failure() {
@@ -227,7 +237,11 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     fn freeze(core: &RangeCore<S, R, M>, memtable: u64, _: u64) -> u64 {
         let position = {
             let wal = core.wal.lock();
-            let end = wal.end().position;
+            // A cut makes the positions after the durable part meaningless.
+            let end = match core.keeps_reserve() {
+                true => wal.durable().position,
+                false => wal.end().position,
+            };
             wal.pending()
                 .front()
                 .map_or(end, |next| next.start.min(end))
@@ -281,10 +295,27 @@ impl<S: Storage, R: Runtime, M: Machine> Layer<S, R> for Ranges<M> {
     }
 
     /// If this cannot be recorded, no more is known than after a crash.
-    async fn log_failed(core: &RangeCore<S, R, M>) {
+    async fn log_failed(core: &RangeCore<S, R, M>, error: &Error) {
+        // Nothing acknowledged was lost, and the next opening would have no space to rewrite the log.
+        if error.kind() == ErrorKind::Full && core.keeps_reserve() {
+            return;
+        }
         if let Err(error) = update_settings(core, |settings| settings.failed = true).await {
             tracing::error!(%error, "cannot record the WAL failure");
         }
+    }
+
+    async fn drop_flushed_segments(core: &RangeCore<S, R, M>) -> Result<()> {
+        full::drop_flushed_segments(core).await
+    }
+
+    fn may_refill_reserve(core: &RangeCore<S, R, M>) -> bool {
+        let from = *core.layer.refills_from.lock();
+        core.context.runtime.monotonic() >= from && !core.wal.lock().is_repairing()
+    }
+
+    async fn cut_log(core: &RangeCore<S, R, M>, cause: &Error) -> Result<bool> {
+        full::cut_log(core, cause).await
     }
 
     /// Hard state and acknowledged entries may be in the log alone. So the new segment gets its name only when it is

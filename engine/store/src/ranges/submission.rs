@@ -17,12 +17,17 @@ pub struct Submitted<S: Storage, R: Runtime, M: Machine> {
     pub requests: M::Requests,
     /// The states that [`Machine::answer`] has asked for, in order.
     pub pins: Vec<Pin<S, R>>,
+    is_void: bool,
 }
 
 impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
     pub fn new(requests: M::Requests) -> Self {
         let pins = Vec::new();
-        Self(Arc::new(Mutex::new(Submitted { requests, pins })))
+        Self(Arc::new(Mutex::new(Submitted {
+            requests,
+            pins,
+            is_void: false,
+        })))
     }
 
     /// Takes the content back. Entries that are applied later are decoded from the log.
@@ -31,7 +36,18 @@ impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
         Submitted {
             requests: std::mem::take(&mut submitted.requests),
             pins: std::mem::take(&mut submitted.pins),
+            is_void: submitted.is_void,
         }
+    }
+
+    /// Whether the log had no space for the entries, so that none of them has an effect, now or after a restart. That
+    /// happens only on a storage that [keeps a reserve](Storage::keeps_reserve).
+    pub fn is_void(&self) -> bool {
+        self.lock().is_void
+    }
+
+    pub(super) fn set_void(&self) {
+        self.lock().is_void = true;
     }
 
     #[inline]

@@ -7,18 +7,18 @@
 
 use std::sync::Arc;
 
-use crate::ring::store::Overlay;
+use crate::ring::store::{Overlay, Submission};
 use bytes::Bytes;
 
 use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
-use super::local::Standing;
+use super::local::{Finished, Standing};
 use super::route::CROSSSLOT;
 use super::view::Consistency;
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Builds, Built, Command, Paging, Reads, Reply, ReplyQuota, Scope, State, effect_payloads, exec,
-    step,
+    Builds, Built, Command, Paging, Reads, Reply, ReplyQuota, STORAGE_FULL, Scope, State,
+    effect_payloads, exec, step,
 };
 use trilith_store::halt::Halt;
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -44,7 +44,7 @@ const NO_PATTERNS: Reply = Reply::error(
 /// What has become of an atomic batch.
 pub(super) enum Logged {
     Applied,
-    /// Nothing was logged, as one of its ranges was written to meanwhile.
+    /// Nothing was logged, as one of its ranges was written to, or the storage ran out of space, meanwhile.
     Overtaken,
 }
 
@@ -160,6 +160,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
         built: Option<Vec<Built>>,
     ) -> Result<(RanAlone, Overlay<'_, S, R>), Reply> {
+        if scope.is_delete_only && command.adds_data() {
+            return Err(STORAGE_FULL);
+        }
         let scope = Scope {
             paging: Paging::indirect(how.streams),
             ..scope
@@ -210,7 +213,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         &self,
         ranges: impl ExactSizeIterator<Item = RangeId>,
     ) -> Result<Option<(Standing, u64)>> {
-        let Some(standing) = self.local.standing(ranges, || self.now()) else {
+        let Some(mut standing) = self.local.standing(ranges, || self.now()) else {
             return Ok(None);
         };
         if let Some(ticket) = standing.ticket {
@@ -220,6 +223,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Err(_unwritable) => return Ok(None),
             }
         }
+        standing.is_delete_only = self.is_delete_only();
         let now_ms = standing.time_ms;
         Ok(Some((standing, now_ms)))
     }
@@ -231,6 +235,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             // The AOF may be on where and when the effects are applied.
             journals: true,
             logs_effects: true,
+            is_delete_only: self.is_delete_only(),
             ..Scope::at(self.mode, now_ms, self.runtime.seed())
         }
     }
@@ -250,20 +255,28 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Err(TOO_LARGE);
         }
         if self.is_read_only()
+            && !self.is_delete_only()
             && let Some(error) = self.store.trouble()
         {
             return Err(error.into());
         }
         self.store.admit(bytes).await?;
-        let Some(ticket) = self.append_atomic(standing, payloads)? else {
+        if self.is_delete_only() && !Box::pin(self.accepts_effects(standing)).await {
+            return Ok(Logged::Overtaken);
+        }
+        let submission = Submission::default();
+        let Some(ticket) = self.append_atomic(standing, payloads, &submission)? else {
             return Ok(Logged::Overtaken);
         };
         drop(gate);
-        if !self.is_finished(ticket).await {
-            self.counters.unknown.add(1);
-            return Err(UNKNOWN);
+        match self.finish_local(ticket, &submission).await {
+            Finished::Applied => Ok(Logged::Applied),
+            Finished::Void => Ok(Logged::Overtaken),
+            Finished::Interrupted => {
+                self.counters.unknown.add(1);
+                Err(UNKNOWN)
+            }
         }
-        Ok(Logged::Applied)
     }
 
     /// Scans the keys as they are here. Whatever commits the overlay confirms that they were the newest.

@@ -50,6 +50,8 @@ pub(super) struct Op<'a> {
     pub(super) continues: bool,
     /// Whether it is a read that [rides](super::riders) with the write before it in this round.
     pub(super) rides: bool,
+    /// Whether it is the node's own removal of expired keys, evicted keys or garbage.
+    pub(super) is_upkeep: bool,
 }
 
 impl Op<'_> {
@@ -67,6 +69,7 @@ impl Op<'_> {
             short_since_ms: None,
             continues: false,
             rides: false,
+            is_upkeep: false,
         }
     }
 }

@@ -296,6 +296,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             short_since_ms: None,
             continues: false,
             rides: false,
+            is_upkeep: false,
         })
     }
 }

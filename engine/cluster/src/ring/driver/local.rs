@@ -6,6 +6,7 @@
 //! ownership, and it is reclaimed when a replica has input to process.
 
 mod clock;
+mod full;
 mod pipeline;
 
 use std::future::poll_fn;
@@ -20,12 +21,13 @@ use std::task::Poll;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use self::full::NOT_WRITTEN;
 use super::clients::{Kind, Op};
 use super::inner::Inner;
 use super::route::Route;
 use super::shard::Shard;
 use super::view::Consistency;
-use crate::ring::effect::{Now, Outcome, Refusal};
+use crate::ring::effect::{Now, Outcome};
 use crate::ring::entry::{Content, EntryExt as _};
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::replica::Ownership;
@@ -76,12 +78,17 @@ pub(super) struct Standing {
     pub(super) time_ms: u64,
     /// The ticket of the last append to any of them.
     pub(super) ticket: Option<Ticket>,
+    /// Whether commands that add data were being rejected.
+    pub(super) is_delete_only: bool,
 }
 
 /// The outcome of waiting for entries.
-enum Finished {
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Finished {
     Applied,
-    /// They take effect once the log has been repaired or memory flushed, if that can be done.
+    /// The storage is full, and they have no effect.
+    Void,
+    /// Their outcome is unknown. They take effect once the log has been repaired or memory flushed, if that can be done.
     Interrupted,
 }
 
@@ -184,6 +191,7 @@ impl LocalPath {
             last: Vec::with_capacity(ranges.len()),
             time_ms: now.wall_ms,
             ticket: None,
+            is_delete_only: false,
         };
         for range in ranges {
             let owned = table.get(range as usize)?.as_ref()?;
@@ -246,8 +254,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Logs the operations that can take the local path, if there are any. It takes their payloads: they are not tried
-    /// again. While the store takes no writes, it sets their outcomes instead.
+    /// Logs the operations that can take the local path, if there are any. It takes their payloads, unless they may be
+    /// voided and tried again. While the store takes no writes, it sets their outcomes instead.
     pub(super) fn append_local(
         self: &Arc<Self>,
         ops: &mut [Op<'_>],
@@ -256,7 +264,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_read_only = self.is_read_only() && self.store.trouble().is_some();
         let mut table = self.local.table.lock();
         let is_owned = |op: &Op<'_>| table.get(op.range as usize).is_some_and(Option::is_some);
-        if !ops.iter().any(|op| op.kind != Kind::Read && is_owned(op)) {
+        let is_due = |place: usize, op: &Op<'_>| op.kind != Kind::Read && outcomes[place].is_none();
+        if !(0..)
+            .zip(&*ops)
+            .any(|(place, op)| is_due(place, op) && is_owned(op))
+        {
             return None;
         }
         let now = self.now();
@@ -266,11 +278,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let mut places = Vec::with_capacity(ops.len());
         let entries = ops.iter_mut().enumerate().filter_map(|(place, op)| {
-            if op.kind == Kind::Read {
+            if !is_due(place, op) {
                 return None;
             }
             let owned = table.get_mut(op.range as usize)?.as_mut()?;
             let content = match op.kind {
+                Kind::Write if self.keeps_reserve() => Content::Command(op.payload.clone()),
                 Kind::Write => Content::Command(std::mem::take(&mut op.payload)),
                 // This entry only moves the clock forward; the payload is for the read that follows.
                 _ => Content::Empty,
@@ -311,7 +324,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     fn refuse_local(self: &Arc<Self>, ops: &[Op<'_>], outcomes: &mut [Option<Outcome>]) {
         for (op, outcome) in ops.iter().zip(outcomes) {
             if op.kind != Kind::Read && self.local.has(op.range) {
-                *outcome = Some(Outcome::Refused(Refusal::ReadOnly));
+                *outcome = Some(NOT_WRITTEN);
             }
         }
         self.look_at_store();
@@ -323,6 +336,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self: &Arc<Self>,
         standing: &Standing,
         payloads: SortedMap<RangeId, Bytes>,
+        submission: &Submission<S, R>,
     ) -> Result<Option<Ticket>> {
         let mut table = self.local.table.lock();
         let last = |range: RangeId| {
@@ -348,11 +362,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 continues: true,
             })
         });
-        let ticket = match self
-            .store
-            .ranges()
-            .append_local(entries, &Submission::default())
-        {
+        let ticket = match self.store.ranges().append_local(entries, submission) {
             Ok(ticket) => ticket,
             Err(error) => {
                 drop(table);
@@ -369,14 +379,29 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(Some(ticket))
     }
 
-    /// Waits until entries are applied. False if their outcome is not known: they may still take effect.
-    pub(super) async fn is_finished(self: &Arc<Self>, ticket: Ticket) -> bool {
-        match self.finish_or_give_up(ticket).await {
-            Ok(Finished::Applied) => return true,
-            Ok(Finished::Interrupted) => self.finish_later(ticket),
-            Err(error) => self.fail(error),
+    /// Waits until entries are applied.
+    pub(super) async fn finish_local(
+        self: &Arc<Self>,
+        ticket: Ticket,
+        submission: &Submission<S, R>,
+    ) -> Finished {
+        let is_known = match self.finish_or_give_up(ticket).await {
+            Ok(Finished::Interrupted) => {
+                self.finish_later(ticket);
+                self.keeps_reserve()
+                    && Box::pin(self.store.ranges().await_outcome(ticket, submission)).await
+            }
+            Ok(_) => true,
+            Err(error) => {
+                self.fail(error);
+                false
+            }
+        };
+        match is_known {
+            true if self.keeps_reserve() && submission.is_void() => Finished::Void,
+            true => Finished::Applied,
+            false => Finished::Interrupted,
         }
-        false
     }
 
     /// Waits until appended operations are applied, and stores their outcomes.
@@ -385,7 +410,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         appended: Appended<S, R>,
         outcomes: &mut [Option<Outcome>],
     ) {
-        let is_applied = self.is_finished(appended.ticket).await;
+        let finished = self
+            .finish_local(appended.ticket, &appended.submission)
+            .await;
+        let is_applied = finished == Finished::Applied;
         let mut answers = appended.submission.take().requests.answers.into_iter();
         for (place, at) in appended.places {
             outcomes[place] = Some(match answers.next().filter(|_| is_applied) {
@@ -394,6 +422,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     index: at.index,
                     behind_ms: None,
                 },
+                None if finished == Finished::Void => NOT_WRITTEN,
                 Some(Answer::Pinned(_)) | None => Outcome::Unknown,
             });
         }

@@ -3,7 +3,7 @@
 use super::execute::{NO_LEADER, RETRY_TIMEOUT_MS, UNKNOWN};
 use super::inner::Inner;
 use crate::ring::effect::{Invalid, Outcome, Refusal};
-use trilith_redis::command::Reply;
+use trilith_redis::command::{Reply, STORAGE_FULL};
 use trilith_store::{Runtime, Storage};
 
 /// How long a write waits until enough replicas are reachable.
@@ -47,6 +47,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn final_refusal(&self, outcome: &Outcome) -> Option<Reply> {
         match outcome {
             Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)) => Some(TOO_MANY_REPLICAS),
+            Outcome::Refused(Refusal::ReadOnly) if self.lacked_space() => Some(STORAGE_FULL),
             Outcome::Refused(Refusal::ReadOnly) => {
                 Some((self.store.trouble()).map_or(READ_ONLY, |error| Reply::from(&error)))
             }
@@ -75,7 +76,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             self.counters.refused.add(1);
             return Some(NOREPLICAS);
         }
-        self.timed_out(began_ms)
+        let reply = self.timed_out(began_ms)?;
+        Some(if self.is_delete_only() {
+            STORAGE_FULL
+        } else {
+            reply
+        })
     }
 
     /// The reply to a request that has had no effect, if there is no time left for another attempt.

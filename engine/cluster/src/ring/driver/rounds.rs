@@ -11,7 +11,7 @@ use super::inner::Inner;
 use super::read::Read;
 use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
 use super::view::Consistency;
-use crate::ring::effect::Outcome;
+use crate::ring::effect::{Outcome, Refusal};
 use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::{Command, Paging, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
@@ -98,6 +98,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut backoff = Backoff::default();
         while !ops.is_empty() {
             let mut round = self.next_round(&mut ops, how);
+            if self.keeps_reserve() {
+                Box::pin(self.await_ownership(&round, began_ms)).await;
+            }
             let writes = round.iter().filter(|op| op.kind == Kind::Write);
             writes.for_each(|op| backlog.note_write(op.place));
             let outcomes = self.ask(&mut round, how).await;
@@ -190,7 +193,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let Some(others) = ops.iter().position(|op| Some(is_write(op)) != first) else {
             return std::mem::take(ops);
         };
-        if ops.iter().all(|op| self.local.has(op.range)) {
+        // With a reserve, writes wait for ownership.
+        if self.keeps_reserve() || ops.iter().all(|op| self.local.has(op.range)) {
             return ops.drain(..others).collect();
         }
         // For each range, whether its first operation is a write, and whether one of the other kind has come.
@@ -295,6 +299,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     }
                     None => Verdict::Answer(UNKNOWN),
                 }
+            }
+            Outcome::Refused(Refusal::ReadOnly) if self.waits_for_space(&op, began_ms) => {
+                Verdict::Again(op)
             }
             outcome if op.kind == Kind::Write => {
                 match self.judge_write(&outcome, &mut op.short_since_ms, began_ms) {

@@ -149,12 +149,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
     ) -> Vec<Option<Outcome>> {
         let mut outcomes: Vec<Option<Outcome>> = vec![None; ops.len()];
+        if self.is_delete_only() {
+            Box::pin(self.probe_headroom(ops)).await;
+        }
         let _guards = if ops.iter().any(|op| op.kind != Kind::Read) {
             let bytes = ops.iter().map(|op| op.payload.len()).sum();
             Some((self.announce_write(bytes).await, self.pass_gate().await))
         } else {
             None
         };
+        self.reject_growth(ops, &mut outcomes);
         // The local path stores one replica, which is too few if more are asked for. Its writes would overtake riders.
         let appended = (how.w <= 1 && !ops.iter().any(|op| op.rides) && self.may_own(ops))
             .then(|| self.append_local(ops, &mut outcomes))

@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Logs entries of the node's own. Returns whether all of them were applied.
+    /// Logs removals of the node's own. Returns whether all of them were applied.
     pub(super) async fn log_upkeep(self: &Arc<Self>, range: RangeId, payloads: Vec<Bytes>) -> bool {
         let ops = payloads.into_iter().map(|payload| Op::own(range, payload));
         self.log_own(ops.collect()).await
@@ -103,6 +103,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// The same for entries of several ranges.
     pub(super) async fn log_own(self: &Arc<Self>, mut ops: Vec<Op<'_>>) -> bool {
+        ops.iter_mut().for_each(|op| op.is_upkeep = true);
         let outcomes = self.ask(&mut ops, Consistency::default()).await;
         let is_done = |outcome: &Option<Outcome>| matches!(outcome, Some(Outcome::Done { .. }));
         outcomes.iter().all(is_done)

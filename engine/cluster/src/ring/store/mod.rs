@@ -247,7 +247,12 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     /// # Errors
     /// `Full`, `ReadOnly` and `Closed` if no write is taken at present.
     pub async fn admit(&self, bytes: usize) -> Result<()> {
-        self.unless_unwritable(self.db().admit(bytes)).await?
+        let ranges = self.ranges();
+        match self.unless_unwritable(ranges.admit(bytes)).await.flatten() {
+            // Which writes are accepted is decided when they are appended.
+            Err(error) if error.kind() == ErrorKind::Full && ranges.is_delete_only() => Ok(()),
+            admitted => admitted,
+        }
     }
 
     /// Applies committed entries in order, and returns the replies of their commands. An entry takes effect as a whole,

@@ -45,7 +45,8 @@ pub struct Policy {
 pub(crate) enum OnFull {
     /// They are rolled back and their writers get an error. For programs, which can free space themselves.
     Reject,
-    /// They become durable when there is space again. For nodes, whose clients cannot free any.
+    /// They become durable when there is space again. For nodes, whose clients cannot free any. On a storage
+    /// that keeps a reserve they can, and entries are voided instead (`ranges/full.rs`).
     Wait,
 }
 

@@ -10,6 +10,7 @@ mod entry;
 mod reader;
 mod repair;
 mod segments;
+mod void;
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -4,7 +4,6 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use super::{Segment, Ticket, Wal, WalGuard};
-use crate::db::context::OnFull;
 use crate::log::{Beginning, HEADER_BYTES, Log, SegmentEnd};
 use crate::lsm::manifest::LogPosition;
 use crate::storage::Durability;
@@ -148,7 +147,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
     ///
     /// # Errors
     /// The log has failed, and the caller has to start a repair.
-    pub(crate) async fn rotate(&self, epoch: u64) -> Result<()> {
+    pub(crate) async fn rotate(&self, epoch: u64, cuts_full_log: bool) -> Result<()> {
         let (id, storage) = (self.context.new_id(), &self.context.storage);
         let writer = match storage.create(Object::Segment(id)).await {
             Ok(writer) => writer,
@@ -166,7 +165,7 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
         let header_synced = {
             let mut tail = self.tail.lock();
             // After a rollback the repair cuts the previous segment, and finishes the rotation itself.
-            let may_be_cut = self.context.policy.on_full == OnFull::Reject && tail.epoch != epoch;
+            let may_be_cut = cuts_full_log && tail.epoch != epoch;
             if tail.log.segment() != id || may_be_cut {
                 return Ok(());
             }

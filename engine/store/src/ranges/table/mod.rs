@@ -40,6 +40,8 @@ pub(super) struct RangeTable {
     frozen: VecDeque<flush::FrozenRanges>,
     /// Counts how often what is in tables has advanced.
     flushes: u64,
+    /// The log must not be cut before this position, as it has records there that only a rewrite can restore.
+    min_cut: u64,
 }
 
 impl RangeTable {
@@ -164,6 +166,7 @@ impl RangeTable {
                         // could not tell that the entries after it are void.
                         wal.log_record(&record::truncate(range, entry.index, wal.last_time_ms()));
                         self.live_mut(range)?.truncate(entry.index);
+                        self.min_cut = u64::MAX;
                     }
                     run.push(entry);
                 }
@@ -183,6 +186,7 @@ impl RangeTable {
                 LogOperation::Truncate(index) => {
                     wal.log_record(&record::truncate(range, index, wal.last_time_ms()));
                     self.live_mut(range)?.truncate(index);
+                    self.min_cut = u64::MAX;
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! The part of a rewritten log that concerns ranges.
+//! The part of a repaired log that concerns ranges.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::sync::Arc;
 use super::RangeTable;
 use super::record::truncate;
 use super::state::{Held, RangeState};
-use crate::db::wal::{NOT_LOGGED, Pending};
+use crate::db::wal::{NOT_LOGGED, Pending, WalGuard};
 use crate::log::Log;
 use crate::sorted::SortedSet;
-use crate::{Result, Writer};
+use crate::{Result, Runtime, Storage, Writer};
 
 impl RangeTable {
     /// Holds the entries in the log's queue, so that a rewritten log contains them.
@@ -51,7 +51,41 @@ impl RangeTable {
                 catch_up(log, range, state, time_ms)?;
             }
         }
+        self.min_cut = log.end();
         Ok(())
+    }
+
+    /// Whether [`Self::log_undurable`] can restore what a cut removes. It cannot restore truncations and replacements,
+    /// which a single node does not have.
+    pub(in crate::ranges) fn allows_cut<S: Storage, R: Runtime, T>(
+        &self,
+        wal: &WalGuard<'_, S, R, T>,
+    ) -> bool {
+        wal.durable().position >= self.min_cut.max(self.void_upto())
+            && self.ranges.values().all(|state| state.replacing.is_none())
+    }
+
+    /// Logs all hard state again, and the held entries that a cut has removed.
+    pub(in crate::ranges) fn log_undurable<S: Storage, R: Runtime, T>(
+        &mut self,
+        wal: &mut WalGuard<'_, S, R, T>,
+    ) {
+        let (cut, time_ms) = (wal.durable().position, wal.last_time_ms());
+        wal.take_unlogged_ranges();
+        for (&range, state) in &mut self.ranges {
+            if !state.destroyed {
+                let payload = state.hard_state.payload();
+                wal.log_record(&state.hard_state.record(range, time_ms, &payload));
+            }
+            for (index, held) in state
+                .held
+                .iter_mut()
+                .filter(|(_, held)| held.position > cut)
+            {
+                state.log_index.truncate(index);
+                held.position = wal.log_record(&held.entry.record(range));
+            }
+        }
     }
 }
 

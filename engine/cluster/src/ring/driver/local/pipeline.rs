@@ -15,7 +15,7 @@ use super::super::payloads::small_bytes;
 use super::super::rounds::COMMAND_BYTES;
 use super::super::route::Route;
 use super::super::view::Consistency;
-use super::Owned;
+use super::{Finished, Owned};
 use crate::ring::effect::{Now, Outcome};
 use crate::ring::entry::Content;
 use crate::ring::ids::RangeId;
@@ -105,7 +105,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return false;
         };
         drop(plan);
-        let is_applied = self.is_finished(logged.ticket).await;
+        let finished = self.finish_local(logged.ticket, &logged.submission).await;
+        if finished == Finished::Void {
+            batch.commands = logged.submission.take().requests.commands;
+            return false;
+        }
+        let is_applied = finished == Finished::Applied;
         let (answers, pins) = self.take_answers(&logged, is_applied, batch, out.len(), routes);
         for ((answer, route), index) in answers.into_iter().zip(routes).zip(out.len()..) {
             match (answer, *route) {
@@ -172,7 +177,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         run: Range<usize>,
         how: Consistency,
     ) -> Option<Logged<S, R>> {
-        if self.is_read_only() {
+        if self.is_read_only() || self.is_delete_only() {
             return None;
         }
         let seed = if plan.has_reads {

@@ -54,6 +54,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let ran = self.run_batch(batch, self.latest_time()).await?;
         match ran.payloads.is_empty() {
             true => Ok(ran.progress),
+            // It only removes data, and the log is about to have space for that.
+            false if self.lacked_space() => Err(REROUTE),
             false => Err(error.into()),
         }
     }

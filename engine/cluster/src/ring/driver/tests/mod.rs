@@ -23,6 +23,7 @@ mod pages;
 mod pipelines;
 mod readiness;
 mod reclaim;
+mod reserve;
 mod restarts;
 mod scan;
 mod script_host;

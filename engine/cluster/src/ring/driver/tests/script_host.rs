@@ -87,10 +87,14 @@ impl Service for Host {
     }
 }
 
+pub(super) fn script(text: &str, process: &TestRuntime) -> Command {
+    Command::script(Lines::new(text, process))
+}
+
 impl Cluster {
     /// A script for a client of a machine.
     pub(super) fn script(&self, place: usize, text: &str) -> Command {
-        Command::script(Lines::new(text, &self.machines[place].process))
+        script(text, &self.machines[place].process)
     }
 
     pub(super) fn eval(&self, place: usize, text: &str) -> Reply {
