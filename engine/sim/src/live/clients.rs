@@ -1,6 +1,8 @@
 //! Clients of a ring: each request goes to a chosen node, which answers it as a server would, whichever node leads the
 //! key's range.
 
+use std::pin::Pin;
+
 use bytes::Bytes;
 
 use super::action::{Load, Number, Pattern};
@@ -12,7 +14,7 @@ use crate::checkers::Outcome;
 use crate::digest::hash_reply;
 use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
-use trilith_cluster::ring::driver::Consistency;
+use trilith_cluster::ring::driver::{Consistency, Imported, Served, Service};
 use trilith_redis::command::table::{Group, find};
 use trilith_redis::command::{Command, Parsed, Reply, Session, check_database, parse};
 use trilith_store::random::Random;
@@ -34,6 +36,16 @@ const REFUSED: Reply = Reply::error("REFUSED connection refused; the command was
 const BROKEN_READ: Reply = Reply::error("BROKEN connection lost before the reply arrived");
 const BROKEN_WRITE: Reply =
     Reply::error("UNKNOWN connection lost; the write may or may not take effect");
+
+/// The service of a node without Lua. A leader that has no service also rejects forwarded writes that may be large, such
+/// as COPY and LREM.
+pub(super) struct NoScripts;
+
+impl Service for NoScripts {
+    fn import_script(&self, _: Bytes) -> Pin<Box<dyn Served<Imported>>> {
+        Box::pin(async { Imported::Rejected(NO_SCRIPTS) })
+    }
+}
 
 /// An answer to a request.
 #[derive(Clone, Debug)]

@@ -1,7 +1,9 @@
 //! The ring: opening and replaying it, advancing its time, and handling the output of its nodes.
 
+use std::sync::Arc;
+
 use super::action::{Action, Number};
-use super::clients::Clients;
+use super::clients::{Clients, NoScripts};
 use super::events::{Events, Kind, Row, row_of};
 use super::leaderships::Leaderships;
 use super::membership::CHECK_INTERVAL_US;
@@ -62,6 +64,9 @@ impl Ring {
         let mut cluster = Cluster::new(options.seed, options.driver(), Invariants::new(false));
         let clients = Clients::new(cluster.random.fork());
         let map = cluster.bootstrap(options.nodes, options.quorum, RANGE_COUNT)?;
+        for node in cluster.machines.iter().flat_map(|machine| &machine.node) {
+            node.set_service(Arc::new(NoScripts));
+        }
         cluster.schedule_after(CHECK_INTERVAL_US, Due::Membership);
         let mut ring = Self {
             quorum: options.quorum,
@@ -200,7 +205,10 @@ impl Controller for Ring {
         match output {
             Output::Packet(packet) => self.send_packet(index, packet),
             Output::Event(range, event) => self.record_replica_event(index, range, &event),
-            Output::Started(Ok(_)) => self.trace_node(Kind::Started, number),
+            Output::Started(Ok(node)) => {
+                node.set_service(Arc::new(NoScripts));
+                self.trace_node(Kind::Started, number);
+            }
             Output::Started(Err(error)) => {
                 let violation = format!("node {number} failed to start: {error}");
                 self.cluster.invariants.violate(violation);
