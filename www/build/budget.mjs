@@ -4,8 +4,10 @@ import { gzipSync } from 'node:zlib';
 
 /** In units of 1,000 bytes, gzip. */
 const BUDGET_KB = {
-  /** The page, its styles and scripts, before the ring's module and without what is loaded when it is needed. */
-  'first paint': 100,
+  /** What blocks the first picture: the page, its styles and theme.js. */
+  'first paint': 10,
+  /** These and the script of the views, without the ring's module and what is loaded on demand. */
+  interactive: 100,
   /** All of the application's own files. */
   application: 120,
   /** The module that runs the ring. The aim is 350 for it and the application together. */
@@ -29,7 +31,8 @@ const html = await readFile(new URL('index.html', dist), 'utf8');
 const isFirst = (name) => name === 'index.html' || (html.includes(name) && /\.(js|css)$/.test(name));
 const modules = [...sizes].filter(([name]) => name.endsWith('.wasm')).sort(([, one], [, other]) => other - one);
 const found = {
-  'first paint': sum(sizes, isFirst),
+  'first paint': sum(sizes, (name) => isFirst(name) && (name === 'theme.js' || !name.endsWith('.js'))),
+  interactive: sum(sizes, isFirst),
   application: sum(sizes, (name) => !name.endsWith('.wasm') && !name.endsWith('.map')),
   'ring module': modules[0]?.[1] ?? Infinity,
   console: sum(await sizesIn(new URL('../../native/console/', import.meta.url))),

@@ -8,6 +8,7 @@ import { Views } from './parts/views.js';
 import { Ask } from './panels/ask.js';
 import { Break } from './panels/break.js';
 import { Follow } from './panels/follow.js';
+import { Get } from './panels/get.js';
 import { Inside } from './panels/inside.js';
 import { Watch } from './panels/watch.js';
 import { NodeBar } from './picture/node-bar.js';
@@ -22,6 +23,7 @@ const VIEWS: readonly [View, string, FunctionComponent<{ model: Model }>][] = [
   ['inside', 'Inside a node', Inside],
   ['break', 'Break it', Break],
   ['ask', 'Command line', Ask],
+  ['get', 'Get Trilith', Get],
 ];
 
 const Header = ({ model }: { model: Model }) => (
@@ -41,17 +43,25 @@ const Header = ({ model }: { model: Model }) => (
   </header>
 );
 
+/** The picture from index.html, shown until the cluster runs. */
+const Placeholder = ({ model, still }: { model: Model; still: string }) => (
+  <>
+    <div dangerouslySetInnerHTML={{ __html: still }} />
+    <p class="loading small soft" role="status">{model.hasFailed.value ? 'The cluster could not start. Reload to try again.' : 'Loading the engine…'}</p>
+  </>
+);
+
 export const App = ({ model, still }: { model: Model; still: string }) => {
   const view = model.view.value;
   const Panel = VIEWS.find(([name]) => name === view)![2];
   return (
     <>
       <Header model={model} />
-      <main class={`words ${view === 'watch' ? '' : 'long'}`} key={view}>
+      <main class={`words ${view === 'watch' ? '' : 'long'}`} data-view={view} key={view}>
         <Panel model={model} />
       </main>
       <section class="stage" aria-label="Hash ring">
-        <Ring model={model} still={still} />
+        <Ring model={model} placeholder={<Placeholder model={model} still={still} />} />
         <NodeBar model={model} />
         {model.source.can.pace && <TimeBar model={model} />}
         {model.notice.value && (

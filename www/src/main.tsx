@@ -12,14 +12,15 @@ import './style/parts.css';
 import './style/views.css';
 import './style/break-and-ask.css';
 import './style/layout.css';
+import './style/demo.css';
 
 const page = document.getElementById('app')!;
 const still = document.getElementById('still')!.outerHTML;
-const source = new PageRing((why) => { model.notice.value = `The simulation has stopped: ${why}. Reload the page to restart it.`; });
+const source = new PageRing((why) => { model.fail(`The simulation has stopped: ${why}. Reload the page to restart it.`); });
 const model = new Model(source);
 
 page.replaceChildren();
 render(<App model={model} still={still} />, page);
 listenToKeys(model);
 window.trilith = exposed(model);
-void openFromAddress(model);
+model.session.ready = openFromAddress(model).catch((error: Error) => { model.notice.value = error.message; });

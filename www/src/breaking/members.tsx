@@ -47,7 +47,7 @@ export const Members = ({ model }: { model: Model }) => {
   const chosen = nodes.find(({ number }) => number === model.chosen.value) ?? nodes.at(-1);
   return (
     <section class="members">
-      <h3>Add or remove nodes</h3>
+      <h2>Add or remove nodes</h2>
       <div class="do">
         <button type="button" class="button" onClick={() => { void model.act('add'); }}>Add a node</button>
         {chosen && <button type="button" class="button" onClick={() => { void model.act(`drain ${chosen.number}`); }}>Drain node {chosen.number}</button>}

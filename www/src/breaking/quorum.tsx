@@ -23,7 +23,7 @@ export const QuorumSliders = ({ model }: { model: Model }) => {
   const isNew = wish.join() !== key;
   return (
     <section class="quorum">
-      <h3>Replication and quorums</h3>
+      <h2>Replication and quorums</h2>
       <p class="small soft">Each range has N replicas. W of them must store a write before it is acknowledged. If W + R &gt; N, every read sees the latest write.</p>
       {SAYS.map(([name, says], place) => (
         <label key={name}>

@@ -5,8 +5,10 @@ import type { Model } from '../state/model.js';
 
 export const VerdictCard = ({ model }: { model: Model }) => {
   const verdict = model.verdict.value;
-  if (!verdict || (verdict.green && verdict.acknowledged === 0)) return <p class="verdict soft">No writes to check yet.</p>;
-  const { green, lost, stale, acknowledged, lostWrites, staleReads, violations, paid, refused, unknown, linearizable } = verdict;
+  // From the current frame, like the chart. The verdict can be a second old.
+  const { refused, unknown } = model.counts.value;
+  if (!verdict || (verdict.green && verdict.acknowledged + refused + unknown === 0)) return <p class="verdict soft">No writes to check yet.</p>;
+  const { green, lost, stale, acknowledged, lostWrites, staleReads, violations, paid, leftOut, linearizable } = verdict;
   const wrong = [lost > 0 && `${counted(lost, 'acknowledged write')} lost`, stale > 0 && counted(stale, 'stale read')];
   const found = [...lostWrites, ...staleReads].map(({ text }) => text);
   const details = found.length > 0 ? found : violations;
@@ -18,12 +20,13 @@ export const VerdictCard = ({ model }: { model: Model }) => {
     : paid ? `Not covered by the guarantee: ${paid}.` : 'The N, W and R used in this run allow this.';
   return (
     <section class={`verdict ${green ? 'good' : 'bad'}`} aria-label="Consistency check" data-green={green}>
-      <h3>
+      <h2>
         <Icon name={green ? 'check' : 'cross'} />
         {green ? `${counted(acknowledged, 'write')} acknowledged, none lost` : wrong.filter(Boolean).join(', ') || 'Consistency check failed'}
-      </h3>
+      </h2>
       <p class="small">
         {green ? passed : failed}
+        {leftOut > 0 && ' Only keys written with plain SET, MSET and DEL are checked.'}
         {refused + unknown > 0 && ` Rejected requests: ${count(refused)}. Writes with an unknown outcome: ${count(unknown)}.`}
       </p>
       {details.length > 0 && (

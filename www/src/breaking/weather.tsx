@@ -22,7 +22,7 @@ export const Weather = ({ model }: { model: Model }) => {
   ];
   return (
     <section class="weather">
-      <h3>Network and clock faults</h3>
+      <h2>Network and clock faults</h2>
       {sliders.map(({ name, unit, max, step, value, set }) => (
         <label key={name}>
           <span class="small">{name}</span>

@@ -3,6 +3,7 @@ import { explainedIn, type Explained } from '../source/explained.js';
 import type { Frame } from '../source/frame.js';
 import type { Asked, Packet, Source } from '../source/source.js';
 import type { TraceRow } from '../source/trace.js';
+import type { Session } from '../state/session.js';
 
 export type Verb = 'SET' | 'GET' | 'DEL';
 
@@ -73,7 +74,7 @@ const hopsOf = (rows: readonly TraceRow[], messageKinds: readonly string[], abou
 };
 
 /** Asks, and follows the request to its end. */
-export const follow = async (source: Source, wish: Wish, w: number): Promise<Way> => {
+export const follow = async (source: Source, session: Session, wish: Wish, w: number): Promise<Way> => {
   const rows: TraceRow[] = [];
   const latest: { frame?: Frame } = {};
   const leave = source.listen((frame, more) => {
@@ -81,7 +82,7 @@ export const follow = async (source: Source, wish: Wish, w: number): Promise<Way
     latest.frame = frame;
   });
   try {
-    const asked = await source.ask(wordsOf(wish), { node: wish.node });
+    const asked = await session.send(wordsOf(wish), wish.node);
     const answeredAt = latest.frame?.nowMs ?? 0;
     await new Promise<void>((resolve) => {
       const stop = source.listen((frame) => {

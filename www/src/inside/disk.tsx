@@ -29,7 +29,7 @@ export const Disk = ({ view }: { view: RunningView }) => {
   return (
     <section class="layer">
       <header>
-        <h3>LSM tree</h3>
+        <h2>LSM tree</h2>
         <p class="small soft">all keys, sorted</p>
       </header>
       <Log view={view} />

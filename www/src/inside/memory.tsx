@@ -11,7 +11,7 @@ export const Memory = ({ view }: { view: RunningView }) => {
   return (
     <section class="layer">
       <header>
-        <h3>Hash table</h3>
+        <h2>Hash table</h2>
         <p class="small soft">hot keys, in memory</p>
       </header>
       <div class="slots" role="img" aria-label={`${count(used)} of ${count(slots)} slots in use`}>

@@ -13,7 +13,7 @@ export const KeptKeys = ({ model }: { model: Model }) => {
   const attempt = (work: () => Promise<void>): void => {
     work().catch((error: unknown) => { model.notice.value = (error as Error).message; });
   };
-  useEffect(() => { if (kept.isUsed) attempt(() => kept.load()); }, [kept]);
+  useEffect(() => { attempt(() => kept.load()); }, [kept]);
   const save = async (): Promise<void> => {
     const link = document.createElement('a');
     link.href = URL.createObjectURL(await kept.export());
@@ -29,7 +29,7 @@ export const KeptKeys = ({ model }: { model: Model }) => {
   };
   return (
     <section class="kept">
-      <h3>Saved in this browser</h3>
+      <h2>Saved in this browser</h2>
       {entries.length === 0 ? <p class="small soft">No keys yet.</p> : (
         <ul class="mono small">
           {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={typed(key)}><b>{readable(key)}</b> <span>{readable(value)}</span></li>)}

@@ -7,6 +7,8 @@ import type { Word } from '../source/source.js';
 const NAME = 'trilith-demo';
 /** Says that there is something, so that a visit without keys loads nothing. */
 const FLAG = 'has-keys';
+/** A century. Redis accepts TTLs that a JavaScript number cannot hold exactly. */
+const MAX_TTL_MS = 100 * 365 * 86_400_000;
 /** Keys and values may be any bytes. Those that are text are read as strings. */
 const WORDS: Codec<Word> = { encode: bytesOf, decode: wordOf };
 
@@ -24,29 +26,28 @@ export class Kept {
     return this.#store;
   }
 
+  /** Refreshes `entries`. */
   async load(): Promise<void> {
+    if (!this.isUsed) return;
     const entries: [Word, Word][] = [];
     for await (const [key, value] of await this.store()) entries.push([wordOf(key), value]);
     this.entries.value = entries;
-    if (entries.length > 0) localStorage.setItem(FLAG, '1');
-    else localStorage.removeItem(FLAG);
   }
 
-  /** Done when it would survive the end of the browser. `undefined` removes the key. */
-  async put(key: Word, value: Word | undefined): Promise<void> {
-    const store = await this.store();
-    if (value === undefined) {
-      await store.delete(key);
-    } else {
+  /** Resolves once the change is durable. `undefined` removes the key. */
+  async put(key: Word, value: Word | undefined, ttlMs?: number): Promise<void> {
+    if (value !== undefined) {
       localStorage.setItem(FLAG, '1');
-      await store.put(key, value);
+      await (await this.store()).put(key, value, { ttl: ttlMs && Math.min(ttlMs, MAX_TTL_MS) });
+    } else if (this.isUsed) {
+      await (await this.store()).delete(key);
     }
-    await this.load();
   }
 
   async clear(): Promise<void> {
     await (await this.store()).clear();
-    await this.load();
+    this.entries.value = [];
+    localStorage.removeItem(FLAG);
   }
 
   /** As an RDB file: Redis reads it as well. */
@@ -57,6 +58,7 @@ export class Kept {
   }
 
   async import(file: Blob): Promise<void> {
+    localStorage.setItem(FLAG, '1');
     await (await this.store()).import(file);
     await this.load();
   }

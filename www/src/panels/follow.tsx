@@ -57,7 +57,7 @@ const usePlay = (way: Way | undefined): [number, (untilMs: number) => void, bool
 
 const Decoded = ({ hop }: { hop: Hop }) => (
   <section class="decoded small" aria-label="Message">
-    <h3>{nameOf(hop)}: node {hop.from} to node {hop.to}</h3>
+    <h2>{nameOf(hop)}: node {hop.from} to node {hop.to}</h2>
     {hop.packet?.messages.map((message, place) => (
       <dl key={place} class="mono">
         <div><dt>{message.kind}</dt><dd>range {message.range}, term {message.term}</dd></div>
@@ -96,8 +96,8 @@ const Shown = ({ way }: { way: Way }) => {
       )}
       {way.explained.value && (
         <section class="layers">
-          <h3>Read path for this key on node {way.master || 1}</h3>
-          <ol class="small">
+          <h2>Read path for this key on node {way.master || 1}</h2>
+          <ol class="small" tabIndex={0}>
             {way.explained.steps.map((step, place) => <li key={place}>{textOfStep(step)}</li>)}
             <li>{textOfValue(way.explained.value)}</li>
           </ol>
@@ -118,7 +118,7 @@ export const Follow = ({ model }: { model: Model }) => {
     setUnderWay(true);
     if (model.pace.peek().isPaused) model.pause(false);
     try {
-      const found = await follow(model.source, wish, model.quorum.peek()[1]);
+      const found = await follow(model.source, model.session, wish, model.quorum.peek()[1]);
       setWay(found);
       model.marked.value = found.range;
     } catch (error) {
@@ -130,7 +130,7 @@ export const Follow = ({ model }: { model: Model }) => {
   useEffect(() => () => { model.marked.value = undefined; }, [model]);
   return (
     <>
-      <h2>Follow a request</h2>
+      <h1>Follow a request</h1>
       <form class="wish" onSubmit={(event) => { void send(event); }}>
         <Choice name="Operation" options={VERBS} value={wish.verb} onChange={(verb) => { change({ verb }); }} />
         <label>

@@ -76,7 +76,7 @@ const Archive = ({ view }: { view: RunningView }) => {
   return (
     <section class="layer">
       <header>
-        <h3>Archive</h3>
+        <h2>Archive</h2>
         <p class="small soft">Redis-compatible AOF</p>
       </header>
       <ol class="tail mono small">{words.slice(-5).map((line, at) => <li key={at}>{line}</li>)}</ol>
@@ -91,7 +91,7 @@ export const Inside = ({ model }: { model: Model }) => {
   const running = view?.running;
   return (
     <>
-      <h2>Inside a node</h2>
+      <h1>Inside a node</h1>
       <Choice name="Node" options={nodes.map((node) => [node.number, String(node.number)] as const)} value={number} onChange={(chosen) => { model.chosen.value = chosen; }} />
       {running && (
         <>

@@ -1,8 +1,10 @@
-// The first view: one sentence, one button, one counter.
+// The first view: what Trilith is, and a node to kill. index.html repeats the heading and the first sentence.
 import { electors, promiseOf } from '../breaking/promise.js';
 import type { Model } from '../state/model.js';
 import { killOrRevive } from '../state/keys.js';
 import { counted, list } from '../parts/units.js';
+import { JOB_QUEUE } from '../scenarios/scenarios.js';
+import { playScenario } from '../state/start.js';
 import { LogLines } from './log-lines.js';
 
 /** What the visitor sees at this moment, in words. */
@@ -52,10 +54,18 @@ export const Watch = ({ model }: { model: Model }) => {
     const victim = chosen ?? running[Math.floor(Math.random() * running.length)];
     if (victim) killOrRevive(model, victim.number);
   };
+  const runJobQueue = (): void => {
+    model.view.value = 'break';
+    void playScenario(model, JOB_QUEUE.script);
+  };
   return (
     <>
       <div class="lead">
         <h1>A real <span class="whole">five-node</span> database is running in this tab.</h1>
+        <p class="pitch">
+          Trilith is a Redis-compatible key-value store that keeps data on disk and loses no acknowledged write in a failover.{' '}
+          <button type="button" class="link" onClick={() => { model.view.value = 'get'; }}>How to get it</button>
+        </p>
         <p class="story" role="status">{story(model)}</p>
       </div>
       <div class="do">
@@ -67,6 +77,9 @@ export const Watch = ({ model }: { model: Model }) => {
         {dead && running.length > 0 && <button type="button" class="button plain" onClick={kill}>Kill another</button>}
       </div>
       <Counters model={model} />
+      <p class="next">
+        <button type="button" class="link" disabled={!model.isOpen.value} onClick={runJobQueue}>Run a job queue through a failover</button>
+      </p>
       <LogLines model={model} most={4} />
     </>
   );

@@ -9,16 +9,13 @@ const Run = ({ model }: { model: Model }) => {
   const [run, setRun] = useState<{ script: string; traceHash: string }>();
   useEffect(() => {
     model.pause(true);
-    void model.source.record().then((recorded) => {
-      setRun(recorded);
-      history.replaceState(null, '', `#run=${toHash(recorded.script)}`);
-    });
+    void model.source.record().then(setRun);
   }, [model]);
   if (!run) return null;
   return (
     <>
       <p>This link replays the run exactly, packet for packet. It contains the random seed and every action.</p>
-      <Copied name="Link" text={location.href} />
+      <Copied name="Link" text={new URL(`#run=${toHash(run.script)}`, location.href).href} />
       <p>To replay the run in a terminal and check its consistency:</p>
       <Copied name="Command" text={`trilith sim --script '${run.script}'`} />
       <p class="small soft">

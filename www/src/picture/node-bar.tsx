@@ -47,7 +47,7 @@ const Actions = ({ model, node }: { model: Model; node: NodeNow }) => {
         <b style={{ '--colour': colourOf(number) }}>Node {number}</b>{' '}
         <span class="soft">{state === 'running' ? `leads ${counted(node.leads, 'range')}, holds ${counted(node.holds, 'replica')}` : state}</span>
       </p>
-      <button type="button" class="button small" aria-keyshortcuts="K" onClick={() => { killOrRevive(model, number); }}>
+      <button type="button" class="button small" aria-keyshortcuts="Alt+K" onClick={() => { killOrRevive(model, number); }}>
         {isDead ? 'Restart' : 'Kill'}
       </button>
       {!isDead && (
@@ -55,7 +55,7 @@ const Actions = ({ model, node }: { model: Model; node: NodeNow }) => {
           {state === 'paused' ? 'Resume node' : 'Pause node'}
         </button>
       )}
-      <button type="button" class="button small" aria-keyshortcuts="P" onClick={() => { cutOrHeal(model, number); }}>
+      <button type="button" class="button small" aria-keyshortcuts="Alt+P" onClick={() => { cutOrHeal(model, number); }}>
         {isCut ? 'Heal network' : 'Isolate'}
       </button>
       <button type="button" class="button small" onClick={() => { void wipe(); }}>Wipe disk</button>

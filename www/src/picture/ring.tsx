@@ -1,4 +1,5 @@
 // The ring as a picture, and the same nodes as buttons above it.
+import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { counted } from '../parts/units.js';
 import type { Frame, NodeNow } from '../source/frame.js';
@@ -87,7 +88,7 @@ const NodeButton = ({ model, node, place, count }: { model: Pictured; node: Node
   );
 };
 
-export const Ring = ({ model, still = '' }: { model: Pictured; still?: string }) => {
+export const Ring = ({ model, placeholder }: { model: Pictured; placeholder?: ComponentChildren }) => {
   const canvas = useRef<HTMLCanvasElement>(null);
   const cut = useRef<{ line: [Point, Point] | undefined }>({ line: undefined });
   useEffect(() => draw(canvas.current!, model, cut.current), [model]);
@@ -117,7 +118,7 @@ export const Ring = ({ model, still = '' }: { model: Pictured; still?: string })
   const nodes = model.alive.value;
   return (
     <div class="ring">
-      {!model.isOpen.value && <div dangerouslySetInnerHTML={{ __html: still }} />}
+      {!model.isOpen.value && placeholder}
       <canvas ref={canvas} aria-hidden="true" onPointerDown={begin} onPointerMove={go} onPointerUp={end} onPointerCancel={end} />
       <div role="group" aria-label="Cluster nodes">
         {nodes.map((node, place) => (

@@ -2,6 +2,7 @@
 import { parseScript } from '../source/script.js';
 import diskLost from './disk-lost.run?raw';
 import hotKey from './hot-key.run?raw';
+import jobQueue from './job-queue.run?raw';
 import leaderDies from './leader-dies.run?raw';
 import lostWrite from './lost-write.run?raw';
 import rollingRestart from './rolling-restart.run?raw';
@@ -13,7 +14,10 @@ export interface Scenario {
   script: string;
 }
 
+export const JOB_QUEUE: Scenario = { title: 'Job queue', says: 'Workers process jobs while the queue’s leader fails', script: jobQueue };
+
 export const SCENARIOS: readonly Scenario[] = [
+  JOB_QUEUE,
   { title: 'Leader failover', says: 'A leader crashes mid-write and a follower takes over', script: leaderDies },
   { title: 'Network partition', says: 'The cluster splits in two, and quorums prevent split brain', script: splitBrain },
   { title: 'Rolling restart', says: 'Each node restarts in turn, under load', script: rollingRestart },

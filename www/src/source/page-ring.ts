@@ -142,6 +142,7 @@ export class PageRing implements Source {
 
   pause(isPaused: boolean): void {
     this.paceNow = { ...this.paceNow, isPaused };
+    this.#isStale = true;
     this.#measured = { sinceMs: performance.now(), passedMs: 0 };
   }
 }

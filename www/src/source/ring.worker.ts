@@ -1,8 +1,10 @@
 // The ring, in a worker: real nodes over a simulated network. Time passes by as much as the page says, in steps of its own,
 // so that a slow page shows fewer pictures of the same run.
 import { openRing, replayRing, type Ring } from 'trilith/ring';
+import { JobQueue } from '../scenarios/job-queue.js';
 import type { Call, Calls, FromWorker, Snapshot, ToWorker } from './protocol.js';
-import { parseScript, type Step } from './script.js';
+import { ask } from './ring-client.js';
+import { parseScript, type Script } from './script.js';
 
 const scope = self as unknown as {
   postMessage(message: FromWorker, transfer?: Transferable[]): void;
@@ -16,7 +18,8 @@ const BUDGET_MS = 24;
 
 let ring: Ring | undefined;
 /** What a script has left to do. */
-let script: { steps: Step[]; endUs: number } | undefined;
+let script: Script | undefined;
+let jobQueue: JobQueue | undefined;
 
 const usOf = (ring: Ring): number => Math.round(ring.nowMs * 1000);
 
@@ -40,7 +43,7 @@ const pass = (ring: Ring, untilUs: number): void => {
 const WARM_MS_MAX = 4000;
 const WARM_STEP_MS = 100;
 
-const open = async (opening: () => Promise<Ring>, todo?: typeof script): Promise<void> => {
+const open = async (opening: () => Promise<Ring>, todo?: Script): Promise<void> => {
   const opened = await opening();
   ring?.close();
   ring = opened;
@@ -49,17 +52,19 @@ const open = async (opening: () => Promise<Ring>, todo?: typeof script): Promise
   // A script has its own times.
   while (!todo && !ring.setting().isWhole && ring.nowMs < WARM_MS_MAX) ring.advance(WARM_STEP_MS);
   if (todo?.steps[0]) pass(ring, todo.steps[0].atUs);
+  jobQueue = todo?.hasJobQueue ? new JobQueue(ring) : undefined;
 };
 
 const isReplayed = (ring: Ring): boolean => script !== undefined && script.steps.length === 0 && usOf(ring) >= script.endUs;
 
-const picture = (wishedMs: number): void => {
+const picture = async (wishedMs: number): Promise<void> => {
   if (!ring) return;
   const [begun, from] = [performance.now(), usOf(ring)];
   const untilUs = from + Math.round(wishedMs * 1000);
   const wasReplayed = isReplayed(ring);
   while (usOf(ring) < untilUs && performance.now() - begun < BUDGET_MS) {
-    pass(ring, Math.min(untilUs, usOf(ring) + STEP_MS * 1000));
+    if (jobQueue && usOf(ring) >= jobQueue.dueUs) await jobQueue.tick();
+    pass(ring, Math.min(untilUs, usOf(ring) + STEP_MS * 1000, jobQueue?.dueUs ?? Infinity));
     // The moment at which a script ends is shown, and stays until somebody goes on.
     if (!wasReplayed && isReplayed(ring)) break;
   }
@@ -67,7 +72,7 @@ const picture = (wishedMs: number): void => {
     frame: ring.frame(),
     rows: ring.events(),
     passedMs: (usOf(ring) - from) / 1000,
-    replay: script && { endMs: script.endUs / 1000, isDone: isReplayed(ring) },
+    replay: script && { endMs: script.endUs / 1000, isDone: isReplayed(ring), jobs: jobQueue?.counts },
   };
   scope.postMessage({ snapshot }, [snapshot.frame.buffer]);
 };
@@ -75,22 +80,10 @@ const picture = (wishedMs: number): void => {
 const calls: { [Name in keyof Calls]: (...given: Parameters<Calls[Name]>) => ReturnType<Calls[Name]> | Promise<ReturnType<Calls[Name]>> } = {
   open: (options) => open(() => openRing({ ...options, time: 'told' })),
   replay: (text) => {
-    const { opening, steps, endUs } = parseScript(text);
-    return open(() => replayRing(opening, { time: 'told' }), { steps, endUs });
+    const parsed = parseScript(text);
+    return open(() => replayRing(parsed.opening, { time: 'told' }), parsed);
   },
-  ask: async (words, options) => {
-    const ring = running();
-    const askedMs = ring.nowMs;
-    let id = 0;
-    try {
-      const request = ring.request(words, options);
-      id = request.id;
-      const reply = await request.answer;
-      return { id, askedMs, answeredMs: ring.nowMs, reply };
-    } catch (error) {
-      return { id, askedMs, answeredMs: ring.nowMs, error: (error as Error).message };
-    }
-  },
+  ask: (words, options) => ask(running(), words, options),
   inspect: (node) => running().inspect(node),
   packet: (id) => running().packet(id),
   setting: () => running().setting(),
@@ -115,9 +108,5 @@ scope.onmessage = ({ data }) => {
     void answer(data.call, data.id);
     return;
   }
-  try {
-    picture(data.passMs);
-  } catch (error) {
-    scope.postMessage({ failed: (error as Error).message });
-  }
+  picture(data.passMs).catch((error: Error) => { scope.postMessage({ failed: error.message }); });
 };

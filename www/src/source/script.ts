@@ -17,13 +17,16 @@ export interface Script {
   steps: Step[];
   remarks: Remark[];
   endUs: number;
+  /** The comment `# clients: job-queue` runs scenarios/job-queue.ts alongside the steps. */
+  hasJobQueue: boolean;
 }
 
 export const parseScript = (text: string): Script => {
-  const script: Script = { opening: '', steps: [], remarks: [], endUs: 0 };
+  const script: Script = { opening: '', steps: [], remarks: [], endUs: 0, hasJobQueue: false };
   const opening: string[] = [];
   for (const line of text.split('\n').map((line) => line.trim())) {
     if (line.startsWith('#')) {
+      script.hasJobQueue ||= line === '# clients: job-queue';
       const [, seconds, text] = /^# *([\d.]+) s: (.*)$/.exec(line) ?? [];
       if (text !== undefined) script.remarks.push({ atMs: Number(seconds) * 1000, text });
       continue;

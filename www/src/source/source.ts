@@ -31,6 +31,8 @@ export interface Asked {
 
 export interface AskOptions {
   node?: number;
+  /** 0 by default, whatever SELECT was sent before. */
+  database?: number;
   w?: number;
   r?: number;
   weak?: boolean;
@@ -45,10 +47,25 @@ export interface Pace {
   reached: number;
 }
 
+/** The progress of the job queue scenario. */
+export interface JobCounts {
+  total: number;
+  /** Jobs whose push was acknowledged. */
+  queued: number;
+  completed: number;
+  /** Queued jobs that the last audit did not find in the cluster. */
+  lost: number;
+  /** Extra runs of a job: retrying a push whose outcome is unknown can queue it twice. */
+  repeated: number;
+  retries: number;
+  isFinished: boolean;
+}
+
 /** A script that is being done again. */
 export interface Replay {
   endMs: number;
   isDone: boolean;
+  jobs: JobCounts | undefined;
 }
 
 export interface Source {

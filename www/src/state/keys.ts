@@ -4,7 +4,7 @@ import type { Model } from './model.js';
 export interface Key {
   shown: string;
   says: string;
-  /** Whether it is this key. */
+  /** Whether it is this key: in lower case, after `alt+` if Alt is held. */
   is(key: string): boolean;
   press(model: Model, key: string): void;
 }
@@ -22,6 +22,7 @@ export const cutOrHeal = (model: Model, number: number | undefined): void => {
   else void model.act(`partition ${number ?? model.alive.peek()[0]?.number ?? 1}`);
 };
 
+/** Shortcuts that inject a fault need Alt, so that no typed text triggers them. */
 export const KEYS: readonly Key[] = [
   {
     shown: '1 – 9',
@@ -33,9 +34,9 @@ export const KEYS: readonly Key[] = [
     },
   },
   {
-    shown: 'K',
+    shown: 'Alt+K',
     says: 'kill or restart the selected node',
-    is: (key) => key === 'k',
+    is: (key) => key === 'alt+k',
     press: (model) => {
       const number = model.chosen.peek() ?? model.alive.peek().find(({ state }) => state === 'running')?.number;
       if (number === undefined) return;
@@ -44,9 +45,9 @@ export const KEYS: readonly Key[] = [
     },
   },
   {
-    shown: 'P',
+    shown: 'Alt+P',
     says: 'isolate the selected node, or heal the network',
-    is: (key) => key === 'p',
+    is: (key) => key === 'alt+p',
     press: (model) => { cutOrHeal(model, model.chosen.peek()); },
   },
   { shown: 'Space', says: 'pause or resume', is: (key) => key === ' ', press: (model) => { model.pause(!model.pace.peek().isPaused); } },
@@ -62,10 +63,22 @@ const isTyping = (target: EventTarget | null): boolean =>
 const isTaken = (key: string, target: EventTarget | null): boolean =>
   key === ' ' && target instanceof HTMLElement && target.matches('button, a, summary, [role=button]');
 
+const nameOf = ({ altKey, key, code }: KeyboardEvent): string => {
+  if (!altKey) return key.toLowerCase();
+  // On macOS, Option turns a letter into a symbol.
+  return `alt+${/^[a-z]$/i.test(key) ? key : code.replace('Key', '')}`.toLowerCase();
+};
+
 export const listenToKeys = (model: Model): void => {
   addEventListener('keydown', (event) => {
-    if (event.ctrlKey || event.metaKey || event.altKey || isTyping(event.target) || document.querySelector('dialog[open]')) return;
-    const pressed = event.key.toLowerCase();
+    if (event.ctrlKey || event.metaKey || isTyping(event.target) || document.querySelector('dialog[open]')) return;
+    const pressed = nameOf(event);
+    const commandLine = document.querySelector<HTMLElement>('.terminal input');
+    // Beside a command line, text is meant for it, wherever the focus is.
+    if (commandLine && /^[^ ?]$/u.test(pressed)) {
+      commandLine.focus();
+      return;
+    }
     const key = KEYS.find(({ is }) => is(pressed));
     if (!key || isTaken(pressed, event.target)) return;
     event.preventDefault();

@@ -1,12 +1,12 @@
 // What views show: signals over a source, each changed only when what it says has changed, and what a visitor has chosen.
 import { batch, computed, effect, signal, type ReadonlySignal, type Signal } from '@preact/signals';
-import { Session } from '../asking/session.js';
 import type { Frame, NodeNow } from '../source/frame.js';
 import type { Pace, Replay, Setting, Source, Verdict } from '../source/source.js';
 import { Log } from './log.js';
 import { Pulse } from './pulse.js';
+import { Session } from './session.js';
 
-export type View = 'watch' | 'follow' | 'inside' | 'break' | 'ask';
+export type View = 'watch' | 'follow' | 'inside' | 'break' | 'ask' | 'get';
 
 export interface Counts {
   acknowledged: number;
@@ -36,6 +36,8 @@ export class Model {
   /** The range that a view speaks of. */
   readonly marked = signal<number | undefined>(undefined);
   readonly isOpen = signal(false);
+  /** A cluster could not be started, or has stopped. */
+  readonly hasFailed = signal(false);
   readonly nodes = signal<NodeNow[]>([]);
   readonly counts = signal<Counts>(nothing);
   readonly quorum = signal<[number, number, number]>([3, 2, 2]);
@@ -63,7 +65,7 @@ export class Model {
 
   constructor(source: Source) {
     this.source = source;
-    this.session = new Session(source);
+    this.session = new Session(source, (message) => { this.notice.value = message; });
     source.listen((frame, rows) => {
       this.frame = frame;
       const isNews = this.log.take(rows, frame);
@@ -74,7 +76,8 @@ export class Model {
         this.#textAt = now;
         this.#read(frame);
       }
-      if (now - this.#judgeAt >= JUDGE_MS && !this.#isJudging) void this.#judge();
+      // While time is paused, no later frame would bring the verdict up to date.
+      if (source.paceNow.isPaused || (now - this.#judgeAt >= JUDGE_MS && !this.#isJudging)) void this.#judge();
     });
     effect(() => {
       if (this.chosen.value !== undefined && !this.alive.value.some(({ number }) => number === this.chosen.value)) {
@@ -142,8 +145,13 @@ export class Model {
       this.pulse.clear();
       this.session.reset();
     } catch (error) {
-      this.notice.value = (error as Error).message;
+      this.fail((error as Error).message);
     }
+  }
+
+  fail(message: string): void {
+    this.hasFailed.value = true;
+    this.notice.value = message;
   }
 
   pause(isPaused: boolean): void {

@@ -7,6 +7,7 @@ const BINS = 160;
 interface Bin {
   done: number;
   refused: number;
+  unknown: number;
   waitedMs: number[];
 }
 
@@ -15,6 +16,7 @@ export interface Series {
   seconds: number[];
   donePerS: number[];
   refusedPerS: number[];
+  unknownPerS: number[];
   median: (number | null)[];
   p99: (number | null)[];
 }
@@ -37,12 +39,14 @@ export class Pulse {
       if (kind !== 'answered') continue;
       const at = Math.floor(atMs / BIN_MS);
       let bin = this.#bins.get(at);
-      if (!bin) this.#bins.set(at, (bin = { done: 0, refused: 0, waitedMs: [] }));
+      if (!bin) this.#bins.set(at, (bin = { done: 0, refused: 0, unknown: 0, waitedMs: [] }));
       if (detail === 0) {
         bin.done += 1;
         bin.waitedMs.push(atMs - more);
-      } else {
+      } else if (detail === 1) {
         bin.refused += 1;
+      } else {
+        bin.unknown += 1;
       }
     }
     for (const at of this.#bins.keys()) if (at <= this.#last - BINS) this.#bins.delete(at);
@@ -50,7 +54,7 @@ export class Pulse {
 
   /** The bins that are complete. */
   series(): Series {
-    const series: Series = { seconds: [], donePerS: [], refusedPerS: [], median: [], p99: [] };
+    const series: Series = { seconds: [], donePerS: [], refusedPerS: [], unknownPerS: [], median: [], p99: [] };
     const first = Math.min(...this.#bins.keys(), this.#last);
     for (let at = Math.max(first, this.#last - BINS + 1); at < this.#last; at++) {
       const bin = this.#bins.get(at);
@@ -58,6 +62,7 @@ export class Pulse {
       series.seconds.push((at * BIN_MS) / 1000);
       series.donePerS.push(((bin?.done ?? 0) * 1000) / BIN_MS);
       series.refusedPerS.push(((bin?.refused ?? 0) * 1000) / BIN_MS);
+      series.unknownPerS.push(((bin?.unknown ?? 0) * 1000) / BIN_MS);
       series.median.push(part(waited, 0.5));
       series.p99.push(part(waited, 0.99));
     }

@@ -39,6 +39,7 @@ export const openFromAddress = async (model: Model): Promise<void> => {
   }
   const seed = Number(new URLSearchParams(location.search).get('seed'));
   await openFresh(model, seed > 0 ? { seed } : {});
+  if (model.hasFailed.peek()) return;
   const restored = await model.session.restore();
   if (restored > 0) model.log.say(model.nowMs.peek(), `Restored ${counted(restored, 'key')} from your last visit.`, 'good');
 };
