@@ -45,7 +45,7 @@ test('a wiped disk is said to cost what it may cost, before it is done', () =>
       return dialog.dismiss();
     });
     await page.getByRole('button', { name: /^Node 3,/ }).click();
-    await page.keyboard.press('k');
+    await page.keyboard.press('Alt+k');
     await page.getByRole('button', { name: /^Node 2,/ }).click();
     await page.getByRole('button', { name: 'Wipe disk' }).click();
     await until('the price is named', () => asked.length > 0);
@@ -66,7 +66,7 @@ test('green stays green under a monkey for a minute', () =>
     let pressed = 0;
     while (Date.now() < end) {
       await page.keyboard.press(String(1 + draw(5)));
-      await page.keyboard.press(['k', 'k', 'p'][draw(3)]);
+      await page.keyboard.press(['Alt+k', 'Alt+k', 'Alt+p'][draw(3)]);
       pressed += 1;
       await page.waitForTimeout(200 + draw(1500));
     }

@@ -2,30 +2,32 @@
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
+import { eachView, VIEWS } from './views.mjs';
 import { until, view, visit } from './visit.mjs';
 
 const axe = createRequire(import.meta.url).resolve('axe-core/axe.min.js');
-const VIEWS = ['Watch', 'Follow a request', 'Inside a node', 'Break it', 'Command line'];
 
-const serious = async (page) => {
-  const { violations } = await page.evaluate(() => window.axe.run());
-  const found = violations.filter(({ impact }) => impact === 'serious' || impact === 'critical');
-  return found.map(({ id, nodes }) => `${id}: ${nodes.map(({ target, failureSummary }) => `${target} ${failureSummary}`).join('; ')}`);
+const findings = async (page) => {
+  const { violations } = await page.evaluate(() => window.axe.run({ resultTypes: ['violations'] }));
+  return violations.map(({ id, nodes }) => `${id}: ${nodes.map(({ target, failureSummary }) => `${target} ${failureSummary}`).join('; ')}`);
 };
 
-for (const colorScheme of ['light', 'dark']) {
-  test(`axe-core has no serious findings, ${colorScheme}`, () =>
-    visit(async (page) => {
-      await page.addScriptTag({ path: axe });
-      for (const name of VIEWS) {
-        await view(page, name);
-        assert.deepEqual(await serious(page), [], name);
+test('axe-core has no findings in any view, at 390 and 1440 px, light and dark', () =>
+  visit(async (page) => {
+    await page.addScriptTag({ path: axe });
+    const found = [];
+    await eachView(page, async (name) => {
+      for (const colorScheme of ['dark', 'light']) {
+        await page.emulateMedia({ colorScheme });
+        await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+        for (const width of [390, 1440]) {
+          await page.setViewportSize({ width, height: 900 });
+          for (const finding of await findings(page)) found.push(`${name}, ${width} px, ${colorScheme}: ${finding}`);
+        }
       }
-      await page.keyboard.press('Escape');
-      await page.getByRole('button', { name: 'Help' }).click();
-      assert.deepEqual(await serious(page), [], 'Help');
-    }, { media: { colorScheme } }));
-}
+    });
+    assert.deepEqual(found, []);
+  }, { media: { reducedMotion: 'reduce' } }));
 
 test('a whole visit by keyboard alone', () =>
   visit(async (page) => {
@@ -39,13 +41,13 @@ test('a whole visit by keyboard alone', () =>
       }
       assert.fail(`${name} is not reached by Tab`);
     };
-    await press('2', 'k');
+    await press('2', 'Alt+k');
     await page.getByText('Node 2 was killed.').waitFor();
-    await press('k');
+    await press('Alt+k');
     await page.getByText('Node 2 is up.').waitFor();
-    await press('3', 'p');
+    await press('3', 'Alt+p');
     await page.getByText('Network partition: node 3 cannot reach the other nodes.').waitFor();
-    await press('p');
+    await press('Alt+p');
     await page.getByText('Network partition healed.').waitFor();
     await press('Space');
     await page.getByRole('button', { name: 'Resume', exact: true }).waitFor();
@@ -84,3 +86,20 @@ test('nothing is wider than a small screen', () =>
     }
     await until('the ring is live', () => page.getByRole('button', { name: /^Node 1, running/ }).isVisible());
   }, { size: { width: 360, height: 740 } }));
+
+test('a phone that is turned and turned back regains its width, with every tab in sight', () =>
+  visit(async (page, { context }) => {
+    const device = await context.newCDPSession(page);
+    for (const name of VIEWS) {
+      await view(page, name);
+      if (name === 'Break it') await page.locator('.charts canvas').first().waitFor();
+      for (const [width, height] of [[844, 390], [390, 844]]) {
+        await device.send('Emulation.setDeviceMetricsOverride', { width, height, mobile: true, deviceScaleFactor: 1 });
+        // Charts follow the layout one frame later.
+        await page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+        await until(`${name} is ${width} px wide`, async () => (await page.evaluate(() => document.documentElement.scrollWidth)) === width);
+        const tabs = await page.locator('nav button').evaluateAll((tabs) => tabs.map((tab) => tab.getBoundingClientRect().toJSON()));
+        assert.deepEqual(tabs.filter(({ left, right }) => left < 0 || right > width), [], name);
+      }
+    }
+  }, { size: { width: 390, height: 844 } }));

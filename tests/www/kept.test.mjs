@@ -52,7 +52,7 @@ test('what cannot be kept is said', () =>
 test('a link does the run again, to the same trace', () =>
   visit(async (page, { context }) => {
     await page.keyboard.press('2');
-    await page.keyboard.press('k');
+    await page.keyboard.press('Alt+k');
     await page.getByText(/took over \d+ ranges? within/).waitFor();
     await page.getByRole('button', { name: 'Share' }).click();
     const hash = await page.locator('[data-trace-hash]').textContent();

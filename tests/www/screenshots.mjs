@@ -13,14 +13,14 @@ const SIZES = { 1440: 900, 768: 1024, 360: 740 };
 const VIEWS = {
   watch: async (page) => {
     await page.keyboard.press('2');
-    await page.keyboard.press('k');
+    await page.keyboard.press('Alt+k');
     await page.keyboard.press('Escape');
     await page.waitForTimeout(4000);
   },
   follow: async (page) => {
     if (await page.getByRole('button', { name: 'Node 2, dead' }).isVisible()) {
       await page.keyboard.press('2');
-      await page.keyboard.press('k');
+      await page.keyboard.press('Alt+k');
       await page.keyboard.press('Escape');
     }
     await view(page, 'Follow a request');

@@ -40,3 +40,20 @@ export const until = async (what, is, limitMs = PATIENCE_MS) => {
     await new Promise((resolve) => setTimeout(resolve, 100));
   }
 };
+
+/** Sends a command whose words are separated by spaces. Returns its reply with bytes as text, or its error message. */
+export const ask = (page, line) =>
+  page.evaluate((line) => {
+    const decode = (reply) => (Array.isArray(reply) ? reply.map(decode) : reply instanceof Uint8Array ? new TextDecoder().decode(reply) : reply);
+    return window.trilith.ask(...line.split(' ')).then(decode, ({ message }) => message);
+  }, line);
+
+export const act = (page, action) => page.evaluate((action) => window.trilith.act(action), action);
+
+/** Removes the load and the network delay, so that commands are answered at once. */
+export const quiet = async (page) => {
+  await ask(page, 'DBSIZE');
+  await act(page, 'load 0');
+  await act(page, 'delay 0');
+  await hurry(page);
+};

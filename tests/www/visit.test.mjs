@@ -1,18 +1,38 @@
 // What a visitor sees and does first.
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
 import { withBrowser } from '../web/harness.mjs';
 import { count, until, view, visit } from './visit.mjs';
 
-test('a picture and the first sentence are there before the ring is', () =>
+test('the first picture and what Trilith is need neither the module nor the scripts', () =>
+  withBrowser(async ({ context, origin }) => {
+    for (const withheld of ['**/assets/*.js', '**/*.wasm']) {
+      const page = await context.newPage();
+      await page.route(withheld, () => {});
+      await Promise.all([page.waitForRequest(withheld), page.goto(`${origin}/www/index.html`, { waitUntil: 'commit' })]);
+      await page.getByRole('heading', { name: 'A real five-node database is running in this tab.' }).waitFor();
+      await page.getByText('Trilith is a Redis-compatible key-value store').waitFor();
+      await page.getByText('Loading the engine').waitFor();
+      await page.waitForFunction(() => performance.getEntriesByName('first-contentful-paint').length > 0);
+      const box = await page.locator('.ring svg').boundingBox();
+      assert.ok(box.width > 200 && box.height > 200);
+      assert.deepEqual(await page.locator('.ring svg text').allTextContents(), ['1', '2', '3', '4', '5']);
+    }
+  }));
+
+test('a module that fails to load is reported, and the install commands are still those of README.md', () =>
   withBrowser(async ({ context, origin }) => {
     const page = await context.newPage();
-    await page.route('**/*.wasm', () => {});
+    await page.route('**/*.wasm', (route) => route.abort());
     await page.goto(`${origin}/www/index.html`);
-    await page.getByRole('heading', { name: 'A real five-node database is running in this tab.' }).waitFor();
-    await page.locator('.ring svg').waitFor();
-    const box = await page.locator('.ring svg').boundingBox();
-    assert.ok(box.width > 200 && box.height > 200);
+    await page.getByText('The cluster could not start.').waitFor();
+    await page.getByRole('button', { name: 'How to get it' }).click();
+    await page.getByRole('heading', { name: 'Get Trilith' }).waitFor();
+    const commands = await page.locator('.install code').allTextContents();
+    const readme = await readFile(new URL('../../README.md', import.meta.url), 'utf8');
+    assert.equal(commands.length, 4);
+    assert.deepEqual(commands.filter((command) => !readme.includes(command)), []);
   }));
 
 test('writes flow; a node is killed, others take over, and nothing is lost', () =>
