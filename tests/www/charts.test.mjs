@@ -22,7 +22,7 @@ test('axis labels are not cut off', () =>
     await view(page, 'Break it');
     await page.getByRole('slider', { name: 'Speed' }).press('End');
     await act(page, 'load 0');
-    await ask(page, 'BLPOP empty 20');
+    await ask(page, 'BLPOP empty 11');
     await until('a long label is drawn', () => page.evaluate(() => window.labels.some(({ text }) => /^\d{5} ms/.test(text))));
     assert.deepEqual(await page.evaluate(() => window.labels.filter(({ fits }) => !fits)), []);
   }));

@@ -22,7 +22,7 @@ test('every job is completed although the queue’s leader is killed', () =>
     assert.match((await page.evaluate(() => window.trilith.record())).script, new RegExp(`RPUSH.* kill ${leader} .*RPUSH`));
   }));
 
-const WEAK = ['trilith-ring 1', 'nodes=5 quorum=3,1,1 seed=11', '# clients: job-queue', '2050000 delay 40', '2500000 partition 3', '5500000 heal', '60000000 end'];
+const WEAK = ['trilith-ring 1', 'nodes=5 quorum=3,1,1 seed=11', '# clients: job-queue', '2050000 delay 40', '2500000 partition 3', '5500000 heal', '36000000000 end'];
 
 test('jobs that a failover loses with W=1 are counted', () =>
   visit(async (page) => {

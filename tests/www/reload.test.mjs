@@ -46,9 +46,10 @@ test('a reload does not revive deleted, renamed or overwritten keys', () =>
 test('a reload keeps TTLs, and does not revive keys that expired in virtual or real time', () =>
   visit(async (page) => {
     await quiet(page);
-    await run(page, 'SET long 1 EX 9000', 'SET persisted 1 EX 20', 'PERSIST persisted', 'SET virtual 1 EX 30');
+    await run(page, 'SET long 1 EX 9000', 'SET persisted 1 EX 10', 'PERSIST persisted', 'SET virtual 1 EX 15');
     await page.getByRole('slider', { name: 'Speed' }).press('End');
     await until('the key expires in the cluster', async () => (await ask(page, 'EXISTS virtual')) === 0);
+    assert.deepEqual(await savedKeys(page), ['long', 'persisted']);
     await quiet(page);
     await run(page, 'SET real 1 PX 1000');
     await page.getByRole('button', { name: 'Pause', exact: true }).click();

@@ -20,7 +20,7 @@ test('help explains a command', () =>
   visit(async (page) => {
     await view(page, 'Command line');
     await page.keyboard.type('help ping\n');
-    await page.locator('.terminal').getByText('Return PONG').waitFor({ timeout: 20_000 });
+    await page.locator('.terminal').getByText('Return PONG').waitFor();
   }));
 
 test('COPY is forwarded to the leader from any node, also after a restart', () =>
