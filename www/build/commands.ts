@@ -7,17 +7,19 @@ const MODULE = 'virtual:commands';
 /** Commands of these sections are about a connection or a server: a ring in a page has neither. */
 const ELSEWHERE = ['Connection', 'Cluster', 'Server', 'Scripting'];
 /** But for these. */
-const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'SELECT'];
+const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'INFO', 'PING', 'SELECT'];
 const COLLECTION = /`@(list|set|hash|sortedset|geo|stream)`/;
 
 const read = (text: string) =>
   text.split(/^## /m).slice(1).flatMap((section) => {
-    const isElsewhere = ELSEWHERE.includes(section.split('\n', 1)[0]!.trim());
+    const title = section.split('\n', 1)[0]!.trim();
+    const isElsewhere = ELSEWHERE.includes(title);
+    const group = title.toLowerCase().replaceAll(/\W+/g, '-');
     return section.split(/^### /m).slice(1).flatMap((command) => {
       const name = command.split('\n', 1)[0]!.trim();
       const [, usage = '', summary = ''] = /```\n(.*?)\n```\s+(.*?)\n/s.exec(command) ?? [];
       if (isElsewhere && !HERE.includes(name)) return [];
-      return [{ name, usage, summary, isWrite: command.includes('`@write`'), isCollection: COLLECTION.test(command) }];
+      return [{ name, usage, summary, group, isWrite: command.includes('`@write`'), isCollection: COLLECTION.test(command) }];
     });
   });
 

@@ -8,6 +8,9 @@ import '../src/style/parts.css';
 import '../src/style/views.css';
 import '../src/style/break-and-ask.css';
 import '../src/style/layout.css';
+import '../src/style/console-layout.css';
 import '../src/style/console.css';
+import '../src/style/key-browser.css';
+import '../src/style/key-value.css';
 
 render(<App model={new Console()} />, document.getElementById('app')!);

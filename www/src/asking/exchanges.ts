@@ -5,6 +5,7 @@ import { typed } from './words.js';
 
 export interface Exchange {
   id: number;
+  prompt?: string;
   asked: string;
   /** Nothing, as long as there is no answer. */
   said: string | undefined;
@@ -18,12 +19,12 @@ export class Exchanges {
   #lastId = 0;
 
   /** Notes what is asked, and gives the function that notes the answer. */
-  begin(words: readonly Word[]): (said: string | undefined, isError?: boolean) => void {
+  begin(words: readonly Word[], prompt?: string): (said: string | undefined, isError?: boolean) => void {
     const id = (this.#lastId += 1);
     const asked = words.map(typed).join(' ');
     const show = (said: string | undefined, isError = false): void => {
       const others = this.all.peek().filter((exchange) => exchange.id !== id);
-      this.all.value = [...others.slice(1 - EXCHANGES_MAX), { id, asked, said, isError }].sort((one, other) => one.id - other.id);
+      this.all.value = [...others.slice(1 - EXCHANGES_MAX), { id, prompt, asked, said, isError }].sort((one, other) => one.id - other.id);
     };
     show(undefined);
     return show;

@@ -1,95 +1,124 @@
-// A command line: what was asked and said, and a field that knows the commands.
+// A command line with history, help and completion, for the demo and the console.
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type { Word } from '../source/source.js';
 import type { Exchange } from './exchanges.js';
-import { wordsOf } from './words.js';
-
-/** A command as it is offered and explained. */
-export interface Offer {
-  name: string;
-  usage: string;
-  summary: string;
-}
+import { completeWord, helpOn, lastWord, type Offer } from './help.js';
+import { readable, wordsOf } from './words.js';
 
 interface Props {
   exchanges: readonly Exchange[];
   placeholder: string;
-  /** The command that a line is about. */
+  prompt?: string;
+  /** The command that a line begins with. */
   commandOf(line: string): Offer | undefined;
-  /** Commands that a line may become. */
-  completionsOf(line: string): readonly Offer[];
+  /** The commands whose name begins with a prefix; all of them for an empty one. */
+  completionsOf(prefix: string): readonly Offer[];
   send(words: Word[]): void;
+  /** Cancels the commands that have no reply yet. */
+  cancel?(): void;
 }
 
-const OFFERS_MAX = 7;
+const MAX_OFFERS = 7;
+const MAX_HELP_ENTRIES = 20;
+/** Help entries get fractional IDs, which sort them between the commands. */
+const HELP_ID_STEP = 2 ** -20;
 
-export const Terminal = ({ exchanges, placeholder, commandOf, completionsOf, send }: Props) => {
+const Output = ({ entries }: { entries: readonly Exchange[] }) => {
+  const list = useRef<HTMLOListElement>(null);
+  const last = entries.at(-1);
+  useEffect(() => { list.current!.scrollTop = list.current!.scrollHeight; }, [last]);
+  return (
+    <ol ref={list} aria-label="Output" aria-live="polite" tabIndex={0}>
+      {entries.map(({ id, prompt, asked, said, isError }) => (
+        <li key={id}>
+          <p class="asked" data-prompt={prompt}>{asked}</p>
+          <pre class={isError ? 'bad' : ''}>{said ?? '…'}</pre>
+        </li>
+      ))}
+    </ol>
+  );
+};
+
+/** Answers `help` and `clear`, and sends all other commands. */
+const useTranscript = ({ exchanges, prompt, completionsOf, send }: Props) => {
+  const [helps, setHelps] = useState<readonly Exchange[]>([]);
+  const [clearedId, setClearedId] = useState(0);
+  const all = [...exchanges, ...helps].sort((one, other) => one.id - other.id);
+  const lastId = all.at(-1)?.id ?? 0;
+  const run = (line: string): void => {
+    const words = wordsOf(line);
+    const [verb, ...rest] = words.map(readable);
+    if (verb === undefined) return;
+    if (/^clear$/i.test(verb)) return setClearedId(lastId);
+    if (!/^(help|\?)$/i.test(verb)) return send(words);
+    const help = helpOn(completionsOf(''), rest.join(' '));
+    const said = help ?? `No help for "${rest.join(' ')}". Enter help to list the command groups.`;
+    setHelps([...helps.slice(1 - MAX_HELP_ENTRIES), { id: lastId + HELP_ID_STEP, prompt, asked: line, said, isError: !help }]);
+  };
+  // A reply that is still to come must not be hidden.
+  const firstPendingId = all.find(({ said }) => said === undefined)?.id ?? Infinity;
+  if (clearedId >= firstPendingId) setClearedId(firstPendingId - HELP_ID_STEP);
+  return { entries: all.filter(({ id }) => id > clearedId), history: all.map(({ asked }) => asked).reverse(), run };
+};
+
+export const Terminal = (props: Props) => {
+  const { entries, history, run } = useTranscript(props);
   const [text, setText] = useState('');
   const [past, setPast] = useState(0);
   const [error, setError] = useState('');
-  const end = useRef<HTMLLIElement>(null);
-  useEffect(() => { end.current?.scrollIntoView({ block: 'nearest' }); }, [exchanges]);
-  const offers = completionsOf(text);
-  const command = text === '' ? undefined : commandOf(text);
+  const input = useRef<HTMLInputElement>(null);
+  const offers = completeWord(props.completionsOf(''), text).slice(0, MAX_OFFERS);
+  const command = props.commandOf(text);
+  const cancel = entries.some(({ said }) => said === undefined) ? props.cancel : undefined;
 
+  const complete = (word: string): void => {
+    setText(`${text.slice(0, text.length - lastWord(text).length)}${word} `);
+    input.current!.focus();
+  };
   const submit = (event: Event): void => {
     event.preventDefault();
-    let words: Word[];
     try {
-      words = wordsOf(text);
+      run(text);
     } catch (cause) {
-      setError((cause as Error).message);
-      return;
+      return setError((cause as Error).message);
     }
     setError('');
-    if (words.length === 0) return;
     setText('');
     setPast(0);
-    send(words);
   };
   const press = (event: KeyboardEvent): void => {
-    const asked = exchanges.map(({ asked }) => asked).reverse();
-    if (event.key === 'Tab' && offers[0] && text !== '') {
-      event.preventDefault();
-      setText(`${offers[0].name} `);
+    const isInterrupt = event.ctrlKey && event.key === 'c' && input.current!.selectionStart === input.current!.selectionEnd;
+    if (cancel && (isInterrupt || event.key === 'Escape')) {
+      cancel();
+    } else if (event.key === 'Tab' && !event.shiftKey && offers[0] && lastWord(text) !== '') {
+      complete(offers[0]);
     } else if (event.key === 'ArrowUp' || event.key === 'ArrowDown') {
-      event.preventDefault();
-      const next = Math.max(0, Math.min(asked.length, past + (event.key === 'ArrowUp' ? 1 : -1)));
+      const next = Math.max(0, Math.min(history.length, past + (event.key === 'ArrowUp' ? 1 : -1)));
       setPast(next);
-      setText(next === 0 ? '' : asked[next - 1]!);
+      setText(history[next - 1] ?? '');
+    } else {
+      return;
     }
+    event.preventDefault();
   };
   return (
     <>
       <div class="terminal mono">
-        <ol aria-live="polite">
-          {exchanges.map(({ id, asked, said, isError }) => (
-            <li key={id}>
-              <p class="asked">{asked}</p>
-              <pre class={isError ? 'bad' : ''}>{said ?? '…'}</pre>
-            </li>
-          ))}
-          <li ref={end} />
-        </ol>
+        <Output entries={entries} />
         <form onSubmit={submit}>
+          {props.prompt && <span class="prompt">{props.prompt}</span>}
           <input
-            aria-label="Command"
-            value={text}
-            placeholder={placeholder}
-            autocomplete="off"
-            autocapitalize="off"
-            spellcheck={false}
-            onInput={(event) => { setText(event.currentTarget.value); }}
-            onKeyDown={press}
+            ref={input} aria-label="Command" value={text} placeholder={props.placeholder} autocomplete="off" autocapitalize="off" spellcheck={false}
+            onInput={(event) => { setText(event.currentTarget.value); }} onKeyDown={press}
           />
+          {cancel && <button type="button" class="button small" title="Ctrl+C or Esc" onClick={() => { cancel(); input.current!.focus(); }}>Cancel</button>}
           <button type="submit" class="button small">Send</button>
         </form>
       </div>
       {error && <p class="small wrong" role="alert">{error}</p>}
       <p class="offers small soft mono">
-        {command ? <span title={command.summary}>{command.usage}</span> : offers.slice(0, OFFERS_MAX).map(({ name }) => (
-          <button key={name} type="button" onClick={() => { setText(`${name} `); }}>{name}</button>
-        ))}
+        {offers.map((word) => <button key={word} type="button" onClick={() => { complete(word); }}>{word}</button>)}
+        {command && <span style={{ flexBasis: '100%' }} title={command.summary}>{command.usage}</span>}
       </p>
     </>
   );

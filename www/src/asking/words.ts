@@ -20,9 +20,12 @@ export const wordOf = (bytes: Uint8Array): Word => {
 export const bytesOf = (word: Word): Uint8Array => (typeof word === 'string' ? encoder.encode(word) : word);
 
 /** One character for each byte. */
-const binaryOf = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
+export const binaryOf = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
 
-const unescaped = (text: string): string =>
+export const fromBinary = (binary: string): Uint8Array => Uint8Array.from(binary, (char) => char.charCodeAt(0));
+
+/** Resolves redis-cli's escapes in a binary string. */
+export const unescaped = (text: string): string =>
   text.replace(/\\(?:x([\da-fA-F]{2})|(.))/gs, (_, hex: string | undefined, char: string) =>
     hex === undefined ? ESCAPES[char] ?? char : String.fromCharCode(parseInt(hex, 16)));
 
@@ -35,7 +38,7 @@ export const wordsOf = (line: string): Word[] => {
     if (!match) throw new Error('Invalid arguments: quotes must be balanced, and a closing quote must end the argument.');
     const [, plain = '', double = '', single = ''] = match;
     const word = plain + unescaped(double) + single.replaceAll("\\'", "'");
-    words.push(wordOf(Uint8Array.from(word, (char) => char.charCodeAt(0))));
+    words.push(wordOf(fromBinary(word)));
   }
   return words;
 };

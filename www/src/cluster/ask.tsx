@@ -1,31 +1,31 @@
 // The command line, to any node of the cluster.
-import { useEffect } from 'preact/hooks';
+import { findCommand, matchCommands } from '../asking/help.js';
 import { Terminal } from '../asking/terminal.js';
 import type { Console } from './model.js';
+import { NodeSelect } from './node-select.js';
+import { Failure, useQuery } from './query.js';
 
 export const Ask = ({ model }: { model: Console }) => {
-  const { line } = model;
-  const path = model.path();
-  const node = model.chosen.value;
-  const state = line.state();
-  const { own } = model.watch;
+  const { line, watch: { own } } = model;
   const isOpen = own.state.value.is === 'open';
-  useEffect(() => { if (isOpen) line.learn(own).catch(() => {}); }, [line, own, isOpen]);
+  const { error } = useQuery(async () => { if (isOpen) await line.learn(own); }, [isOpen]);
   return (
     <>
-      <h2>Command line</h2>
-      <p class="soft">
-        {node === undefined ? 'Commands go to the node that served this page. Select a node in the ring to use another.' : `Commands go to node ${node}.`}{' '}
-        Press Tab to complete a command name.
-      </p>
-      <p class="small mono" role="status" aria-label="Session">{state.join(', ')}</p>
+      <header class="toolbar">
+        <h1>Command line</h1>
+        <p class="small mono" role="status" aria-label="Session">{line.state().join(', ')}</p>
+        <NodeSelect model={model} />
+      </header>
+      <Failure action="load help and completion" error={error} />
       <Terminal
         exchanges={line.exchanges.all.value}
-        placeholder="GET user:001"
-        commandOf={(text) => line.commandOf(text)}
-        completionsOf={(text) => line.completionsOf(text)}
-        // What went wrong stands below the command.
-        send={(words) => { line.ask(words, path).catch(() => {}); }}
+        prompt={line.prompt()}
+        placeholder="help"
+        commandOf={(text) => findCommand(line.offers.value, text)}
+        completionsOf={(text) => matchCommands(line.offers.value, text)}
+        // An error is shown below its command.
+        send={(words) => { line.ask(words, model.path()).catch(() => {}); }}
+        cancel={() => { line.cancel(); }}
       />
     </>
   );

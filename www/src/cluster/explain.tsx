@@ -1,10 +1,10 @@
 // EXPLAIN, step by step: which layers a command asks for its key, and where on the ring that is.
-import { useEffect, useState } from 'preact/hooks';
+import { useState } from 'preact/hooks';
 import { wordsOf } from '../asking/words.js';
 import { count, counted } from '../parts/units.js';
 import { explainedIn, textOfStep, textOfValue, type Explained, type Step } from '../source/explained.js';
-import { isStandalone } from '../source/cluster/survey.js';
 import type { Console } from './model.js';
+import { NodeSelect } from './node-select.js';
 
 const LAYERS: Record<Step['layer'], string> = { 'hash-table': 'Memory', memtable: 'Memtable', table: 'SSTable', filter: '', block: '' };
 
@@ -44,7 +44,6 @@ export const Explain = ({ model }: { model: Console }) => {
   const [text, setText] = useState('GET user:001');
   const [keys, setKeys] = useState<readonly Explained[]>([]);
   const [why, setWhy] = useState('');
-  useEffect(() => () => { model.marked.value = undefined; }, [model]);
 
   const nameOf = (id: string): string => {
     const node = model.survey.peek()?.nodes.find(({ member }) => member.id === id);
@@ -55,7 +54,6 @@ export const Explain = ({ model }: { model: Console }) => {
     event.preventDefault();
     try {
       const keys = explainedIn(await model.line.ask(['EXPLAIN', 'FIELDS', ...wordsOf(text)], model.path()));
-      model.marked.value = isStandalone(model.survey.peek()) ? undefined : keys[0]?.range;
       setKeys(keys);
       setWhy(keys.length > 0 ? '' : 'This command has no keys.');
     } catch (error) {
@@ -65,7 +63,7 @@ export const Explain = ({ model }: { model: Console }) => {
   };
   return (
     <>
-      <h2>Explain</h2>
+      <header class="toolbar"><h1>Explain</h1><NodeSelect model={model} /></header>
       <p class="soft">Shows the range and replicas of each key in a command, and the storage layers that a lookup searches. Writes are not executed.</p>
       <form class="asked-for" onSubmit={(event) => { void submit(event); }}>
         <input class="field mono" aria-label="Command" required autocapitalize="off" spellcheck={false} value={text} onInput={(event) => { setText(event.currentTarget.value); }} />

@@ -1,17 +1,17 @@
 // What a visitor asks nodes by hand. It has connections of its own, so that SELECT or MULTI does not affect the other views.
 import { signal } from '@preact/signals';
 import { Exchanges } from '../asking/exchanges.js';
-import type { Offer } from '../asking/terminal.js';
-import { readable, textOf } from '../asking/words.js';
+import type { Offer } from '../asking/help.js';
+import { readable } from '../asking/words.js';
 import { Client } from '../source/cluster/client.js';
 import { offersIn } from '../source/cluster/docs.js';
 import type { Credentials, Link } from '../source/cluster/link.js';
 import type { Reply, Word } from '../source/source.js';
+import { formatReply } from './reply.js';
 
 /** These are answered for ever, or not at all. */
 const ENDLESS = /^(monitor|[ps]?(un)?subscribe|client reply)\b/i;
 const UNSUPPORTED = 'the console does not support MONITOR, subscriptions or CLIENT REPLY; use redis-cli, or the Trace view for MONITOR';
-const COMMON = ['SET', 'GET', 'DEL', 'SCANRANGE', 'EXPLAIN', 'INFO', 'RING STATUS'];
 
 export class Line {
   readonly exchanges = new Exchanges();
@@ -24,16 +24,26 @@ export class Line {
 
   /** Asks the node that a path leads to, and shows what comes of it. */
   async ask(words: readonly Word[], path: string): Promise<Reply> {
-    const show = this.exchanges.begin(words);
+    const show = this.exchanges.begin(words, this.prompt());
     try {
       if (ENDLESS.test(words.slice(0, 2).map(readable).join(' '))) throw new Error(UNSUPPORTED);
       const reply = await this.#client.ask(words, path);
-      show(textOf(reply));
+      show(formatReply(reply));
       return reply;
     } catch (error) {
-      show((error as Error).message, true);
+      show((error as Error).message.replace(/^UNBLOCKED .*CLIENT UNBLOCK$/, 'cancelled'), true);
       throw error;
     }
+  }
+
+  cancel(): void {
+    this.#client.cancel();
+  }
+
+  /** Such as `db0>`, or `db3(TX)>` after MULTI. */
+  prompt(): string {
+    const database = this.#client.settings.value.find(({ name }) => name === 'SELECT')?.words[1] ?? '0';
+    return `db${readable(database)}${this.#client.transaction.value?.queued ? '(TX)' : ''}>`;
   }
 
   /** The state in which the next command runs, where that is not the initial one. */
@@ -53,21 +63,5 @@ export class Line {
   async learn(link: Link): Promise<void> {
     if (this.offers.peek().length > 0) return;
     this.offers.value = offersIn(await link.ask('COMMAND', 'DOCS'));
-  }
-
-  /** The command that a line is about: of two words, if there is one. */
-  commandOf(line: string): Offer | undefined {
-    const words = line.trim().toUpperCase().split(/\s+/);
-    return this.#named(words.slice(0, 2).join(' ')) ?? this.#named(words[0]!);
-  }
-
-  /** What a line may become; before anything is typed, what one begins with. */
-  completionsOf(line: string): readonly Offer[] {
-    if (line === '') return COMMON.flatMap((name) => this.#named(name) ?? []);
-    return this.offers.value.filter(({ name }) => name.startsWith(line.toUpperCase()) && name.length > line.length);
-  }
-
-  #named(name: string): Offer | undefined {
-    return this.offers.value.find((offer) => offer.name === name);
   }
 }

@@ -17,7 +17,7 @@ const Heat = ({ model }: { model: Console }) => {
   const hottest = heat.map((rate, arc) => ({ rate, arc })).filter(({ rate }) => rate > 0).sort((one, other) => other.rate - one.rate).slice(0, HOTTEST);
   return (
     <section class="heat">
-      <h3>Requests by range</h3>
+      <h2>Requests by range</h2>
       <div class="slots" aria-hidden="true">
         {heat.map((rate, arc) => <i key={arc} style={{ '--heat': `${Math.sqrt(rate / most) * 100}%` }} title={`range ${arc}: ${rate.toFixed(1)} requests/s`} />)}
       </div>
@@ -25,9 +25,7 @@ const Heat = ({ model }: { model: Console }) => {
         {hottest.length === 0 && <li class="soft">No requests at the moment.</li>}
         {hottest.map(({ rate, arc }) => (
           <li key={arc}>
-            <button type="button" aria-pressed={model.marked.value === arc} onClick={() => { model.marked.value = model.marked.value === arc ? undefined : arc; }}>
-              range {arc}
-            </button>
+            <b>range {arc}</b>{' '}
             <span class="soft">{rate < 10 ? rate.toFixed(1) : count(rate)} requests/s, {leaderOf(arc)}</span>
           </li>
         ))}
@@ -39,17 +37,17 @@ const Heat = ({ model }: { model: Console }) => {
 export const Load = ({ model }: { model: Console }) => {
   const nodes = model.alive.value.map(({ number }) => number);
   const colours = nodes.map((node) => `node-${colourNumber(node)}`);
-  const names = nodes.map((node) => <b key={node} style={{ '--colour': colourOf(node) }}>{node}</b>);
+  const names = nodes.map((node) => <b key={node} style={{ '--colour': colourOf(node) }}>node {node}</b>);
   return (
     <>
-      <h2>Load</h2>
+      <h1>Load</h1>
       <section class="charts">
         <figure>
-          <figcaption class="small">commands/s, including the console’s own, by node: {names}</figcaption>
+          <figcaption class="small toolbar spread"><h2>Commands/s, including the console’s</h2><span>{names}</span></figcaption>
           <Plot unit="" colours={colours} columns={() => model.history.rates(nodes)} />
         </figure>
         <figure>
-          <figcaption class="small">PING latency from this browser, by node: {names}</figcaption>
+          <figcaption class="small toolbar spread"><h2>PING latency from this browser</h2><span>{names}</span></figcaption>
           <Plot unit=" ms" colours={colours} columns={() => model.history.pings(nodes)} />
         </figure>
       </section>

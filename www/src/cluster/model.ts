@@ -8,6 +8,7 @@ import { Watch } from '../source/cluster/watch.js';
 import type { Frame, NodeNow } from '../source/frame.js';
 import type { Setting, Source } from '../source/source.js';
 import { History } from './history.js';
+import { Browser } from './keys/model.js';
 import { Line } from './line.js';
 import { News } from './news.js';
 
@@ -35,6 +36,7 @@ export class Console implements Pictured {
   #who: Credentials | undefined;
   readonly who = (): Credentials | undefined => this.#who;
   readonly line = new Line(this.who);
+  readonly browser: Browser = new Browser(this);
   readonly watch = new Watch(this.who, (survey) => { this.#take(survey); }, (why) => { this.trouble.value = why; });
   readonly alive: ReadonlySignal<NodeNow[]> = computed(() => (this.survey.value ? pictureOf(this.survey.value).nodes() : []));
   /** Nothing can be done to real machines from here but what commands do. */
@@ -55,11 +57,22 @@ export class Console implements Pictured {
   signIn(who: Credentials): void {
     this.#who = who;
     this.watch.greet();
+    this.browser.open(this.browser.keyspace.peek().database);
   }
 
   /** The node that is chosen. */
   node(): Seen | undefined {
     return this.survey.value?.nodes.find(({ number }) => number === this.chosen.value);
+  }
+
+  /** The node that receives the user's commands. */
+  target(): Seen | undefined {
+    const survey = this.survey.value;
+    return this.node() ?? survey?.nodes.find(({ member }) => member.id === survey.status.me);
+  }
+
+  nodesDownFirst(): Seen[] {
+    return this.survey.value?.nodes.toSorted((one, other) => Number(other.isDown) - Number(one.isDown)) ?? [];
   }
 
   /** The way to the node that is chosen, or else to the one that the page came from. */

@@ -1,7 +1,8 @@
 // The cluster at a glance: its nodes, what is being moved, and what has happened.
 import { bytes, count, counted } from '../parts/units.js';
 import { colourOf } from '../picture/palette.js';
-import { movesOf, type Seen, type Survey } from '../source/cluster/survey.js';
+import { Ring } from '../picture/ring.js';
+import { databasesOf, isStandalone, movesOf, type Seen, type Survey } from '../source/cluster/survey.js';
 import type { Console } from './model.js';
 import { Replication } from './replication.js';
 
@@ -13,10 +14,7 @@ const figure = ({ heard }: Seen, name: string, write: (value: number) => string)
   return value === undefined ? '–' : write(Number(value));
 };
 
-const keysOf = ({ heard }: Seen): string => {
-  if (!heard) return '–';
-  return count(Number(/keys=(\d+)/.exec(heard.info.get('db0') ?? '')?.[1] ?? 0));
-};
+const keysOf = (node: Seen): string => (node.heard ? count([...databasesOf(node).values()].reduce((sum, keys) => sum + keys, 0)) : '–');
 
 const stateOf = ({ isDown, heard, member }: Seen): string => {
   if (!heard) return isDown ? 'down' : 'no reply';
@@ -53,7 +51,7 @@ const Moves = ({ survey }: { survey: Survey }) => {
   const isPaused = survey.status.moving?.paused ?? false;
   return (
     <section class="moves" aria-label="Rebalancing">
-      <h3>Rebalancing: {isSettled ? settled : `${in_place} of ${mastered} ranges in place`}</h3>
+      <h2>Rebalancing: {isSettled ? settled : `${in_place} of ${mastered} ranges in place`}</h2>
       {!isSettled && <progress aria-label="Ranges in place" max={mastered} value={in_place} />}
       <p class="small soft">
         {bytes(sent_bytes)} transferred since the nodes started.{isPaused && ' Rebalancing is paused: no new moves will start.'}
@@ -75,7 +73,7 @@ const Happened = ({ model }: { model: Console }) => {
   const items = model.news.items.value.slice(-NEWS_MAX).reverse();
   return (
     <section class="moves">
-      <h3>Events</h3>
+      <h2>Events</h2>
       <ol class="log small" aria-live="polite">
         {items.length === 0 && <li class="soft"><span /><span>No events since this page was opened.</span></li>}
         {items.map(({ id, at, text, tone }) => (
@@ -89,6 +87,26 @@ const Happened = ({ model }: { model: Console }) => {
   );
 };
 
+/** The node that is chosen, in a line below the picture. */
+const Chosen = ({ model }: { model: Console }) => {
+  const node = model.node();
+  if (!node && isStandalone(model.survey.value)) return <p class="small soft">All keys form one range, coloured by its leader. Every node has a replica.</p>;
+  if (!node) return <p class="small soft">Each segment is a range, coloured by its leader. Select a node to highlight its replicas.</p>;
+  const { number, member, heard, why } = node;
+  const info = heard?.info;
+  return (
+    <p class="small node-bar">
+      <b style={{ '--colour': colourOf(number) }}>Node {number}</b>
+      <span class="mono">{member.address}</span>
+      {info ? (
+        <span class="soft">
+          version {info.get('trilith_version')}, zone {member.zone}, {bytes(Number(info.get('disk_bytes')))} on disk, clients: {info.get('connected_clients')}
+        </span>
+      ) : <span class="soft">{why}</span>}
+    </p>
+  );
+};
+
 export const Nodes = ({ model }: { model: Console }) => {
   const survey = model.survey.value;
   if (!survey) return <p class="soft">Loading cluster status…</p>;
@@ -96,22 +114,30 @@ export const Nodes = ({ model }: { model: Console }) => {
   const down = nodes.filter(({ isDown }) => isDown).length;
   return (
     <>
-      <h2>{nodes.length === 1 ? 'Single node' : `${nodes.length} nodes`}{down > 0 && `, ${down} down`}</h2>
-      <Replication survey={survey} />
-      <table class="figures">
-        <thead>
-          <tr>
-            <th scope="col">Node</th>
-            <th scope="col">State</th>
-            <th scope="col" title="Ranges that the node leads">Leads</th>
-            <th scope="col" title="Keys in database 0">Keys</th>
-            <th scope="col">Memory</th>
-          </tr>
-        </thead>
-        <tbody>{nodes.map((node) => <Row key={node.number} model={model} node={node} />)}</tbody>
-      </table>
-      <Moves survey={survey} />
-      <Happened model={model} />
+      <h1>{nodes.length === 1 ? 'Single node' : `${nodes.length} nodes`}{down > 0 && `, ${down} down`}</h1>
+      <div class="overview">
+        <div class="stack">
+          <table class="figures">
+            <thead>
+              <tr>
+                <th scope="col">Node</th>
+                <th scope="col">State</th>
+                <th scope="col" title="Ranges that the node leads">Leads</th>
+                <th scope="col" title="Keys that the node stores, in all databases">Keys</th>
+                <th scope="col">Memory</th>
+              </tr>
+            </thead>
+            <tbody>{model.nodesDownFirst().map((node) => <Row key={node.number} model={model} node={node} />)}</tbody>
+          </table>
+          <Replication survey={survey} />
+          <Moves survey={survey} />
+          <Happened model={model} />
+        </div>
+        <section aria-label="Hash ring">
+          <Ring model={model} />
+          <div class="under-ring"><Chosen model={model} /></div>
+        </section>
+      </div>
     </>
   );
 };

@@ -11,7 +11,7 @@ export const SignIn = ({ model }: { model: Console }) => {
     model.signIn({ user, password });
   };
   return (
-    <main class="words">
+    <>
       <h1>Sign in</h1>
       <p class="soft">This node requires authentication. Use the same credentials as for redis-cli. They are kept only until you close or reload the page.</p>
       <form class="sign-in" onSubmit={submit}>
@@ -26,6 +26,6 @@ export const SignIn = ({ model }: { model: Console }) => {
         <button type="submit" class="button">Sign in</button>
       </form>
       {why && <p class="small wrong" role="alert">{why}</p>}
-    </main>
+    </>
   );
 };

@@ -54,11 +54,11 @@ export const Slow = ({ model }: { model: Console }) => {
       isOver = true;
       clearTimeout(timer);
     };
-  }, [model]);
+  }, [model, model.isOpen.value]);
   return (
     <>
-      <h2>Slow log</h2>
-      <p class="soft small">Slow commands from all nodes, newest first. Set the threshold, in microseconds, with <code>CONFIG SET slowlog-log-slower-than</code>.</p>
+      <h1>Slow log</h1>
+      <p class="soft">Slow commands from all nodes, newest first. Set the threshold, in microseconds, with <code>CONFIG SET slowlog-log-slower-than</code>.</p>
       {why && <p class="small wrong" role="alert">{why}</p>}
       {entries?.length === 0 && <p>The slow log is empty.</p>}
       <ol class="slow small">

@@ -31,10 +31,11 @@ const listen = (model: Console, show: (lines: readonly Heard[]) => void): (() =>
     lines = [...lines.slice(1 - LINES_MAX), { id: (lastId += 1), node, at, words }];
   };
   const links = (model.survey.peek()?.nodes ?? []).filter(({ heard }) => heard).map(({ number, member }) => {
-    const link = new Link(model.pathTo(member.id), model.who, (line) => {
-      const text = textIn(line);
-      if (OWN.test(text)) return;
-      add(number, ...read(text));
+    const link = new Link(model.pathTo(member.id), model.who, {
+      hear: (line) => {
+        const text = textIn(line);
+        if (!OWN.test(text)) add(number, ...read(text));
+      },
     });
     // MONITOR ends with its connection: each new one needs it again.
     link.state.subscribe(({ is, why }) => {
@@ -56,7 +57,7 @@ export const Trace = ({ model }: { model: Console }) => {
   useEffect(() => (isOn ? listen(model, setLines) : undefined), [isOn, model]);
   return (
     <>
-      <h2>Trace</h2>
+      <h1>Trace</h1>
       <p class="soft">Streams client commands from all nodes, using MONITOR. Tracing slows down busy nodes.</p>
       <div class="do">
         <button type="button" class="button" aria-pressed={isOn} onClick={() => { setOn(!isOn); }}>{isOn ? 'Stop tracing' : 'Start tracing'}</button>

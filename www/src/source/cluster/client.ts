@@ -13,6 +13,8 @@ interface Connection {
   applied: WeakMap<Setting, number>;
   /** Commands go one at a time: the reply to one decides the state for the next. */
   last: Promise<unknown>;
+  /** The command that awaits its reply. */
+  running?: Promise<Reply>;
 }
 
 /** Lasts from the first WATCH or MULTI on. */
@@ -24,6 +26,10 @@ interface Transaction {
   queued: Setting[][] | undefined;
 }
 
+const UNBLOCK_TIMEOUT_MS = 2000;
+/** Longer strings in a reply are truncated. */
+const MAX_STRING_BYTES = 256 * 1024;
+
 const isLost = ({ connection, losses }: Transaction): boolean => connection.link.losses !== losses;
 
 export class Client {
@@ -32,6 +38,7 @@ export class Client {
   readonly transaction = signal<Transaction | undefined>(undefined);
   readonly #connections = new Map<string, Connection>();
   readonly #credentials: () => Credentials | undefined;
+  #cancellations = 0;
 
   constructor(credentials: () => Credentials | undefined) {
     this.#credentials = credentials;
@@ -41,9 +48,33 @@ export class Client {
   ask(words: readonly Word[], path: string): Promise<Reply> {
     if (words.length === 1 && keywordOf(words[0]) === 'RESET') return Promise.resolve(this.#reset());
     const connection = this.transaction.peek()?.connection ?? this.#connection(path);
-    const reply = connection.last.then(() => this.#run(words, connection));
+    const cancellations = this.#cancellations;
+    const reply = connection.last.then(() => {
+      if (cancellations !== this.#cancellations) throw new Error('not sent: cancelled');
+      connection.running = this.#run(words, connection).finally(() => { connection.running = undefined; });
+      return connection.running;
+    });
     connection.last = reply.catch(() => {});
     return reply;
+  }
+
+  /** Cancels the running commands, and drops those that wait for them. */
+  cancel(): void {
+    this.#cancellations += 1;
+    for (const [path, connection] of this.#connections) void this.#interrupt(path, connection);
+  }
+
+  /** Prefers CLIENT UNBLOCK, because disconnecting loses an element that is being popped. */
+  async #interrupt(path: string, connection: Connection): Promise<void> {
+    const { link, running } = connection;
+    if (!running) return;
+    const control = new Link(path, this.#credentials);
+    const unblocked = control.ask('CLIENT', 'UNBLOCK', link.clientId, 'ERROR').then(() => running);
+    await Promise.race([unblocked, running, new Promise((resolve) => setTimeout(resolve, UNBLOCK_TIMEOUT_MS))]).catch(() => {});
+    control.end();
+    if (connection.running !== running) return;
+    this.#connections.delete(path);
+    link.end('cancelled by closing the connection; the command may have taken effect');
   }
 
   #connection(path: string): Connection {
@@ -75,7 +106,7 @@ export class Client {
     // A transaction begins only where all settings hold, and stays on that connection.
     if (!transaction) await this.#restore(connection, settings);
     try {
-      const reply = await connection.link.ask(...words);
+      const reply = await connection.link.askTruncated(MAX_STRING_BYTES, words);
       this.#record(verb, settings, reply, connection);
       return reply;
     } catch (error) {

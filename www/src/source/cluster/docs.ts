@@ -1,5 +1,5 @@
 // The commands that a node knows, from COMMAND DOCS.
-import type { Offer } from '../../asking/terminal.js';
+import type { Offer } from '../../asking/help.js';
 import type { Reply } from '../source.js';
 import { listIn, pairsIn, textIn } from './resp.js';
 
@@ -18,7 +18,7 @@ const usageOf = (argument: Reply): string => {
 const offerOf = (fullName: string, facts: Map<string, Reply>): Offer => {
   const name = fullName.replace('|', ' ').toUpperCase();
   const words = listIn(facts.get('arguments')).map(usageOf);
-  return { name, usage: [name, ...words].join(' '), summary: textIn(facts.get('summary')) };
+  return { name, usage: [name, ...words].join(' '), summary: textIn(facts.get('summary')), group: textIn(facts.get('group')) };
 };
 
 /** Each command, and behind it those that it is the first word of. */

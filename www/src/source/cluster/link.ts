@@ -1,7 +1,8 @@
 // A connection to a node, for as long as the page is open. When it is lost it comes back by itself.
 import { signal } from '@preact/signals';
 import type { Reply, Word } from '../source.js';
-import { encode, Push, Refusal, Replies } from './resp.js';
+import { Parser } from './parser.js';
+import { encode, pairsIn, Refusal, textIn } from './resp.js';
 
 export interface Credentials {
   user: string;
@@ -22,7 +23,15 @@ const RETRY_MS_MAX = 8_000;
 const LOST = 'connection lost';
 const LOST_IN_FLIGHT = 'connection lost before the reply arrived; the outcome is unknown';
 
+interface Options {
+  /** Receives messages that answer no command, such as the output of MONITOR. */
+  hear?: (reply: Reply) => void;
+  /** Selected on every connection, before any command. */
+  database?: number;
+}
+
 interface Waiting {
+  maxStringBytes: number;
   resolve(reply: Reply): void;
   reject(error: Error): void;
 }
@@ -31,11 +40,15 @@ export class Link {
   readonly state = signal<LinkState>({ is: 'connecting', why: '' });
   /** How often the connection was lost, and with it all that the node knew of it. */
   losses = 0;
+  /** The node's ID for the current connection. */
+  clientId = '';
+  readonly #database: number;
   readonly #path: string;
   readonly #credentials: () => Credentials | undefined;
   readonly #hear: (reply: Reply) => void;
   #socket: WebSocket | undefined;
   #waiting: Waiting[] = [];
+  readonly #unsent: (readonly Word[])[] = [];
   #failures = 0;
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isEnded = false;
@@ -43,8 +56,8 @@ export class Link {
   readonly #isKnown: Promise<void>;
   #tellKnown = (): void => {};
 
-  /** `hear` is told what nobody has asked for, such as the lines behind MONITOR's answer. */
-  constructor(path: string, credentials: () => Credentials | undefined, hear: (reply: Reply) => void = () => {}) {
+  constructor(path: string, credentials: () => Credentials | undefined, { hear = () => {}, database = 0 }: Options = {}) {
+    this.#database = database;
     this.#path = path;
     this.#credentials = credentials;
     this.#hear = hear;
@@ -53,18 +66,25 @@ export class Link {
   }
 
   /** Rejects with a `Refusal` if the node refuses, and with another error if it is not heard. */
-  async ask(...words: Word[]): Promise<Reply> {
+  ask(...words: Word[]): Promise<Reply> {
+    return this.askTruncated(Infinity, words);
+  }
+
+  /** Keeps only the beginning of longer strings in the reply; see `isTruncated`. */
+  async askTruncated(maxStringBytes: number, words: readonly Word[]): Promise<Reply> {
     await this.#isKnown;
     const { is, why } = this.state.peek();
     if (is !== 'open') throw new Error(why || 'authentication required');
-    return this.#send(words);
+    return this.#send(words, maxStringBytes);
   }
 
   /** Says who the visitor is. */
   async greet(): Promise<void> {
     const who = this.#credentials();
     try {
-      await this.#send(['HELLO', '3', ...(who ? ['AUTH', who.user, who.password] : []), 'SETNAME', 'console']);
+      const hello = await this.#send(['HELLO', '3', ...(who ? ['AUTH', who.user, who.password] : []), 'SETNAME', 'console']);
+      this.clientId = textIn(pairsIn(hello).get('id'));
+      if (this.#database !== 0) await this.#send(['SELECT', String(this.#database)]);
       this.#failures = 0;
       this.state.value = { is: 'open', why: '' };
     } catch (error) {
@@ -78,54 +98,62 @@ export class Link {
     }
   }
 
-  end(): void {
+  /** Closes the connection for good. Commands without a reply fail with `why`. */
+  end(why = LOST_IN_FLIGHT): void {
     this.#isEnded = true;
     clearTimeout(this.#timer);
     this.#socket?.close();
+    this.#rejectWaiting(why);
+    this.state.value = { is: 'lost', why: LOST };
+    this.#tellKnown();
   }
 
-  #send(words: readonly Word[]): Promise<Reply> {
-    const bytes = encode(words);
+  #rejectWaiting(why: string): void {
+    this.losses += 1;
+    for (const { reject } of this.#waiting.splice(0)) reject(new Error(why));
+  }
+
+  #send(words: readonly Word[], maxStringBytes = Infinity): Promise<Reply> {
     return new Promise((resolve, reject) => {
       if (this.#socket?.readyState !== WebSocket.OPEN) return reject(new Error(LOST));
-      this.#waiting.push({ resolve, reject });
-      for (let at = 0; at < bytes.length; at += MESSAGE_BYTES_MAX) {
-        this.#socket.send(bytes.slice(at, at + MESSAGE_BYTES_MAX));
-      }
+      this.#waiting.push({ maxStringBytes, resolve, reject });
+      if (this.#unsent.push(words) === 1) queueMicrotask(() => { this.#flush(); });
     });
   }
 
+  /** Commands that are issued together share messages, each of which costs far more than a command. */
+  #flush(): void {
+    const bytes = encode(this.#unsent.splice(0));
+    for (let at = 0; at < bytes.length; at += MESSAGE_BYTES_MAX) this.#socket?.send(bytes.slice(at, at + MESSAGE_BYTES_MAX));
+  }
+
   #connect(): void {
+    if (this.#isEnded) return;
     const url = new URL(this.#path, location.href);
     const socket = new WebSocket(url.href.replace(/^http/, 'ws'));
-    const replies = new Replies();
+    const parser = new Parser({
+      maxStringBytes: () => this.#waiting[0]?.maxStringBytes ?? Infinity,
+      push: this.#hear,
+      reply: (reply) => {
+        const asked = this.#waiting.shift();
+        if (reply instanceof Error) asked?.reject(reply);
+        else (asked?.resolve ?? this.#hear)(reply);
+      },
+    });
     let wasOpen = false;
     socket.binaryType = 'arraybuffer';
     socket.onopen = () => {
       wasOpen = true;
       void this.greet();
     };
-    socket.onmessage = ({ data }) => {
-      replies.add(new Uint8Array(data as ArrayBuffer));
-      for (let reply = replies.next(); reply !== undefined; reply = replies.next()) {
-        if (reply instanceof Push) {
-          this.#hear(reply.items);
-          continue;
-        }
-        const asked = this.#waiting.shift();
-        if (reply instanceof Refusal) asked?.reject(reply);
-        else if (asked) asked.resolve(reply);
-        else this.#hear(reply);
-      }
-    };
+    socket.onmessage = ({ data }) => { parser.feed(new Uint8Array(data as ArrayBuffer)); };
     socket.onclose = () => { void this.#lose(url, wasOpen); };
     this.#socket = socket;
   }
 
   async #lose(url: URL, wasOpen: boolean): Promise<void> {
-    this.losses += 1;
-    for (const { reject } of this.#waiting.splice(0)) reject(new Error(LOST_IN_FLIGHT));
     if (this.#isEnded) return;
+    this.#rejectWaiting(LOST_IN_FLIGHT);
     this.#failures += 1;
     const known = this.state.peek().is === 'lost' ? this.state.peek().why : '';
     this.state.value = { is: 'lost', why: wasOpen ? known || LOST : ((await refusalOf(url)) ?? 'connection failed') };

@@ -36,6 +36,10 @@ export interface Survey {
 
 export const isStandalone = (survey: Survey | undefined): boolean => survey?.status.mode === 'standalone';
 
+/** The number of keys that a node stores, for each database that has any. */
+export const databasesOf = ({ heard }: Seen): Map<number, number> =>
+  new Map([...heard?.info ?? []].filter(([name]) => /^db\d+$/.test(name)).map(([name, value]) => [Number(name.slice(2)), Number(/keys=(\d+)/.exec(value)?.[1] ?? 0)]));
+
 export const surveyOf = (atMs: number, status: Status, nodes: readonly Seen[]): Survey => ({
   atMs, status, nodes, masters: mastersOf(nodes, status.mode === 'standalone' ? 1 : ARCS), progress: progressOf(nodes),
 });

@@ -6,6 +6,8 @@ import type { Copy, Member, Status } from './status.js';
 import { surveyOf, type Heard, type Seen, type Survey } from './survey.js';
 
 const EVERY_MS = 1000;
+/** How often to check whether the connection has opened. */
+const CONNECTING_MS = 50;
 /** Who has not answered by then is not waited for. */
 const PATIENCE_MS = 2500;
 
@@ -23,8 +25,10 @@ const infoIn = (reply: Reply): Map<string, string> =>
 
 const hear = async (link: Link): Promise<Heard> => {
   const askedMs = performance.now();
-  const ping = link.ask('PING').then(() => performance.now() - askedMs);
-  const [pingMs, status, copies, info] = await inTime(Promise.all([ping, link.ask('RING', 'STATUS'), link.ask('RING', 'RANGES'), link.ask('INFO')]));
+  // Alone, or its reply would wait for the rest of the pipeline.
+  await inTime(link.ask('PING'));
+  const pingMs = performance.now() - askedMs;
+  const [status, copies, info] = await inTime(Promise.all([link.ask('RING', 'STATUS'), link.ask('RING', 'RANGES'), link.ask('INFO')]));
   return { status: JSON.parse(textIn(status)) as Status, copies: JSON.parse(textIn(copies)) as Copy[], info: infoIn(info), pingMs };
 };
 
@@ -63,7 +67,7 @@ export class Watch {
       if (!document.hidden && this.own.state.peek().is === 'open') {
         await this.#look().catch((error: unknown) => { this.#fail((error as Error).message); });
       }
-      await new Promise((resolve) => setTimeout(resolve, EVERY_MS));
+      await new Promise((resolve) => setTimeout(resolve, this.own.state.peek().is === 'open' ? EVERY_MS : CONNECTING_MS));
     }
   }
 
