@@ -113,9 +113,8 @@ test('the database holds at another node', () =>
     await page.goto(node.http);
     await view(page, 'Command line');
     await enter(page, 'SELECT 3');
-    await page.getByRole('button', { name: 'Node 2, running' }).click();
-    await page.getByText('Commands go to node 2.').waitFor();
-    assert.match(await enter(page, 'CLIENT INFO'), / db=3 /);
+    await page.getByRole('combobox', { name: 'Node' }).selectOption('2');
+    assert.match(await enter(page, 'CLIENT INFO'), new RegExp(`laddr=\\S+:${node.port + 1} .* db=3 `));
   })));
 
 test('the demo keeps bytes that are no text through a reload', () =>
@@ -146,4 +145,59 @@ test('an EXEC that is aborted for its arguments ends the transaction', () =>
     await page.getByText('MULTI in progress').waitFor();
     assert.match(await enter(page, 'EXEC now'), /EXECABORT/);
     await page.getByText('MULTI in progress').waitFor({ state: 'hidden' });
+  }));
+
+const checkHelp = async (page) => {
+  await page.getByRole('button', { name: 'GET', exact: true }).waitFor();
+  assert.match(await enter(page, 'help'), /help COMMAND.*@hash/s);
+  assert.match(await enter(page, 'HELP hget'), /^HGET key field\n {2}\w/);
+  assert.match(await enter(page, 'help @hyperloglog'), /PFADD.*PFMERGE/s);
+  assert.match(await enter(page, 'help nothing'), /^No help/);
+  for (const [typed, completed] of [['hgeta', 'HGETALL '], ['help zrev', 'help ZREVRANGE '], ['set k v kee', 'set k v KEEPTTL '], ['set kee', 'set kee']]) {
+    await field(page).fill(typed);
+    await field(page).press('Tab');
+    assert.equal(await field(page).inputValue(), completed);
+  }
+};
+
+test('the demo has help and completion', () =>
+  visit(async (page) => {
+    await view(page, 'Command line');
+    await checkHelp(page);
+  }));
+
+test('the console has help and completion, and the database in its prompt', () =>
+  withLine(async ({ page }) => {
+    await checkHelp(page);
+    assert.match(await enter(page, 'help config get'), /^CONFIG GET /);
+    for (const [line, prompt] of [['SELECT 99', 'db0>'], ['SELECT 3', 'db3>'], ['MULTI', 'db3(TX)>']]) {
+      await enter(page, line);
+      assert.equal(await page.locator('.prompt').textContent(), prompt);
+    }
+  }));
+
+test('a blocking command is cancelled with those behind it, also without permission for CLIENT UNBLOCK', () =>
+  withLine(async ({ page, cli }) => {
+    await enter(page, 'SELECT 3');
+    for (const [rule, reply] of [['+client|unblock', /^cancelled$/], ['-client|unblock', /^cancelled by closing/]]) {
+      cli(`ACL SETUSER default ${rule}`);
+      const popped = enter(page, 'BLPOP queue 0');
+      await until('the page is blocked', () => cli('INFO clients').includes('blocked_clients:1'));
+      await field(page).fill('SET behind 1');
+      await field(page).press('Enter');
+      await field(page).press('Control+c');
+      assert.match(await popped, reply);
+      await until('the page is unblocked', () => cli('INFO clients').includes('blocked_clients:0'));
+      cli('SELECT 3', 'RPUSH queue job');
+      assert.equal(await enter(page, 'LPOP queue'), '"job"');
+      assert.equal(await enter(page, 'GET behind'), '(nil)');
+    }
+  }));
+
+test('a huge reply is truncated or dropped, and the next one is correct', () =>
+  withLine(async ({ page, cli }) => {
+    cli(`EVAL "redis.call('SET', 'long', string.rep('x ', 500000))" 1 long`, 'SADD set x');
+    assert.match((await enter(page, 'GET long')).slice(-50), /truncated; 1,000,000 bytes/);
+    assert.match(await enter(page, 'SRANDMEMBER set -1048576'), /too large for the console/);
+    assert.equal(await enter(page, 'PING'), 'PONG');
   }));

@@ -2,8 +2,8 @@
 // three real nodes, and wants a program that has it.
 import { mkdir } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import { withBrowser } from '../web/harness.mjs';
-import { withNodes } from './nodes.mjs';
+import { tour } from './console-tour.mjs';
+import { awaitBalance, withConsole } from './console.mjs';
 import { hurry, view, visit } from './visit.mjs';
 
 const images = fileURLToPath(new URL('../../docs/images/', import.meta.url));
@@ -65,18 +65,21 @@ const take = async (page, name) => {
   console.log(name);
 };
 
-/** Nodes that have just come together, and one of them gone. */
+/** The key browser, and three nodes of which one is down. */
 const takeConsole = () =>
-  withNodes((nodes) => withBrowser(async ({ context }) => {
-    const page = await context.newPage();
-    await page.goto(nodes[0].http);
-    await page.locator('[data-quorum=effective]').filter({ hasText: /^N=3, W=2, R=2$/ }).waitFor({ timeout: 240_000 });
-    await page.getByText('Rebalancing: nothing to move').waitFor({ timeout: 240_000 });
+  withConsole(async (page, { nodes, cli }) => {
+    await awaitBalance(page);
+    await page.setViewportSize({ width: 1440, height: 720 });
+    await tour(page, cli, (name) => name === 'json' && page.screenshot({ path: `${images}console-keys.png` }));
+    await view(page, 'Nodes');
+    // Forget the events of rebalancing.
+    await page.reload();
+    await awaitBalance(page);
     process.kill(nodes[1].pid, 'SIGKILL');
     await page.getByText('Node 2 is down.').waitFor();
     await page.getByText(/took over \d+ ranges\.$/).first().waitFor();
     await take(page, 'console');
-  }));
+  });
 
 await mkdir(images, { recursive: true });
 const words = process.argv.slice(2);
