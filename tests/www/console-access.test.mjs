@@ -17,6 +17,7 @@ const findingsOf = async (page, name) => {
     for (const colorScheme of width === 360 ? [] : ['light', 'dark']) {
       await page.emulateMedia({ colorScheme });
       await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+      await page.waitForFunction(() => document.getAnimations().length === 0);
       const violations = await page.evaluate(async () => (await window.axe.run({ resultTypes: ['violations'] })).violations);
       findings.push(...violations.map(({ id, nodes: [node] }) => `${name}, ${width}, ${colorScheme}: ${id} at ${node.target}: ${node.failureSummary}`));
     }
