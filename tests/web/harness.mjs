@@ -1,4 +1,7 @@
 // A browser, and a server on loopback that gives it the package and the tests. Both end with the function they are for.
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -22,6 +25,7 @@ const TYPES = {
   '.css': 'text/css',
   '.svg': 'image/svg+xml',
 };
+const CHROMIUM = process.env.CHROMIUM ?? '/usr/bin/chromium';
 const DISABLED_FEATURES = [
   // The address bar's hidden pages and the spare process take more CPU time than most tests.
   'WebUIOmniboxPopup', 'WebUIOmniboxAimPopup', 'SpareRendererForSitePerProcess',
@@ -65,23 +69,68 @@ const serve = async (folders) => {
   return server;
 };
 
+const launch = async (profile) => {
+  const context = await chromium.launchPersistentContext(profile, { executablePath: CHROMIUM, args: ARGUMENTS });
+  return { context, close: () => context.close() };
+};
+
+/** A browser that Playwright launches keeps every page visible, so none can freeze, and has no back/forward cache. */
+const launchFreezable = async (profile) => {
+  const flags = [`--user-data-dir=${profile}`, '--disable-dev-shm-usage', '--disable-background-timer-throttling', '--disable-renderer-backgrounding'];
+  // The browser exits when the debugging pipe closes, and so with this process at the latest.
+  const debugging = ['--remote-debugging-port=0', '--remote-debugging-pipe'];
+  const child = spawn(CHROMIUM, [...ARGUMENTS, ...flags, ...debugging, 'about:blank'], { stdio: ['ignore', 'ignore', 'pipe', 'pipe', 'pipe'] });
+  const exited = once(child, 'exit');
+  const endpoint = await new Promise((resolve, reject) => {
+    let output = '';
+    child.stderr.on('data', (text) => {
+      const found = /(ws:\S+)\n/.exec((output += text));
+      if (found) resolve(found[1]);
+    });
+    exited.then(() => reject(new Error(`the browser exited: ${output}`)), reject);
+  });
+  const [context] = (await chromium.connectOverCDP(endpoint, { noDefaults: true })).contexts();
+  const close = () => {
+    child.stdio[3].destroy();
+    return exited;
+  };
+  return { context, close };
+};
+
 /** Gives `use` a browser with a fresh profile of these settings, and a server that has these folders besides. */
-export const withBrowser = async (use, folders = {}, settings = {}) => {
+export const withBrowser = async (use, folders = {}, settings = {}, start = launch) => {
   const server = await serve({ ...FOLDERS, ...folders });
   const profile = await mkdtemp(path.join(tmpdir(), 'trilith-web-'));
-  const executablePath = process.env.CHROMIUM ?? '/usr/bin/chromium';
-  let context;
+  let started;
   try {
     await mkdir(path.join(profile, 'Default'));
     await writeFile(path.join(profile, 'Default/Preferences'), JSON.stringify(settings));
-    context = await chromium.launchPersistentContext(profile, { executablePath, args: ARGUMENTS });
-    return await use(new Browser(context, `http://localhost:${server.address().port}`));
+    started = await start(profile);
+    return await use(new Browser(started.context, `http://localhost:${server.address().port}`));
   } finally {
-    await context?.close();
+    await started?.close();
     server.closeAllConnections();
     await new Promise((resolve) => server.close(resolve));
     await rm(profile, { recursive: true, force: true, maxRetries: 5 });
   }
+};
+
+export const withFreezableBrowser = (use) => withBrowser(use, {}, {}, launchFreezable);
+
+/** Freezes a page of such a browser. Returns the function that resumes it. */
+export const freeze = async (page) => {
+  const session = await page.context().newCDPSession(page);
+  const events = await page.evaluateHandle(() => {
+    const seen = [];
+    for (const type of ['freeze', 'resume']) document.addEventListener(type, () => seen.push(type));
+    return seen;
+  });
+  await session.send('Page.setWebLifecycleState', { state: 'frozen' });
+  while ((await events.jsonValue()).length === 0);
+  return async () => {
+    assert.deepEqual(await events.jsonValue(), ['freeze'], 'the page has stayed frozen');
+    await session.send('Page.setWebLifecycleState', { state: 'active' });
+  };
 };
 
 export class Browser {

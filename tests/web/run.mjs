@@ -1,11 +1,12 @@
 // Runs the tests and counts them, see README.md.
 import { readdir } from 'node:fs/promises';
-import { withBrowser } from './harness.mjs';
+import { withBrowser, withFreezableBrowser } from './harness.mjs';
 import * as appTests from './apps.mjs';
 import * as blockedTests from './blocked.mjs';
 import * as browserTests from './browser.mjs';
 import * as buildTests from './build.mjs';
 import * as bundlerTests from './bundlers.mjs';
+import * as frozenTests from './frozen.mjs';
 import * as diskTests from './full-disk.mjs';
 import * as fullTests from './full.mjs';
 import * as lockTests from './locks.mjs';
@@ -73,6 +74,7 @@ for (const [name, test] of Object.entries(blockedTests)) await run(`blocked: ${n
 for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
+for (const [name, test] of Object.entries(frozenTests)) await run(`frozen: ${name}`, () => withFreezableBrowser(test));
 
 console.log(`test result: ${failures.length ? 'FAILED' : 'ok'}. ${passed} passed; ${failures.length} failed; ${skipped} skipped`);
 // A test that has timed out still holds its browser, which would keep this process alive.

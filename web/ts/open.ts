@@ -4,12 +4,13 @@
 //       Session              the engine in this realm
 //       RemoteBackend        the same in a worker
 //       TabsBackend          in whichever tab or worker owns the store
+//       ResumableBackend     one of the last two, released while the page is frozen
 import type { Backend } from './engine/calls.js';
 import { Engine } from './engine/engine.js';
 import { moduleOf } from './engine/instance.js';
 import { ownSession } from './engine/session.js';
 import type { Platform } from './platform/platform.js';
-import { inWorker } from './remote/in-worker.js';
+import { forWorker, inWorker } from './remote/in-worker.js';
 import { unlessAborted } from './store/abort.js';
 import { checkChoice, checkProperties } from './store/arguments.js';
 import { codecOf, Text } from './store/codec.js';
@@ -19,6 +20,8 @@ import { OPEN_OPTIONS, type EngineSettings, type OpenOptions } from './store/opt
 import type { KeyForm } from './store/reader.js';
 import { Store, type Place } from './store/store.js';
 import { Watches } from './store/watch.js';
+import { isPage } from './tabs/lifecycle.js';
+import { ResumableBackend } from './tabs/resumable.js';
 import { canShare, TabsBackend } from './tabs/tabs.js';
 
 const OPEN_TIMEOUT_MS = 10_000;
@@ -108,9 +111,9 @@ export const openEngine = async (platform: Platform, settings: EngineSettings): 
 };
 
 /** The store in this realm, or in the tab that owns it. What the worker runs as well. */
-export const openHere = async (platform: Platform, settings: EngineSettings, watches: Watches | Listening): Promise<Backend> => {
+export const openHere = async (platform: Platform, settings: EngineSettings, watches: Listening, signal?: AbortSignal): Promise<Backend> => {
   const engine = (): Promise<Engine> => openEngine(platform, settings);
-  if (settings.shared && canShare()) return TabsBackend.open(settings, engine, watches);
+  if (settings.shared && canShare()) return TabsBackend.open(settings, engine, watches, signal);
   return ownSession(await engine(), watches);
 };
 
@@ -169,12 +172,17 @@ const placed = async (
 ): Promise<{ backend: Backend; place: Place }> => {
   const wish = options.worker ?? settings.storage !== 'memory';
   const start = typeof wish === 'function' ? wish : wish ? platform.worker : undefined;
-  if (start) {
-    const backend = await inWorker(start, settings, watches, (why) => {
-      const notice = `trilith: cannot start a worker (${why}); store "${settings.name}" runs in the page instead`;
-      (options.onNotice ?? console.warn)(notice);
-    });
-    if (backend) return { backend, place: 'worker' };
-  }
-  return { backend: await openHere(platform, settings, watches), place: 'here' };
+  const resolved = start ? forWorker(settings) : settings;
+  const onFailure = (why: string): void => {
+    const notice = `trilith: cannot start a worker (${why}); store "${settings.name}" runs in the page instead`;
+    (options.onNotice ?? console.warn)(notice);
+  };
+  let place: Place = 'here';
+  const connect = async (signal?: AbortSignal): Promise<Backend> => {
+    const backend = start && (await inWorker(start, resolved, watches, onFailure, signal));
+    place = backend ? 'worker' : 'here';
+    return backend ?? openHere(platform, resolved, watches, signal);
+  };
+  const backend = await (settings.shared && canShare() && isPage() ? ResumableBackend.open(connect, watches) : connect());
+  return { backend, place };
 };

@@ -48,7 +48,9 @@ const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WasmM
   if (!(typeof Response === 'function' && source instanceof Response)) return WebAssembly.compile(source as BufferSource);
   if (!source.ok) throw new Error(`${source.url} returned HTTP ${source.status}`);
   const isTyped = source.headers.get('content-type')?.startsWith('application/wasm') ?? false;
-  return isTyped ? WebAssembly.compileStreaming(source) : WebAssembly.compile(await source.arrayBuffer());
+  // A page that resumes needs the response again.
+  const response = source.clone();
+  return isTyped ? WebAssembly.compileStreaming(response) : WebAssembly.compile(await response.arrayBuffer());
 };
 
 type Read = (address: string | URL) => Promise<Response | Uint8Array>;

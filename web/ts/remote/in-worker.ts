@@ -5,8 +5,14 @@ import type { EngineSettings } from '../store/options.js';
 import { RemoteBackend } from './remote-backend.js';
 import type { FromWorker, ToWorker } from './wire.js';
 
+/** The settings to send to a worker: the module's address is a string, resolved against the page's current one. */
+export const forWorker = (settings: EngineSettings): EngineSettings => {
+  const { wasm } = settings;
+  return { ...settings, wasm: wasm instanceof URL ? wasm.href : typeof wasm === 'string' ? new URL(wasm, location.href).href : wasm };
+};
+
 /** A worker that has loaded; or why there is none. */
-const started = async (start: () => Worker, timeoutMs: number): Promise<Worker | string> => {
+const started = async (start: () => Worker, timeoutMs: number, signal?: AbortSignal): Promise<Worker | string> => {
   let worker: Worker;
   try {
     worker = start();
@@ -15,6 +21,7 @@ const started = async (start: () => Worker, timeoutMs: number): Promise<Worker |
   }
   let timer: ReturnType<typeof setTimeout> | undefined;
   const why = await new Promise<string | undefined>((resolve) => {
+    signal?.addEventListener('abort', () => { resolve('aborted'); });
     timer = setTimeout(() => { resolve(`timed out after ${timeoutMs} ms`); }, timeoutMs);
     worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
       if ('ready' in data) resolve(undefined);
@@ -31,7 +38,7 @@ const started = async (start: () => Worker, timeoutMs: number): Promise<Worker |
 };
 
 /**
- * The store in a worker; `undefined` if none starts, which is told first.
+ * The store in a worker; `undefined` if none starts, which is told first. `signal` terminates it, during or after opening.
  *
  * @throws {TrilithError} what opening fails with
  */
@@ -40,9 +47,11 @@ export const inWorker = async (
   settings: EngineSettings,
   listener: Listener,
   onFailure: (why: string) => void,
+  signal?: AbortSignal,
 ): Promise<RemoteBackend | undefined> => {
-  const worker = await started(start, settings.openTimeoutMs);
+  const worker = await started(start, settings.openTimeoutMs, signal);
   if (typeof worker === 'string') {
+    signal?.throwIfAborted();
     onFailure(worker);
     return undefined;
   }
@@ -76,6 +85,12 @@ export const inWorker = async (
       reject(error);
       backend.fail(error);
     };
+    signal?.addEventListener('abort', () => {
+      const error = TrilithError.from(signal.reason);
+      worker.terminate();
+      fail(error);
+      onClosed(error);
+    });
     worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
       if ('opened' in data) resolve();
       else if ('failed' in data) fail(TrilithError.from(data.failed));
@@ -85,10 +100,7 @@ export const inWorker = async (
     worker.onmessageerror = () => { fail(new TrilithError('failed', 'cannot deserialize a message from the worker')); };
     worker.onerror = (event) => { reject(new TrilithError('failed', `the worker failed (${event.message})`)); };
     try {
-      const { wasm } = settings;
-      // Addresses are meant from where the page is.
-      const address = wasm instanceof URL ? wasm.href : typeof wasm === 'string' ? new URL(wasm, location.href).href : wasm;
-      post({ open: { ...settings, wasm: address } });
+      post({ open: settings });
     } catch (error) {
       reject(TrilithError.from(error));
     }

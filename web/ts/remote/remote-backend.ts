@@ -114,7 +114,7 @@ export class RemoteBackend implements Backend {
     for (const idle of this.#idle.splice(0)) idle();
     return rest.filter(({ request: [, method], isAccepted, reject }) => {
       if (WRITES.has(method) && isAccepted) {
-        reject(new TrilithError('unknown', 'the tab that owned the store exited during the write'));
+        reject(new TrilithError('unknown', 'the tab that owned the store exited or was frozen during the write'));
         return false;
       }
       if (HELD.has(method)) {
@@ -133,8 +133,8 @@ export class RemoteBackend implements Backend {
   }
 
   /** Rejects whatever has no answer. */
-  fail(error: TrilithError): void {
-    for (const { reject } of this.#outstanding.values()) reject(error);
+  fail(error: TrilithError, writeError = error): void {
+    for (const { request: [, method], reject } of this.#outstanding.values()) reject(WRITES.has(method) ? writeError : error);
     this.#outstanding.clear();
     this.#outbox = [];
     for (const idle of this.#idle.splice(0)) idle();

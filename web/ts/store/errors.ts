@@ -39,7 +39,7 @@ export type ErrorCode =
  * - `versionchange`: another tab is deleting or upgrading the database.
  * - `deleted`: the database was deleted while the store was open.
  * - `memory`: there is not enough memory for another WebAssembly instance.
- * - `owner`: the tab that owned the store exited, or the engine restarted after a panic.
+ * - `owner`: the tab that owned the store exited, a tab was frozen, or the engine restarted after a panic.
  */
 export type ErrorReason =
   | 'quota'
@@ -72,7 +72,7 @@ const REASON_CURES: Record<ErrorReason, string> = {
   versionchange: 'another tab is deleting or upgrading the database; reopen the store when it has finished',
   deleted: 'reopening the store creates an empty one',
   memory: 'there is not enough memory for another store; close some stores, then retry',
-  owner: 'the owning tab exited or the engine restarted; start the scan, snapshot, export or import again',
+  owner: 'the owning tab exited, a tab was frozen or the engine restarted; start the scan, snapshot, export or import again',
 };
 
 /** Optional properties of a `TrilithError`. */

@@ -34,7 +34,7 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
   /**
    * Whether to run the engine in a Web Worker, or a function that creates a worker running `trilith/worker`. Defaults
    * to `true` for persistent stores in browsers. If the worker cannot start, the engine runs in the calling thread and
-   * `onNotice` is called.
+   * `onNotice` is called. The function is called again when a frozen page resumes.
    */
   worker?: boolean | (() => WebWorker) | undefined;
   /** Whether several tabs and workers can open the store at once. Defaults to `true`. IndexedDB and OPFS only. */
@@ -47,7 +47,7 @@ export interface OpenOptions<V, F extends KeyForm = 'string'> extends Abortable 
   memtableBytes?: number | undefined;
   /** Values of at least this many bytes go to separate files, so compaction does not copy them. Defaults to 4096. */
   largeValueBytes?: number | undefined;
-  /** How long `open` waits for the worker, IndexedDB or the owning tab, in milliseconds. Defaults to 10,000. */
+  /** How long `open` waits for the worker or IndexedDB, and any call for an unresponsive owning tab, in milliseconds. Defaults to 10,000. */
   openTimeoutMs?: number | undefined;
   /** How long `close()` waits without progress before it closes forcibly, in milliseconds. Defaults to 30,000. */
   closeTimeoutMs?: number | undefined;

@@ -3,7 +3,8 @@ import type { Engine } from '../engine/engine.js';
 import { Session } from '../engine/session.js';
 import { Server } from '../remote/serve.js';
 import type { Replies } from '../remote/wire.js';
-import type { Member, Names, ToGuest, ToOwner, Word } from './protocol.js';
+import { watchMember, type Member, type Names } from './election.js';
+import type { Terms, ToGuest, ToOwner } from './protocol.js';
 
 interface Guest {
   channel: BroadcastChannel;
@@ -17,51 +18,32 @@ export class Desk {
   readonly #engine: Engine;
   readonly #names: Names;
   readonly #me: Member;
-  readonly #common: BroadcastChannel;
   readonly #ownerSyncs: boolean;
   readonly #guests = new Map<Member, Guest>();
 
   /** `ownerSyncs`: the store syncs each write by itself. */
-  constructor(engine: Engine, names: Names, me: Member, common: BroadcastChannel, ownerSyncs: boolean) {
+  constructor(engine: Engine, names: Names, me: Member, ownerSyncs: boolean) {
     this.#engine = engine;
     this.#names = names;
     this.#me = me;
-    this.#common = common;
     this.#ownerSyncs = ownerSyncs;
-    this.#announce();
   }
 
-  #announce(): void {
-    const word: Word = { owner: this.#me };
-    this.#common.postMessage(word);
-  }
-
-  /** Hears what is said to all. */
-  hear(word: Word): void {
-    if ('who' in word) this.#announce();
-    else if ('join' in word && word.owner === this.#me) this.#welcome(word.join, word.syncs);
-  }
-
-  #welcome(member: Member, syncs: boolean): void {
+  welcome(member: Member, { syncs }: Terms): void {
     this.#leave(member);
     const channel = new BroadcastChannel(this.#names.guest(member));
+    const watch = new AbortController();
     const say = (message: Replies | { welcome: true }): void => {
       const tagged: ToGuest = { ...message, owner: this.#me };
-      channel.postMessage(tagged);
+      if (!watch.signal.aborted) channel.postMessage(tagged);
     };
     const server = new Server(say, true);
     const session = new Session(this.#engine, { syncs: syncs && !this.#ownerSyncs, listener: server });
-    const watch = new AbortController();
     this.#guests.set(member, { channel, server, session, watch });
     channel.onmessage = ({ data }: MessageEvent<ToOwner>) => {
       if (data.owner === this.#me) server.receive(data.requests, session);
     };
-    // Ours when it has ended.
-    navigator.locks
-      .request(this.#names.guest(member), { signal: watch.signal }, () => {
-        this.#leave(member);
-      })
-      .catch(() => {});
+    watchMember(this.#names, member, watch.signal, () => { this.#leave(member); });
     say({ welcome: true });
   }
 
@@ -77,6 +59,11 @@ export class Desk {
   /** Takes nothing more, and answers what was taken. */
   async close(): Promise<void> {
     await Promise.all([...this.#guests.values()].map(({ server }) => server.end()));
+    this.terminate();
+  }
+
+  /** Answers nothing more. The guests turn to the next owner. */
+  terminate(): void {
     for (const member of [...this.#guests.keys()]) this.#leave(member);
   }
 }

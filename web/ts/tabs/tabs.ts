@@ -7,7 +7,8 @@ import { RemoteBackend } from '../remote/remote-backend.js';
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { Desk } from './desk.js';
-import { namesOf, newMember, SETTLE_MS, type Member, type Names, type ToGuest, type ToOwner, type Word } from './protocol.js';
+import { Election, type Member, type Names } from './election.js';
+import { namesOf, type Terms, type ToGuest, type ToOwner } from './protocol.js';
 
 /** Whether this realm has what sharing takes. */
 export const canShare = (): boolean =>
@@ -22,35 +23,39 @@ type Role =
   | { is: 'failed'; error: TrilithError }
   | { is: 'closed' };
 
-const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms));
+const blocked = (): TrilithError => new TrilithError('locked', 'timed out waiting for the tab that owns the store', { reason: 'blocked' });
 
 export class TabsBackend implements Backend {
   readonly #settings: EngineSettings;
   readonly #openEngine: () => Promise<Engine>;
   readonly #listener: Listener;
   readonly #names: Names;
-  readonly #me = newMember();
-  readonly #common: BroadcastChannel;
+  readonly #election: Election<Terms>;
   readonly #channel: BroadcastChannel;
   readonly #remote: RemoteBackend;
-  readonly #leaving = new AbortController();
   #role: Role = { is: 'seeking' };
   #isWatching = false;
   /** Told when the store can be called, or cannot be opened. */
-  #onSettled: ((error?: TrilithError) => void)[] = [];
-  #letGo: (() => void) | undefined;
+  #settle: (error?: TrilithError) => void = () => {};
   /** Set from when it owns the store, and while it closes it. */
-  #engine: Engine | undefined;
-  #ownership: Promise<void> | undefined;
+  #owned: { engine: Engine; desk: Desk } | undefined;
 
   private constructor(settings: EngineSettings, openEngine: () => Promise<Engine>, listener: Listener) {
     this.#settings = settings;
     this.#openEngine = openEngine;
     this.#listener = listener;
     this.#names = namesOf(settings);
-    this.#common = new BroadcastChannel(this.#names.common);
-    this.#channel = new BroadcastChannel(this.#names.guest(this.#me));
-    this.#common.onmessage = ({ data }: MessageEvent<Word>) => { this.#hear(data); };
+    this.#election = new Election<Terms>(this.#names, {
+      lead: () => this.#own(),
+      follow: (owner) => {
+        this.#role = { is: 'guest', owner, isWelcome: false };
+        return { syncs: settings.durability === 'always' };
+      },
+      admit: (guest, terms) => {
+        if (this.#role.is === 'owner') this.#role.desk.welcome(guest, terms);
+      },
+    });
+    this.#channel = new BroadcastChannel(this.#names.guest(this.#election.me));
     this.#channel.onmessage = ({ data }: MessageEvent<ToGuest>) => { this.#hearOwner(data); };
     const send = (message: Pick<ToOwner, 'requests'>): void => {
       // While nobody answers requests stay with the backend, and are sent to who comes next.
@@ -62,28 +67,27 @@ export class TabsBackend implements Backend {
   }
 
   /**
-   * The store, opened here or found with its owner.
+   * The store, opened here or found with its owner. `signal` terminates it, during or after opening.
    *
    * @throws {TrilithError} what opening fails with; `locked` if its owner does not answer
    */
-  static async open(settings: EngineSettings, engine: () => Promise<Engine>, listener: Listener): Promise<TabsBackend> {
+  static async open(settings: EngineSettings, engine: () => Promise<Engine>, listener: Listener, signal?: AbortSignal): Promise<TabsBackend> {
+    signal?.throwIfAborted();
     const backend = new TabsBackend(settings, engine, listener);
+    signal?.addEventListener('abort', () => { backend.terminate(TrilithError.from(signal.reason)); });
     let timer: ReturnType<typeof setTimeout> | undefined;
-    const settled = new Promise<void>((resolve, reject) => {
-      backend.#onSettled.push((error) => {
-        if (error) reject(error);
-        else resolve();
-      });
-      const blocked = new TrilithError('locked', 'timed out waiting for the tab that owns the store', { reason: 'blocked' });
-      timer = setTimeout(() => { reject(blocked); }, settings.openTimeoutMs);
-    });
     try {
-      // Where site data is blocked there are no locks.
-      await Promise.race([backend.#live(), settled]);
-      backend.#seek();
-      await settled;
+      await new Promise<void>((resolve, reject) => {
+        backend.#settle = (error) => {
+          if (error) reject(error);
+          else resolve();
+        };
+        timer = setTimeout(() => { reject(blocked()); }, settings.openTimeoutMs);
+        backend.#election.enter().catch(reject);
+      });
     } catch (error) {
-      await backend.#end();
+      // Not awaited: the engine may be waiting for storage that a frozen tab holds.
+      void backend.#end();
       throw TrilithError.from(error);
     } finally {
       clearTimeout(timer);
@@ -91,60 +95,23 @@ export class TabsBackend implements Backend {
     return backend;
   }
 
-  /** Holds this member's lock: its end is the member's. */
-  #live(): Promise<void> {
-    return new Promise((resolve, reject) => {
-      const held = new Promise<void>((letGo) => {
-        this.#leaving.signal.addEventListener('abort', () => { letGo(); }, { once: true });
-      });
-      navigator.locks
-        .request(this.#names.guest(this.#me), () => {
-          resolve();
-          return held;
-        })
-        .catch(reject);
-    });
-  }
-
-  /** Asks who owns the store, and waits to own it. */
-  #seek(): void {
-    this.#role = { is: 'seeking' };
-    const { signal } = this.#leaving;
-    this.#ownership = navigator.locks
-      .request(this.#names.owner, { signal }, () => this.#own())
-      .then(() => {}, () => {});
-    this.#say({ who: true });
-  }
-
-  #say(word: Word): void {
-    this.#common.postMessage(word);
-  }
-
-  #settle(error?: TrilithError): void {
-    for (const onSettled of this.#onSettled.splice(0)) onSettled(error);
-  }
-
-  /** The owner's lock is ours: opens the store, and holds the lock until the store is closed here. */
-  async #own(): Promise<void> {
-    if (this.#role.is === 'guest') await sleep(SETTLE_MS);
-    if (this.#role.is === 'closed') return;
+  /** Opens the store as its owner. Returns whether it is open. */
+  async #own(): Promise<boolean> {
     const wasGuest = this.#role.is === 'guest';
     let engine: Engine;
     try {
       engine = await this.#openEngine();
     } catch (error) {
       this.#fail(TrilithError.from(error));
-      return;
+      return false;
     }
-    const { is } = this.#role as Role;
-    if (is === 'closed') {
+    if (this.#role.is === 'closed') {
       await engine.close();
-      return;
+      return false;
     }
-    this.#engine = engine;
-    const held = new Promise<void>((letGo) => (this.#letGo = letGo));
     const session = new Session(engine, { syncs: false, listener: this.#listener });
-    const desk = new Desk(engine, this.#names, this.#me, this.#common, this.#settings.durability === 'always');
+    const desk = new Desk(engine, this.#names, this.#election.me, this.#settings.durability === 'always');
+    this.#owned = { engine, desk };
     this.#role = { is: 'owner', engine, session, desk };
     if (this.#isWatching) void session.call('watch', true);
     if (wasGuest) this.#listener.missed();
@@ -156,29 +123,14 @@ export class TabsBackend implements Backend {
       }
     }
     this.#settle();
-    await held;
+    return true;
   }
 
   #fail(error: TrilithError): void {
     if (this.#role.is === 'closed') return;
     this.#role = { is: 'failed', error };
-    this.#remote.fail(error);
+    for (const { reject } of this.#remote.abandon()) reject(error);
     this.#settle(error);
-  }
-
-  #hear(word: Word): void {
-    if (this.#role.is === 'owner') this.#role.desk.hear(word);
-    else if ('owner' in word && !('join' in word)) void this.#join(word.owner);
-  }
-
-  async #join(owner: Member): Promise<void> {
-    if (this.#role.is === 'guest') {
-      if (this.#role.owner === owner) return;
-      await sleep(SETTLE_MS);
-    }
-    if (this.#role.is !== 'guest' && this.#role.is !== 'seeking') return;
-    this.#role = { is: 'guest', owner, isWelcome: false };
-    this.#say({ join: this.#me, owner, syncs: this.#settings.durability === 'always' });
   }
 
   #hearOwner(message: ToGuest): void {
@@ -207,8 +159,18 @@ export class TabsBackend implements Backend {
     const role = this.#role;
     if (role.is === 'owner') return role.session.call(method, ...args);
     if (role.is === 'closed') throw new TrilithError('closed', 'the store is closed');
-    if (role.is === 'failed') this.#seek();
+    if (role.is === 'failed') {
+      this.#role = { is: 'seeking' };
+      this.#election.stand();
+    }
+    this.#election.expectOwner(this.#settings.openTimeoutMs, () => !this.#remote.isIdle, () => { this.#timeOut(); });
     return this.#remote.call(method, ...args);
+  }
+
+  /** The owner is paused or hung. If it recovers, it still applies the writes that were sent to it. */
+  #timeOut(): void {
+    const error = blocked();
+    this.#remote.fail(error, error.as('unknown'));
   }
 
   async close(): Promise<void> {
@@ -231,7 +193,9 @@ export class TabsBackend implements Backend {
   }
 
   terminate(error: TrilithError): void {
-    this.#engine?.terminate(error);
+    this.#owned?.desk.terminate();
+    this.#owned?.engine.terminate(error);
+    this.#settle(error);
     this.#remote.fail(error);
     void this.#end();
   }
@@ -239,10 +203,7 @@ export class TabsBackend implements Backend {
   async #end(): Promise<void> {
     this.#role = { is: 'closed' };
     this.#remote.fail(new TrilithError('closed', 'the store is closed'));
-    this.#leaving.abort();
-    this.#letGo?.();
-    this.#common.close();
     this.#channel.close();
-    await this.#ownership;
+    await this.#election.leave();
   }
 }
