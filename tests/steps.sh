@@ -348,7 +348,7 @@ test_lints() {
   [ -x target/ruff/bin/ruff ] || python3 -m pip install --quiet --target target/ruff ruff==0.17.8
   target/ruff/bin/ruff check --no-cache --select E9,F,B tests/clients/{libraries,queues,queues/run} tests/follow-timing tests/redis-suite/run \
     tests/sizes/{rig.py,cache,keys,values}
-  web/node_modules/.bin/oxlint --deny-warnings tests/clients/{libraries,queues} tests/web/redis web/examples
+  web/node_modules/.bin/oxlint --disable-nested-config --deny-warnings tests/clients/{libraries,queues} tests/web/redis web/examples
 }
 
 # The console in the native crate is what www builds.

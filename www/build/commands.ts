@@ -7,7 +7,7 @@ const MODULE = 'virtual:commands';
 /** Commands of these sections are about a connection or a server: a ring in a page has neither. */
 const ELSEWHERE = ['Connection', 'Cluster', 'Server', 'Scripting'];
 /** But for these. */
-const HERE = ['DBSIZE', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'INFO', 'PING', 'SELECT'];
+const HERE = ['DBSIZE', 'ECHO', 'EXPLAIN', 'FLUSHALL', 'FLUSHDB', 'INFO', 'PING', 'SELECT', 'TIME'];
 const COLLECTION = /`@(list|set|hash|sortedset|geo|stream)`/;
 
 const read = (text: string) =>

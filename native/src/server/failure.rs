@@ -8,7 +8,6 @@ use std::path::Path;
 use trilith::ErrorKind;
 
 use crate::sys;
-use trilith_frontend::stats::brief;
 
 const RAISE_FILE_LIMIT: &str =
     "raise the limit on open files (ulimit -n, LimitNOFILE; system-wide, fs.file-max on Linux)";
@@ -197,7 +196,10 @@ mod tests {
     #[test]
     fn a_full_disk_is_described_without_the_error_chain_or_advice() {
         let cause = io::Error::from_raw_os_error(rustix::io::Errno::NOSPC.raw_os_error());
-        assert_eq!(brief(&storage_error("writing", &cause)), cause.to_string());
+        assert_eq!(
+            trilith_frontend::stats::brief(&storage_error("writing", &cause)),
+            cause.to_string()
+        );
     }
 
     #[test]

@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use trilith::command::{Reply, Session};
 use trilith_session::Hub;
 
-use super::Member;
-use crate::bus::{Backlog, Bus, Gap, Published};
+use crate::bus::{Bus, Gap};
 
 /// Delivers the messages of other nodes, and disconnects the subscribers that have missed some.
 pub fn receive_from(bus: &Bus, hub: &Arc<Hub>) {

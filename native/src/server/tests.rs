@@ -1,5 +1,7 @@
 //! A server on a loopback port, spoken to over TCP.
 
+use std::time::Duration;
+
 use clap::Parser;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;

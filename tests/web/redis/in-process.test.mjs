@@ -144,10 +144,10 @@ test('close waits for earlier calls, and users and functions are stored', async 
 });
 
 test('a server and a plain store reject the data of each other', async (t) => {
-  for (const [creator, other] of [[open, createServer], [createServer, open]]) {
+  for (const [creator, other, code] of [[open, createServer, 'invalid'], [createServer, open, 'newer']]) {
     const data = await directory(t);
     await (await creator(data)).close();
-    await assert.rejects(other(data), { code: 'invalid' });
+    await assert.rejects(other(data), { code });
     await (await creator(data)).close();
   }
 });

@@ -3,6 +3,7 @@ import { destroy, open, type Codec, type Open, type OpenOptions, type Store } fr
 import { open as openInline } from 'trilith/inline';
 import { KeyvTrilith } from 'trilith/keyv';
 import { open as openMemory } from 'trilith/memory';
+import { createServer, type Reply } from 'trilith/redis';
 import { openRing } from 'trilith/ring';
 import 'trilith/worker';
 
@@ -52,3 +53,9 @@ await using cache = new KeyvTrilith(store);
 using ring = await openRing({ nodes: 3 });
 await cache.clear();
 ring.kill(1);
+
+const server = await createServer('name', { durability: 'always' });
+const reply = await server.call('GET', 'key');
+typeOf(reply).is<Reply>(true);
+// @ts-expect-error: an object is not an argument
+await server.call('SET', 'key', {});

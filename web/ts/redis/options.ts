@@ -6,7 +6,7 @@ import { TrilithError } from '../store/errors.js';
 import type { EngineSettings, OpenOptions } from '../store/options.js';
 import type { Server } from './server.js';
 
-const STORE_OPTIONS = ['storage', 'durability', 'worker', 'shared', 'wasm', 'openTimeoutMs', 'onNotice'] as const;
+const STORE_OPTIONS = ['storage', 'durability', 'wasm', 'openTimeoutMs'] as const;
 const DEFAULT_MEMORY_BYTES = 128 << 20;
 /** A module can address 4 GiB, and requests and scripts need their share. */
 const MAX_MEMORY_BYTES = 1 << 30;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use trilith::ring::META;
-use trilith::ring::meta::{Map, Proposal, UserChange};
+use trilith::ring::meta::{Proposal, UserChange};
 use trilith_frontend::access::{confirm_map, take_users, too_new};
 use trilith_session::access::UsersStatus;
 

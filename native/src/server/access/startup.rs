@@ -148,7 +148,6 @@ mod tests {
     use trilith_session::access::UsersStatus;
 
     use super::*;
-    use crate::server::shared::Shared;
     use crate::server::tests::config;
 
     const OPEN: &str = "default on nopass ~* &* +@all";

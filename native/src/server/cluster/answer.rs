@@ -4,8 +4,8 @@ use std::fmt::Write;
 
 use bytes::Bytes;
 use trilith::command::{Command, Reply, ScanArgs, Session, parse_integer, subcommand};
+use trilith::ring::NodeId;
 use trilith::ring::driver::Consistency;
-use trilith::ring::{Mode, NodeId};
 use trilith::slot::{SLOTS, slot_of};
 
 use super::topology::Run;

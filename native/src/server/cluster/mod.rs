@@ -19,10 +19,7 @@ pub mod testing;
 mod tests;
 mod topology;
 
-use serde::Serialize;
 use trilith::ring::NodeId;
-use trilith::ring::driver::Consistency;
-use trilith::{Error, ErrorKind};
 
 pub use answer::answer;
 pub use backup::{Backups, OpenBackup, PinnedRanges};

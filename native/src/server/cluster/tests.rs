@@ -16,7 +16,6 @@ use super::testing::{
 };
 use super::{Figures, Reached, Topology};
 use crate::bus::{Link, LinkState};
-use crate::server::shared::Shared;
 use crate::server::tests::{ask, config, expect, send, start};
 use crate::server::{Stats, metrics};
 

@@ -10,7 +10,6 @@ use trilith::command::table::find;
 use trilith_frontend::watch::Round;
 use trilith_session::CommandId;
 
-use crate::server::shared::Shared;
 use crate::server::tests::{config, start};
 
 const INTRODUCTION: &str = "\

@@ -6,8 +6,8 @@ use trilith_frontend::live::{
     DEFAULT_OUTPUT_LIMITS, DEFAULT_PUBSUB_LIMIT, OutputLimits, parse_repl_rdb_version,
 };
 use trilith_frontend::units::{
-    parse_microseconds, parse_milliseconds, parse_rdb_version, parse_seconds, parse_size,
-    parse_size_or_share, parse_some_size,
+    parse_microseconds, parse_milliseconds, parse_seconds, parse_size, parse_size_or_share,
+    parse_some_size,
 };
 use trilith_session::pubsub::Events;
 

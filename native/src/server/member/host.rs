@@ -17,7 +17,7 @@ use super::Member;
 use crate::bus::Published;
 use crate::resp::Foreign;
 use crate::server::access::{self, Password};
-use crate::server::cluster::{self, ClusterSession, Reached};
+use crate::server::cluster::{self, ClusterSession};
 use crate::server::sensible::physical_bytes;
 use crate::server::shared::{Extension, Shared, processor_seconds, resident_bytes};
 use crate::server::{Stats, live, mode, peers, sentinel};

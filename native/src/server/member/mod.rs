@@ -8,14 +8,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::ops::Deref;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use tokio::runtime::Handle;
 use trilith::Result;
+use trilith::ring::Quorum;
 use trilith::ring::driver::{Driver, DriverOptions, Opened, Start, Transport};
-use trilith::ring::{META, Mode, Quorum, RangeId};
 use trilith_frontend::eviction;
-use trilith_session::pubsub::KeyEvents;
 
 use super::cluster::Backups;
 use super::config::Config;

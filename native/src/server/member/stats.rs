@@ -1,17 +1,12 @@
 //! Collects the statistics of a node.
 
-use std::time::Duration;
-
-use trilith::command::{Databases, Reply};
 use trilith::ring::driver::DriverStats;
-use trilith::ring::{Mode, RangeId};
-use trilith_frontend::broadcast::Broadcast;
-use trilith_frontend::stats::{Space, figures};
+use trilith_frontend::stats::figures;
 
 use super::Member;
 use crate::server::cluster::{Figures, Trouble};
 
-use crate::server::{Figure, Stats, archive, standing, surroundings};
+use crate::server::{Figure, Stats, standing, surroundings};
 
 impl Member {
     /// Collects the statistics reported by `INFO` and `/metrics`.

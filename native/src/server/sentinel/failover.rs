@@ -7,7 +7,6 @@ use trilith::command::Reply;
 use trilith::ring::NodeId;
 use trilith::ring::meta::Proposal;
 use trilith::ring::replica::Replica;
-use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::leaderless::leader;
 
 use super::Request;
