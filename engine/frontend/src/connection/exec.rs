@@ -15,7 +15,6 @@ use crate::replication::fence::FENCED;
 use crate::scripting::{self, Invocation};
 
 /// A transaction that waits for the store's reply.
-
 pub(super) struct Pending<H: Host> {
     transaction: transaction::Pending<Arc<Invocation<H>>>,
     /// The connection's consistency before the transaction.

@@ -65,9 +65,9 @@ impl Script for Lines {
         self.process.spawn(Work::Ring, task);
     }
 
-    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Reply {
-        futures_lite::future::block_on(futures_lite::future::poll_once(scan))
-            .expect("a scan of memory does not wait")
+    fn block_on(&self, scan: Pin<&mut dyn Future<Output = Reply>>) -> Option<Reply> {
+        let reply = futures_lite::future::block_on(futures_lite::future::poll_once(scan));
+        Some(reply.expect("a scan of memory does not wait"))
     }
 
     /// Without its code, it is empty.
