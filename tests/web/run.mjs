@@ -13,6 +13,7 @@ import * as lockTests from './locks.mjs';
 import * as nodeTests from './node.mjs';
 import * as portTests from './ports.mjs';
 import * as readmeTests from './readme.mjs';
+import * as redisTests from './redis/browser.mjs';
 import * as packedRedisTests from './redis/packed.mjs';
 import * as releasedTests from './released.mjs';
 import { Skipped } from './skip.mjs';
@@ -73,7 +74,7 @@ for (const file of files.sort()) {
   });
 }
 for (const [name, test] of Object.entries(blockedTests)) await run(`blocked: ${name}`, test);
-for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...tabsTests, ...traceTests })) {
+for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...redisTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
 for (const [name, test] of Object.entries(frozenTests)) await run(`frozen: ${name}`, () => withFreezableBrowser(test));
