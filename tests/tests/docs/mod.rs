@@ -12,11 +12,12 @@ use trilith_tests::{redis, skip, source};
 
 use shell::Shell;
 
-/// Commands that compile for minutes, and the step of `tests/all` that does the same.
-const BUILDS: [(&str, &str); 5] = [
+/// Commands that need a build of minutes, and the step of `tests/all` that does the same.
+const BUILDS: [(&str, &str); 6] = [
     ("cargo run --release", "release"),
     ("cargo install --locked --path native", "cargo-install"),
     ("npm install git+file:///path/to/clone", "web-install"),
+    ("npx trilith", "redis-npm"),
     ("cd www && npm ci && npm start", "build/demo"),
     ("tests/all", "unit/engine"),
 ];
