@@ -1,10 +1,9 @@
 //! Opens a node, and checks that it can serve without other nodes.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use trilith::ring::driver::{Driver, DriverOptions, NoPeers, Opened, Start};
-use trilith::ring::{META, Mode, Quorum};
+use trilith::ring::{Mode, Quorum};
 use trilith::{Error, ErrorKind, Result, Runtime as _};
 use trilith_frontend::Shared;
 use trilith_frontend::access::take_users;
@@ -19,9 +18,6 @@ use crate::options::{options_of, storage_of};
 
 /// The node's address in its map. The native server replaces it with its own.
 const ADDRESS: &str = "127.0.0.1:6379";
-const POLL_INTERVAL: Duration = Duration::from_millis(1);
-/// Polls are counted instead of time, so that a suspended tab does not time out.
-const MAX_POLLS: u32 = 10_000;
 
 pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<Shared<WebHost>>)> {
     trilith_lua::set_clock(|| ServerRuntime.monotonic());
@@ -44,7 +40,7 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
     let shared = Arc::new(new_shared(name, &options.store));
     let host = WebHost(Driver::start(store, Arc::new(NoPeers), options).await?);
     host.catch_up().await;
-    if let Err(error) = await_map(&host).await {
+    if let Err(error) = check_alone(&host) {
         let _closed = host.close().await;
         return Err(error);
     }
@@ -72,30 +68,19 @@ fn new_shared(name: String, options: &trilith::Options) -> Shared<WebHost> {
     )
 }
 
-/// Waits for the newest map, which has the users and function libraries.
-async fn await_map(host: &WebHost) -> Result<()> {
-    for _ in 0..MAX_POLLS {
-        if let Some(error) = host.failure() {
-            return Err(error);
-        }
-        match &host.view().map {
-            Some(map) if map.members.len() > 1 => {
-                return Err(failure(
-                    ErrorKind::Invalid,
-                    "its data belongs to a cluster of several nodes, which only the native server can join",
-                ));
-            }
-            Some(_) if host.leads(META) && host.confirm_map().await => return Ok(()),
-            _ => ServerRuntime.sleep(POLL_INTERVAL).await,
-        }
+/// The map of a single node that has caught up is the newest, and so are its users and function libraries.
+fn check_alone(host: &WebHost) -> Result<()> {
+    if let Some(error) = host.failure() {
+        return Err(error);
     }
-    let timed_out = || {
-        failure(
-            ErrorKind::Failed,
-            "timed out loading its users; if it is a member of a cluster, use the native server",
-        )
-    };
-    Err(host.trouble().unwrap_or_else(timed_out))
+    match (&host.view().map, host.trouble()) {
+        (Some(map), _) if map.members.len() == 1 && map.members.contains_key(&host.id()) => Ok(()),
+        (None, Some(error)) => Err(error),
+        _ => Err(failure(
+            ErrorKind::Invalid,
+            "its data belongs to a cluster of several nodes, which only the native server can join",
+        )),
+    }
 }
 
 fn failure(kind: ErrorKind, detail: &str) -> Error {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use trilith_cluster::ring::META;
 use trilith_cluster::ring::meta::{Map, Proposal, UserChange};
-use trilith_redis::command::Reply;
+use trilith_redis::command::{Reply, STORAGE_FULL};
 use trilith_session::access::{Identity, UserEdit, UsersStatus};
 use trilith_store::ErrorKind;
 use trilith_store::sorted::SortedMap;
@@ -65,7 +65,8 @@ pub async fn change<H: Host>(
     Ok(reply)
 }
 
-async fn change_all<H: Host>(
+/// Like [`change`], without a connection.
+pub async fn change_all<H: Host>(
     shared: &Shared<H>,
     host: &H,
     edit: &UserEdit,
@@ -110,6 +111,7 @@ async fn change_all<H: Host>(
                 sleep(host, PAUSE).await;
             }
             Err(_) if unsure.is_some() => break,
+            Err(error) if error.kind() == ErrorKind::Full => return Err(STORAGE_FULL),
             Err(error) => {
                 return Err(failed(format!(
                     "users were not changed: {error}; check RING STATUS for unreachable nodes and retry"

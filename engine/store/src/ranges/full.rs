@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use super::{Machine, RangeCore, RangeDb, Submission};
-use crate::db::Ticket;
 use crate::db::context::Effect;
+use crate::db::{Ticket, unless_full};
 use crate::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// The pause between the cut and the next write, in which a flush or compaction that has also run out of space removes its output.
@@ -73,13 +73,13 @@ pub(super) async fn drop_flushed_segments<S: Storage, R: Runtime, M: Machine>(
     core.tree.await_flush_before(u64::MAX).await
 }
 
-/// Waits until the log has space. Without a log no replica is elected, so a node could not even serve reads.
+/// Waits a few seconds for the log to have space. If it gets none, the store opens read-only.
 pub(super) async fn await_writable<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
 ) -> Result<()> {
     let health = &core.context.health;
     poll_repair(core, || health.stopped().is_none()).await;
-    health.stopped().map_or(Ok(()), Err)
+    unless_full(health.stopped().map_or(Ok(()), Err))
 }
 
 /// False after the timeout.

@@ -25,7 +25,7 @@ const LOOK_MS: u64 = 20;
 /// How long a node still answers after it has handed over its ranges.
 const LINGERING_MS: u64 = 100;
 /// How often to check whether a node has applied its own log.
-const CATCH_UP_MS: u64 = 5;
+const CATCH_UP_MS: u64 = 1;
 
 fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
     Error::new(kind, "updating the cluster map", detail)
@@ -137,16 +137,19 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) async fn catch_up(self: &Arc<Self>) {
         let is_behind = |range: &Replica| {
             let can_lead = range.votes_alone() && !range.state().void && !range.has_ended();
-            can_lead && !range.may_read_alone()
+            can_lead && !range.may_read_alone() && !range.is_stranded()
         };
-        while self.stop_reason().is_none() {
-            let are_behind = |shard: &Mutex<Shard<S, R>>| shard.lock().node.ranges().any(is_behind);
-            // A node that founds a cluster also waits for its first map.
-            let founds = || self.leads(META) && self.map().is_none();
-            if !self.shards.iter().any(are_behind) && !founds() {
-                break;
-            }
-            self.sleep_ms(CATCH_UP_MS).await;
+        let are_behind = |shard: &Mutex<Shard<S, R>>| shard.lock().node.ranges().any(is_behind);
+        // Elections and the first map would otherwise wait for ticks, which is most of the time that a start takes.
+        self.look_at_store();
+        self.tick_ranges();
+        self.poll_while(|| self.shards.iter().any(are_behind)).await;
+        let founds = || self.leads(META) && self.map().is_none();
+        if founds() {
+            self.step(self.shard_of(META), |shard, now| {
+                shard.node.propose_founding(now, &mut shard.effects);
+            });
+            self.poll_while(founds).await;
         }
         // A node that is the whole cluster serves every command from its first request on.
         if let Some(upgrade) = self.upgrade()
@@ -156,6 +159,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         for place in 0..self.shards.len() {
             self.step(place, |shard, now| shard.grant(now, &self.local));
+        }
+        self.look();
+    }
+
+    async fn poll_while(&self, is_pending: impl Fn() -> bool) {
+        while self.stop_reason().is_none() && is_pending() {
+            self.sleep_ms(CATCH_UP_MS).await;
         }
     }
 
@@ -191,6 +201,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 "functions are unavailable until every member is upgraded",
             ));
         }
+        self.check_space_for(proposal)?;
         let began_ms = self.now_ms();
         loop {
             if let Some(error) = self.stop_reason() {

@@ -38,7 +38,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// The latest time of the ranges that are led here.
     pub(super) fn latest_time(&self) -> u64 {
-        let times = self.led().into_iter().map(|range| self.time_of(range));
+        // A node that was opened without space serves reads before it leads.
+        let ranges = if self.is_read_only() {
+            self.served()
+        } else {
+            self.led()
+        };
+        let times = ranges.into_iter().map(|range| self.time_of(range));
         times.max().unwrap_or(0)
     }
 

@@ -95,7 +95,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    fn tick_ranges(self: &Arc<Self>) {
+    pub(super) fn tick_ranges(self: &Arc<Self>) {
         for shard in 0..self.shards.len() {
             self.step(shard, |shard, now| {
                 shard.grant(now, &self.local);

@@ -152,7 +152,8 @@ impl Node {
         OWN | self.steering.changes
     }
 
-    fn propose_founding(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
+    /// Proposes the first map, or one that the meta range has lost, if that range is led here. Ticks do so periodically.
+    pub fn propose_founding(&mut self, now: Now, out: &mut Vec<NodeEffect>) {
         if self.leader_of(META) == Some(self.id)
             && let Some(payload) = self.steering.founding.clone().or_else(|| self.lost_map())
         {

@@ -25,6 +25,10 @@ impl Replica {
             self.give_up_writes();
             self.reads.drop_waiting(&mut self.out);
             self.hand_over_for_room();
+            if !self.may_read_alone() && self.is_only_member() {
+                // No other log can replace these entries, so they need not wait for an election.
+                self.commit_upto(self.appends.stored());
+            }
         }
     }
 
@@ -77,6 +81,27 @@ impl Replica {
     /// its followers follow it in a term that is stored.
     pub(super) fn stays_read_only(&self) -> bool {
         matches!(&self.role, Role::Leader(leadership) if self.is_read_only && self.commit >= leadership.began_at)
+    }
+
+    /// Whether it is its range's only member, has applied every write, and cannot store its own election. Its state is
+    /// then the newest there is, and is read without a leader.
+    pub fn is_stranded(&self) -> bool {
+        let last_write = || match &self.role {
+            Role::Leader(leadership) => leadership.began_at - 1,
+            _ => self.log.last().index,
+        };
+        self.is_read_only
+            && !self.may_read_alone()
+            && self.is_only_member()
+            && self.applied.index >= last_write()
+    }
+
+    fn is_only_member(&self) -> bool {
+        let (_, committed) = self.log.configuration_at(self.commit);
+        !self.state.void
+            && self.votes_alone()
+            && committed.has_one_member()
+            && committed == self.log.configuration()
     }
 
     /// Whether a leader ignores a message's newer term: it could not store it, and as long as enough replicas confirm

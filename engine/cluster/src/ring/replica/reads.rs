@@ -189,6 +189,9 @@ impl Replica {
                 Outcome::Refused(Refusal::Invalid(Invalid::TooManyReplicas)),
             );
         }
+        if self.is_stranded() {
+            return self.read_weakly(request);
+        }
         if self.is_leader() {
             return self.open_read(Asker::Client(request), None, at_least);
         }

@@ -8,8 +8,9 @@ use super::super::execute::RETRY_TIMEOUT_MS;
 use super::super::inner::Inner;
 use super::Standing;
 use crate::ring::effect::{Outcome, Refusal};
+use crate::ring::meta::Proposal;
 use trilith_redis::command::Command;
-use trilith_store::{ErrorKind, Runtime, Storage};
+use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// The outcome of a write that the store has not accepted, or has voided.
 pub(super) const NOT_WRITTEN: Outcome = Outcome::Refused(Refusal::ReadOnly);
@@ -87,6 +88,20 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
+    /// Rejects new users and libraries while the storage is full. Their entries cannot be voided, and would block the log.
+    pub(in crate::ring::driver) fn check_space_for(&self, proposal: &Proposal) -> Result<()> {
+        let adds_data = match proposal {
+            Proposal::Users(changes) => changes.iter().any(|change| change.after.is_some()),
+            Proposal::Libraries(changes) => changes.iter().any(|change| change.after.is_some()),
+            _ => false,
+        };
+        if adds_data && self.is_delete_only() {
+            let detail = "the storage is full; delete keys first";
+            return Err(Error::new(ErrorKind::Full, "storing the change", detail));
+        }
+        Ok(())
+    }
+
     /// Whether an operation that was [not written](NOT_WRITTEN) is tried again.
     pub(in crate::ring::driver) fn waits_for_space(&self, op: &Op<'_>, began_ms: u64) -> bool {
         self.lacked_space() && !op.adds_data() && self.may_wait(began_ms)
@@ -102,7 +117,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let is_alone = || self.map().is_none_or(|map| map.members.len() == 1);
         self.await_clocks(ops).await;
         for op in ops.iter().filter(|op| op.kind == Kind::Write) {
-            while !self.try_to_own(op) && is_alone() && self.may_wait(began_ms) {
+            let is_rejected = || self.is_delete_only() && op.adds_data();
+            while !self.try_to_own(op) && !is_rejected() && is_alone() && self.may_wait(began_ms) {
                 self.sleep_ms(1).await;
             }
         }

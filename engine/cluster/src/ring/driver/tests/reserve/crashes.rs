@@ -69,15 +69,32 @@ fn node_opens_when_only_its_reserve_is_left() {
 }
 
 #[test]
-fn opening_fails_if_nothing_can_be_written() {
-    let mut site = Site::new(0);
-    site.accept("SET a 1");
-    site.close();
-    site.storage.set_full(true);
-    assert_eq!(site.open().unwrap_err().kind(), ErrorKind::Full);
-    site.storage.set_full(false);
-    site.open().unwrap();
-    assert_eq!(site.ask("GET a"), bulk("1"));
+fn node_opens_read_only_if_nothing_can_be_written() {
+    for seed in 0..4 {
+        let mut site = Site::new(seed);
+        site.accept("SET a 1");
+        site.accept("SET expired 1 PX 1000");
+        match seed < 2 {
+            true => site.close(),
+            false => site.kill(CrashMode::ProcessKilled),
+        }
+        site.storage.set_full(true);
+        site.open().unwrap();
+        site.runtime.block_on(site.node().catch_up());
+        assert_eq!(site.ask("GET a"), bulk("1"));
+        assert_eq!(site.ask("GET expired"), Reply::Null);
+        assert_eq!(site.ask("KEYS *"), Reply::Array(vec![bulk("a")]));
+        let from_script = site.ask("EVAL MGET a expired");
+        assert_eq!(site.ask("SET b 1"), STORAGE_FULL);
+        assert_eq!(site.run(&["DEL a"]), [STORAGE_FULL]);
+        site.reopen();
+        site.storage.set_full(false);
+        site.await_writable();
+        site.accept("SET b 2");
+        assert_eq!(site.ask("EVAL MGET a expired"), from_script);
+        site.reopen();
+        assert_eq!(site.run(&["GET a", "GET b"]), [bulk("1"), bulk("2")]);
+    }
 }
 
 #[test]

@@ -196,3 +196,25 @@ fn outcome_is_unknown_while_the_log_cannot_be_cut() {
     site.reopen();
     assert_eq!(site.ask("DEL a c"), Reply::Int(1));
 }
+
+#[test]
+fn new_library_is_rejected_while_full() {
+    use crate::ring::meta::{LibraryChange, Proposal};
+
+    let site = Site::new(0);
+    let load = || {
+        let library = LibraryChange {
+            name: "library".into(),
+            before: None,
+            after: Some(value(0, 10_000).into()),
+        };
+        (site.runtime).block_on(site.node().propose(Proposal::Libraries(vec![library])))
+    };
+    site.fill("SET key:# $", 10_000);
+    // Writes resume whenever the reserve fits again.
+    assert_eq!(site.ask(&line("SET large $", 0, 200_000)), STORAGE_FULL);
+    assert_eq!(load().unwrap_err().kind(), ErrorKind::Full);
+    site.accept("FLUSHALL");
+    site.await_writable();
+    load().unwrap();
+}
