@@ -22,8 +22,9 @@ const ensureBuilt = async () => {
     await buildTs();
     log('the package is built');
   }
-  // The README refers to the guide, which an installed package cannot otherwise reach.
+  // The README refers to the guides, which an installed package cannot otherwise reach.
   await cp(path.join(ROOT, 'docs/embedding-javascript.md'), path.join(WEB, 'dist/guide.md'));
+  await cp(path.join(ROOT, 'docs/redis-in-javascript.md'), path.join(WEB, 'dist/redis/guide.md'));
 };
 
 /** The script `prepack` of web. Not `prepare`, which `npm ci` runs, in web and in www. */

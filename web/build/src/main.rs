@@ -20,8 +20,10 @@ type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// What wasm-opt is told. The features are those that rustc's wasm32 has by default, and every browser of ours.
 /// It reads from a module with Lua that it also uses exceptions.
-const WASM_OPT: [&str; 10] = [
+const WASM_OPT: [&str; 11] = [
     "-Oz",
+    // Inlining saves a few bytes, but makes instances of one generic function differ: gzip then needs 8% more.
+    "--one-caller-inline-max-function-size=30",
     // Instances of one generic function then lie side by side, and compress better.
     "--reorder-functions-by-name",
     "--enable-bulk-memory",

@@ -1,10 +1,11 @@
-//! Grows the module's memory in large steps.
+//! Grows the module's memory in large steps, and leaves new pages untouched.
 //!
 //! The standard allocator adds 64 KiB at a time, and in Node 20 every growth of a large memory starts a major collection.
 
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::hint::black_box;
 
+const PAGE_BYTES: usize = 64 << 10;
 const STEP: Layout = Layout::new::<[u8; 16 << 20]>();
 
 #[global_allocator]
@@ -14,7 +15,7 @@ struct Stepwise;
 
 /// The size of the module's memory.
 pub(super) fn memory_bytes() -> u64 {
-    core::arch::wasm32::memory_size(0) as u64 * (64 << 10)
+    core::arch::wasm32::memory_size(0) as u64 * PAGE_BYTES as u64
 }
 
 /// If `allocate` has had to grow the memory, grows it by another step.
@@ -33,11 +34,29 @@ fn with_headroom(allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
     block
 }
 
-// SAFETY: every call is passed to `System` unchanged.
+// SAFETY: all blocks come from `System`. New pages are zero, and it writes only at the edges of blocks.
 unsafe impl GlobalAlloc for Stepwise {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         // SAFETY: the caller's guarantees.
         with_headroom(|| unsafe { System.alloc(layout) })
+    }
+
+    /// Clearing the store's arena would take longer than the rest of a start, and make all of it resident.
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        let old_end = memory_bytes();
+        // SAFETY: the caller's guarantees.
+        let block = unsafe { self.alloc(layout) };
+        if !block.is_null() {
+            let (size, old_bytes) = (layout.size(), old_end.saturating_sub(block.addr() as u64));
+            let head = (old_bytes + PAGE_BYTES as u64).min(size as u64) as usize;
+            let tail = PAGE_BYTES.min(size - head);
+            // SAFETY: both ranges are within the block.
+            unsafe {
+                block.write_bytes(0, head);
+                block.add(size - tail).write_bytes(0, tail);
+            }
+        }
+        block
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {

@@ -16,7 +16,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use js_sys::Promise;
-use trilith_frontend::{Connection, Shared};
+use trilith::command::Reply;
+use trilith_frontend::{Connection, Shared, access};
+use trilith_session::access::UserEdit;
 use trilith_session::clients::Origin;
 use wasm_bindgen::prelude::*;
 use wasm_bindgen_futures::{future_to_promise, spawn_local};
@@ -50,6 +52,22 @@ impl Server {
     #[wasm_bindgen(js_name = setPort)]
     pub fn set_port(&self, port: u16) {
         self.shared.extension.port.set(port);
+    }
+
+    /// Replaces the password of the default user.
+    #[wasm_bindgen(js_name = setPassword, unchecked_return_type = "Promise<void>")]
+    pub fn set_password(&self, password: String) -> Promise {
+        let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
+        future_to_promise(async move {
+            let (_waiting, edit) = (KeepAlive::new(), UserEdit::DefaultPassword(password.into()));
+            match access::change_all(&shared, &host, &edit).await {
+                Ok(_) => Ok(JsValue::UNDEFINED),
+                Err(Reply::Error(why)) => {
+                    Err(JsError::new(&format!("cannot set the password: {why}")).into())
+                }
+                Err(_) => Err(JsError::new("cannot set the password").into()),
+            }
+        })
     }
 
     /// Serves a new connection. Without the socket addresses of its two ends it is in-process, and uses RESP3.
