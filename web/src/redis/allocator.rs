@@ -6,7 +6,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::hint::black_box;
 
 const PAGE_BYTES: usize = 64 << 10;
-const STEP: Layout = Layout::new::<[u8; 16 << 20]>();
+const MAX_STEP_BYTES: u64 = 16 << 20;
 
 #[global_allocator]
 static ALLOCATOR: Stepwise = Stepwise;
@@ -18,16 +18,18 @@ pub(super) fn memory_bytes() -> u64 {
     core::arch::wasm32::memory_size(0) as u64 * PAGE_BYTES as u64
 }
 
-/// If `allocate` has had to grow the memory, grows it by another step.
+/// If `allocate` has had to grow the memory, grows it by a quarter of its previous size.
 fn with_headroom(allocate: impl FnOnce() -> *mut u8) -> *mut u8 {
     let before = memory_bytes();
     let block = allocate();
-    if memory_bytes() != before {
+    if memory_bytes() != before
+        && let Ok(step) = Layout::array::<u8>((before / 4).min(MAX_STEP_BYTES) as usize)
+    {
         // SAFETY: the layout is not empty, and the block is freed with the same one.
         unsafe {
-            let headroom = black_box(System.alloc(STEP));
+            let headroom = black_box(System.alloc(step));
             if !headroom.is_null() {
-                System.dealloc(headroom, STEP);
+                System.dealloc(headroom, step);
             }
         }
     }
