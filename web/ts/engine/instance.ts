@@ -22,6 +22,8 @@ export type MakeInstance<I> = (guarded: (exports: WasmExports) => WasmExports) =
 export interface Loaded<I> {
   instance: I;
   memory: WasmMemory;
+  /** Stops the instance as a panic does: none of its code runs again. */
+  end(message: string): void;
 }
 
 /** How long to wait in all until closed stores have been collected, more or less. */
@@ -121,9 +123,7 @@ export const instantiate = async <I extends AnyInstance>(
   return inRoom(async () => {
     const instance = makeInstance(guarded);
     const { memory } = await instance.default({ module_or_path: module });
-    instance.onPanic((message: string) => {
-      end(message);
-    });
-    return { instance, memory };
+    instance.onPanic(end);
+    return { instance, memory, end };
   });
 };

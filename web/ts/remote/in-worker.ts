@@ -3,39 +3,8 @@ import type { Listener } from '../engine/calls.js';
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { RemoteBackend } from './remote-backend.js';
+import { started } from './start-worker.js';
 import type { FromWorker, ToWorker } from './wire.js';
-
-/** The settings to send to a worker: the module's address is a string, resolved against the page's current one. */
-export const forWorker = (settings: EngineSettings): EngineSettings => {
-  const { wasm } = settings;
-  return { ...settings, wasm: wasm instanceof URL ? wasm.href : typeof wasm === 'string' ? new URL(wasm, location.href).href : wasm };
-};
-
-/** A worker that has loaded; or why there is none. */
-const started = async (start: () => Worker, timeoutMs: number, signal?: AbortSignal): Promise<Worker | string> => {
-  let worker: Worker;
-  try {
-    worker = start();
-  } catch (error) {
-    return error instanceof Error ? error.message : String(error);
-  }
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  const why = await new Promise<string | undefined>((resolve) => {
-    signal?.addEventListener('abort', () => { resolve('aborted'); });
-    timer = setTimeout(() => { resolve(`timed out after ${timeoutMs} ms`); }, timeoutMs);
-    worker.onmessage = ({ data }: MessageEvent<FromWorker>) => {
-      if ('ready' in data) resolve(undefined);
-    };
-    worker.onerror = (event) => {
-      event.preventDefault();
-      resolve(event.message || 'its script failed to load');
-    };
-  });
-  clearTimeout(timer);
-  if (why === undefined) return worker;
-  worker.terminate();
-  return why;
-};
 
 /**
  * The store in a worker; `undefined` if none starts, which is told first. `signal` terminates it, during or after opening.

@@ -32,6 +32,10 @@ const PROBES = 4;
 
 const settle = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, SETTLE_MS));
 
+/** Whether this realm has what sharing takes. */
+export const canShare = (): boolean =>
+  typeof BroadcastChannel === 'function' && typeof navigator !== 'undefined' && 'locks' in navigator;
+
 /** Calls `onGone` when a member has left or crashed, unless `signal` aborts first. */
 export const watchMember = (names: Names, member: Member, signal: AbortSignal, onGone: () => void): void => {
   navigator.locks.request(names.guest(member), { signal }, onGone).catch(() => {});

@@ -10,10 +10,6 @@ import { Desk } from './desk.js';
 import { Election, type Member, type Names } from './election.js';
 import { namesOf, type Terms, type ToGuest, type ToOwner } from './protocol.js';
 
-/** Whether this realm has what sharing takes. */
-export const canShare = (): boolean =>
-  typeof BroadcastChannel === 'function' && typeof navigator !== 'undefined' && 'locks' in navigator;
-
 type Role =
   /** Nobody is known to own the store. Calls wait. */
   | { is: 'seeking' }
