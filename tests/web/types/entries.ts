@@ -5,6 +5,7 @@ import { KeyvTrilith } from 'trilith/keyv';
 import { open as openMemory } from 'trilith/memory';
 import { createServer, type Reply } from 'trilith/redis';
 import { openRing } from 'trilith/ring';
+import 'trilith/redis/worker';
 import 'trilith/worker';
 
 /** Unlike an assignment, this tells `any` and `unknown` from every other type. */

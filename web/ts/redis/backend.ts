@@ -21,6 +21,15 @@ export interface LinkEvents {
   drain?(): void;
   /** Called once, at the end of the connection. `cause` is set if the server has failed or moved. */
   close(cause?: TrilithError): void;
+  /**
+   * The server is out of reach. It may have run any write but the last `unsent`. Returns whether those can be sent on a
+   * new connection, which then takes the place of this one.
+   */
+  interrupt?(why: string, unsent: number): boolean;
+  /** The remaining writes will never be sent. `close` follows. */
+  discard?(error: TrilithError): void;
+  /** Whether a reply is outstanding. */
+  isWaiting?(): boolean;
 }
 
 /** The two ends of a TCP connection, as `ip:port`. */

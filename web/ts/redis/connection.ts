@@ -3,6 +3,7 @@ import { checkProperties } from '../store/arguments.js';
 import { TrilithError } from '../store/errors.js';
 import type { Backend, Link } from './backend.js';
 import { clearInterval, elapsedMs, keepsAlive, nextTurn, queueMicrotask, setInterval } from './clock.js';
+import { checkSupported, fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
 import { ReplyParser, textOf, type BytesReply, type Reply } from './reply.js';
 import { RequestBuffer, type Argument } from './request.js';
 
@@ -20,13 +21,15 @@ export interface Message {
 export interface ConnectOptions {
   /** Receives the messages of the connection's subscriptions. */
   onMessage?: ((message: Message) => void) | undefined;
-  /** Called once the connection has ended, for whatever reason. */
-  onClose?: (() => void) | undefined;
+  /** Called once the connection has ended, for whatever reason. `cause` is set if the server has failed or moved. */
+  onClose?: ((cause?: TrilithError) => void) | undefined;
 }
 
 interface Call {
   name: string;
   wantsBytes: boolean;
+  /** The index of the write that carries it. */
+  write: number;
   /** For SUBSCRIBE and its relatives, which get a push for each channel instead of a reply. */
   unconfirmed: number;
   resolve(reply: unknown): void;
@@ -34,29 +37,18 @@ interface Call {
   next: Call | undefined;
 }
 
-/** Commands after which replies no longer match requests one to one, or are not RESP3. */
-const NEEDS_SOCKET = /^(monitor|psync|replconf|reset|sync) |^(hello 2|client reply|client tracking)$/i;
 /** A loop of awaited calls runs in microtasks. It lets timers and I/O run this often. */
 const YIELD_INTERVAL_MS = 10;
-
-/** The name of a command, in lower case. */
-export const nameOf = (command: unknown): string => {
-  if (typeof command === 'string') return command.toLowerCase();
-  throw new TrilithError('invalid', "the first argument must be the name of a command, as in call('GET', 'key')");
-};
-
-const checkSupported = (name: string, first: Argument = ''): void => {
-  const subcommand = name !== 'hello' && name !== 'client' ? '' : ArrayBuffer.isView(first) ? textOf(first) : first;
-  const command = `${name} ${subcommand}`;
-  if (!NEEDS_SOCKET.test(command)) return;
-  throw new TrilithError('invalid', `${command.trim().toUpperCase()} is not available in process; use listen() and a Redis client`);
-};
 
 /** A connection with its own transaction, database, user and subscriptions. */
 export class Connection {
   readonly #link: Link;
   readonly #options: ConnectOptions;
   readonly #requests = new RequestBuffer();
+  #parser = this.#newParser();
+  #writes = 0;
+  /** The index of the first write with a command that sets state of the connection. */
+  #firstStatefulWrite = Infinity;
   /** The calls without a reply, as a linked list. */
   #first: Call | undefined;
   #last: Call | undefined;
@@ -74,21 +66,19 @@ export class Connection {
     this.#options = options;
     this.#timer = setInterval(() => {}, 2 ** 31 - 1);
     keepsAlive(this.#timer, false);
-    const parser = new ReplyParser({
-      wantsBytes: () => this.#first?.wantsBytes ?? false,
-      reply: (reply) => { this.#settle(reply); },
-      push: (items) => { this.#receive(items); },
-    });
     let onClosed: () => void;
     this.#closed = new Promise((resolve) => (onClosed = resolve));
     this.#link = backend.connect({
-      data: (bytes) => this.#read(parser, bytes),
+      data: (bytes) => this.#read(bytes),
+      interrupt: (why, unsent) => this.#interrupt(why, this.#writes - unsent),
+      discard: (error) => { while (this.#first) this.#settle(error); },
+      isWaiting: () => this.#first !== undefined,
       close: (cause) => {
         this.#fail(cause?.message ?? 'the connection was closed');
+        queueMicrotask(() => options.onClose?.(cause));
         onClosed();
       },
     });
-    void this.#closed.then(options.onClose);
   }
 
   /** Whether it accepts commands. */
@@ -128,10 +118,13 @@ export class Connection {
     return new Promise((resolve, reject) => {
       if (!this.#isOpen) throw new TrilithError('closed', 'the connection is closed');
       const name = nameOf(command);
-      checkSupported(name, args[0]);
+      const fullName = fullNameOf(name, args[0]);
+      checkSupported(fullName);
       if (this.#requests.isEmpty) queueMicrotask(() => { this.#flush(); });
       this.#requests.add([command, ...args]);
-      const call = { name, wantsBytes, unconfirmed: args.length, resolve, reject, next: undefined };
+      const write = this.#writes;
+      if (write < this.#firstStatefulWrite && (isStateful(fullName) || isLogin(name, args))) this.#firstStatefulWrite = write;
+      const call = { name, wantsBytes, write, unconfirmed: args.length, resolve, reject, next: undefined };
       if (this.#last) this.#last.next = call;
       else keepsAlive(this.#timer, true);
       this.#first ??= call;
@@ -140,13 +133,23 @@ export class Connection {
   }
 
   #flush(): void {
-    if (!this.#requests.isEmpty) this.#link.write(this.#requests.take());
+    if (this.#requests.isEmpty) return;
+    this.#writes += 1;
+    this.#link.write(this.#requests.take());
+  }
+
+  #newParser(): ReplyParser {
+    return new ReplyParser({
+      wantsBytes: () => this.#first?.wantsBytes ?? false,
+      reply: (reply) => { this.#settle(reply); },
+      push: (items) => { this.#receive(items); },
+    });
   }
 
   /** Replies are delayed to yield, and not requests, so that connections keep the order in which they have sent. */
-  #read(parser: ReplyParser, bytes: Uint8Array): boolean {
+  #read(bytes: Uint8Array): boolean {
     try {
-      parser.feed(bytes);
+      this.#parser.feed(bytes);
     } catch (error) {
       // For example, a value is longer than a string can be.
       this.#fail(`cannot decode a reply (${String(error)})`);
@@ -193,9 +196,18 @@ export class Connection {
     if (call.unconfirmed === 0 ? channels.size === 0 : --call.unconfirmed === 0) this.#settle(count);
   }
 
+  /** Rejects the calls of the first `sent` writes. Returns whether the others mean the same on a new connection. */
+  #interrupt(why: string, sent: number): boolean {
+    while (this.#first && this.#first.write < sent) {
+      this.#settle(new TrilithError('unknown', `${this.#first.name.toUpperCase()} got no reply: ${why}`));
+    }
+    this.#parser = this.#newParser();
+    return this.#firstStatefulWrite >= sent;
+  }
+
   #fail(why: string): void {
     this.#isOpen = false;
-    while (this.#first) this.#settle(new TrilithError('unknown', `${this.#first.name.toUpperCase()} got no reply: ${why}`));
+    this.#interrupt(why, Infinity);
     clearInterval(this.#timer);
   }
 }

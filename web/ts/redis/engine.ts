@@ -2,12 +2,16 @@
 import { instantiate, moduleOf } from '../engine/instance.js';
 import { storeOptionsOf } from '../engine/settings.js';
 import type { Platform } from '../platform/platform.js';
-import { TrilithError } from '../store/errors.js';
+import { isTrilithError, TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
 import { makeInstance } from '../wasm-redis/instance.js';
 import type { Pipe, Server } from '../wasm-redis/types.js';
 import type { Backend, Link, LinkEvents, Peer } from './backend.js';
-import { Clock, nextTurn, queueMicrotask } from './clock.js';
+import { Clock, elapsedMs, nextTurn, queueMicrotask, setTimeout } from './clock.js';
+
+/** The browser takes a moment to release the locks of a page or worker that has ended. */
+const LOCK_TIMEOUT_MS = 5_000;
+const RETRY_MS = 50;
 
 export class Engine implements Backend {
   readonly closed: Promise<void>;
@@ -28,7 +32,24 @@ export class Engine implements Backend {
     );
   }
 
-  static async open(platform: Platform, settings: EngineSettings): Promise<Engine> {
+  /** `signal` terminates it as a crash would, and releases its storage without needing another task. */
+  static async open(platform: Platform, settings: EngineSettings, signal?: AbortSignal): Promise<Engine> {
+    if (settings.storage === 'opfs' && !('DedicatedWorkerGlobalScope' in globalThis)) {
+      throw new TrilithError('invalid', 'storage "opfs" works only in a dedicated worker');
+    }
+    for (let deadlineMs: number | undefined; ; ) {
+      try {
+        return await Engine.#openOnce(platform, settings, signal);
+      } catch (error) {
+        deadlineMs ??= elapsedMs() + LOCK_TIMEOUT_MS;
+        const isTransient = settings.storage !== 'files' && isTrilithError(error, 'locked') && error.reason === undefined;
+        if (!isTransient || elapsedMs() > deadlineMs) throw error;
+      }
+      await new Promise((resolve) => setTimeout(resolve, RETRY_MS));
+    }
+  }
+
+  static async #openOnce(platform: Platform, settings: EngineSettings, signal?: AbortSignal): Promise<Engine> {
     const module = await moduleOf(settings.wasm ?? platform.wasm(), (address) => platform.read(address));
     const clock = new Clock();
     const releases: (() => void)[] = [];
@@ -40,9 +61,18 @@ export class Engine implements Backend {
     const panic = new Promise<never>((_, reject) => (fail = reject));
     const onPanic = (message: string): void => { fail(new TrilithError('lost', `the server panicked (${message})`)); };
     try {
-      const { instance } = await instantiate((guarded) => makeInstance(guarded, clock.globals), module, onPanic);
+      const { instance, end } = await instantiate((guarded) => makeInstance(guarded, clock.globals), module, onPanic);
+      signal?.throwIfAborted();
       const name = settings.storage === 'memory' ? '' : platform.resolve(settings.name);
       const server = await Promise.race([instance.Server.open(name, { ...storeOptionsOf(platform, settings), releases }), panic]);
+      // Not while it opens: without its upgrade callback, a new IndexedDB database would be left without object stores.
+      const terminate = (): void => {
+        fail(TrilithError.from(signal?.reason));
+        end('terminated');
+      };
+      if (signal?.aborted) terminate();
+      signal?.throwIfAborted();
+      signal?.addEventListener('abort', terminate);
       return new Engine(server, clock, Promise.race([server.run(), panic]).finally(release));
     } catch (error) {
       release();

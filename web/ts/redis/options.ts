@@ -6,12 +6,12 @@ import { TrilithError } from '../store/errors.js';
 import type { EngineSettings, OpenOptions } from '../store/options.js';
 import type { Server } from './server.js';
 
-const STORE_OPTIONS = ['storage', 'durability', 'wasm', 'openTimeoutMs'] as const;
+const STORE_OPTIONS = ['storage', 'durability', 'worker', 'shared', 'wasm', 'openTimeoutMs', 'closeTimeoutMs', 'onNotice', 'signal'] as const;
 const DEFAULT_MEMORY_BYTES = 128 << 20;
 /** A module can address 4 GiB, and requests and scripts need their share. */
 const MAX_MEMORY_BYTES = 1 << 30;
 
-/** Options for `createServer`. Unknown options are rejected with `invalid`. */
+/** Options for `createServer`. Unknown options are rejected with `invalid`. A custom `worker` runs `trilith/redis/worker`. */
 export interface ServerOptions extends Pick<OpenOptions<unknown>, (typeof STORE_OPTIONS)[number]> {
   /** The memory budget in bytes, up to 1 GiB. Defaults to 128 MiB. Data beyond it is read from storage. */
   memoryBytes?: number | undefined;

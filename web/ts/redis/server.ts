@@ -2,8 +2,9 @@
 import { TrilithError } from '../store/errors.js';
 import type { Backend } from './backend.js';
 import { clearTimeout, setTimeout } from './clock.js';
-import { Connection, nameOf, type ConnectOptions } from './connection.js';
-import type { BytesReply, Reply } from './reply.js';
+import { fullNameOf, isLogin, isStateful, nameOf } from './commands.js';
+import { Connection, type ConnectOptions } from './connection.js';
+import { ReplyError, type BytesReply, type Reply } from './reply.js';
 import type { Argument } from './request.js';
 
 /** Where a server listens. Redis clients accept it as their options. */
@@ -17,25 +18,26 @@ export interface Address {
 /** Accepts TCP clients until the backend has closed. */
 export type Listen = (backend: Backend, port: number) => Promise<Address>;
 
-/** The shared connection is replaced when it ends, which would silently drop the state that these commands set. */
-const STATEFUL = new Set(['multi', 'watch', 'select', 'subscribe', 'psubscribe', 'ssubscribe']);
-/** How long `close` waits for the replies to earlier calls. */
-const DRAIN_TIMEOUT_MS = 30_000;
 const MAX_ADVANCE_MS = 100 * 366 * 24 * 3600 * 1000;
 
-/** A Redis server in this process. */
+/** A Redis server in this process, or one that the tabs of a site share. */
 export class Server {
   /** Resolves once the server has closed, by `close` or `SHUTDOWN`. Rejects if it has failed. */
   readonly closed: Promise<void>;
   readonly #backend: Backend;
   readonly #listen: Listen | undefined;
   readonly #connections = new Set<Connection>();
+  readonly #closeTimeoutMs: number;
   #shared: Connection | undefined;
+  /** The shared connection on which a login last succeeded. Its successors must not fall back to the default user. */
+  #authenticated: Connection | undefined;
+  #pendingLogins = 0;
   /** Why it accepts no calls. */
   #ended: TrilithError | undefined;
 
   /** @internal */
-  constructor(backend: Backend, listen: Listen | undefined) {
+  constructor(backend: Backend, listen: Listen | undefined, closeTimeoutMs: number) {
+    this.#closeTimeoutMs = closeTimeoutMs;
     this.#backend = backend;
     this.#listen = listen;
     this.closed = backend.closed.then(() => { this.#end(); });
@@ -86,7 +88,7 @@ export class Server {
     return this.#backend.advanceClock(ms);
   }
 
-  /** Waits for earlier calls, disconnects all clients, and closes the store. */
+  /** Waits for earlier calls, disconnects all clients, and closes the store. Other tabs that share it continue. */
   close(): Promise<void> {
     if (this.#ended) return this.closed;
     this.#end();
@@ -94,7 +96,7 @@ export class Server {
       clearTimeout(timer);
       this.#backend.stop();
     };
-    const timer = setTimeout(stop, DRAIN_TIMEOUT_MS);
+    const timer = setTimeout(stop, this.#closeTimeoutMs);
     void Promise.all([...this.#connections].map((connection) => connection.close())).then(stop);
     return this.closed;
   }
@@ -107,12 +109,30 @@ export class Server {
     this.#ended ??= new TrilithError('closed', 'the server is closed');
   }
 
+  async #logIn<T>(connection: Connection, call: Promise<T>): Promise<T> {
+    this.#pendingLogins += 1;
+    try {
+      const reply = await call;
+      this.#authenticated = connection;
+      return reply;
+    } finally {
+      this.#pendingLogins -= 1;
+    }
+  }
+
   #send<T>(command: string, args: Argument[], wantsBytes: boolean): Promise<T> {
     try {
-      if (STATEFUL.has(nameOf(command))) {
-        throw new TrilithError('invalid', `${command.toUpperCase()} needs a connection of its own; use server.connect()`);
+      const name = nameOf(command);
+      const fullName = fullNameOf(name, args[0]);
+      // The shared connection is replaced when it ends, which would silently drop the state.
+      if (isStateful(fullName)) {
+        throw new TrilithError('invalid', `${fullName.toUpperCase()} needs a connection of its own; use server.connect()`);
       }
       if (!this.#shared?.isOpen) this.#shared = this.connect();
+      if (isLogin(name, args)) return this.#logIn(this.#shared, this.#shared.send(command, args, wantsBytes));
+      if (this.#authenticated?.isOpen === false && this.#pendingLogins === 0) {
+        return Promise.reject(new ReplyError('NOAUTH the authenticated connection has ended; send AUTH again'));
+      }
       return this.#shared.send(command, args, wantsBytes);
     } catch (error) {
       return Promise.reject(TrilithError.from(error));
