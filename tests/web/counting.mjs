@@ -10,6 +10,11 @@ await store.put('visits', visits);
 `;
 export const IN_PAGE = `${COUNTS}document.title = \`\${store.place}: visit \${visits}\`;\n`;
 export const IN_NODE = `${COUNTS}console.log(\`\${store.place}: visit \${visits}\`);\nawait store.close();\n`;
+/** OPFS works only in a worker. */
+export const WITH_REDIS = `import { createServer } from 'trilith/redis';
+const server = await createServer('visits', { storage: 'opfs' });
+document.title = \`worker: visit \${await server.call('INCR', 'visits')}\`;
+`;
 export const html = (head) => `<!doctype html><title>not loaded</title>${head}<script type="module" src="./main.js"></script>\n`;
 
 /** The page counts on when it is loaded again, and its store runs in a worker. */

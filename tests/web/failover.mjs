@@ -85,7 +85,7 @@ const observe = (page) =>
     })();
   });
 
-const killed = async (page, how) => {
+export const killed = async (page, how) => {
   if (how === 'closed') {
     await page.close();
     return;

@@ -14,7 +14,11 @@ import * as nodeTests from './node.mjs';
 import * as portTests from './ports.mjs';
 import * as readmeTests from './readme.mjs';
 import * as redisTests from './redis/browser.mjs';
+import * as frozenRedisTests from './redis/frozen.mjs';
+import * as fullRedisTests from './redis/full.mjs';
+import * as redisOptionTests from './redis/options.mjs';
 import * as packedRedisTests from './redis/packed.mjs';
+import * as redisTabsTests from './redis/tabs.mjs';
 import * as releasedTests from './released.mjs';
 import { Skipped } from './skip.mjs';
 import * as tabsTests from './tabs.mjs';
@@ -74,10 +78,14 @@ for (const file of files.sort()) {
   });
 }
 for (const [name, test] of Object.entries(blockedTests)) await run(`blocked: ${name}`, test);
-for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...redisTests, ...tabsTests, ...traceTests })) {
+for (const [name, test] of Object.entries({ ...browserTests, ...fullTests, ...portTests, ...tabsTests, ...traceTests })) {
   await run(`browser: ${name}`, () => withBrowser((browser) => test(browser)));
 }
 for (const [name, test] of Object.entries(frozenTests)) await run(`frozen: ${name}`, () => withFreezableBrowser(test));
+for (const [name, test] of Object.entries({ ...redisTests, ...fullRedisTests, ...redisOptionTests, ...redisTabsTests })) {
+  await run(`redis in a browser: ${name}`, () => withBrowser(test));
+}
+for (const [name, test] of Object.entries(frozenRedisTests)) await run(`redis in a browser: ${name}`, () => withFreezableBrowser(test));
 
 console.log(`test result: ${failures.length ? 'FAILED' : 'ok'}. ${passed} passed; ${failures.length} failed; ${skipped} skipped`);
 // A test that has timed out still holds its browser, which would keep this process alive.

@@ -1,0 +1,58 @@
+// A Redis server that has filled the site's quota.
+import assert from 'node:assert/strict';
+import { call, reload, start, until } from './page.mjs';
+
+const QUOTA = 8 << 20;
+
+/** Writes values from `first` until `end` or the first error. Returns the index at which it stopped, and the error. */
+const fill = (page, first, end, length) =>
+  page.evaluate(async ([index, end, length]) => {
+    const { valueOf } = await import('/page/full.js');
+    try {
+      for (; index < end; index++) await server.call('SET', `value ${index}`, valueOf(index, length));
+      return [index];
+    } catch (error) {
+      return [index, error.message];
+    }
+  }, [first, end, length]);
+
+/** Checks that the server has these values, and no others. */
+const check = (page, first, end, length) =>
+  page.evaluate(async (range) => {
+    const { isWhole } = await import('/page/full.js');
+    await isWhole({ get: (key) => server.callBytes('GET', key), size: () => server.call('DBSIZE') }, ...range);
+  }, [first, end, length]);
+
+const recovers = (options, length) => async (browser) => {
+  const page = await browser.tab();
+  const session = await browser.context.newCDPSession(page);
+  await session.send('Storage.overrideQuotaForOrigin', { origin: browser.origin, quotaSize: QUOTA });
+  await start(page, options);
+  const limit = (2 * QUOTA) / length;
+  const [count, error] = await fill(page, 0, limit, length);
+  assert.match(error, /^READONLY/);
+  assert.ok(count * length > QUOTA / 8, `only ${count} values`);
+  await check(page, 0, count, length);
+  assert.equal(await call(page, 'DEL', 'value 0'), 1);
+  // The delete may have made room.
+  const [end, again] = await fill(page, count, limit, length);
+  assert.match(again, /^READONLY/);
+  await reload(page, options);
+  await check(page, 1, end, length);
+  await page.evaluate(() => server.close());
+  await reload(page, options);
+  assert.equal(await call(page, 'DEL', ...Array.from({ length: end }, (_, index) => `value ${index}`)), end - 1);
+  // Space is reclaimed in the background.
+  let written = 0;
+  await until(async () => {
+    [written] = await fill(page, written, count / 2, length);
+    return written >= count / 2;
+  });
+  await reload(page, options);
+  await check(page, 0, written, length);
+  return `${count} values`;
+};
+
+export const a_full_quota_in_indexeddb_allows_reads_deletes_and_reloads = recovers({}, 65_536);
+export const a_full_quota_in_opfs_allows_reads_deletes_and_reloads = recovers({ storage: 'opfs' }, 65_536);
+export const a_full_quota_of_small_values_allows_reads_deletes_and_reloads = recovers({ storage: 'opfs' }, 2000);
