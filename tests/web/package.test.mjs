@@ -133,7 +133,7 @@ test('what a worker imports does not lead back to what starts it', () => {
     .filter((name) => name.endsWith('.js') && name !== 'inline.js')
     .map((name) => new URL(name, dist))
     .flatMap((url) => [...textOf(url).matchAll(/new Worker\(new URL\('([^']+)'/g)].map(([, script]) => [url.href, new URL(script, url).href]));
-  assert.equal(starters.length, 1);
+  assert.equal(starters.length, 2);
   for (const [starter, worker] of starters) {
     const reached = reachedFrom(worker);
     assert.ok(reached.size > 10, 'the imports are found');
