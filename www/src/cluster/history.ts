@@ -1,4 +1,5 @@
 // How the nodes have done since the page was opened: one sample a survey.
+import type { Columns } from '../parts/line-chart.js';
 import type { Survey } from '../source/cluster/survey.js';
 
 interface Sample {
@@ -8,9 +9,6 @@ interface Sample {
 }
 
 const SAMPLES_MAX = 300;
-
-/** Seconds, and for each node its values. */
-type Columns = [number[], ...(number | null)[][]];
 
 export class History {
   readonly #samples: Sample[] = [];
