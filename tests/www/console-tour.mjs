@@ -8,6 +8,7 @@ const SAMPLE = [
   `MSET ${times(600, (n) => `session:${n} x`).join(' ')} ${times(40, (n) => `cache:page:${n} x`).join(' ')}`,
   `HSET user:1 plan pro locale en-GB logins 214 otp 492817 last-order '${JSON.stringify(ORDER)}'`,
   'HEXPIRE user:1 900 FIELDS 1 otp', 'HSET user:2 plan free', 'SADD tags tea coffee', 'RPUSH jobs resize notify', 'PFADD visitors a b c d e f g h',
+  'SETBIT bitmap 140000 1',
   `ZADD scores ${times(60, (n) => `${n * 12.5} player:${n}`).join(' ')}`,
   ...times(6, (n) => `XADD events * type purchase order ${1040 + n}`),
   'XGROUP CREATE events billing 0', 'XGROUP CREATE events shipping 0', 'XREADGROUP GROUP billing worker-1 COUNT 3 STREAMS events >',
@@ -34,6 +35,8 @@ const tourKeys = async (page, show) => {
     await show(name, text);
   }
   await dialog(/^\{"id"/, 'element', 'Hex');
+  await select('bitmap');
+  await dialog('Edit value', 'edit', 'Clear all pages');
   await select('events');
   await show('stream', 'purchase');
   await choose(page, 'Consumer groups');

@@ -7,6 +7,8 @@ const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /** Unquoted text, then at most one quoted part, which has to end the word. */
 const WORD = /([^ \t\n\r"']*)(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\'|\\(?!'))*)')?(?:[ \t-\r]+|$)/sy;
 const ESCAPES: Partial<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
+/** Of one call, to stay well within the stack. */
+const MAX_ARGUMENTS = 8192;
 
 /** A string where the bytes are UTF-8, otherwise the bytes. */
 export const wordOf = (bytes: Uint8Array): Word => {
@@ -20,9 +22,13 @@ export const wordOf = (bytes: Uint8Array): Word => {
 export const bytesOf = (word: Word): Uint8Array => (typeof word === 'string' ? encoder.encode(word) : word);
 
 /** One character for each byte. */
-export const binaryOf = (bytes: Uint8Array): string => Array.from(bytes, (byte) => String.fromCharCode(byte)).join('');
+export const binaryOf = (bytes: Uint8Array): string => {
+  let binary = '';
+  for (let start = 0; start < bytes.length; start += MAX_ARGUMENTS) binary += Reflect.apply(String.fromCharCode, undefined, bytes.subarray(start, start + MAX_ARGUMENTS)) as string;
+  return binary;
+};
 
-export const fromBinary = (binary: string): Uint8Array => Uint8Array.from(binary, (char) => char.charCodeAt(0));
+export const fromBinary = (binary: string): Uint8Array => new Uint8Array(binary.length).map((_, index) => binary.charCodeAt(index));
 
 /** Resolves redis-cli's escapes in a binary string. */
 export const unescaped = (text: string): string =>
@@ -43,17 +49,17 @@ export const wordsOf = (line: string): Word[] => {
   return words;
 };
 
-const escaped = (byte: number): string => {
+const ESCAPED_BYTES = Array.from({ length: 256 }, (_, byte) => {
   const char = String.fromCharCode(byte);
   if (char === '"' || char === '\\') return `\\${char}`;
   if (byte >= 32 && byte < 127) return char;
   return `\\${Object.keys(ESCAPES).find((name) => ESCAPES[name] === char) ?? `x${byte.toString(16).padStart(2, '0')}`}`;
-};
+});
 
 /** Quotes with redis-cli's escapes, so that `wordsOf` gives the same bytes back. UTF-8 text stays readable. */
 export const quoted = (bytes: Uint8Array): string => {
   const word = wordOf(bytes);
-  const escapeAll = (part: Word): string => Array.from(bytesOf(part), escaped).join('');
+  const escapeAll = (part: Word): string => Array.from(bytesOf(part), (byte) => ESCAPED_BYTES[byte]).join('');
   return `"${typeof word === 'string' ? word.replace(/["\\\p{Cc}\u2028\u2029\ufeff]/gu, escapeAll) : escapeAll(word)}"`;
 };
 

@@ -1,6 +1,7 @@
 // Small controls that the key browser's panes share.
 import type { ComponentChildren } from 'preact';
-import { useState } from 'preact/hooks';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { count } from '../../parts/units.js';
 import type { Page } from '../../source/cluster/keys/collections.js';
 import { useQuery } from '../query.js';
 
@@ -52,6 +53,25 @@ export const Pager = ({ previous, next, children }: { previous?: () => void; nex
       <Button disabled={!next} onClick={next}>Next</Button>
     </div>
   ) : null;
+
+/** Pages count from 1. */
+export const NumberedPager = ({ page, pages, onChange }: { page: number; pages: number; onChange(page: number): void }) => {
+  const jump = (event: Event): void => {
+    // Enter must not submit an enclosing form.
+    event.preventDefault();
+    const input = event.currentTarget as HTMLInputElement;
+    input.valueAsNumber = Math.max(1, Math.min(pages, Math.floor(Number(input.value))));
+    onChange(input.valueAsNumber);
+  };
+  // Not a controlled input: a render would overwrite the number that is being typed.
+  const field = useRef<HTMLInputElement>(null);
+  useLayoutEffect(() => { if (field.current) field.current.valueAsNumber = page; }, [page, pages]);
+  return (
+    <Pager previous={page > 1 ? () => { onChange(page - 1); } : undefined} next={page < pages ? () => { onChange(page + 1); } : undefined}>
+      Page <input ref={field} class="field" type="number" aria-label="Page" min={1} max={pages} onChange={jump} onKeyDown={(event) => { if (event.key === 'Enter') jump(event); }} /> of {count(pages)}
+    </Pager>
+  );
+};
 
 /** Loads one page at a time, by cursor, and again whenever `version` changes. */
 export const usePages = <T,>(load: (cursor: string | undefined, signal: AbortSignal) => Promise<Page<T>>, version: number) => {

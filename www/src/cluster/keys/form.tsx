@@ -1,11 +1,10 @@
 // The form of every edit. Its inputs are byte strings, entered as text or with escapes.
 import type { ComponentChildren } from 'preact';
 import { useState } from 'preact/hooks';
-import { bytesOf } from '../../asking/words.js';
 import { Failure } from '../query.js';
-import { Button } from './controls.js';
+import { Button, NumberedPager } from './controls.js';
+import { bytesOfDraft, draftOf, pagedDraft, textOfPage, type Draft } from './draft.js';
 import type { Browser } from './model.js';
-import { escapeBytes, plainText, unescapeBytes } from './text.js';
 
 export interface Input {
   label: string;
@@ -21,44 +20,40 @@ interface Props {
   submit(values: Uint8Array[]): Promise<unknown>;
 }
 
-interface Draft {
-  text: string;
-  isEscaped: boolean;
-}
-
-/** Plain text only if the control preserves it: browsers normalise carriage returns, and strip line breaks from a single line. */
-const draftOf = (bytes: Uint8Array, { kind }: Input): Draft => {
-  const text = plainText(bytes);
-  return text === undefined || (kind === 'text' ? /\r/ : /[\r\n]/).test(text) ? { text: escapeBytes(bytes), isEscaped: true } : { text, isEscaped: false };
-};
-
-const bytesOfDraft = ({ text, isEscaped }: Draft): Uint8Array => (isEscaped ? unescapeBytes(text) : bytesOf(text));
-
 const Field = ({ input, draft, isFirst, onChange }: { input: Input; draft: Draft; isFirst: boolean; onChange(draft: Draft): void }) => {
   const [error, setError] = useState<Error>();
+  const [page, setPage] = useState(1);
   const toggle = (): void => {
     try {
       const bytes = bytesOfDraft(draft);
-      const next = draft.isEscaped ? draftOf(bytes, input) : { text: escapeBytes(bytes), isEscaped: true };
+      const next = draft.isEscaped ? draftOf(bytes, input.kind === 'text') : pagedDraft(bytes, true);
       if (next.isEscaped === draft.isEscaped) throw new Error('it contains bytes that need escapes');
       setError(undefined);
+      setPage(1);
       onChange(next);
     } catch (cause) {
       setError(cause as Error);
     }
   };
   const shared = {
-    class: 'field mono', value: draft.text, autofocus: isFirst, spellcheck: false, autocapitalize: 'off' as const,
-    onInput: (event: Event) => { onChange({ ...draft, text: (event.currentTarget as HTMLInputElement).value }); },
+    class: 'field mono', value: textOfPage(draft, page - 1), autofocus: isFirst, spellcheck: false, autocapitalize: 'off' as const,
+    onInput: (event: Event) => { onChange({ ...draft, pages: draft.pages.with(page - 1, (event.currentTarget as HTMLInputElement).value) }); },
   };
   return (
     <div class="bytes-field">
       <label>
         <span class="small soft">{input.label}</span>
-        {input.kind === 'text' ? <textarea rows={8} {...shared} /> : <input autocomplete="off" {...shared} />}
+        {input.kind === 'text' ? <textarea key={page} rows={8} {...shared} /> : <input autocomplete="off" {...shared} />}
       </label>
       {input.kind !== 'number' && (
         <label class="small soft escapes"><input type="checkbox" checked={draft.isEscaped} onChange={toggle} /> Escapes (\xff, \n)</label>
+      )}
+      <NumberedPager page={page} pages={draft.pages.length} onChange={setPage} />
+      {draft.pages.length > 1 && (
+        <div class="toolbar pager">
+          <span class="small soft">All pages are saved as one value.</span>
+          <Button onClick={() => { setPage(1); onChange({ ...draft, pages: [''] }); }}>Clear all pages</Button>
+        </div>
       )}
       <Failure action="edit this as plain text" error={error} />
     </div>
@@ -69,7 +64,7 @@ export const Form = ({ browser, verb, inputs = [], children, submit }: Props) =>
   const [drafts, setDrafts] = useState<Partial<Record<string, Draft>>>({});
   const [error, setError] = useState<Error>();
   const [isBusy, setBusy] = useState(false);
-  const current = inputs.map((input) => drafts[input.label] ?? draftOf(input.initial ?? new Uint8Array(), input));
+  const current = inputs.map((input) => drafts[input.label] ?? draftOf(input.initial ?? new Uint8Array(), input.kind === 'text'));
   const run = async (): Promise<void> => {
     const dialog = browser.dialog.peek();
     setBusy(true);

@@ -3,9 +3,8 @@ import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
 import { bytesOf, wordOf } from '../../asking/words.js';
 import { Choice } from '../../parts/choice.js';
-import { count } from '../../parts/units.js';
 import { Failure, useQuery } from '../query.js';
-import { Pager } from './controls.js';
+import { NumberedPager } from './controls.js';
 import { charStart, escapeBytes, formatJson, head, hexDump, plainText } from './text.js';
 
 type Format = 'JSON' | 'Text' | 'Hex';
@@ -47,9 +46,7 @@ const Pages = ({ value, format }: { value: Value; format: Format }) => {
           {format === 'JSON' ? highlight(data.text) : data.text}
         </pre>
       )}
-      <Pager previous={page > 1 ? () => { setRequested(page - 1); } : undefined} next={page < pages ? () => { setRequested(page + 1); } : undefined}>
-        Page <input class="field" type="number" aria-label="Page" min={1} max={pages} value={page} onChange={(event) => { setRequested(Math.floor(Number(event.currentTarget.value))); }} /> of {count(pages)}
-      </Pager>
+      <NumberedPager page={page} pages={pages} onChange={setRequested} />
     </>
   );
 };
