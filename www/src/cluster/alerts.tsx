@@ -16,8 +16,9 @@ const alertsOf = (model: Console): string[] => {
     return heard.status.trouble ? `${node} rejects writes: ${heard.status.trouble.what}.` : [];
   });
   const leaderless = survey.masters.filter((leader) => leader === 0).length;
+  const unavailable = leaderless === survey.masters.length ? 'All keys' : `The keys of ${counted(leaderless, 'range')}`;
   // While all nodes are up, a poll sees ranges without a leader only in mid-transfer.
-  if (alerts.length > 0 && leaderless > 0) alerts.push(`The keys of ${counted(leaderless, 'range')} are unavailable until a leader is elected.`);
+  if (alerts.length > 0 && leaderless > 0) alerts.push(`${unavailable} are unavailable until a leader is elected.`);
   return alerts;
 };
 

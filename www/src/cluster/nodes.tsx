@@ -74,8 +74,8 @@ const Happened = ({ model }: { model: Console }) => {
   return (
     <section class="moves">
       <h2>Events</h2>
+      {items.length === 0 && <p class="small soft">No events since this page was opened.</p>}
       <ol class="log small" aria-live="polite">
-        {items.length === 0 && <li class="soft"><span /><span>No events since this page was opened.</span></li>}
         {items.map(({ id, at, text, tone }) => (
           <li key={id} class={tone}>
             <span class="at soft">{at.toLocaleTimeString('en-GB')}</span>
