@@ -29,6 +29,12 @@ export const awaitBalance = async (page) => {
   await page.getByText('Rebalancing: nothing to move').waitFor({ timeout: SETTLED_MS });
 };
 
+export const askNode = ({ port }, ...words) => execFileSync('redis-cli', ['-p', String(port), ...words], { encoding: 'utf8' }).trim();
+
+/** The data ranges that a node leads, each with its term. */
+export const rangesLed = (node) =>
+  JSON.parse(askNode(node, 'RING', 'RANGES')).filter(({ range, role }) => range < 256 && role === 'master').map(({ range, term }) => `${range}@${term}`);
+
 export const times = (length, make) => Array.from({ length }, (_, index) => make(index));
 
 export const click = (scope, name) => scope.getByRole('button', { name, exact: true }).click();
@@ -52,5 +58,5 @@ export const openKey = async (page, name) => {
   await search(page, name);
   await page.getByTitle(name, { exact: true }).click();
   await page.getByRole('heading', { name, exact: true }).waitFor();
-  await page.getByRole('button', { name: 'Edit TTL' }).waitFor();
+  await page.locator('.metadata').waitFor();
 };

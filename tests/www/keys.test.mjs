@@ -1,10 +1,9 @@
 // The console's key browser. Cases share their nodes, and each begins with empty databases and a fresh page.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { test } from 'node:test';
-import { awaitBalance, choose, click, expectTexts, openKey, search, times, withConsole } from './console.mjs';
-import { view } from './visit.mjs';
+import { askNode, awaitBalance, choose, click, expectTexts, openKey, rangesLed, search, times, withConsole } from './console.mjs';
+import { until, view } from './visit.mjs';
 
 const { raw } = String;
 const names = (page) => page.locator('.entry code');
@@ -206,6 +205,46 @@ const LOCAL = {
     await readToEnd();
   },
 
+  'a large binary value is edited in pages, and saved whole': async (page, cli) => {
+    cli(raw`EVAL "redis.call('SET', 'k', string.rep(string.char(255, 0), 2^19))" 1 k`);
+    await view(page, 'Keys');
+    await openKey(page, 'k');
+    await click(page, 'Edit value');
+    const dialog = page.getByRole('dialog');
+    assert.equal(await dialog.getByRole('textbox').inputValue(), raw`\xff\x00`.repeat(8192));
+    await dialog.getByRole('textbox').fill('first');
+    await dialog.getByRole('spinbutton').fill('64');
+    await page.keyboard.press('Enter');
+    await dialog.getByRole('textbox').fill(raw`last\xfe`);
+    await click(dialog, 'Save');
+    await dialog.waitFor({ state: 'hidden' });
+    assert.equal(cli(`EVAL "return redis.call('GET', 'k') == 'first' .. string.rep(string.char(255, 0), 62 * 8192) .. 'last' .. string.char(254)" 1 k`), '(integer) 1');
+  },
+
+  'long text is edited in pages between characters, or replaced whole': async (page, cli) => {
+    cli(`EVAL "redis.call('SET', 'k', string.rep('€', 300000))" 1 k`);
+    await view(page, 'Keys');
+    await openKey(page, 'k');
+    await submit(page, 'Edit value', ['first']);
+    assert.equal(cli(`EVAL "return redis.call('GET', 'k') == 'first' .. string.rep('€', 300000 - 21845)" 1 k`), '(integer) 1');
+    await value(page).getByText(/^first/).waitFor();
+    await click(page, 'Edit value');
+    await click(page, 'Clear all pages');
+    await page.getByRole('textbox', { name: 'Value' }).fill('new');
+    await click(page, 'Save');
+    await expectTexts(value(page), ['new']);
+  },
+
+  'markup in a key is shown as text': async (page, cli) => {
+    cli('SET <u>a</u>:<u>b</u> <u>c</u>');
+    await view(page, 'Keys');
+    await expectTexts(names(page), ['<u>a</u>:']);
+    await openKey(page, '<u>a</u>:<u>b</u>');
+    await click(page, 'Bulk delete');
+    await page.getByText('Found 1 key.').waitFor();
+    assert.equal(await page.locator('u').count(), 0);
+  },
+
   'the value of a key far down the list appears within the window': async (page, cli) => {
     cli(mset(times(90, padded)));
     await view(page, 'Keys');
@@ -219,25 +258,23 @@ const LOCAL = {
   },
 };
 
+/** In cluster mode FLUSHALL covers the ranges that one node leads, so a range that moves between the calls keeps its keys. */
+const flush = (nodes) =>
+  until('all nodes are flushed while no leader changes', () => {
+    const before = nodes.flatMap(rangesLed).join();
+    return nodes.every((node) => askNode(node, 'FLUSHALL') === 'OK') && nodes.flatMap(rangesLed).join() === before;
+  });
+
 const runCases = (context, cases, options, count) =>
   withConsole(async (page, { cli, nodes }) => {
-    const askAll = (...words) => nodes.map(({ port }) => execFileSync('redis-cli', ['-p', String(port), ...words], { encoding: 'utf8' }));
-    const terms = () => askAll('RING', 'RANGES').flatMap((reply) => JSON.parse(reply).map(({ term }) => term)).join();
-    const attempt = async (run, retries) => {
-      await page.goto(nodes.at(-1).http);
-      if (count > 1) await awaitBalance(page);
-      const before = terms();
-      askAll('FLUSHALL');
-      try {
+    for (const [name, run] of Object.entries(cases)) {
+      await context.test(name, async () => {
+        await page.goto(nodes.at(-1).http);
+        if (count > 1) await awaitBalance(page);
+        await flush(nodes);
         await run(page, cli);
-      } catch (error) {
-        // An overloaded machine causes elections, during which scans and flushes may miss keys, as documented.
-        if (retries === 0 || terms() === before) throw error;
-        context.diagnostic('repeating a case, because leaders changed');
-        await attempt(run, retries - 1);
-      }
-    };
-    for (const [name, run] of Object.entries(cases)) await context.test(name, () => attempt(run, 2));
+      });
+    }
   }, options, count);
 
 for (const mode of ['cluster', 'standalone']) test(`three nodes in ${mode} mode`, (context) => runCases(context, DISTRIBUTED, ['--mode', mode], 3));
@@ -255,24 +292,36 @@ test('the documented read-only user browses every type, shown as text, and canno
       ['XADD f 1-1 f v', 'stream, 1 entry', ['1-1', 'f v']],
     ];
     cli(user, 'SELECT 2', ...keys.map(([line]) => line), 'XGROUP CREATE f g 0', 'XREADGROUP GROUP g c STREAMS f >', 'CONFIG SET requirepass admin');
-    await page.reload();
-    await page.getByLabel('Username').fill('viewer');
-    await page.getByLabel('Password').fill('secret');
-    await click(page, 'Sign in');
+    const signIn = async () => {
+      await page.reload();
+      await page.getByLabel('Username').fill('viewer');
+      await page.getByLabel('Password').fill('secret');
+      await click(page, 'Sign in');
+    };
+    await signIn();
     await view(page, 'Command line');
     await page.getByRole('button', { name: 'GET', exact: true }).waitFor();
     await view(page, 'Slow log');
     await view(page, 'Keys');
     await page.getByLabel('Database', { exact: true }).selectOption('2');
+    await page.getByText('Read-only user').waitFor();
     for (const [line, summary, texts] of keys) {
       await openKey(page, line.split(' ')[1]);
       await page.getByText(summary).waitFor();
       await expectTexts(cells(page).or(value(page)), texts);
+      assert.equal(await page.getByRole('button', { name: /^(New|Bulk|Edit|Rename|Delete|Add|TTL of)/ }).count(), 0, line);
     }
     await choose(page, 'Consumer groups');
     await expectTexts(cells(page).filter({ hasNotText: / s$/ }), ['g', '1', '1', '0', '1-1', 'c', '1', '1-1', 'c', '1']);
     await choose(page, 'Largest');
     await page.getByText(/^Measured .* in 1 key\.$/).waitFor();
     assert.equal(cli('AUTH admin', 'ACL LOG'), 'OK\n(empty array)');
-    await submit(page, 'Delete key', [], /NOPERM/);
+    // A user who may run some write command, or whose permissions are unknown, gets the controls and the server's verdict.
+    for (const rules of ['+hdel', '-hdel -acl|dryrun']) {
+      cli('AUTH admin', `ACL SETUSER viewer ${rules}`);
+      await signIn();
+      await page.getByLabel('Database', { exact: true }).selectOption('2');
+      await openKey(page, 'a');
+      await submit(page, 'Delete key', [], /NOPERM/);
+    }
   }, [], 1));

@@ -4,10 +4,10 @@ import { fromBinary } from '../../asking/words.js';
 import { count, counted } from '../../parts/units.js';
 import type { Filter } from '../../source/cluster/keys/keyspace.js';
 import { countMatches, deleteMatches, type Progress } from '../../source/cluster/keys/scans.js';
-import { Failure, useQuery } from '../query.js';
+import { Failure } from '../query.js';
 import { Button } from './controls.js';
+import { useListing } from './listing.js';
 import type { Browser } from './model.js';
-import { ScanWarning } from './scan-warning.js';
 import { escapeBytes, previewName } from './text.js';
 
 interface Props {
@@ -17,12 +17,13 @@ interface Props {
 
 const Preview = ({ browser, filter, onConfirm }: Props & { onConfirm(): void }) => {
   const [typed, setTyped] = useState('');
-  const { data, error, isLoading } = useQuery<Progress<typeof countMatches>>((signal, report) => countMatches(browser.keyspace.value, filter, signal, report), []);
+  const { data, error, isLoading, warning } = useListing<Progress<typeof countMatches>>(browser.keyspace.value, (shards, signal, report) => countMatches(shards, filter, signal, report), []);
   const { keys = 0, sample = [] } = data ?? {};
   return (
     <form class="edit-form" onSubmit={(event) => { event.preventDefault(); onConfirm(); }}>
       <Failure action="count the keys" error={error} />
       {!error && <p role="status" aria-busy={isLoading}><b>Found {counted(keys, 'key')}{isLoading ? ' so far…' : '.'}</b></p>}
+      {warning}
       <ul class="small soft">
         {sample.map((name) => <li key={name}><code>{previewName(name)}</code></li>)}
         {keys > sample.length && <li>and {count(keys - sample.length)} more</li>}
@@ -41,12 +42,14 @@ const Preview = ({ browser, filter, onConfirm }: Props & { onConfirm(): void }) 
 
 const Deletion = ({ browser, filter }: Props) => {
   const [deleted, setDeleted] = useState(0);
-  const { data, error, isLoading, stop } = useQuery((signal) => deleteMatches(browser.keyspace.value, filter, signal, setDeleted).finally(() => { browser.rescan(); }), []);
+  const add = (batch: number): void => { setDeleted((before) => before + batch); };
+  const { error, isLoading, isComplete, warning, stop } =
+    useListing(browser.keyspace.value, (shards, signal) => deleteMatches(shards, filter, signal, add).finally(() => { browser.rescan(); }), []);
   return (
     <>
-      <p role="status" aria-busy={isLoading}><b>Deleted {counted(deleted, 'key')}{isLoading ? ' so far…' : data === undefined ? ', then stopped.' : '.'}</b></p>
+      <p role="status" aria-busy={isLoading}><b>Deleted {counted(deleted, 'key')}{isLoading ? ' so far…' : isComplete ? '.' : ', then stopped.'}</b></p>
       <Failure action="delete the keys" error={error} />
-      <ScanWarning browser={browser} />
+      {warning}
       <div class="toolbar actions">
         <Button onClick={isLoading ? stop : () => { browser.closeDialog(); }}>{isLoading ? 'Stop' : 'Done'}</Button>
       </div>

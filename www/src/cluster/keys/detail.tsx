@@ -26,9 +26,9 @@ const StringValue = (target: Target) => {
   if (!data) return <Failure action="read the value" error={error} />;
   return (
     <Viewer value={data}>
-      {data.bytes.length > MAX_EDIT_BYTES
+      {target.browser.canWrite.value && (data.bytes.length > MAX_EDIT_BYTES
         ? <span class="small soft">Too large to edit (over {bytes(MAX_EDIT_BYTES)})</span>
-        : <Button onClick={() => { editString(target, data.bytes); }}>Edit value</Button>}
+        : <Button onClick={() => { editString(target, data.bytes); }}>Edit value</Button>)}
     </Viewer>
   );
 };
@@ -61,6 +61,8 @@ export const Detail = ({ browser, name }: { browser: Browser; name: Name }) => {
   const item = useMemo(() => new Key(browser.keyspace.value, name), [name]);
   const target = { browser, item };
   const { data, error } = useQuery(() => item.metadata(), [browser.version.value]);
+  // The key may have a leader again.
+  useEffect(() => { if (error) browser.reload(); }, [browser.topology.value]);
   return (
     <section class="pane key-detail" aria-label="Value">
       <header>
@@ -76,9 +78,13 @@ export const Detail = ({ browser, name }: { browser: Browser; name: Name }) => {
             <p class="small soft">
               {textOfSummary(data)}{data.type !== 'string' && data.bytes !== undefined && `, ${bytes(data.bytes)}`}, {data.ttlMs < 0 ? 'no TTL' : `TTL ${duration(data.ttlMs)}`}
             </p>
-            <Button onClick={() => { editTtl(target, data.ttlMs); }}>Edit TTL</Button>
-            <Button onClick={() => { renameKey(target); }}>Rename</Button>
-            <Button look="danger" onClick={() => { deleteKey(target); }}>Delete key</Button>
+            {browser.canWrite.value && (
+              <>
+                <Button onClick={() => { editTtl(target, data.ttlMs); }}>Edit TTL</Button>
+                <Button onClick={() => { renameKey(target); }}>Rename</Button>
+                <Button look="danger" onClick={() => { deleteKey(target); }}>Delete key</Button>
+              </>
+            )}
           </div>
           <Contents key={data.type} {...target} type={data.type} />
         </>

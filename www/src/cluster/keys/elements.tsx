@@ -46,17 +46,20 @@ const ElementRow = ({ row, collection, ...target }: Props & { row: Row }) => {
   const { label, value, fields, ttlMs } = row;
   const id = idOf(collection, row);
   const isHash = collection === COLLECTIONS.hash;
+  const canWrite = target.browser.canWrite.value;
   const isPartial = isTruncated(id) || isTruncated(value);
   const ttl = ttlMs === undefined ? 'unknown' : ttlMs < 0 ? 'none' : duration(ttlMs);
   return (
     <tr>
       {label && <td class="mono">{isHash ? <Cell {...target} title="Field" bytes={label} /> : preview(label)}</td>}
       <td class="mono">{fields ? <StreamFields {...target} fields={fields} /> : <Cell {...target} title={collection.value} bytes={value} get={collection.get?.(row)} />}</td>
-      {isHash && <td><button type="button" class="cell link" aria-label={`TTL of ${preview(id)}: ${ttl}`} onClick={() => { editTtl(target, ttlMs ?? -1, label); }}>{ttl}</button></td>}
-      <td class="row-actions">
-        {collection.edit && <IconButton icon="edit" label={`Edit ${preview(id)}${isPartial ? ' (too large)' : ''}`} disabled={isPartial} onClick={() => { editElement(target, collection, row); }} />}
-        <IconButton icon="delete" label={`Delete ${preview(id)}`} disabled={isPartial && !isHash} onClick={() => { deleteElement(target, collection, row); }} />
-      </td>
+      {isHash && <td>{canWrite ? <button type="button" class="cell link" aria-label={`TTL of ${preview(id)}: ${ttl}`} onClick={() => { editTtl(target, ttlMs ?? -1, label); }}>{ttl}</button> : ttl}</td>}
+      {canWrite && (
+        <td class="row-actions">
+          {collection.edit && <IconButton icon="edit" label={`Edit ${preview(id)}${isPartial ? ' (too large)' : ''}`} disabled={isPartial} onClick={() => { editElement(target, collection, row); }} />}
+          <IconButton icon="delete" label={`Delete ${preview(id)}`} disabled={isPartial && !isHash} onClick={() => { deleteElement(target, collection, row); }} />
+        </td>
+      )}
     </tr>
   );
 };
@@ -68,7 +71,7 @@ const Rows = ({ search, isReversed, ...props }: Props & { search: string; isReve
     <>
       <Failure action="read the elements" error={error} />
       {rows?.length ? (
-        <Table key={page} label="Elements" columns={[collection.label, collection.value, collection === COLLECTIONS.hash && 'TTL', 'Actions']}>
+        <Table key={page} label="Elements" columns={[collection.label, collection.value, collection === COLLECTIONS.hash && 'TTL', browser.canWrite.value && 'Actions']}>
           {rows.map((row, index) => <ElementRow key={index} {...props} row={row} />)}
         </Table>
       ) : !error && <p class="small soft">{rows ? 'Nothing found.' : 'Loading…'}</p>}
@@ -92,7 +95,7 @@ export const Elements = (props: Props) => {
             {orders.map((name) => <option key={name}>{name}</option>)}
           </select>
         )}
-        <Button onClick={() => { addElement(props, collection); }}>Add {collection.noun}</Button>
+        {props.browser.canWrite.value && <Button onClick={() => { addElement(props, collection); }}>Add {collection.noun}</Button>}
       </div>
       <Rows key={`${order} ${search}`} {...props} search={search} isReversed={order === 1} />
     </>

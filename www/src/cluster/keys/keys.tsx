@@ -7,11 +7,11 @@ import { TYPE_NAMES } from '../../source/cluster/keys/collections.js';
 import { prefixOf } from '../../source/cluster/keys/pattern.js';
 import { databasesOf } from '../../source/cluster/survey.js';
 import type { Console } from '../model.js';
-import { useQuery } from '../query.js';
 import { confirmBulkDelete } from './bulk-delete.js';
 import { Button, IconButton, Search } from './controls.js';
 import { Detail } from './detail.js';
 import { createKey } from './edits.js';
+import { useListing } from './listing.js';
 import type { Browser } from './model.js';
 import { Largest, Matches } from './results.js';
 import { Tree } from './tree.js';
@@ -31,8 +31,13 @@ const Toolbar = ({ browser }: { browser: Browser }) => {
         {TYPE_NAMES.map((type) => <option key={type}>{type}</option>)}
       </select>
       <Search label="Key prefix or pattern, such as user:*:cart" initial={browser.search.value} onSearch={(text) => { browser.search.value = text; }} />
-      <Button onClick={() => { createKey(browser); }}>New key</Button>
-      <Button look="danger" onClick={() => { confirmBulkDelete(browser, browser.filter.value); }}>Bulk delete</Button>
+      {browser.canWrite.value && (
+        <>
+          <Button onClick={() => { createKey(browser); }}>New key</Button>
+          <Button look="danger" onClick={() => { confirmBulkDelete(browser, browser.filter.value); }}>Bulk delete</Button>
+        </>
+      )}
+      {browser.canWrite.value === false && <span class="small soft">Read-only user</span>}
     </header>
   );
 };
@@ -43,21 +48,16 @@ const Results = ({ browser }: { browser: Browser }) => {
   const scanId = `${browser.scanVersion.value} ${type} ${pattern}`;
   if (browser.layout.value === 'largest') return <Largest key={scanId} browser={browser} />;
   if (prefix === undefined || type !== '') return <Matches key={scanId} browser={browser} />;
-  return (
-    <>
-      {browser.topology.value === undefined && <p class="small wrong">Some ranges have no reachable leader, so keys may be missing.</p>}
-      <Tree key={prefix} browser={browser} source={browser.keyspace.value} prefix={prefix} />
-    </>
-  );
+  return <Tree key={prefix} browser={browser} source={browser.keyspace.value} prefix={prefix} />;
 };
 
 const KeyList = ({ browser }: { browser: Browser }) => {
-  const { data: size } = useQuery(() => browser.keyspace.value.size(), [browser.version.value, browser.topology.value]);
+  const { data: size = 0, isComplete } = useListing(browser.keyspace.value, (shards) => shards.size(), [browser.version.value, browser.topology.value]);
   return (
     <section class="pane key-list" aria-label="Keys">
       <div class="toolbar">
         <Choice name="Layout" options={LAYOUTS} value={browser.layout.value} onChange={(layout) => { browser.layout.value = layout; }} />
-        <span class="small soft total" title="Keys in this database">{size !== undefined && counted(size, 'key')}</span>
+        <span class="small soft total" title="Keys in this database">{isComplete && counted(size, 'key')}</span>
         <IconButton icon="refresh" label="Refresh keys" onClick={() => { browser.rescan(); }} />
       </div>
       <Results browser={browser} />
@@ -70,10 +70,14 @@ const guardDialog = (event: Event): void => {
   if (event.target instanceof HTMLDialogElement && event.target.querySelector('.actions')) event.stopPropagation();
 };
 
-export const Keys = ({ model: { browser, isOpen } }: { model: Console }) => {
+export const Keys = ({ model: { browser, isOpen, watch } }: { model: Console }) => {
   const selected = browser.selected.value;
   const dialog = browser.dialog.value;
   useEffect(() => () => { browser.closeDialog(); }, [browser]);
+  const isConnected = watch.own.state.value.is === 'open';
+  useEffect(() => { if (isConnected) void browser.checkPermissions(); }, [browser.keyspace.value, isConnected]);
+  // Requests have failed while the node was down.
+  useEffect(() => (isConnected ? undefined : () => { browser.reload(); }), [isConnected]);
   if (!isOpen.value) return <p class="soft">Loading cluster status…</p>;
   return (
     <div class={selected === undefined ? 'key-browser' : 'key-browser has-selection'} onClickCapture={guardDialog}>

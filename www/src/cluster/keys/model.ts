@@ -3,7 +3,7 @@ import { batch, computed, signal, type ReadonlySignal, type Signal } from '@prea
 import type { ComponentChild } from 'preact';
 import { Keyspace, type Cluster, type Filter, type Name } from '../../source/cluster/keys/keyspace.js';
 import { parsePattern } from '../../source/cluster/keys/pattern.js';
-import { isStandalone } from '../../source/cluster/survey.js';
+import { isReadOnly } from '../../source/cluster/keys/permissions.js';
 
 export class Browser {
   readonly cluster: Cluster;
@@ -20,18 +20,19 @@ export class Browser {
   readonly scanVersion = signal(0);
   readonly dialog = signal<{ title: string; body: ComponentChild } | undefined>(undefined);
   readonly isDialogOpen = signal(false);
-  /** Changes when other nodes have to be asked for some keys. Undefined while some keys cannot be listed. */
-  readonly topology: ReadonlySignal<string | undefined>;
+  /** Undefined until the node has replied. */
+  readonly canWrite = signal<boolean | undefined>(undefined);
+  /** Changes when other nodes have to be asked for some keys. */
+  readonly topology: ReadonlySignal<string>;
 
   constructor(cluster: Cluster) {
     this.cluster = cluster;
     this.keyspace = signal(new Keyspace(cluster, 0));
     this.topology = computed(() => {
       const survey = cluster.survey.value;
-      if (isStandalone(survey)) return survey?.masters[0] ? 'standalone' : undefined;
-      const reachable = new Set(survey?.nodes.filter(({ heard }) => heard).map(({ number }) => number));
-      return survey?.masters.every((leader) => reachable.has(leader)) ? survey.masters.join() : undefined;
+      return JSON.stringify([survey?.masters, survey?.nodes.map(({ heard }) => heard !== undefined)]);
     });
+    cluster.survey.subscribe(() => { this.keyspace.peek().disconnectDownNodes(); });
   }
 
   open(database: number): void {
@@ -41,6 +42,12 @@ export class Browser {
       this.selected.value = undefined;
       this.expanded.value = [];
     });
+  }
+
+  async checkPermissions(): Promise<void> {
+    const keyspace = this.keyspace.peek();
+    const canWrite = !await isReadOnly(keyspace, this.cluster.who()?.user ?? 'default');
+    if (keyspace === this.keyspace.peek()) this.canWrite.value = canWrite;
   }
 
   toggle(folder: Name): void {

@@ -2,19 +2,20 @@
 import { useState } from 'preact/hooks';
 import { count } from '../../parts/units.js';
 import { Key } from '../../source/cluster/keys/key.js';
-import type { Name, OrderedKeys } from '../../source/cluster/keys/keyspace.js';
+import type { Name } from '../../source/cluster/keys/keyspace.js';
 import { listPage, MAX_COUNTED } from '../../source/cluster/keys/listing.js';
 import { prefixPattern } from '../../source/cluster/keys/pattern.js';
 import { textIn } from '../../source/cluster/resp.js';
 import { Failure, useQuery } from '../query.js';
 import { confirmBulkDelete } from './bulk-delete.js';
 import { IconButton } from './controls.js';
+import { useListing, type KeySource } from './listing.js';
 import type { Browser } from './model.js';
 import { duration, previewName } from './text.js';
 
 interface Level {
   browser: Browser;
-  source: OrderedKeys;
+  source: KeySource;
   prefix: Name;
   /** The length of the enclosing folder's name, which its rows omit. */
   omit?: number;
@@ -50,7 +51,7 @@ const Folder = ({ browser, source, prefix, omit, keys }: Level & { keys: number 
           <code>{previewName(prefix.slice(omit))}</code>
           <span class="soft">{keys > MAX_COUNTED ? `${MAX_COUNTED}+` : count(keys)}</span>
         </button>
-        {isWhole && <IconButton icon="delete" label={`Delete folder ${previewName(prefix)}`} onClick={() => { confirmBulkDelete(browser, { pattern: prefixPattern(prefix), type: '' }); }} />}
+        {isWhole && browser.canWrite.value && <IconButton icon="delete" label={`Delete folder ${previewName(prefix)}`} onClick={() => { confirmBulkDelete(browser, { pattern: prefixPattern(prefix), type: '' }); }} />}
       </div>
       {isExpanded && <ul><Entries browser={browser} source={source} prefix={prefix} omit={prefix.length} start={prefix} /></ul>}
     </li>
@@ -60,11 +61,12 @@ const Folder = ({ browser, source, prefix, omit, keys }: Level & { keys: number 
 const Entries = ({ start, ...level }: Level & { start: Name }) => {
   const { browser, source, prefix, omit } = level;
   const [showsMore, setShowsMore] = useState(false);
-  const { data, error } = useQuery(() => listPage(source, prefix, start, browser.layout.value === 'tree'), [source, start, browser.version.value, browser.topology.value]);
-  if (!data) return <li class="note soft">{error ? <Failure action="list keys" error={error} /> : 'Loading…'}</li>;
+  const { data, error, warning } = useListing(source, (keys) => listPage(keys, prefix, start, browser.layout.value === 'tree'), [source, start, browser.version.value, browser.topology.value]);
+  if (!data) return <li class="note soft">{error ? <Failure action="list keys" error={error} /> : warning || 'Loading…'}</li>;
   return (
     <>
-      {data.entries.length === 0 && start === prefix && <li class="note soft">No keys found.</li>}
+      {warning && <li class="note incomplete">{warning}</li>}
+      {!warning && data.entries.length === 0 && start === prefix && <li class="note soft">No keys found.</li>}
       {data.entries.map(({ name, keys }) =>
         keys ? <Folder key={name} {...level} prefix={name} keys={keys} /> : <KeyRow key={name} browser={browser} name={name} omit={omit} />)}
       {data.next !== undefined && (showsMore ? <Entries {...level} start={data.next} /> : (

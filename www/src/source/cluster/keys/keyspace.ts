@@ -1,10 +1,10 @@
 // One database of the whole cluster. It has its own connections, so that large replies do not delay the status polls.
 import type { ReadonlySignal } from '@preact/signals';
-import { binaryOf, fromBinary } from '../../../asking/words.js';
 import type { Reply, Word } from '../../source.js';
 import { Link, type Credentials } from '../link.js';
-import { bytesIn, listIn, textIn } from '../resp.js';
 import { isStandalone, type Survey } from '../survey.js';
+import { isApplied, isUnchanged, readCoverage, sleep, type Coverage } from './coverage.js';
+import { Shards } from './shards.js';
 
 /** A key or pattern with one character per byte, so that it compares and splits as on the server. */
 export type Name = string;
@@ -26,11 +26,10 @@ export interface OrderedKeys {
   range(start: Name, end: Name, limit: number): Promise<Name[]>;
 }
 
-const SCAN_COUNT = '2000';
+/** How long the leaders must be unchanged before a listing is repeated. */
+const STABLE_MS = 1000;
 
-const namesIn = (reply: Reply | undefined): Name[] => listIn(reply).map((name) => binaryOf(bytesIn(name)));
-
-export class Keyspace implements OrderedKeys {
+export class Keyspace {
   readonly database: number;
   readonly #cluster: Cluster;
   readonly #links = new Map<string, Link>();
@@ -44,6 +43,13 @@ export class Keyspace implements OrderedKeys {
   close(): void {
     this.#isClosed = true;
     for (const link of this.#links.values()) link.end();
+  }
+
+  /** A frozen or partitioned node leaves its connection open, and a scan would wait for it forever. */
+  disconnectDownNodes(): void {
+    for (const { isDown, member } of this.#cluster.survey.peek()?.nodes ?? []) {
+      if (isDown) this.#links.get(this.#cluster.pathTo(member.id))?.end();
+    }
   }
 
   /** A new connection, which the caller must end. */
@@ -68,34 +74,32 @@ export class Keyspace implements OrderedKeys {
     return this.link().ask(...words);
   }
 
-  /** The nodes that together list every available key. */
-  #shards(): Link[] {
-    const survey = this.#cluster.survey.peek();
-    if (isStandalone(survey)) return [this.link()];
-    return (survey?.nodes ?? []).filter(({ heard }) => heard).map(({ member }) => this.link(member.id));
+  #coverage(): Promise<Coverage> {
+    const nodes = this.#cluster.survey.peek()?.nodes ?? [];
+    return readCoverage(nodes.filter(({ heard }) => heard).map(({ member }) => this.link(member.id)));
   }
 
-  async size(): Promise<number> {
-    const sizes = await Promise.all(this.#shards().map((link) => link.ask('DBSIZE')));
-    return sizes.map(Number).reduce((sum, size) => sum + size, 0);
+  async #stableCoverage(signal: AbortSignal): Promise<Coverage> {
+    for (let before: Coverage | undefined; ; await sleep(STABLE_MS)) {
+      signal.throwIfAborted();
+      const current = await this.#coverage();
+      if (before && isUnchanged(before, current)) return current;
+      before = current;
+    }
   }
 
-  async range(start: Name, end: Name, limit: number): Promise<Name[]> {
-    const lists = await Promise.all(this.#shards().map((link) => link.ask('SCANRANGE', fromBinary(start), fromBinary(end), 'LIMIT', String(limit))));
-    // A range that has just changed its leader may be listed twice.
-    return [...new Set(lists.flatMap(namesIn))].sort().slice(0, limit);
-  }
-
-  /** Yields the matching keys in batches, which may be empty, each with the node that listed it. */
-  async *scan({ pattern, type }: Filter, signal: AbortSignal): AsyncGenerator<{ names: Name[]; link: Link }, void> {
-    for (const link of this.#shards()) {
-      let cursor = '0';
-      do {
-        const [next, names] = listIn(await link.ask('SCAN', cursor, 'MATCH', fromBinary(pattern), 'COUNT', SCAN_COUNT, ...(type ? ['TYPE', type] : [])));
-        if (signal.aborted) return;
-        cursor = textIn(next);
-        yield { names: namesIn(names), link };
-      } while (cursor !== '0');
+  /** Repeats `list` until one run has covered every range. The results of the other runs go to `onPartial`. */
+  async read<T>(list: (shards: Shards) => Promise<T>, signal: AbortSignal, onPartial: (result: T | undefined) => void): Promise<T> {
+    // In standalone mode any node lists all keys, or fails.
+    if (isStandalone(this.#cluster.survey.peek())) return list(new Shards([this.link()]));
+    for (let before = await this.#coverage(); ; before = await this.#stableCoverage(signal)) {
+      const isReady = await isApplied(before);
+      signal.throwIfAborted();
+      const run = list(new Shards(before.links));
+      // An error during a failover is retried too. Any other is thrown by returning `run`.
+      const result = await run.catch(() => undefined);
+      if (isReady && isUnchanged(before, await readCoverage(before.links))) return run;
+      onPartial(result);
     }
   }
 }
