@@ -17,7 +17,7 @@ macro_rules! files {
 }
 
 const CONSOLE: &[File] = files! {
-    "index.html" "index.css" "console.js" "theme.js" "mark.svg" "uPlot.css" "uPlot.esm.js" "LICENSES.txt"
+    "index.html" "index.css" "console.js" "theme.js" "mark.svg" "LICENSES.txt"
 };
 
 /// Everything comes from this node, and no other page may show it within itself.
