@@ -2,7 +2,12 @@
 // `npx trilith`: a Redis server on loopback.
 import { readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
-import { createServer, type Server } from './redis-node.js';
+import { node } from './platform/node.js';
+import { Engine } from './redis/engine.js';
+import { listen } from './redis/listen.js';
+import { serverSettingsOf } from './redis/options.js';
+import { Server } from './redis/server.js';
+import { redisWasmUrl } from './redis/wasm-url.js';
 import type { Durability } from './store/options.js';
 
 const USAGE = `Starts a Redis-compatible server on 127.0.0.1.
@@ -50,13 +55,15 @@ const parse = (): Settings | 'help' | 'version' => {
   if (values.help) return 'help';
   if (values.version) return 'version';
   if (values['in-memory'] && values.data !== undefined) throw new Error('--in-memory and --data cannot be combined');
+  const password = values.requirepass ?? process.env['TRILITH_REQUIREPASS'];
+  if (password === '') throw new Error('the password is empty; give one, or leave out --requirepass and TRILITH_REQUIREPASS');
   const memory = checked('memory', values.memory, /^\d+ ?[mg]i?b$/, 'a size such as 256mb');
   return {
     port: Number(checked('port', values.port, /^\d{1,5}$/, 'a number from 0 to 65535')),
     data: values['in-memory'] ? undefined : (values.data ?? 'trilith-data'),
     durability: checked('appendfsync', values.appendfsync, /^(always|everysec|no)$/, 'always, everysec or no') as Durability,
     memoryBytes: parseInt(memory, 10) * 2 ** (memory.includes('g') ? 30 : 20),
-    password: values.requirepass ?? process.env['TRILITH_REQUIREPASS'],
+    password,
   };
 };
 
@@ -64,22 +71,13 @@ const version = async (): Promise<string> => {
   return (JSON.parse(await readFile(new URL('../package.json', import.meta.url), 'utf8')) as { version: string }).version;
 };
 
-/** Sets the password. If the data already has another, the server does not start. */
-const requirePassword = async (server: Server, password: string): Promise<void> => {
-  if (password === '') throw new Error('the password is empty; give one, or leave out --requirepass and TRILITH_REQUIREPASS');
-  const connection = server.connect();
-  await connection.call('AUTH', 'default', password).catch(() => {
-    throw new Error('the data has another password; start without --requirepass, and change it with CONFIG SET requirepass');
-  });
-  await connection.call('CONFIG', 'SET', 'requirepass', password);
-  await connection.close();
-};
-
 const serve = async ({ port, data, password, ...options }: Settings): Promise<void> => {
-  const server = await createServer(data, options);
+  const platform = { ...node, wasm: redisWasmUrl };
+  const engine = await Engine.open(platform, serverSettingsOf(platform, data, options));
+  const server = new Server(engine, listen);
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void server.close());
   try {
-    if (password !== undefined) await requirePassword(server, password);
+    if (password !== undefined) await engine.setPassword(password);
     const address = await server.listen(port);
     console.log(`Trilith ${await version()} is ready for Redis clients on ${address.host}:${address.port}.
   data     ${data === undefined ? 'in memory, lost at exit' : `${data} (appendfsync ${options.durability})`}

@@ -118,6 +118,11 @@ export class Engine implements Backend {
     await new Promise<void>(nextTurn);
   }
 
+  /** Replaces the stored password of the default user. */
+  async setPassword(password: string): Promise<void> {
+    await this.#server?.setPassword(password);
+  }
+
   setPort(port: number): void {
     this.#server?.setPort(port);
   }

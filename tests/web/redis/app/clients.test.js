@@ -79,6 +79,9 @@ test('it has the guards of the native server', async (t) => {
   assert.match(await answer(''), /max number of clients/);
   await assert.rejects(npx(t, '--in-memory', '--port', server.port), /exit 1: .*the port is in use/);
   await server.stop();
-  await assert.rejects(npx(t, '--data', 'guarded', '--requirepass', 'other'), /exit 1: .*another password/);
+  const restarted = client(await npx(t, '--data', 'guarded', '--requirepass', 'other'), { password: 'other' });
+  await assert.rejects(restarted.auth('secret'), /WRONGPASS/);
+  assert.equal(await restarted.ping(), 'PONG');
+  await assert.rejects(npx(t, '--requirepass', ''), /exit 2: .*password is empty/);
   await assert.rejects(npx(t, '--prot', '1'), /exit 2: .*--prot/);
 });
