@@ -47,6 +47,8 @@ const isTrap = (error: unknown): boolean =>
 
 const compile = async (source: Exclude<WasmSource, string | URL>): Promise<WasmModule> => {
   if (source instanceof WebAssembly.Module) return source;
+  // Checked first, as Node loads its HTTP client when `Response` is read.
+  if (ArrayBuffer.isView(source)) return WebAssembly.compile(source as BufferSource);
   if (!(typeof Response === 'function' && source instanceof Response)) return WebAssembly.compile(source as BufferSource);
   if (!source.ok) throw new Error(`${source.url} returned HTTP ${source.status}`);
   const isTyped = source.headers.get('content-type')?.startsWith('application/wasm') ?? false;

@@ -5,14 +5,17 @@ import { TrilithError } from '../store/errors.js';
 export type Argument = string | number | bigint | Uint8Array;
 
 const INITIAL_BYTES = 4096;
-/** Shorter ASCII strings are copied in a loop, which is faster than a call of `TextEncoder`. */
-const SHORT_STRING = 64;
-const ASCII = /^[ -~]*$/;
+/** A larger buffer is given away with its commands. */
+const MAX_KEPT_BYTES = 256 << 10;
+/** Shorter strings are copied in a loop, which is faster than a call of `TextEncoder`. */
+const SHORT_STRING = 32;
+/** ASCII needs no array of its own, as its length in bytes is known. */
+const NOT_ASCII = /[\u0080-\uffff]/;
 
 const utf8 = new TextEncoder();
 
 const wordOf = (argument: unknown, index: number): string | Uint8Array => {
-  if (typeof argument === 'string') return argument.length <= SHORT_STRING && ASCII.test(argument) ? argument : utf8.encode(argument);
+  if (typeof argument === 'string') return NOT_ASCII.test(argument) ? utf8.encode(argument) : argument;
   if (typeof argument === 'number' || typeof argument === 'bigint') return String(argument);
   // Not `instanceof`: test environments have several realms.
   if (ArrayBuffer.isView(argument)) return new Uint8Array(argument.buffer, argument.byteOffset, argument.byteLength);
@@ -45,7 +48,7 @@ export class RequestBuffer {
   take(): Uint8Array<ArrayBuffer> {
     const taken = this.#bytes.subarray(0, this.#length);
     this.#length = 0;
-    if (this.#bytes.length === INITIAL_BYTES) return taken.slice();
+    if (this.#bytes.length <= MAX_KEPT_BYTES) return taken.slice();
     this.#bytes = new Uint8Array(INITIAL_BYTES);
     return taken;
   }
@@ -60,6 +63,7 @@ export class RequestBuffer {
   #line(word: string | Uint8Array): void {
     const [bytes, start] = [this.#bytes, this.#length];
     if (typeof word !== 'string') bytes.set(word, start);
+    else if (word.length > SHORT_STRING) utf8.encodeInto(word, bytes.subarray(start, start + word.length));
     else for (let index = 0; index < word.length; index++) bytes[start + index] = word.charCodeAt(index);
     this.#length += word.length + 2;
     bytes[this.#length - 2] = 13;
