@@ -34,7 +34,7 @@ pub(super) async fn open(name: String, given: &JsValue) -> Result<(WebHost, Arc<
         store.close().await?;
         return Err(failure(
             ErrorKind::Invalid,
-            "its data is in cluster mode, which only the native server can open",
+            "its data is in cluster mode, which only the native server can open; data for both needs `trilith serve --mode standalone`",
         ));
     }
     let shared = Arc::new(new_shared(name, &options.store));

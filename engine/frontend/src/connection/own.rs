@@ -5,7 +5,7 @@ use std::io;
 use bytes::Bytes;
 use trilith_cluster::ring::Mode;
 use trilith_redis::command::table::{Flag, unknown_command};
-use trilith_redis::command::{Reply, Session, subcommand};
+use trilith_redis::command::{Reply, STORAGE_FULL, Session, subcommand};
 use trilith_session::{Answer, databases, waits_for_replies};
 
 use super::{Connection, Slot, Slow};
@@ -170,6 +170,10 @@ impl<H: Host> Connection<H> {
             Session::Compact => Box::pin(host.compact())
                 .await
                 .map_or_else(Reply::from, |()| Reply::OK),
+            // The dump would take the space that deletes need.
+            Session::Save | Session::BgSave if host.store().ranges().is_delete_only() => {
+                STORAGE_FULL
+            }
             Session::Save => archive::answer(host.store().archiver(), Asked::Save).await,
             Session::BgSave if has_only(words, &["schedule"]) => {
                 let scheduled = words.len() > 1;

@@ -45,20 +45,18 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
 
     async fn flush_oldest(&self, oldest: Frozen) -> Result<()> {
         L::before_flush(self).await?;
-        let mut memtables = vec![oldest];
-        loop {
-            let flushed = self.flush(&memtables).await;
-            let is_full = matches!(&flushed, Err(error) if error.kind() == ErrorKind::Full);
-            if !is_full || !self.is_short() || memtables.len() > 1 {
-                return flushed;
-            }
-            // The deletes that are to free space are in newer memtables. Flushing them all as one drops the deleted
-            // records instead of writing them first.
-            memtables = self.tree.frozen();
-            if memtables.len() < 2 {
-                return flushed;
+        // The deletes that are to free space are in newer memtables. Flushing them all as one drops the deleted records
+        // instead of writing them. It is tried first, as a browser is slow to free the space of an attempt that has failed.
+        if self.is_short()
+            && let all @ [_, _, ..] = &self.tree.frozen()[..]
+        {
+            match self.flush(all).await {
+                Err(error)
+                    if error.kind() == ErrorKind::Full && self.tree.is_oldest_frozen(&oldest) => {}
+                flushed => return flushed,
             }
         }
+        self.flush(&[oldest]).await
     }
 
     /// Flushes the oldest frozen memtables, given oldest first, with one commit of the manifest.

@@ -56,7 +56,7 @@ impl<S: Storage, R: Runtime> Layer<S, R> for Embedded {
             .iter()
             .any(|range| !range.configuration.is_empty())
         {
-            let detail = "this store belongs to a server node; open it with trilith serve";
+            let detail = "this store belongs to a server node; open it with trilith serve, or trilith/redis in JavaScript";
             return Err(Error::new(ErrorKind::Newer, "opening the store", detail));
         }
         let flushed = manifest.ranges.first();

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::outputs::{KeptDeletes, LargeValues, Outputs};
 use super::sources::Source;
 use super::{Tree, View};
+use crate::db::Access;
 use crate::db::context::{Options, Policy};
 use crate::lsm::compaction::below::Below;
 use crate::lsm::compaction::cut::Cutter;
@@ -80,8 +81,12 @@ impl Compactions {
 impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(super) fn compaction_options(&self) -> CompactionOptions {
         let options = &self.compactions.options;
-        (self.context.budget.space_bytes())
-            .map_or_else(|| options.clone(), |bytes| options.within(bytes))
+        let options = (self.context.budget.space_bytes())
+            .map_or_else(|| options.clone(), |bytes| options.within(bytes));
+        match self.context.health.access() {
+            Access::DeleteOnly => options.when_full(),
+            _ => options,
+        }
     }
 
     /// Tells writers and compaction that memtables or tables have come or gone.

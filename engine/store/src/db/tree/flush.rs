@@ -36,6 +36,10 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         self.frozen.lock().iter().cloned().collect()
     }
 
+    pub(crate) fn is_oldest_frozen(&self, frozen: &Frozen) -> bool {
+        (self.frozen.lock().front()).is_some_and(|first| first.memtable.id == frozen.memtable.id)
+    }
+
     pub(crate) fn has_frozen(&self) -> bool {
         !self.frozen.lock().is_empty()
     }

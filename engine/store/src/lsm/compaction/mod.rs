@@ -88,6 +88,17 @@ impl CompactionOptions {
             ..scaled
         }
     }
+
+    /// These options for a store whose storage is full. Files of large values are rewritten for little garbage, and one at
+    /// a time, as only the released reserve is free.
+    #[must_use]
+    pub fn when_full(self) -> Self {
+        Self {
+            garbage_percent: self.full_garbage_percent,
+            max_rewritten_bytes: 1,
+            ..self
+        }
+    }
 }
 
 /// The state of the store that a strategy needs besides the levels.

@@ -109,6 +109,20 @@ fn full_node_rejects_only_writes_that_add_data() {
 }
 
 #[test]
+fn deleting_a_third_of_the_large_values_frees_their_space() {
+    let site = Site::new(0);
+    site.storage.set_capacity(Some(8 << 20));
+    let count = site.fill("SET k# $", 20_000);
+    for number in (0..count).step_by(3) {
+        site.accept(&line("DEL k#", number, 0));
+    }
+    site.pass(2_000);
+    site.await_writable();
+    let again = site.fill("SET again# $", 20_000);
+    assert!(again * 4 > count, "{count} writes, then {again}");
+}
+
+#[test]
 fn write_larger_than_the_storage_is_rejected() {
     let parts = |form| {
         (0..40)
