@@ -3,10 +3,9 @@
 import { readFile } from 'node:fs/promises';
 import { parseArgs } from 'node:util';
 import { node } from './platform/node.js';
+import { create, type Config } from './redis/create.js';
 import { Engine } from './redis/engine.js';
 import { listen } from './redis/listen.js';
-import { serverSettingsOf } from './redis/options.js';
-import { Server } from './redis/server.js';
 import { redisWasmUrl } from './redis/wasm-url.js';
 import type { Durability } from './store/options.js';
 
@@ -57,7 +56,7 @@ const parse = (): Settings | 'help' | 'version' => {
   if (values['in-memory'] && values.data !== undefined) throw new Error('--in-memory and --data cannot be combined');
   const password = values.requirepass ?? process.env['TRILITH_REQUIREPASS'];
   if (password === '') throw new Error('the password is empty; give one, or leave out --requirepass and TRILITH_REQUIREPASS');
-  const memory = checked('memory', values.memory, /^\d+ ?[mg]i?b$/, 'a size such as 256mb');
+  const memory = checked('memory', values.memory, /^\d+ ?[mg](i?b)?$/, 'a size such as 256mb');
   return {
     port: Number(checked('port', values.port, /^\d{1,5}$/, 'a number from 0 to 65535')),
     data: values['in-memory'] ? undefined : (values.data ?? 'trilith-data'),
@@ -72,12 +71,12 @@ const version = async (): Promise<string> => {
 };
 
 const serve = async ({ port, data, password, ...options }: Settings): Promise<void> => {
-  const platform = { ...node, wasm: redisWasmUrl };
-  const engine = await Engine.open(platform, serverSettingsOf(platform, data, options));
-  const server = new Server(engine, listen);
+  let engine: Engine | undefined;
+  const open = async ({ platform, settings }: Config): Promise<Engine> => (engine = await Engine.open(platform, settings));
+  const server = await create({ ...node, wasm: redisWasmUrl }, data, options, open, listen);
   for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => void server.close());
   try {
-    if (password !== undefined) await engine.setPassword(password);
+    if (password !== undefined) await engine?.setPassword(password);
     const address = await server.listen(port);
     console.log(`Trilith ${await version()} is ready for Redis clients on ${address.host}:${address.port}.
   data     ${data === undefined ? 'in memory, lost at exit' : `${data} (appendfsync ${options.durability})`}

@@ -13,12 +13,17 @@ import { Clock, elapsedMs, nextTurn, queueMicrotask, setTimeout } from './clock.
 const LOCK_TIMEOUT_MS = 5_000;
 const RETRY_MS = 50;
 
+/** Ends the wait for a pause in traffic that never pauses. */
+const MAX_BUSY_TURNS = 1000;
+
 export class Engine implements Backend {
   readonly closed: Promise<void>;
   /** Unset once it has closed, so that the instance can be collected. */
   #server: Server | undefined;
   readonly #clock: Clock;
   readonly #pipes = new Map<LinkEvents, Pipe | undefined>();
+  /** Turns of the event loop without requests or replies, counted while the clock waits to advance. */
+  #idleTurns = 0;
 
   private constructor(server: Server, clock: Clock, ended: Promise<void>) {
     this.#server = server;
@@ -83,6 +88,7 @@ export class Engine implements Backend {
   connect(events: LinkEvents, peer?: Peer): Link {
     // A call fails only after a panic, which closes every link.
     const withPipe = (use: (pipe: Pipe) => void): void => {
+      this.#idleTurns = 0;
       const pipe = this.#pipes.get(events);
       try {
         if (pipe) use(pipe);
@@ -100,7 +106,10 @@ export class Engine implements Backend {
       destroy();
       if (this.#pipes.delete(events)) events.close();
     };
-    const data = (bytes: Uint8Array): boolean => events.data(bytes);
+    const data = (bytes: Uint8Array): boolean => {
+      this.#idleTurns = 0;
+      return events.data(bytes);
+    };
     this.#pipes.set(events, this.#server?.connect({ data, drain: () => events.drain?.(), close }, peer?.from, peer?.to));
     if (!this.#server) queueMicrotask(close);
     return {
@@ -112,8 +121,9 @@ export class Engine implements Backend {
   }
 
   async advanceClock(ms: number): Promise<void> {
-    // Commands that were sent before have to start their timeouts first.
-    await new Promise<void>(nextTurn);
+    // Commands that were sent before have to start their timeouts first. The current turn may have polled its sockets already.
+    this.#idleTurns = 0;
+    for (let turn = 0; this.#idleTurns++ < 3 && turn < MAX_BUSY_TURNS; turn++) await new Promise<void>(nextTurn);
     this.#clock.advance(ms);
     await new Promise<void>(nextTurn);
   }

@@ -26,6 +26,7 @@ export interface ServerOptions extends Pick<OpenOptions<unknown>, (typeof STORE_
 export type CreateServer = (name?: string, options?: ServerOptions) => Promise<Server>;
 
 export const serverSettingsOf = (platform: Platform, name: string | undefined, options: ServerOptions): EngineSettings => {
+  if (typeof name === 'object') throw new TrilithError('invalid', 'options are the second argument, as in createServer(undefined, options)');
   checkProperties(options, [...STORE_OPTIONS, 'memoryBytes'], 'options');
   const { memoryBytes = DEFAULT_MEMORY_BYTES, storage = name === undefined ? 'memory' : undefined } = options;
   if (memoryBytes > MAX_MEMORY_BYTES) throw new TrilithError('invalid', `the memory budget must be at most 1 GiB, got ${memoryBytes} bytes`);

@@ -85,3 +85,13 @@ test('it has the guards of the native server', async (t) => {
   await assert.rejects(npx(t, '--requirepass', ''), /exit 2: .*password is empty/);
   await assert.rejects(npx(t, '--prot', '1'), /exit 2: .*--prot/);
 });
+
+test('advanceClock does not overtake a command that a client has sent', async (t) => {
+  const server = await createServer();
+  t.after(() => server.close());
+  const redis = client(await server.listen());
+  await redis.ping();
+  const popped = redis.blpop('jobs', 3600);
+  await server.advanceClock(3_601_000);
+  assert.equal(await popped, null);
+});
