@@ -36,12 +36,12 @@ export const untilBlocked = (page, count) => until(async () => (await call(page,
 /** Waits until a tab has started the engine. The previous owner's worker can outlive its page for a moment. */
 export const takesOver = (page) => until(() => page.workers().length > 0);
 
-/** Blocks a page's thread in a synchronous request. Returns the function that answers it. */
-export const stall = async (page) => {
+/** Blocks the thread of a page, or of its worker, in a synchronous request. Returns the function that answers it. */
+export const stall = async (page, thread = page) => {
   let onRequest;
   const requested = new Promise((resolve) => (onRequest = resolve));
   await page.route('**/stall', onRequest);
-  const stalled = page.evaluate(() => {
+  const stalled = thread.evaluate(() => {
     const request = new XMLHttpRequest();
     request.open('GET', '/stall', false);
     request.send();

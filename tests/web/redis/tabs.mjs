@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { killed } from '../failover.mjs';
 import { checkWriter, progress, startWriter } from './load.mjs';
-import { call, inEachMode, openTab, stall, takesOver, until, untilBlocked } from './page.mjs';
+import { call, inEachMode, openTab, stall, start, takesOver, until, untilBlocked } from './page.mjs';
 
 const close = (page) => page.evaluate(() => server.close());
 
@@ -160,4 +160,17 @@ export const a_failed_take_over_is_reported_and_tried_again = async (browser) =>
   assert.equal(await call(guest, 'DEL', 'k'), 'failed');
   await guest.unrouteAll();
   assert.equal(await call(guest, 'GET', 'k'), 'v');
+};
+
+export const calls_time_out_when_only_the_owners_worker_hangs = async (browser) => {
+  const options = { openTimeoutMs: 5000 };
+  const owner = await openTab(browser);
+  const [guest, newcomer] = [await openTab(browser, options), await browser.tab()];
+  const resume = await stall(owner, owner.workers()[0]);
+  const [outcome] = await Promise.all([call(guest, 'INCR', 'n'), assert.rejects(start(newcomer, options), /timed out waiting for the tab/)]);
+  assert.equal(outcome, 'locked');
+  await resume();
+  // A blocked command outlasts the timeout once the worker responds again.
+  assert.equal(await call(guest, 'BLPOP', 'none', 7), null);
+  assert.equal(await call(guest, 'INCR', 'n'), 1);
 };

@@ -23,6 +23,8 @@ export interface Candidate<Terms> {
   follow(owner: Member): Terms;
   /** A guest joins this member, the owner. */
   admit(guest: Member, terms: Terms): void;
+  /** For an owner that serves its guests from another thread, which can hang alone. Resolves when that thread responds. */
+  probe?(): Promise<void> | undefined;
 }
 
 /** How long the last messages of an owner that has gone may take to arrive. */
@@ -105,6 +107,7 @@ export class Election<Terms extends object> {
 
   /** Chromium delivers broadcasts even to a frozen page. Its lock manager answers only a running one, and is not throttled. */
   async #answerProbe(): Promise<void> {
+    await this.#candidate.probe?.();
     await navigator.locks.query().catch(() => {});
     this.#say({ owner: this.me });
   }

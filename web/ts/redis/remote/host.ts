@@ -21,6 +21,7 @@ interface Guest {
 class Host {
   readonly #engine: Engine;
   readonly #settings: EngineSettings;
+  readonly #port: Port;
   readonly #owner: Dispatcher;
   readonly #guests = new Map<Member, Guest>();
   #isStopping = false;
@@ -28,11 +29,13 @@ class Host {
   constructor(engine: Engine, settings: EngineSettings, port: Port) {
     this.#engine = engine;
     this.#settings = settings;
+    this.#port = port;
     this.#owner = new Dispatcher(engine, (frames) => { port.postMessage({ frames } satisfies FromHost, buffersOf(frames.flat())); });
   }
 
   receive(message: ToHost): void {
     if ('frames' in message) this.#owner.receive(message.frames);
+    else if ('probe' in message) this.#port.postMessage({ alive: true } satisfies FromHost, []);
     else if ('stop' in message) void this.#stop();
     else if (!this.#isStopping) this.#admit(message.owner, message.admit);
   }

@@ -37,8 +37,8 @@ export type HostFrame =
   | [type: 'leaving'];
 
 /** Between the owner's page and its host. */
-export type ToHost = { frames: ClientFrame[] } | { admit: Member; owner: Member } | { stop: true };
-export type FromHost = { frames: HostFrame[] } | { opened: true } | { closed: true; error?: PlainError };
+export type ToHost = { frames: ClientFrame[] } | { admit: Member; owner: Member } | { probe: true } | { stop: true };
+export type FromHost = { frames: HostFrame[] } | { opened: true } | { alive: true } | { closed: true; error?: PlainError };
 
 /** From the host to a guest. */
 export type ToGuest = { frames: HostFrame[] } | { welcome: true; durability: Durability } | { shutdown: true };

@@ -88,6 +88,7 @@ export class SharedBackend implements Backend {
         return {};
       },
       admit: (guest) => { if (this.#role.is === 'owner') this.#role.host?.admit(election.me, guest); },
+      probe: () => (this.#role.is === 'owner' ? this.#role.host?.probe() : undefined),
     });
     this.#election = election;
     election.enter().catch((error: unknown) => { if (this.#election === election) this.#fail(TrilithError.from(error)); });

@@ -12,6 +12,8 @@ import type { FromHost, Port, ToHost } from './protocol.js';
 
 export interface HostHandle {
   admit(owner: Member, guest: Member): void;
+  /** Resolves when the host responds. An earlier probe that still waits is dropped, as one answer serves all tabs. */
+  probe(): Promise<void>;
   stop(): void;
   /** Rejects if it has failed or was terminated. */
   closed: Promise<void>;
@@ -49,6 +51,11 @@ export const startHost = async (config: Config, multiplexer: Multiplexer, signal
     throw error;
   });
   const post = (message: ToHost, transfer: ArrayBuffer[] = []): void => { port.postMessage(message, transfer); };
+  let onAlive: () => void;
+  const probe = (): Promise<void> => {
+    post({ probe: true });
+    return new Promise((resolve) => (onAlive = resolve));
+  };
   let onOpened: () => void;
   const opened = new Promise<void>((resolve) => (onOpened = resolve));
   const closed = new Promise<void>((resolve, reject) => {
@@ -60,6 +67,7 @@ export const startHost = async (config: Config, multiplexer: Multiplexer, signal
     port.onmessage = ({ data }: MessageEvent<FromHost>) => {
       if ('frames' in data) multiplexer.receive(data.frames);
       else if ('opened' in data) onOpened();
+      else if ('alive' in data) onAlive();
       else if (data.error) terminate(data.error);
       else resolve();
     };
@@ -71,5 +79,5 @@ export const startHost = async (config: Config, multiplexer: Multiplexer, signal
     lifetime.signal.addEventListener('abort', () => { clearTimeout(timer); });
     post({ stop: true });
   };
-  return { admit: (owner, admit) => { post({ admit, owner }); }, stop, closed };
+  return { admit: (owner, admit) => { post({ admit, owner }); }, probe, stop, closed };
 };
