@@ -13,6 +13,7 @@ after(() => rm(folder, { recursive: true, force: true }));
 
 const PROGRAM = `
 import { open } from 'trilith';
+import { createServer } from 'trilith/redis';
 import { openRing } from 'trilith/ring';
 
 const store = await open('data');
@@ -20,6 +21,9 @@ console.log(await store.get('key'));
 await store.put('key', 'value');
 await store.close();
 (await openRing({ nodes: 3, seed: 1 })).close();
+const server = await createServer();
+if (await server.call('EVAL', 'return 6 * 7', 0) !== 42) throw new Error('wrong result from Lua');
+await server.close();
 `;
 
 /** Installs `source` in an empty folder and checks the package. Returns what the terminal showed. */
@@ -35,7 +39,7 @@ const installAndCheck = async (t, name, source) => {
   const installed = path.join(app, 'node_modules/trilith');
   const { exports } = JSON.parse(await readFile(path.join(installed, 'package.json'), 'utf8'));
   const targets = Object.values(exports).flatMap((target) => (typeof target === 'string' ? target : Object.values(target)));
-  for (const file of [...targets, 'README.md', 'dist/guide.md', 'LICENSE-MIT', 'LICENSE-APACHE']) await stat(path.join(installed, file));
+  for (const file of [...targets, 'README.md', 'dist/guide.md', 'dist/redis/guide.md', 'LICENSE-MIT', 'LICENSE-APACHE']) await stat(path.join(installed, file));
   for (const file of targets.filter((target) => target.endsWith('.wasm'))) {
     const bytes = await readFile(path.join(installed, file));
     // wasm-opt removes the names, and a quick build does not run it.
