@@ -174,3 +174,28 @@ export const calls_time_out_when_only_the_owners_worker_hangs = async (browser) 
   assert.equal(await call(guest, 'BLPOP', 'none', 7), null);
   assert.equal(await call(guest, 'INCR', 'n'), 1);
 };
+
+export const destroy_spares_a_server_that_another_tab_is_taking_over = async (browser) => {
+  const [owner, guest] = [await openTab(browser), await openTab(browser)];
+  const closeAndDestroy = (page) =>
+    page.evaluate(async () => {
+      const { destroy } = await import('/web/dist/index.js');
+      await server.close();
+      return outcome(destroy('redis'));
+    });
+  await call(guest, 'SET', 'k', 'v');
+  assert.equal(await closeAndDestroy(owner), 'locked');
+  assert.equal(await call(guest, 'GET', 'k'), 'v');
+  assert.equal(await closeAndDestroy(guest), undefined);
+  await start(guest);
+  assert.equal(await call(guest, 'DBSIZE'), 0);
+};
+
+export const a_server_whose_storage_is_cleared_fails_and_hands_over = async (browser) => {
+  const [owner, guest] = [await openTab(browser), await openTab(browser)];
+  await (await browser.context.newCDPSession(owner)).send('Storage.clearDataForOrigin', { origin: browser.origin, storageTypes: 'indexeddb' });
+  await until(async () => (await call(owner, 'SET', 'k', 'v')) !== 'OK');
+  assert.equal(await owner.evaluate(() => outcome(server.closed)), 'lost');
+  await takesOver(guest);
+  assert.equal(await call(guest, 'INCR', 'n'), 1);
+};

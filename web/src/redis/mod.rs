@@ -14,6 +14,7 @@ mod runtime;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use js_sys::Promise;
 use trilith::command::Reply;
@@ -28,6 +29,8 @@ use crate::host::KeepAlive;
 use crate::options::StoreOptions;
 use host::WebHost;
 use pipe::{Pipe, PipeEvents};
+
+const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A running server.
 #[wasm_bindgen]
@@ -103,16 +106,18 @@ impl Server {
         Ok(pipe)
     }
 
-    /// Waits for `stop` or SHUTDOWN. Then lets connections finish their commands, and closes the store.
+    /// Waits for `stop`, SHUTDOWN or a failure of the storage. Then lets connections finish their commands, and closes the store.
     #[wasm_bindgen(unchecked_return_type = "Promise<void>")]
     pub fn run(&self) -> Promise {
         let (host, shared) = (self.host.clone(), Arc::clone(&self.shared));
+        spawn_local(leave_on_failure(host.clone(), Arc::clone(&shared)));
         future_to_promise(async move {
             shared.asked_to_leave().await;
             let _closing = KeepAlive::new();
             shared.stop();
             shared.drain(&host).await;
-            host.close().await.map_err(|error| to_js(&error))?;
+            let (failure, closed) = (host.failure(), host.close().await);
+            failure.map_or(closed, Err).map_err(|error| to_js(&error))?;
             Ok(JsValue::UNDEFINED)
         })
     }
@@ -120,5 +125,14 @@ impl Server {
     /// Makes `run` close the server.
     pub fn stop(&self) {
         self.shared.leave();
+    }
+}
+
+/// A node that has failed only redirects clients to other nodes. This one has none, and another tab may be able to take over.
+async fn leave_on_failure(host: WebHost, shared: Arc<Shared<WebHost>>) {
+    while shared.sleep(&host, FAILURE_POLL_INTERVAL).await {
+        if host.failure().is_some() {
+            return shared.leave();
+        }
     }
 }

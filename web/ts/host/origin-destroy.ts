@@ -1,7 +1,7 @@
 // Deletes a store in IndexedDB or in the origin's private files. Needs neither the wasm module nor a store that opens.
 import { TrilithError } from '../store/errors.js';
 import type { EngineSettings } from '../store/options.js';
-import { namesOf } from '../tabs/protocol.js';
+import { namesOf, serverNamesOf } from '../tabs/protocol.js';
 
 /** How long the browser may take to release the locks of a worker or a page that has ended. */
 const RELEASE_MS = 1000;
@@ -98,7 +98,8 @@ const destroyFiles = async ({ name }: EngineSettings): Promise<void> => {
   await parent.removeEntry(parts.at(-1)!).catch(() => {});
 };
 
-/** Tabs that share a store hold its owner's lock or wait for it. One that has it alone holds the storage's own lock. */
+/** Tabs that share a store or a server hold its owner's lock or wait for it. One that has it alone holds the storage's own lock. */
 export const destroyInOrigin = (settings: EngineSettings): Promise<void> =>
   withLock(namesOf(settings).owner, settings, () =>
-    settings.storage === 'opfs' ? destroyFiles(settings) : withLock(`trilith:${settings.name}`, settings, () => destroyDatabase(settings)));
+    withLock(serverNamesOf(settings).owner, settings, () =>
+      settings.storage === 'opfs' ? destroyFiles(settings) : withLock(`trilith:${settings.name}`, settings, () => destroyDatabase(settings))));

@@ -19,8 +19,10 @@ export interface Terms {
 export type ToOwner = Requests & { owner: Member };
 export type ToGuest = (Replies | { welcome: true }) & { owner: Member };
 
+const namesUnder = (base: string): Names => ({ common: base, owner: `${base} owner`, guest: (member) => `${base} guest ${member}` });
+
 /** The names of locks and channels of a store. */
-export const namesOf = ({ storage, name }: EngineSettings): Names => {
-  const base = `trilith ${storage} ${name}`;
-  return { common: base, owner: `${base} owner`, guest: (member) => `${base} guest ${member}` };
-};
+export const namesOf = ({ storage, name }: EngineSettings): Names => namesUnder(`trilith ${storage} ${name}`);
+
+/** The same for a Redis server, whose tabs speak another protocol. */
+export const serverNamesOf = ({ storage, name }: EngineSettings): Names => namesUnder(`trilith-redis ${storage} ${name}`);

@@ -4,10 +4,11 @@ import { buffersOf } from '../../remote/wire.js';
 import { TrilithError } from '../../store/errors.js';
 import type { EngineSettings } from '../../store/options.js';
 import { watchMember, type Member } from '../../tabs/election.js';
+import { serverNamesOf } from '../../tabs/protocol.js';
 import { clearTimeout, setTimeout } from '../clock.js';
 import { Engine } from '../engine.js';
 import { Dispatcher } from './dispatcher.js';
-import { channelOf, serverNamesOf, type ClientFrame, type FromHost, type Port, type ToGuest, type ToHost } from './protocol.js';
+import { channelOf, type ClientFrame, type FromHost, type Port, type ToGuest, type ToHost } from './protocol.js';
 
 /** How long a guest that does not respond can delay the owner's close. */
 const DRAIN_TIMEOUT_MS = 5_000;

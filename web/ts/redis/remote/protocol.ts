@@ -8,8 +8,8 @@
 // No request is sent twice. A crash can lose the owner's last messages, so a missing receipt would not prove that a
 // command has not run. Instead, requests stay with their page until the host has shown that it is alive.
 import type { PlainError } from '../../store/errors.js';
-import type { Durability, EngineSettings } from '../../store/options.js';
-import type { Member, Names } from '../../tabs/election.js';
+import type { Durability } from '../../store/options.js';
+import type { Member } from '../../tabs/election.js';
 
 /** In each direction, a connection stops sending while this much is unacknowledged. */
 export const WINDOW_BYTES = 1 << 20;
@@ -48,12 +48,6 @@ export interface Port {
   postMessage(message: unknown, transfer: ArrayBuffer[]): void;
   onmessage: ((event: MessageEvent) => void) | null;
 }
-
-/** They differ from those of a plain store, whose tabs speak another protocol. */
-export const serverNamesOf = ({ storage, name }: EngineSettings): Names => {
-  const base = `trilith-redis ${storage} ${name}`;
-  return { common: base, owner: `${base} owner`, guest: (member) => `${base} guest ${member}` };
-};
 
 /** Each pair has its own channel, so that late messages of a previous owner reach nobody. */
 export const channelOf = (owner: Member, guest: Member): BroadcastChannel => new BroadcastChannel(`trilith-redis ${owner} ${guest}`);

@@ -2,10 +2,11 @@
 import { TrilithError } from '../../store/errors.js';
 import { Election, type Member } from '../../tabs/election.js';
 import { isPage, watchLifecycle } from '../../tabs/lifecycle.js';
+import { serverNamesOf } from '../../tabs/protocol.js';
 import type { Backend, Link, LinkEvents } from '../backend.js';
 import type { Config } from '../create.js';
 import { Multiplexer } from './multiplexer.js';
-import { channelOf, serverNamesOf, type ToGuest } from './protocol.js';
+import { channelOf, type ToGuest } from './protocol.js';
 import { startHost, type HostHandle } from './start-host.js';
 
 const OWNER_GONE = 'the tab that owned the server has closed, crashed or frozen';
