@@ -8,6 +8,7 @@ import { ROOT, run, runInTerminal } from './app.mjs';
 
 const SOURCES = [
   'package.json', 'rust-toolchain.toml', 'LICENSE-MIT', 'LICENSE-APACHE', 'engine/src/lib.rs', 'docs/embedding-javascript.md',
+  'docs/redis-in-javascript.md',
   ...['package.json', 'tsconfig.json', 'README.md', 'ts', 'build'].map((name) => `web/${name}`),
 ];
 

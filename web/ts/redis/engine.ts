@@ -31,8 +31,11 @@ export class Engine implements Backend {
     this.closed = ended.then(
       () => { this.#disconnectAll(); },
       (error: unknown) => {
-        this.#disconnectAll(TrilithError.from(error));
-        throw TrilithError.from(error);
+        const cause = TrilithError.from(error);
+        // `unknown` is the outcome of the write that met the failure. The server itself is lost.
+        const failure = cause.code === 'unknown' ? new TrilithError('lost', `the server has stopped (${cause.message})`, { cause }) : cause;
+        this.#disconnectAll(failure);
+        throw failure;
       },
     );
   }
