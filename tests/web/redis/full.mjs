@@ -23,11 +23,20 @@ const check = (page, first, end, length) =>
     await isWhole({ get: (key) => server.callBytes('GET', key), size: () => server.call('DBSIZE') }, ...range);
   }, [first, end, length]);
 
-const recovers = (options, length) => async (browser) => {
-  const page = await browser.tab();
+const setQuota = async (browser, page, quotaSize) => {
   const session = await browser.context.newCDPSession(page);
-  await session.send('Storage.overrideQuotaForOrigin', { origin: browser.origin, quotaSize: QUOTA });
+  await session.send('Storage.overrideQuotaForOrigin', { origin: browser.origin, quotaSize });
+};
+
+const startWithQuota = async (browser, options) => {
+  const page = await browser.tab();
+  await setQuota(browser, page, QUOTA);
   await start(page, options);
+  return page;
+};
+
+const recovers = (options, length) => async (browser) => {
+  const page = await startWithQuota(browser, options);
   const limit = (2 * QUOTA) / length;
   const [count, error] = await fill(page, 0, limit, length);
   assert.match(error, /^READONLY/);
@@ -51,6 +60,31 @@ const recovers = (options, length) => async (browser) => {
   await reload(page, options);
   await check(page, 0, written, length);
   return `${count} values`;
+};
+
+/** Writes that follow a reload at once can take the space of the reserve before it is written again. */
+export const opfs_accepts_writes_after_every_emptying = async (browser) => {
+  const [options, length] = [{ storage: 'opfs' }, 300_000];
+  const page = await startWithQuota(browser, options);
+  for (let round = 0; round < 3; round++) {
+    let count = 0;
+    for (let reloads = 0; reloads <= round; reloads++) {
+      await reload(page, options);
+      [count] = await fill(page, count, QUOTA / length, length);
+    }
+    for (let index = 0; index < count; index++) assert.equal(await call(page, 'DEL', `value ${index}`), 1);
+    await until(async () => (await call(page, 'SET', 'first', round)) === 'OK');
+  }
+};
+
+export const a_full_server_rejects_save = async (browser) => {
+  const page = await browser.tab();
+  await start(page, { storage: 'opfs' });
+  assert.equal(await call(page, 'SAVE'), 'OK');
+  await setQuota(browser, page, 1);
+  const [, error] = await fill(page, 0, 1000, 65_536);
+  assert.match(error, /^(READONLY|UNKNOWN)/);
+  assert.deepEqual([await call(page, 'SAVE'), await call(page, 'BGSAVE')], ['READONLY', 'READONLY']);
 };
 
 export const a_full_quota_in_indexeddb_allows_reads_deletes_and_reloads = recovers({}, 65_536);

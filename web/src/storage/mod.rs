@@ -140,6 +140,13 @@ impl Storage for WebStorage {
         !matches!(self, Self::Memory(_))
     }
 
+    fn allocation_bytes(&self) -> u64 {
+        match self {
+            Self::Files(files) => files.allocation_bytes(),
+            _ => 0,
+        }
+    }
+
     async fn room(&self) -> Result<Option<u64>> {
         match self {
             Self::Memory(memory) => memory.room().await,

@@ -30,6 +30,8 @@ interface Place {
 const SLOTS = ['META~0', 'META~1'];
 const LOCK = 'LOCK~0';
 const HEADER_BYTES = 16;
+/** A slot is padded to a multiple of this, so that it rarely has to grow. */
+const SLOT_STEP_BYTES = 16 << 10;
 const MAGIC = 0x31_4d_52_54;
 
 const CODES: Partial<Record<string, string>> = {
@@ -67,11 +69,13 @@ const checksum = (bytes: Uint8Array): number => {
 
 /** The files in a directory of the origin's own file system. For dedicated workers. */
 export class OpfsFiles implements FileHost {
+  /** Chromium charges a file that has grown at least this much of the quota, until its handle is closed. */
+  readonly allocationBytes = 1 << 20;
   readonly #name: string;
   /** Set by `load`. */
   #root!: FileSystemDirectoryHandle;
   #lock: AccessHandle | undefined;
-  #slots: AccessHandle[] = [];
+  #slots: (AccessHandle | undefined)[] = [];
   #count = 0;
   /** Name -> the number of its file. */
   readonly #current = new Map<string, number>();
@@ -185,23 +189,28 @@ export class OpfsFiles implements FileHost {
     return { directory, plain };
   }
 
-  commit(meta: Uint8Array): void {
-    const slot = this.#slots[(this.#count + 1) % 2]!;
+  async commit(meta: Uint8Array): Promise<void> {
     const count = this.#count + 1;
-    const bytes = new Uint8Array(HEADER_BYTES + meta.length);
+    const index = count % 2;
+    const slot = (this.#slots[index] ??= await this.#access(this.#root, SLOTS[index]!, true));
+    const bytes = new Uint8Array(Math.ceil((HEADER_BYTES + meta.length) / SLOT_STEP_BYTES) * SLOT_STEP_BYTES);
     const view = new DataView(bytes.buffer);
     view.setUint32(0, MAGIC, true);
     view.setUint32(4, count, true);
     view.setUint32(8, meta.length, true);
     view.setUint32(12, (checksum(meta) ^ count) >>> 0, true);
     bytes.set(meta, HEADER_BYTES);
+    const grows = bytes.length > slot.getSize();
     guarded('writing META', () => {
-      // Longer first: a handle that cannot grow has changed nothing.
       if (slot.write(bytes, { at: 0 }) !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
-      slot.truncate(bytes.length);
       slot.flush();
     });
     this.#count = count;
+    if (grows) {
+      // This returns what was allocated beyond its length.
+      slot.close();
+      this.#slots[index] = undefined;
+    }
   }
 
   /** Changes take their turns: a file that is being opened cannot be removed. */

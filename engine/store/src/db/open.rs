@@ -99,7 +99,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
     pub(crate) async fn finish(self) -> Result<Db<S, R, L>> {
         let core = self.db.core();
         match self.log {
-            LogState::Sound => core.grow_reserve(),
+            LogState::Sound => core.open_reserve().await,
             LogState::Full(error) => {
                 tracing::warn!(%error, "storage is full; read-only until space is freed");
                 core.context.health.refuse_writes(error.clone());
@@ -108,7 +108,7 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Opening<S, R, L> {
             LogState::Failed => {
                 tracing::warn!("cannot sync the WAL; rewriting it");
                 core.stop_on_error(core.rewrite_log().await).await?;
-                core.grow_reserve();
+                core.open_reserve().await;
             }
         }
         core.spawn(Work::Compaction, Core::compact_forever);

@@ -4,7 +4,8 @@
 //! are taken: the log, flushes and compactions then have the room to free what is dead. Once the reserve could be
 //! written again there is room for every write. That is the test, and not what the host reports: browsers do not tell.
 //!
-//! A store needs as much as one flush may write, and a little for its log.
+//! A store needs as much as one flush may write, and a little for its log. That is written in the background, as the store
+//! grows. The *minimum*, which is enough to empty the store, is written before the first write is accepted.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
@@ -25,6 +26,8 @@ use crate::{Error, ErrorKind, Object, Result, Runtime, Storage, Work};
 const PIECE_PREFIX: &str = "reserve/";
 /// How large an object of the reserve is: browsers free larger values at once, and smaller ones when they see fit.
 const PIECE_BYTES: u64 = 256 << 10;
+/// The objects that are written at the same time to free space: a segment, an SSTable and a value file.
+const RECLAIM_OBJECTS: u64 = 3;
 /// The time between two attempts to make room.
 const AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// The same once there was some room, but not enough: each attempt writes a part of the reserve.
@@ -114,6 +117,18 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         };
     }
 
+    /// How many pieces one object needs beyond its length while it is written.
+    fn pieces_per_object(&self) -> u64 {
+        self.context
+            .storage
+            .allocation_bytes()
+            .div_ceil(PIECE_BYTES)
+    }
+
+    fn min_pieces(&self) -> u64 {
+        1 + RECLAIM_OBJECTS * self.pieces_per_object()
+    }
+
     /// How many pieces there should be, and whether there will never have to be more.
     fn wanted_pieces(&self) -> (u64, bool) {
         let view = self.tree.view();
@@ -126,12 +141,28 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
             log_bytes + view.levels.total_bytes(),
             self.context.budget.memtable_bytes() as u64,
         );
-        (stored.min(most).div_ceil(PIECE_BYTES) + 1, stored >= most)
+        let for_flush = stored.min(most).div_ceil(PIECE_BYTES);
+        (self.min_pieces() + for_flush, stored >= most)
+    }
+
+    /// Writes the minimum, and starts on the rest. A store that was full may have lost its reserve, and writes that ran
+    /// ahead of the refill would take that space for good.
+    pub(super) async fn open_reserve(&self) {
+        if !self.keeps_reserve() || self.is_short() {
+            return;
+        }
+        let filled = self
+            .write_pieces(&mut *self.reserve.pieces.lock().await, self.min_pieces())
+            .await;
+        if let Err(error) = filled {
+            self.run_short(&error);
+        }
+        self.grow_reserve();
     }
 
     /// Grows the reserve with the store, in the background.
     #[cold]
-    pub(super) fn grow_reserve(&self) {
+    fn grow_reserve(&self) {
         if !self.keeps_reserve() || self.reserve.is_growing.swap(true, SeqCst) {
             return;
         }
@@ -151,13 +182,18 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         let mut pieces = self.reserve.pieces.lock().await;
         let end = self.wal.lock().end().position;
         let (wanted, is_all) = self.wanted_pieces();
+        self.write_pieces(&mut pieces, wanted).await?;
+        let next = if is_all { u64::MAX } else { end + PIECE_BYTES };
+        self.reserve.grows_at.store(next, Relaxed);
+        Ok(())
+    }
+
+    async fn write_pieces(&self, pieces: &mut Pieces, wanted: u64) -> Result<()> {
         for number in pieces.complete..wanted {
             pieces.end = pieces.end.max(number + 1);
             self.write_piece(number).await?;
             pieces.complete = number + 1;
         }
-        let next = if is_all { u64::MAX } else { end + PIECE_BYTES };
-        self.reserve.grows_at.store(next, Relaxed);
         Ok(())
     }
 
@@ -213,16 +249,18 @@ impl<S: Storage, R: Runtime, L: Layer<S, R>> Core<S, R, L> {
         !matches!(self.commit_at_all(manifest.encode()).await, Ok(Some(_)))
     }
 
-    /// Whether there is room for one piece while the reserve is released.
-    pub(crate) async fn has_room_for_piece(&self) -> bool {
+    /// Whether the released reserve still has room for a new segment and an SSTable, which emptying the store needs.
+    pub(crate) async fn has_headroom(&self) -> bool {
         let mut pieces = self.reserve.pieces.lock().await;
         if pieces.complete > 0 {
             return true;
         }
-        // If it stays behind, it is removed with the reserve.
-        pieces.end = pieces.end.max(1);
-        let is_written = self.write_piece(0).await.is_ok();
-        self.context.discard(vec![piece(0)]).await;
+        // The last piece stands for the second object.
+        let count = self.pieces_per_object() + 1;
+        let is_written = self.write_pieces(&mut pieces, count).await.is_ok();
+        // Any that stay behind are removed with the reserve.
+        pieces.complete = 0;
+        self.context.discard((0..count).map(piece).collect()).await;
         is_written
     }
 

@@ -33,12 +33,12 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             (probe.valid_until, probe.valid_upto) =
                 (now + PROBE_INTERVAL, position + PROBE_INTERVAL_BYTES);
         }
-        let has_room = core.has_room_for_piece().await;
+        let has_room = core.has_headroom().await;
         let mut probe = core.layer.probe.lock();
         probe.failing_since = (!has_room).then(|| probe.failing_since.unwrap_or(position));
     }
 
-    /// How many bytes were logged since less than one piece of the reserve is free; `None` while more is.
+    /// How many bytes were logged since probes began to fail; `None` while they succeed.
     pub fn overdraft(&self) -> Option<u64> {
         let since = self.core.layer.probe.lock().failing_since?;
         Some(self.logged_bytes().saturating_sub(since))

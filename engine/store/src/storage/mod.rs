@@ -167,6 +167,12 @@ pub trait Storage: Clone + MaybeSend + MaybeSync + 'static {
         false
     }
 
+    /// Returns the free space that writing a new object needs, however small the object is. The
+    /// [reserve](Self::keeps_reserve) allows for it. The default is 0.
+    fn allocation_bytes(&self) -> u64 {
+        0
+    }
+
     /// Returns the free space in bytes, or `None` if it is unknown.
     fn room(&self) -> impl Future<Output = Result<Option<u64>>> + MaybeSend;
 }

@@ -17,6 +17,8 @@ const TYPES: &str = r#"
  * reported as `failed`.
  */
 export interface FileHost {
+  /** The free space that writing a new file needs, however small the file is. */
+  readonly allocationBytes?: number;
   /** Locks the store, removes files left incomplete by a crash, and lists the rest. */
   load(): FileHostContents | Promise<FileHostContents>;
   /** Replaces the manifest atomically and durably. */

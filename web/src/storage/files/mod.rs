@@ -253,6 +253,11 @@ impl HostFiles {
         Ok(())
     }
 
+    pub(super) fn allocation_bytes(&self) -> u64 {
+        let bytes = property(&self.0.host, "allocationBytes").as_f64();
+        bytes.unwrap_or_default() as u64
+    }
+
     pub(super) async fn room(&self) -> Result<Option<u64>> {
         let room = settled(self.0.host.room()).await;
         let room = room.map_err(|thrown| failure("checking free space", &thrown))?;

@@ -99,6 +99,7 @@ impl Disk {
             capacity_bytes: self.capacity_bytes,
             full: self.full,
             keeps_reserve: self.keeps_reserve,
+            allocation_bytes: self.allocation_bytes,
             last_id: self.last_id,
             ..Self::default()
         };

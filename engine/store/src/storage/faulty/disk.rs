@@ -36,6 +36,8 @@ pub(super) struct File {
     pub(super) named: bool,
     /// Writers, readers and `settle` calls that have it open.
     pub(super) handles: u32,
+    /// The space that it holds until it is closed, if that is more than its length.
+    pub(super) allocated: u64,
 }
 
 #[derive(Clone)]
@@ -51,6 +53,8 @@ pub(super) struct Disk {
     pub(super) full: bool,
     /// What `Storage::keeps_reserve` returns.
     pub(super) keeps_reserve: bool,
+    /// What `Storage::allocation_bytes` returns.
+    pub(super) allocation_bytes: u64,
     pub(super) syncs: u64,
     pub(super) last_id: u64,
 }
@@ -67,6 +71,7 @@ impl Default for Disk {
             capacity_bytes: None,
             full: false,
             keeps_reserve: false,
+            allocation_bytes: 0,
             syncs: 0,
             last_id: 0,
         }
@@ -132,6 +137,10 @@ impl File {
         self.appends.retain(|&end| end <= len);
     }
 
+    fn used_bytes(&self) -> u64 {
+        self.allocated.max(self.live.len() as u64)
+    }
+
     /// Wanted bytes that are not written.
     fn unwritten(&self) -> usize {
         self.wanted_written.saturating_sub(self.live.len())
@@ -174,7 +183,11 @@ impl Disk {
     }
 
     fn used_bytes(&self) -> u64 {
-        let files: u64 = self.objects().iter().map(|(_, len)| len).sum();
+        let files: u64 = self
+            .live
+            .values()
+            .map(|id| self.files[id].used_bytes())
+            .sum();
         files + self.meta.as_ref().map_or(0, |meta| meta.len() as u64)
     }
 
@@ -322,7 +335,7 @@ impl Disk {
 
     /// Writes what is wanted of a file, as far as there is room.
     pub(super) fn write(&mut self, id: FileId) -> Result<()> {
-        let room = self.room();
+        let (room, allocation_bytes) = (self.room(), self.allocation_bytes);
         let file = self.file(id);
         let bytes = file.unwritten();
         if bytes == 0 {
@@ -331,12 +344,19 @@ impl Disk {
         if let Some(error) = &file.broken {
             return Err(error.clone());
         }
-        if let Some(room) = room.filter(|&room| room < bytes as u64) {
-            file.write(room as usize);
+        let end = (file.live.len() + bytes) as u64;
+        let allocated = match allocation_bytes {
+            0 => 0,
+            min => end.next_power_of_two().max(min),
+        };
+        let needed = allocated.max(end).saturating_sub(file.used_bytes());
+        if let Some(room) = room.filter(|&room| room < needed) {
+            file.write(if allocated == 0 { room as usize } else { 0 });
             let error = full("writing", room).at(file.live.len() as u64);
             file.broken = Some(error.clone());
             return Err(error);
         }
+        file.allocated = allocated;
         file.write(bytes);
         Ok(())
     }
@@ -406,6 +426,7 @@ impl Disk {
         let file = self.file(id);
         file.handles = file.handles.saturating_sub(1);
         if file.handles == 0 {
+            file.allocated = 0;
             self.collect();
         }
     }

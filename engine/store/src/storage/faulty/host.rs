@@ -191,6 +191,10 @@ impl Storage for FaultyStorage {
         self.core.state.lock().disk.keeps_reserve
     }
 
+    fn allocation_bytes(&self) -> u64 {
+        self.core.state.lock().disk.allocation_bytes
+    }
+
     async fn room(&self) -> Result<Option<u64>> {
         let room = |state: &mut State, _: &Ticket| Ok(state.disk.room());
         self.run(OpKind::Room, Vec::new(), 0, room).await

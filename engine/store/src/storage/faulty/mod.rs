@@ -257,6 +257,12 @@ impl FaultyStorage {
         self.core.state.lock().disk.keeps_reserve = keeps;
     }
 
+    /// Makes an object that grows take the next power of two, and at least `bytes`, until it is closed. Chromium's private
+    /// file system does this. With 0, objects take their length.
+    pub fn set_allocation_bytes(&self, bytes: u64) {
+        self.core.state.lock().disk.allocation_bytes = bytes;
+    }
+
     /// If `cold` is `true`, makes every `read_now` call return `None`.
     pub fn set_cold_reads(&self, cold: bool) {
         self.core.state.lock().cold_reads = cold;

@@ -2,6 +2,7 @@
 
 mod crashes;
 mod deletes;
+mod refills;
 
 use trilith_redis::command::STORAGE_FULL;
 use trilith_store::db::Access;
