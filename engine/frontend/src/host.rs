@@ -74,6 +74,11 @@ pub trait Host:
     /// The host's own part of a connection's state.
     type ClusterSession;
 
+    /// The highest `maxmemory` that CONFIG SET accepts.
+    const MAX_MEMORY_BYTES: u64 = u64::MAX;
+    /// How to get a server with other flags. Errors append them, as in "restart the node with --save".
+    const RESTART_ADVICE: &'static str = "restart the node";
+
     // Scheduling
 
     /// Lets the event loop poll for I/O.

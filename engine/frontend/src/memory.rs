@@ -91,11 +91,11 @@ fn diagnosis(stats: &Stats, budget: u64, commands: u64) -> String {
     if is_short(cold, asked) {
         return format!(
             "{cold} key lookups by reads and writes went to disk: the working set does not fit in the memory budget \
-             of {budget} bytes. Consider raising --memory.\n"
+             of {budget} bytes. Consider raising maxmemory.\n"
         );
     }
     format!(
-        "No memory problems found: {} of {budget} bytes (--memory) are in use, and few lookups go to disk. Data \
+        "No memory problems found: {} of {budget} bytes (maxmemory) are in use, and few lookups go to disk. Data \
          that does not fit in memory is kept on disk; no keys are evicted.\n",
         stats.memory_bytes
     )

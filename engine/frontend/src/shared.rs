@@ -266,10 +266,14 @@ impl<H: Host> Shared<H> {
         timeout(host, time, self.stopped()).await.is_none()
     }
 
-    /// After [`stop`](Self::stop), waits up to 10 seconds until all connections have ended.
-    pub async fn drain(&self, host: &H) {
+    /// After [`stop`](Self::stop), waits up to 10 seconds until all connections have ended. With `stuck_s`, a client that
+    /// has read none of its replies for longer is disconnected.
+    pub async fn drain(&self, host: &H, stuck_s: Option<u64>) {
         let drained = async {
             while self.hub.clients.count() > 0 {
+                if let Some(stuck_s) = stuck_s {
+                    self.hub.clients.tick(self.uptime().as_secs(), 0, stuck_s);
+                }
                 crate::wait::sleep(host, DRAIN_POLL_INTERVAL).await;
             }
         };

@@ -236,7 +236,7 @@ impl Server {
         shared.stop();
         accepting.shutdown().await;
         tracing::info!("shutting down: no longer accepting connections");
-        shared.drain(&member).await;
+        shared.drain(&member, None).await;
         following.abort();
         member
             .close()

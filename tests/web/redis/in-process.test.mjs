@@ -1,9 +1,12 @@
 // `trilith/redis` in Node, through its own client.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { mkdtemp, rm } from 'node:fs/promises';
+import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { open } from '../../../web/dist/node.js';
 import { createServer, ReplyError } from '../../../web/dist/redis-node.js';
 import { ReplyParser } from '../../../web/dist/redis/reply.js';
@@ -127,6 +130,24 @@ withServer('SHUTDOWN closes it', async (server) => {
   await assert.rejects(server.call('SHUTDOWN'), { code: 'unknown' });
   await server.closed;
   await assert.rejects(server.call('PING'), { code: 'closed' });
+});
+
+withServer('close does not wait for a client that does not read', async (server, t) => {
+  await server.call('SETRANGE', 'large', 1 << 20, 'x');
+  const socket = connect(await server.listen()).on('error', () => {});
+  t.after(() => socket.destroy());
+  socket.write('GET large\r\n'.repeat(200));
+  await once(socket, 'readable');
+  // Other clients get 10 seconds.
+  const timeout = sleep(9_000, 'timed out', { ref: false });
+  assert.equal(await Promise.race([server.close(), timeout]), undefined);
+});
+
+withServer('settings that need the native server are rejected with that advice', async (server) => {
+  await assert.rejects(server.call('CONFIG', 'SET', 'timeout', 5, 'maxmemory', '2gb'), /at most 1\.00G/);
+  assert.deepEqual(await server.call('CONFIG', 'GET', 'timeout', 'maxmemory'), { timeout: '0', maxmemory: String(128 << 20) });
+  assert.equal(await server.call('CONFIG', 'SET', 'maxmemory', '1gb'), 'OK');
+  await assert.rejects(server.call('BGREWRITEAOF'), /use the native server/);
 });
 
 test('close waits for earlier calls, and users and functions are stored', async (t) => {

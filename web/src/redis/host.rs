@@ -51,6 +51,10 @@ impl Host for WebHost {
     type Extension = Extension;
     type ClusterSession = ();
 
+    /// As for the option `memoryBytes`.
+    const MAX_MEMORY_BYTES: u64 = 1 << 30;
+    const RESTART_ADVICE: &'static str = "use the native server";
+
     async fn yield_now() {
         ServerRuntime.breathe().await;
     }

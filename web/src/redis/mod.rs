@@ -31,6 +31,8 @@ use host::WebHost;
 use pipe::{Pipe, PipeEvents};
 
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// A client that does not read must not delay `close` by more than a test's teardown may take.
+const CLOSE_STUCK_S: u64 = 1;
 
 /// A running server.
 #[wasm_bindgen]
@@ -115,7 +117,7 @@ impl Server {
             shared.asked_to_leave().await;
             let _closing = KeepAlive::new();
             shared.stop();
-            shared.drain(&host).await;
+            shared.drain(&host, Some(CLOSE_STUCK_S)).await;
             let (failure, closed) = (host.failure(), host.close().await);
             failure.map_or(closed, Err).map_err(|error| to_js(&error))?;
             Ok(JsValue::UNDEFINED)

@@ -3,10 +3,10 @@
 mod figures;
 mod save_points;
 
-use trilith_redis::archiver::Archiver;
 use trilith_redis::command::Reply;
 use trilith_store::archive::{Began, Busy};
-use trilith_store::{Runtime, Storage};
+
+use crate::Host;
 
 pub use figures::{figures, persistence};
 pub use save_points::SavePoints;
@@ -30,7 +30,8 @@ pub enum Asked {
 }
 
 /// Carries it out, and answers as Redis does.
-pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: Asked) -> Reply {
+pub async fn answer<H: Host>(host: &H, asked: Asked) -> Reply {
+    let (archiver, restart) = (host.store().archiver(), H::RESTART_ADVICE);
     match asked {
         Asked::Save => match archiver.save().await {
             Ok(Ok(())) => Reply::OK,
@@ -43,7 +44,7 @@ pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: As
             Err(busy) => refuse_to_save(busy),
         },
         Asked::Rewrite if !archiver.stats().aof.is_enabled => {
-            Reply::error("ERR the AOF is disabled; restart the node with --appendonly yes")
+            Reply::Error(format!("ERR the AOF is disabled; {restart} with --appendonly yes").into())
         }
         Asked::Rewrite => match archiver.rewrite_aof() {
             Ok(Began::Now) => Reply::Simple("Background append only file rewriting started".into()),
@@ -54,10 +55,10 @@ pub async fn answer<S: Storage, R: Runtime>(archiver: &Archiver<S, R>, asked: As
         },
         Asked::SaveAt(points) => match archiver.set_save_points(points.points(), points.is_auto) {
             true => Reply::OK,
-            false => Reply::error(
-                "ERR CONFIG SET failed (possibly related to argument 'save') - the archive is disabled; restart the \
-                 node with --save or --appendonly yes",
-            ),
+            false => Reply::Error(format!(
+                "ERR CONFIG SET failed (possibly related to argument 'save') - the archive is disabled; {restart} \
+                 with --save or --appendonly yes"
+            ).into()),
         },
         Asked::LastSave => {
             Reply::Int(i64::try_from(archiver.stats().rdb.last_s).unwrap_or(i64::MAX))

@@ -174,18 +174,14 @@ impl<H: Host> Connection<H> {
             Session::Save | Session::BgSave if host.store().ranges().is_delete_only() => {
                 STORAGE_FULL
             }
-            Session::Save => archive::answer(host.store().archiver(), Asked::Save).await,
+            Session::Save => archive::answer(host, Asked::Save).await,
             Session::BgSave if has_only(words, &["schedule"]) => {
                 let scheduled = words.len() > 1;
-                archive::answer(
-                    host.store().archiver(),
-                    Asked::SaveInBackground { scheduled },
-                )
-                .await
+                archive::answer(host, Asked::SaveInBackground { scheduled }).await
             }
             Session::BgSave | Session::Shutdown => Reply::SYNTAX,
-            Session::BgRewriteAof => archive::answer(host.store().archiver(), Asked::Rewrite).await,
-            Session::LastSave => archive::answer(host.store().archiver(), Asked::LastSave).await,
+            Session::BgRewriteAof => archive::answer(host, Asked::Rewrite).await,
+            Session::LastSave => archive::answer(host, Asked::LastSave).await,
             Session::Consistency | Session::Wait | Session::WaitAof => {
                 Box::pin(consistency::answer(
                     session,

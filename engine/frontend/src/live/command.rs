@@ -142,9 +142,17 @@ fn check<'a, H: Host>(
                 changes.output_limits = Some(text.into_owned());
             }
             other => match TABLE.iter().find(|(_, known, _)| *known == other) {
-                Some(&(setting, _, kind)) => changes
-                    .numbers
-                    .push((setting, kind.read(&text).map_err(invalid)?)),
+                Some(&(setting, _, kind)) => {
+                    let number = kind.read(&text).map_err(invalid)?;
+                    if setting == Setting::MaxMemory && number.unsigned_abs() > H::MAX_MEMORY_BYTES
+                    {
+                        let limit = human(H::MAX_MEMORY_BYTES);
+                        return Err(invalid(format!(
+                            "this server's memory budget is at most {limit}; max-data limits the size of the data"
+                        )));
+                    }
+                    changes.numbers.push((setting, number));
+                }
                 None => keep(&name, value, shared, host)?,
             },
         }
@@ -162,7 +170,7 @@ async fn set<H: Host>(
     let changes = check(words, shared, host)?;
     // The only ones that can fail.
     if let Some(save) = changes.save {
-        let reply = archive::answer(host.store().archiver(), Asked::SaveAt(save.clone())).await;
+        let reply = archive::answer(host, Asked::SaveAt(save.clone())).await;
         if reply.is_error() {
             return Err(reply);
         }
