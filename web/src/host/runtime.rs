@@ -44,6 +44,13 @@ extern "C" {
     fn unref(this: &Timer);
 }
 
+/// Random bytes are fetched in bulk: one call costs a tenth as much as running a short script, and each script needs a seed.
+const RANDOM_POOL_BYTES: u32 = 64 * 8;
+
+thread_local! {
+    static RANDOM_BYTES: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
 /// The runtime of a page, a worker or Node. See [`trilith::Runtime`].
 ///
 /// There is one thread: work of every kind takes turns on the event loop, and yields to it in
@@ -62,11 +69,18 @@ impl Runtime for WebRuntime {
     }
 
     fn seed(&self) -> u64 {
-        let bytes = js_sys::Uint8Array::new_with_length(8);
-        fill_random(&bytes);
-        let mut seed = [0; 8];
-        bytes.copy_to(&mut seed);
-        u64::from_le_bytes(seed)
+        RANDOM_BYTES.with_borrow_mut(|pool| {
+            if pool.is_empty() {
+                let bytes = js_sys::Uint8Array::new_with_length(RANDOM_POOL_BYTES);
+                fill_random(&bytes);
+                *pool = bytes.to_vec();
+            }
+            let mut seed = [0; 8];
+            let rest = pool.len() - seed.len();
+            seed.copy_from_slice(&pool[rest..]);
+            pool.truncate(rest);
+            u64::from_le_bytes(seed)
+        })
     }
 
     fn sleep(&self, time: Duration) -> impl Future<Output = ()> {
