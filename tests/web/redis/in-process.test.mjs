@@ -144,8 +144,9 @@ withServer('close does not wait for a client that does not read', async (server,
 });
 
 withServer('settings that need the native server are rejected with that advice', async (server) => {
+  const before = await server.call('CONFIG', 'GET', '*');
   await assert.rejects(server.call('CONFIG', 'SET', 'timeout', 5, 'maxmemory', '2gb'), /at most 1\.00G/);
-  assert.deepEqual(await server.call('CONFIG', 'GET', 'timeout', 'maxmemory'), { timeout: '0', maxmemory: String(128 << 20) });
+  assert.deepEqual(await server.call('CONFIG', 'GET', '*'), before);
   assert.equal(await server.call('CONFIG', 'SET', 'maxmemory', '1gb'), 'OK');
   await assert.rejects(server.call('BGREWRITEAOF'), /use the native server/);
 });

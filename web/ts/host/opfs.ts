@@ -77,6 +77,7 @@ export class OpfsFiles implements FileHost {
   #lock: AccessHandle | undefined;
   #slots: (AccessHandle | undefined)[] = [];
   #count = 0;
+  #hasCommitted = false;
   /** Name -> the number of its file. */
   readonly #current = new Map<string, number>();
   readonly #open = new Map<AccessHandle, Place>();
@@ -200,12 +201,16 @@ export class OpfsFiles implements FileHost {
     view.setUint32(8, meta.length, true);
     view.setUint32(12, (checksum(meta) ^ count) >>> 0, true);
     bytes.set(meta, HEADER_BYTES);
-    const grows = bytes.length > slot.getSize();
+    const size = slot.getSize();
+    const grows = !this.#hasCommitted || bytes.length > size;
     guarded('writing META', () => {
+      // The store learns from its first commit whether there is any space, and an overwrite needs none.
+      if (!this.#hasCommitted) for (const length of [size + 1, size]) slot.truncate(length);
       if (slot.write(bytes, { at: 0 }) !== bytes.length) throw coded('ENOSPC', 'no space left (short write)');
       slot.flush();
     });
     this.#count = count;
+    this.#hasCommitted = true;
     if (grows) {
       // This returns what was allocated beyond its length.
       slot.close();
