@@ -64,6 +64,8 @@ export const tour = async (page, cli, inspect) => {
   await view(page, 'Explain');
   await enter('GET order:1042');
   await show('explain', 'hashes to slot');
+  await enter(`GET session:${'f'.repeat(64)}`);
+  await show('explain-long-key', /f{64} hashes to slot/);
   await view(page, 'Load');
   await page.locator('canvas').nth(1).waitFor();
   await inspect('load');

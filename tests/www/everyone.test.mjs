@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { eachView, VIEWS } from './views.mjs';
-import { until, view, visit } from './visit.mjs';
+import { ask, quiet, until, view, visit } from './visit.mjs';
 
 const axe = createRequire(import.meta.url).resolve('axe-core/axe.min.js');
 
@@ -85,6 +85,24 @@ test('nothing is wider than a small screen', () =>
       assert.ok(wide <= 360, `${name} is ${wide} px wide`);
     }
     await until('the ring is live', () => page.getByRole('button', { name: /^Node 1, running/ }).isVisible());
+  }, { size: { width: 360, height: 740 } }));
+
+test('long keys and values do not widen the page, and long UTF-8 stays text', () =>
+  visit(async (page) => {
+    await view(page, 'Command line');
+    await quiet(page);
+    const long = '€'.repeat(1000);
+    await ask(page, `SET ${'k'.repeat(300)} ${long}`);
+    await ask(page, `RPUSH list ${long}`);
+    await page.locator('.kept li').waitFor();
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+    assert.equal(await page.getByLabel('Output').evaluate((list) => list.scrollWidth - list.clientWidth), 0);
+    assert.match(await page.locator('.elements td').last().textContent(), /^"€+" …$/);
+    assert.match(await page.locator('.kept li span').textContent(), /^€+…$/);
+    await view(page, 'Inside a node');
+    for (let key = 0; key < 12; key++) await ask(page, `SET key:${key} ${'v'.repeat(80)}`);
+    await page.locator('.tail').getByText(/v{80}/).first().waitFor();
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
   }, { size: { width: 360, height: 740 } }));
 
 test('a phone that is turned and turned back regains its width, with every tab in sight', () =>

@@ -245,6 +245,26 @@ const LOCAL = {
     assert.equal(await page.locator('u').count(), 0);
   },
 
+  'invisible characters in a name are escaped, and the escaped name finds the key': async (page, cli) => {
+    const hidden = [raw`\x20`, raw`a\x20`, raw`a\xe2\x80\x8b`, raw`a\xe2\x80\xaecb`];
+    const visible = ['b c', '👩\u200d💻'];
+    cli(mset([...hidden, ...visible].map((key) => `"${key}"`)));
+    await view(page, 'Keys');
+    await expectTexts(names(page), [...hidden, ...visible]);
+    for (const key of hidden) await openKey(page, key);
+  },
+
+  'long names of groups and consumers leave room for the other columns': async (page, cli) => {
+    const long = 'x'.repeat(200);
+    cli('XADD s 1-1 f v', `XGROUP CREATE s ${long} 0`, `XREADGROUP GROUP ${long} ${long} STREAMS s >`);
+    await page.setViewportSize({ width: 1440, height: 800 });
+    await view(page, 'Keys');
+    await openKey(page, 's');
+    await choose(page, 'Consumer groups');
+    await until('all tables are shown', async () => await page.locator('.data-table').count() === 3);
+    assert.deepEqual(await page.locator('.data-table').evaluateAll((tables) => tables.map((table) => table.scrollWidth - table.clientWidth)), [0, 0, 0]);
+  },
+
   'the value of a key far down the list appears within the window': async (page, cli) => {
     cli(mset(times(90, padded)));
     await view(page, 'Keys');

@@ -194,6 +194,21 @@ test('a blocking command is cancelled with those behind it, also without permiss
     }
   }));
 
+test('the last reply stays in view when the window is resized, unless the user has scrolled up', () =>
+  withLine(async ({ page }) => {
+    const output = page.getByLabel('Output');
+    const nextFrames = () => page.evaluate(() => new Promise((resolve) => requestAnimationFrame(() => requestAnimationFrame(resolve))));
+    const resize = (width, height) => page.setViewportSize({ width, height }).then(nextFrames);
+    for (let count = 0; count < 8; count++) await enter(page, 'help set');
+    for (const size of [[390, 844], [844, 390], [390, 844], [390, 560]]) {
+      await resize(...size);
+      assert.ok(await output.evaluate((list) => list.scrollHeight - list.scrollTop - list.clientHeight < 2), size.join('x'));
+    }
+    await output.evaluate((list) => { list.scrollTop = 0; }).then(nextFrames);
+    await resize(844, 390);
+    assert.equal(await output.evaluate((list) => list.scrollTop), 0);
+  }));
+
 test('a huge reply is truncated or dropped, and the next one is correct', () =>
   withLine(async ({ page, cli }) => {
     cli(`EVAL "redis.call('SET', 'long', string.rep('x ', 500000))" 1 long`, 'SADD set x');

@@ -23,10 +23,28 @@ const MAX_HELP_ENTRIES = 20;
 /** Help entries get fractional IDs, which sort them between the commands. */
 const HELP_ID_STEP = 2 ** -20;
 
+/** Keeps a list that is scrolled to its end there when it is resized, as by a phone's rotation or keyboard. */
+const stayAtEnd = (list: HTMLElement): (() => void) => {
+  const size = (): string => `${list.clientWidth} ${list.clientHeight}`;
+  let observedSize = size();
+  let isAtEnd = true;
+  list.onscroll = () => {
+    // A resize can scroll the list too, before the observer is called.
+    if (size() === observedSize) isAtEnd = list.scrollHeight - list.scrollTop - list.clientHeight < 2;
+  };
+  const observer = new ResizeObserver(() => {
+    observedSize = size();
+    if (isAtEnd) list.scrollTop = list.scrollHeight;
+  });
+  observer.observe(list);
+  return () => { observer.disconnect(); };
+};
+
 const Output = ({ entries }: { entries: readonly Exchange[] }) => {
   const list = useRef<HTMLOListElement>(null);
   const last = entries.at(-1);
   useEffect(() => { list.current!.scrollTop = list.current!.scrollHeight; }, [last]);
+  useEffect(() => stayAtEnd(list.current!), []);
   return (
     <ol ref={list} aria-label="Output" aria-live="polite" tabIndex={0}>
       {entries.map(({ id, prompt, asked, said, isError }) => (

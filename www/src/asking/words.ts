@@ -21,6 +21,16 @@ export const wordOf = (bytes: Uint8Array): Word => {
 
 export const bytesOf = (word: Word): Uint8Array => (typeof word === 'string' ? encoder.encode(word) : word);
 
+/** Moves an offset back to the start of a UTF-8 character. */
+export const charStart = (bytes: Uint8Array, offset: number): number => {
+  const min = Math.max(0, offset - 3);
+  while (offset > min && (bytes[offset] ?? 0) >> 6 === 0b10) offset -= 1;
+  return offset;
+};
+
+/** At most `length` bytes, without splitting a character. */
+export const head = (bytes: Uint8Array, length: number): Uint8Array => bytes.subarray(0, charStart(bytes, length));
+
 /** One character for each byte. */
 export const binaryOf = (bytes: Uint8Array): string => {
   let binary = '';
@@ -56,11 +66,14 @@ const ESCAPED_BYTES = Array.from({ length: 256 }, (_, byte) => {
   return `\\${Object.keys(ESCAPES).find((name) => ESCAPES[name] === char) ?? `x${byte.toString(16).padStart(2, '0')}`}`;
 });
 
+/** Includes characters that are invisible or reorder text, except the joiners, which emoji and some scripts need. */
+const ESCAPED_CHARS = /["\\\p{Cc}\p{Bidi_Control}\u00ad\u200b\u2028\u2029\u2060\ufeff]/gu;
+
 /** Quotes with redis-cli's escapes, so that `wordsOf` gives the same bytes back. UTF-8 text stays readable. */
 export const quoted = (bytes: Uint8Array): string => {
   const word = wordOf(bytes);
   const escapeAll = (part: Word): string => Array.from(bytesOf(part), (byte) => ESCAPED_BYTES[byte]).join('');
-  return `"${typeof word === 'string' ? word.replace(/["\\\p{Cc}\u2028\u2029\ufeff]/gu, escapeAll) : escapeAll(word)}"`;
+  return `"${typeof word === 'string' ? word.replace(ESCAPED_CHARS, escapeAll) : escapeAll(word)}"`;
 };
 
 /** A word as it is typed: quoted only where necessary. */

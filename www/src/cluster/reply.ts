@@ -1,9 +1,8 @@
 // A reply as the command line prints it, shortened to what a page can render.
-import { quoted, textOf } from '../asking/words.js';
+import { head, quoted, textOf } from '../asking/words.js';
 import { count, counted } from '../parts/units.js';
 import { fullLength, isTruncated } from '../source/cluster/parser.js';
 import type { Reply } from '../source/source.js';
-import { head } from './keys/text.js';
 
 const MAX_OUTPUT_BYTES = 256 * 1024;
 const ELEMENT_BYTES = 16;

@@ -1,9 +1,18 @@
 // The visitor's own keys, and the ways in and out.
 import { useEffect, useRef } from 'preact/hooks';
-import { readable, typed } from '../asking/words.js';
+import { bytesOf, head, quoted, typed, wordOf } from '../asking/words.js';
+import type { Word } from '../source/source.js';
 import type { Model } from '../state/model.js';
 
 const SHOWN_MOST = 8;
+const MAX_PREVIEW_BYTES = 512;
+
+const preview = (word: Word): string => {
+  const bytes = bytesOf(word);
+  const start = wordOf(head(bytes, MAX_PREVIEW_BYTES));
+  const isText = typeof start === 'string' && /^\P{Cc}+$/u.test(start);
+  return (isText ? start : quoted(bytesOf(start))) + (bytes.length > MAX_PREVIEW_BYTES ? '…' : '');
+};
 
 export const KeptKeys = ({ model }: { model: Model }) => {
   const { kept } = model.session;
@@ -32,7 +41,7 @@ export const KeptKeys = ({ model }: { model: Model }) => {
       <h2>Saved in this browser</h2>
       {entries.length === 0 ? <p class="small soft">No keys yet.</p> : (
         <ul class="mono small">
-          {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={typed(key)}><b>{readable(key)}</b> <span>{readable(value)}</span></li>)}
+          {entries.slice(0, SHOWN_MOST).map(([key, value]) => <li key={typed(key)}><b>{preview(key)}</b> <span>{preview(value)}</span></li>)}
           {entries.length > SHOWN_MOST && <li class="soft">and {entries.length - SHOWN_MOST} more</li>}
         </ul>
       )}

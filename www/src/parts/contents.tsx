@@ -1,5 +1,5 @@
 // What a key holds: the beginning of a string, or a table of a collection's first elements.
-import { quoted } from '../asking/words.js';
+import { head, quoted } from '../asking/words.js';
 import { PREVIEW_BYTES, TYPES, type Contents, type Summary } from '../source/contents.js';
 import type { Reply } from '../source/source.js';
 import { bytes, count } from './units.js';
@@ -14,7 +14,7 @@ export const textOfSummary = ({ type, length }: Summary): string => {
 const textOfCell = (cell: Reply): string => {
   if (Array.isArray(cell)) return cell.map(textOfCell).join(' ');
   if (!(cell instanceof Uint8Array)) return String(cell);
-  return quoted(cell.subarray(0, PREVIEW_BYTES)) + (cell.length > PREVIEW_BYTES ? ' …' : '');
+  return quoted(head(cell, PREVIEW_BYTES)) + (cell.length > PREVIEW_BYTES ? ' …' : '');
 };
 
 export const Elements = ({ contents: { type, length, rows } }: { contents: Contents }) => {

@@ -12,7 +12,7 @@ import { deleteKey, editString, editTtl, renameKey, type Target } from './edits.
 import { Elements } from './elements.js';
 import { Groups } from './groups.js';
 import type { Browser } from './model.js';
-import { duration, escapeBytes } from './text.js';
+import { duration, unquoted } from './text.js';
 import { MAX_JSON_BYTES, Viewer, type Value } from './viewer.js';
 
 const readString = async (item: Key): Promise<Value> => {
@@ -67,7 +67,7 @@ export const Detail = ({ browser, name }: { browser: Browser; name: Name }) => {
     <section class="pane key-detail" aria-label="Value">
       <header>
         <BackButton browser={browser} />
-        <h2 class="mono" tabIndex={0}>{escapeBytes(item.bytes) || '(empty)'}</h2>
+        <h2 class="mono" tabIndex={0}>{unquoted(item.bytes)}</h2>
         <IconButton icon="refresh" label="Refresh value" onClick={() => { browser.reload(); }} />
       </header>
       <Failure action="read the key" error={error} />

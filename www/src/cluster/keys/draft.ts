@@ -1,6 +1,6 @@
 // A byte string while it is edited, as plain text or with escapes.
-import { bytesOf } from '../../asking/words.js';
-import { escapeBytes, head, plainText, unescapeBytes } from './text.js';
+import { bytesOf, head } from '../../asking/words.js';
+import { escapeBytes, plainText, unescapeBytes } from './text.js';
 
 export interface Draft {
   /** Edited one at a time. A page stays bytes until it is changed. */

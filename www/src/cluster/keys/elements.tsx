@@ -1,5 +1,6 @@
 // The elements of a collection, as a paged table.
 import { useState } from 'preact/hooks';
+import { head } from '../../asking/words.js';
 import { bytes as size, count } from '../../parts/units.js';
 import { COLLECTIONS, type Collection, type Row } from '../../source/cluster/keys/collections.js';
 import type { KeyCommand } from '../../source/cluster/keys/key.js';
@@ -8,7 +9,7 @@ import { bytesIn } from '../../source/cluster/resp.js';
 import { Failure, useQuery } from '../query.js';
 import { Button, IconButton, Search, Table, usePages } from './controls.js';
 import { addElement, deleteElement, editElement, editTtl, idOf, type Target } from './edits.js';
-import { duration, head, preview } from './text.js';
+import { duration, preview } from './text.js';
 import { Viewer } from './viewer.js';
 
 type Props = Target & { collection: Collection };

@@ -1,19 +1,9 @@
 // Bytes as text, JSON and hex, and back. No conversion loses information.
-import { binaryOf, bytesOf, fromBinary, quoted, unescaped, wordOf } from '../../asking/words.js';
+import { binaryOf, bytesOf, fromBinary, head, quoted, unescaped, wordOf } from '../../asking/words.js';
 import type { Name } from '../../source/cluster/keys/keyspace.js';
 
 const PREVIEW_BYTES = 240;
 const MAX_INDENT = 20;
-
-/** Moves an offset back to the start of a UTF-8 character. */
-export const charStart = (bytes: Uint8Array, offset: number): number => {
-  const min = Math.max(0, offset - 3);
-  while (offset > min && (bytes[offset] ?? 0) >> 6 === 0b10) offset -= 1;
-  return offset;
-};
-
-/** At most `length` bytes, without splitting a character. */
-export const head = (bytes: Uint8Array, length: number): Uint8Array => bytes.subarray(0, charStart(bytes, length));
 
 /** The text, unless the bytes are not UTF-8 or have control characters other than whitespace. */
 export const plainText = (bytes: Uint8Array): string | undefined => {
@@ -29,7 +19,10 @@ export const unescapeBytes = (text: string): Uint8Array => {
   return fromBinary(unescaped(binaryOf(bytesOf(text))));
 };
 
-export const preview = (bytes: Uint8Array): string => (escapeBytes(head(bytes, PREVIEW_BYTES)) || '(empty)') + (bytes.length > PREVIEW_BYTES ? '…' : '');
+/** For display without quotes, where an empty string or a trailing space would be invisible. */
+export const unquoted = (bytes: Uint8Array): string => escapeBytes(bytes).replace(/ $/, '\\x20') || '(empty)';
+
+export const preview = (bytes: Uint8Array): string => (bytes.length > PREVIEW_BYTES ? `${escapeBytes(head(bytes, PREVIEW_BYTES))}…` : unquoted(bytes));
 
 export const previewName = (name: Name): string => preview(fromBinary(name.slice(0, PREVIEW_BYTES + 1)));
 

@@ -1,11 +1,11 @@
 // A value of any length as JSON, text or hex, one page at a time.
 import type { ComponentChildren } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import { bytesOf, wordOf } from '../../asking/words.js';
+import { bytesOf, charStart, head, wordOf } from '../../asking/words.js';
 import { Choice } from '../../parts/choice.js';
 import { Failure, useQuery } from '../query.js';
 import { NumberedPager } from './controls.js';
-import { charStart, escapeBytes, formatJson, head, hexDump, plainText } from './text.js';
+import { escapeBytes, formatJson, hexDump, plainText } from './text.js';
 
 type Format = 'JSON' | 'Text' | 'Hex';
 
