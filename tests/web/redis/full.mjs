@@ -77,6 +77,16 @@ export const opfs_accepts_writes_after_every_emptying = async (browser) => {
   }
 };
 
+export const a_new_server_without_space_for_its_reserve_is_rejected = async (browser) => {
+  const [page, options] = [await browser.tab(), { storage: 'opfs' }];
+  await setQuota(browser, page, 3 << 20);
+  const create = async (options) => (await import('/web/dist/redis.js')).createServer('redis', options).catch(({ code }) => code);
+  assert.equal(await page.evaluate(create, options), 'full');
+  await setQuota(browser, page, QUOTA);
+  await start(page, options);
+  assert.equal(await call(page, 'SET', 'key', 'value'), 'OK');
+};
+
 export const a_full_server_rejects_save = async (browser) => {
   const page = await browser.tab();
   await start(page, { storage: 'opfs' });

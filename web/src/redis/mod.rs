@@ -32,7 +32,7 @@ use pipe::{Pipe, PipeEvents};
 
 const FAILURE_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A client that does not read must not delay `close` by more than a test's teardown may take.
-const CLOSE_STUCK_S: u64 = 1;
+const CLOSE_STUCK_S: u64 = 3;
 
 /// A running server.
 #[wasm_bindgen]

@@ -90,7 +90,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     }
 
     fn may_pass(&self, error: &Error) -> bool {
+        // Only deletes make room where there is a reserve, and a new store has nothing to delete.
+        let is_final = self.ranges().keeps_reserve() && !self.is_used();
         !self.ranges().has_stopped()
+            && !is_final
             && matches!(
                 error.kind(),
                 ErrorKind::Full | ErrorKind::ReadOnly | ErrorKind::OutOfDescriptors

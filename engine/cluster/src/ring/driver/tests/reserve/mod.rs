@@ -54,21 +54,25 @@ fn log_writes() -> When {
 
 impl Site {
     fn new(seed: u64) -> Self {
+        let mut site = Self::unopened(seed);
+        site.open().unwrap();
+        site
+    }
+
+    fn unopened(seed: u64) -> Self {
         println!("seed {seed}");
         let (runtime, storage) = (TestRuntime::new(seed), FaultyStorage::new());
         runtime.set_time_limit(Duration::from_secs(600));
         storage.set_reserve(true);
         storage.set_capacity(Some(CAPACITY + Random::new(seed).below(500_000)));
         let process = runtime.process();
-        let mut site = Self {
+        Self {
             seed,
             runtime,
             process,
             storage,
             node: None,
-        };
-        site.open().unwrap();
-        site
+        }
     }
 
     fn plan(&self) -> Plan {

@@ -1,10 +1,9 @@
-//! A node that is filled and emptied again and again, on a storage that allocates as Chromium's private file system does.
+//! The minimum of the reserve, also on a storage that allocates as Chromium's private file system does.
 
 use super::*;
 
 fn chromium_site(seed: u64) -> Site {
-    let mut site = Site::new(seed);
-    site.close();
+    let mut site = Site::unopened(seed);
     site.storage.set_allocation_bytes(1 << 20);
     let capacity = (7 << 20) + Random::new(seed).below(5 << 20);
     site.storage.set_capacity(Some(capacity));
@@ -38,6 +37,33 @@ fn writes_resume_after_every_emptying() {
             site.pass(2_000);
             site.await_writable();
             site.accept("SET first 1");
+        }
+    }
+}
+
+#[test]
+fn new_node_without_space_fails_to_start_instead_of_waiting() {
+    // From nothing, from the minimum of the reserve, and in large steps.
+    let sweeps = [
+        (0, 0, 40),
+        (0, 256 << 10, 60),
+        (0, 0, 30_000),
+        (1 << 20, 0, 300_000),
+    ];
+    for (allocation, first, step) in sweeps {
+        for seed in 0..24 {
+            let mut site = Site::unopened(seed);
+            site.storage.set_allocation_bytes(allocation);
+            site.storage.set_capacity(Some(first + seed * step));
+            match site.open() {
+                Ok(()) => site.runtime.block_on(site.node().catch_up()),
+                Err(error) => assert_eq!(error.kind(), ErrorKind::Full),
+            }
+            site.kill(CrashMode::ProcessKilled);
+            site.storage.set_capacity(None);
+            site.open().unwrap();
+            site.await_writable();
+            site.accept("SET a 1");
         }
     }
 }
