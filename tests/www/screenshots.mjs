@@ -1,5 +1,5 @@
-// Makes the pictures in docs/images: `node screenshots.mjs [VIEW...]`. The ring is always the same one. `console` is that of
-// three real nodes, and wants a program that has it.
+// Takes screenshots: `node screenshots.mjs [VIEW...]`. Those that the manual shows go to docs/images, and the others to
+// target/screenshots. The ring is always the same one. `console` is that of three real nodes, and needs the server binary.
 import { mkdir } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { tour } from './console-tour.mjs';
@@ -7,6 +7,9 @@ import { awaitBalance, withConsole } from './console.mjs';
 import { hurry, view, visit } from './visit.mjs';
 
 const images = fileURLToPath(new URL('../../docs/images/', import.meta.url));
+const others = fileURLToPath(new URL('../../target/screenshots/', import.meta.url));
+const IN_MANUAL = ['console-1440-light', 'console-keys', 'watch-1440-light'];
+const pathOf = (name) => `${IN_MANUAL.includes(name) ? images : others}${name}.png`;
 const SIZES = { 1440: 900, 768: 1024, 360: 740 };
 
 /** What is done before each picture. */
@@ -58,7 +61,7 @@ const take = async (page, name) => {
     for (const [width, height] of Object.entries(SIZES)) {
       await page.setViewportSize({ width: Number(width), height });
       await page.waitForTimeout(400);
-      await page.screenshot({ path: `${images}${name}-${width}-${colorScheme}.png` });
+      await page.screenshot({ path: pathOf(`${name}-${width}-${colorScheme}`) });
     }
   }
   await page.setViewportSize({ width: 1440, height: 900 });
@@ -70,7 +73,7 @@ const takeConsole = () =>
   withConsole(async (page, { nodes, cli }) => {
     await awaitBalance(page);
     await page.setViewportSize({ width: 1440, height: 720 });
-    await tour(page, cli, (name) => name === 'json' && page.screenshot({ path: `${images}console-keys.png` }));
+    await tour(page, cli, (name) => name === 'json' && page.screenshot({ path: pathOf('console-keys') }));
     await view(page, 'Nodes');
     // Forget the events of rebalancing.
     await page.reload();
@@ -81,7 +84,7 @@ const takeConsole = () =>
     await take(page, 'console');
   });
 
-await mkdir(images, { recursive: true });
+await mkdir(others, { recursive: true });
 const words = process.argv.slice(2);
 const isWanted = (name) => words.length === 0 || words.includes(name);
 const views = Object.entries(VIEWS).filter(([name]) => isWanted(name));
