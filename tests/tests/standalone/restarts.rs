@@ -1,10 +1,10 @@
-//! A rolling restart, as an orchestrator does it.
+//! Readiness, and a rolling restart as an orchestrator does it.
 
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use trilith_tests::cluster::await_some;
-use trilith_tests::{Client, Reply};
+use trilith_tests::{Client, Cluster, Reply};
 
 use super::{ask, start};
 
@@ -51,4 +51,30 @@ fn a_rolling_restart_that_waits_only_for_readiness_fails_no_write_at_the_other_n
     }
     let stored = ask(&mut cluster.connect(0).unwrap(), "GET count");
     assert_eq!(stored, Reply::bulk(acknowledged.to_string()));
+}
+
+#[test]
+fn readiness_counts_voters_and_not_learners() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 5);
+    let (learners, voters): (Vec<usize>, Vec<usize>) =
+        (0..5).partition(|&node| cluster.ranges(node).unwrap()[0]["role"] == "learner");
+    assert_eq!(voters.len(), 3);
+    let await_readiness = |cluster: &Cluster, node, body: &str| {
+        let has_body = || (cluster.readiness(node).ok()? == body).then_some(());
+        await_some(body, Duration::from_secs(30), has_body).unwrap();
+    };
+    let no_majority = "no majority: 1 of 3 voters are reachable";
+
+    await_readiness(&cluster, voters[0], "ready");
+    cluster.kill(voters[1]).unwrap();
+    cluster.kill(voters[2]).unwrap();
+    await_readiness(&cluster, voters[0], no_majority);
+    await_readiness(&cluster, learners[0], no_majority);
+
+    for learner in learners {
+        cluster.kill(learner).unwrap();
+    }
+    cluster.restart(voters[1]).unwrap();
+    await_readiness(&cluster, voters[0], "ready");
 }

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use hyper::StatusCode;
-use trilith::ring::driver::View;
+use trilith::ring::Mode;
+use trilith::ring::driver::{RangeStatus, View};
 
 use crate::server::Member;
 use crate::server::shared::Shared;
@@ -52,17 +53,23 @@ impl Readiness {
     /// The status and the body of the response.
     pub async fn answer(&self, member: &Member, shared: &Shared) -> (StatusCode, String) {
         let stats = member.stats().await;
-        match self.obstacle(&member.view(), &stats, shared) {
+        match self.obstacle(&member.view(), &member.ranges(), &stats, shared) {
             Some(why) => (StatusCode::SERVICE_UNAVAILABLE, why + "\n"),
             None => (StatusCode::OK, "ready\n".to_owned()),
         }
     }
 
-    fn obstacle(&self, view: &View, stats: &Stats, shared: &Shared) -> Option<String> {
+    fn obstacle(
+        &self,
+        view: &View,
+        replicas: &[RangeStatus],
+        stats: &Stats,
+        shared: &Shared,
+    ) -> Option<String> {
         if shared.is_leaving() {
             return Some("stopping".to_owned());
         }
-        let why = standing::unfit(view, stats).or_else(|| without_majority(view));
+        let why = standing::unfit(view, stats).or_else(|| without_majority(view, replicas));
         if why.is_some() {
             return why;
         }
@@ -74,16 +81,25 @@ impl Readiness {
     }
 }
 
-/// Why this node is not part of a majority of the members, if it is not.
-fn without_majority(view: &View) -> Option<String> {
-    let members = &view.map.as_ref()?.members;
-    if !members.contains_key(&view.me) {
+/// Why this node does not reach a majority, if it does not. The learners of a standalone cluster do not count: they
+/// neither make up for a voter that is down, nor are they needed.
+fn without_majority(view: &View, replicas: &[RangeStatus]) -> Option<String> {
+    let map = view.map.as_ref()?;
+    if !map.members.contains_key(&view.me) {
         return Some("joining".to_owned());
     }
-    let reachable = members.keys().filter(|node| !view.silent.contains(node));
-    let (reachable, all) = (reachable.count(), members.len());
+    let knows_voters = |replica: &&RangeStatus| replica.range == 0 && !replica.voters.is_empty();
+    let (nodes, kind) = match (map.mode, replicas.iter().find(knows_voters)) {
+        (Mode::Standalone, Some(replica)) => (replica.voters.clone(), "voters"),
+        _ => (map.members.keys().copied().collect(), "members"),
+    };
+    // A removed node stays a voter until it is replaced, and is not listed as silent.
+    let reachable = nodes
+        .iter()
+        .filter(|node| map.members.contains_key(*node) && !view.silent.contains(node));
+    let (reachable, all) = (reachable.count(), nodes.len());
     (reachable <= all / 2)
-        .then(|| format!("no majority: {reachable} of {all} members are reachable"))
+        .then(|| format!("no majority: {reachable} of {all} {kind} are reachable"))
 }
 
 #[cfg(test)]
@@ -101,7 +117,7 @@ mod tests {
             (shared.hub).set_users(UsersStatus::Remembered, 0, Default::default());
         }
         let has_caught_up = has_caught_up.into();
-        let why = Readiness { has_caught_up }.obstacle(view, stats, &shared);
+        let why = Readiness { has_caught_up }.obstacle(view, &[], stats, &shared);
         why.unwrap_or_default()
     }
 
