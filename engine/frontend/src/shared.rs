@@ -212,7 +212,7 @@ impl<H: Host> Shared<H> {
         figures! {
             /// Clients disconnected because their unread output exceeded client-output-buffer-limit or pubsub-buffer-limit.
             counter client_output_buffer_limit_disconnections = count(Loss::Overflow),
-            /// Subscribers disconnected because another node dropped messages on their channels.
+            /// Subscribers disconnected because they would have missed messages from another node.
             counter pubsub_gap_disconnections = count(Loss::Gap),
         }
     }

@@ -13,7 +13,7 @@ const BACKUP_NOTES: &str = "\
     since the previous backup are hard-linked from it, or copied if that is not possible.\n\
     To resume an interrupted backup, run the same command again.";
 
-/// Back up a running cluster to a directory of RDB files, one per range.
+/// Back up a running cluster to a directory of RDB files.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = BACKUP_NOTES)]
 pub struct BackupArgs {

@@ -65,8 +65,13 @@ pub fn verify(args: &VerifyArgs) -> Result<(), Problem> {
             .to_string(),
         )?;
     } else {
+        let verdict = if verified.is_sound() {
+            "intact"
+        } else {
+            "corrupt"
+        };
         put_out(format!(
-            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.\nThe store is in {mode} mode.",
+            "Checked {} records in {} SSTables, {} value files, and {} entries in {} WAL segments.\nThe store is in {mode} mode, and is {verdict}.",
             verified.records,
             verified.tables,
             verified.values_files,

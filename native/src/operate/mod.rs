@@ -169,6 +169,13 @@ fn ranges(args: &RangesArgs) -> Result<Answer, Problem> {
             json: ranges.json(),
         });
     };
+    if status.mode == trilith::ring::Mode::Standalone && name.0 != 0 && name != id::RangeName::META
+    {
+        return Err(Problem::failed(
+            format!("there is no range {name} in standalone mode"),
+            "use 0 for the keys, or meta for the cluster map",
+        ));
+    }
     ranges.keep(|range| range.name == name);
     let range = ranges.of_name(name).ok_or_else(|| {
         Problem::failed(

@@ -43,7 +43,7 @@ pub enum Action {
     /// Start a local cluster, or inspect and manage a running one.
     #[cfg(feature = "operate")]
     Cluster(crate::operate::ClusterArgs),
-    /// Back up a running cluster to RDB files, one per range.
+    /// Back up a running cluster to RDB files.
     #[cfg(feature = "operate")]
     Backup(crate::archive::BackupArgs),
     /// Check AOF and RDB files and summarize their contents.
@@ -55,7 +55,7 @@ pub enum Action {
     /// Load RDB or AOF files into a new data directory or a server.
     #[cfg(feature = "operate")]
     Import(crate::archive::ImportArgs),
-    /// Replicate a running Redis or Valkey server, and take over.
+    /// Replicate a running Redis, Valkey or Trilith server, and take over.
     #[cfg(feature = "operate")]
     Follow(crate::follow::FollowArgs),
     /// Export a stopped node's data to files that Redis can load.

@@ -25,7 +25,7 @@ A setting can be given in three ways. A flag overrides an environment variable, 
 | Configuration file | The name without `--` (all settings except `config`) | `http-port = 8080` |
 
 Settings marked "yes" under `CONFIG SET` can be changed at runtime. The change applies only to the node that receives
-the command, except for `requirepass`, which applies to the whole cluster.
+the command, except that `requirepass`, and in standalone mode `notify-keyspace-events`, apply to the whole cluster.
 
 | Value | Format |
 |---|---|

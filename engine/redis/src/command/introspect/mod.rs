@@ -242,9 +242,9 @@ pub fn markdown() -> String {
     let mut page = String::from(
         "# Commands\n\n\
          <!-- Generated from engine/redis/src/command/table/ and subcommands.rs. Do not edit. -->\n\n\
-         Every command that the server supports, by group. Replies and error messages match Redis 7, except as \
+         Every command that the server supports, by group. Replies and error messages match Redis 8.4, except as \
          noted here and in [Compatibility](../compatibility.md). *Since* is the Redis version that introduced \
-         the command; 0.1.0 marks a command that exists only in Trilith. `COMMAND DOCS` returns the same \
+         the command; a version below 1.0 marks a command that Redis lacks. `COMMAND DOCS` returns the same \
          descriptions.\n\n",
     );
     let links = Group::ALL.map(|group| {

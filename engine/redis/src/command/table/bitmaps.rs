@@ -7,7 +7,7 @@ use crate::command::{bitfield, bitop, bits};
 pub(super) const ROWS: &[Spec] = &[
     Spec { name: "bitcount", arity: -2, group: Group::Bitmap, flags: &[ReadOnly], keys: ONE_KEY, since: "2.6.0", complexity: "O(N) in the length of the value", handler: call!(bits::read_bitcount, bits::bitcount),
         arguments: "key [start end [BYTE | BIT]]", summary: "Count the 1 bits in a string, or in a byte or bit range of it.", ..ROW },
-    Spec { name: "bitfield", arity: -2, group: Group::Bitmap, flags: &[Write, DenyOom], keys: ONE_KEY, since: "3.2.0", complexity: "O(N) in the length of the value", handler: call!(bitfield::read_bitfield, bitfield::bitfield), uses: &[VARIABLE], event: Some(('$', "setbit")),
+    Spec { name: "bitfield", arity: -2, group: Group::Bitmap, flags: &[Write, DenyOom], keys: ONE_KEY, since: "3.2.0", complexity: "O(N) for N operations", handler: call!(bitfield::read_bitfield, bitfield::bitfield), uses: &[VARIABLE], event: Some(('$', "setbit")),
         arguments: "key [GET encoding offset | [OVERFLOW WRAP | SAT | FAIL] SET encoding offset value | INCRBY encoding offset increment ...]", summary: "Read, set or increment integer fields at arbitrary bit offsets in a string. The encoding gives the sign and width: i8 is signed 8-bit, u8 is unsigned.", ..ROW },
     Spec { name: "bitfield_ro", arity: -2, group: Group::Bitmap, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "6.0.0", complexity: "O(N) for N fields", handler: call!(bitfield::read_bitfield_ro, bitfield::bitfield),
         arguments: "key [GET encoding offset ...]", summary: "Read integer fields at arbitrary bit offsets in a string. Accepts only the GET operation of BITFIELD.", ..ROW },
@@ -17,6 +17,6 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key bit [start [end [BYTE | BIT]]]", summary: "Return the offset of the first bit with the given value (0 or 1) in a string.", ..ROW },
     Spec { name: "getbit", arity: 3, group: Group::Bitmap, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: call!(bits::read_getbit, bits::getbit),
         arguments: "key offset", summary: "Return the bit at an offset in a string.", ..ROW },
-    Spec { name: "setbit", arity: 4, group: Group::Bitmap, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", complexity: "O(N) in the length of the value", handler: call!(bits::read_setbit, bits::setbit), event: Some(('$', "setbit")),
+    Spec { name: "setbit", arity: 4, group: Group::Bitmap, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: call!(bits::read_setbit, bits::setbit), event: Some(('$', "setbit")),
         arguments: "key offset value", summary: "Write the bit at an offset in a string, extending the string if needed. Returns the previous bit.", ..ROW },
 ];

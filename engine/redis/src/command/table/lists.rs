@@ -40,7 +40,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key count element", summary: "Remove up to count occurrences of an element from a list: from the head if count is positive, from the tail if negative, all if 0. Returns the number removed.", growth: Growth::Searches, ..ROW },
     Spec { name: "lset", arity: 4, group: Group::List, flags: &[Write, DenyOom], keys: ONE_KEY, since: "1.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(elements::read_three, lists::lset), event: Some(('l', "lset")),
         arguments: "key index element", summary: "Replace the list element at an index.", ..ROW },
-    Spec { name: "ltrim", arity: 4, group: Group::List, flags: &[Write], keys: ONE_KEY, since: "1.0.0", uses: &[SHRUNK], semantics: 3, complexity: "O(M + log N) for M elements removed from a list of N", handler: call!(lists::read_range, lists::ltrim), event: Some(('l', "ltrim")),
+    Spec { name: "ltrim", arity: 4, group: Group::List, flags: &[Write], keys: ONE_KEY, since: "1.0.0", uses: &[SHRUNK], semantics: 3, complexity: "O(log N) for a list of N elements", handler: call!(lists::read_range, lists::ltrim), event: Some(('l', "ltrim")),
         arguments: "key start stop", summary: "Keep only the list elements from index start to stop, inclusive.", ..ROW },
     Spec { name: "rpop", arity: -2, group: Group::List, flags: &[Write, Fast], keys: ONE_KEY, since: "1.0.0", uses: &[TAKEN], semantics: 3, complexity: "O(M + log N) for M elements popped from a list of N", handler: call!(ends::read_pop, ends::rpop),
         arguments: "key [count]", summary: "Pop one element, or up to count elements, from the tail of a list.", growth: Growth::Pops, ..ROW },

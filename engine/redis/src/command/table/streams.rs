@@ -41,7 +41,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key end start [COUNT count]", summary: "Return the stream entries between two IDs, newest first.", growth: Growth::LongReply, ..ROW },
     Spec { name: "xsetid", arity: -3, group: Group::Stream, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "5.0.0", uses: &[CHANGED_UNSEEN], semantics: 3, complexity: "O(log N) for a stream of N entries", handler: call!(add::read_xsetid, add::xsetid), event: Some(('t', "xsetid")),
         arguments: "key last-id [ENTRIESADDED entries-added] [MAXDELETEDID max-deleted-id]", summary: "Set the last ID of a stream and, optionally, its count of added entries and its highest deleted ID.", ..ROW },
-    Spec { name: "xtrim", arity: -4, group: Group::Stream, flags: &[Write], keys: ONE_KEY, since: "5.0.0", uses: &[SHRUNK], tips: RANDOM, semantics: 3, complexity: "O(log N + M) for M entries removed from a stream of N", handler: call!(trim::read_xtrim, trim::xtrim), event: Some(('t', "xtrim")),
+    Spec { name: "xtrim", arity: -4, group: Group::Stream, flags: &[Write], keys: ONE_KEY, since: "5.0.0", uses: &[SHRUNK], tips: RANDOM, semantics: 3, complexity: "O(log N) for a stream of N entries; with DELREF or ACKED, also O(M) for M entries examined", handler: call!(trim::read_xtrim, trim::xtrim), event: Some(('t', "xtrim")),
         arguments: "key <MAXLEN | MINID> [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]", summary: "Remove the oldest entries of a stream, by length or by ID. With `~`, entries are removed in blocks of up to 100 entries or 4 kB. DELREF and ACKED work as in XDELEX. Returns the number removed.", growth: Growth::Searches, ..ROW },
 ];
 

@@ -7,7 +7,7 @@ const SET_ARGUMENTS: &str = "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-va
 
 #[rustfmt::skip]
 pub(super) const ROWS: &[Spec] = &[
-    Spec { name: "append", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", complexity: "O(N) in the length of the value", handler: call!(args::key_and_value, strings::append), uses: &[EXTENDED], event: Some(('$', "append")),
+    Spec { name: "append", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "2.0.0", complexity: "O(N) for N bytes written", handler: call!(args::key_and_value, strings::append), uses: &[EXTENDED], event: Some(('$', "append")),
         arguments: "key value", summary: "Add bytes to the end of a string, creating the key if needed. Returns the new length.", ..ROW },
     Spec { name: "decr", arity: 2, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: Store(strings::parse_decr), event: Some(('$', "incrby")),
         arguments: "key", summary: "Subtract 1 from the integer stored at a key; a missing key counts as 0. Returns the new value.", ..ROW },
@@ -40,7 +40,7 @@ pub(super) const ROWS: &[Spec] = &[
     Spec { name: "mget", arity: -2, group: Group::String, flags: &[ReadOnly, Fast], keys: ALL_KEYS, since: "1.0.0", complexity: "O(N) for N keys", handler: Store(strings::parse_mget), tips: &["request_policy:multi_shard"],
         arguments: "key [key ...]", summary: "Return the values of several keys, with nil for each key that is missing or not a string.", ..ROW },
     Spec { name: "mset", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N) for N keys", handler: Store(strings::parse_mset), uses: &[OVERWRITTEN], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:all_succeeded"],
-        arguments: "key value [key value ...]", summary: "Set several string keys in one command. The write is atomic on a single node, and in a cluster if all keys are in one slot.", ..ROW },
+        arguments: "key value [key value ...]", summary: "Set several string keys in one command. The write is atomic on a single node, in standalone mode, or if all keys are in one slot.", ..ROW },
     Spec { name: "msetex", arity: -4, group: Group::String, flags: &[Write, DenyOom], keys: NO_KEY, movable: Some(Movable::CountedPairs(1)), since: "8.4.0", complexity: "O(N) for N keys", handler: call!(msetex::read_msetex, msetex::msetex), uses: &[OVERWRITTEN], event: Some(('$', "set")), tips: &["request_policy:multi_shard", "response_policy:all_succeeded"], semantics: 4,
         arguments: "numkeys key value [key value ...] [NX | XX] [EX seconds | PX milliseconds | EXAT unix-seconds | PXAT unix-milliseconds | KEEPTTL]", summary: "Set several string keys with one TTL, optionally only if none (NX) or all (XX) of them exist. Returns 1 if they were set, otherwise 0.", ..ROW },
     Spec { name: "msetnx", arity: -3, group: Group::String, flags: &[Write, DenyOom], keys: KEY_VALUES, since: "1.0.1", complexity: "O(N) for N keys", handler: call!(strings::read_msetnx, strings::msetnx), uses: &[MADE], event: Some(('$', "set")),
@@ -55,7 +55,7 @@ pub(super) const ROWS: &[Spec] = &[
         arguments: "key seconds value", summary: "Store a string with a TTL in seconds.", ..ROW },
     Spec { name: "setnx", arity: 3, group: Group::String, flags: &[Write, DenyOom, Fast], keys: ONE_KEY, since: "1.0.0", complexity: "O(1)", handler: call!(args::key_and_value, strings::setnx), uses: &[MADE], event: Some(('$', "set")),
         arguments: "key value", summary: "Store a string unless the key already exists. Returns 1 if it was stored, otherwise 0.", ..ROW },
-    Spec { name: "setrange", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", complexity: "O(N) in the length of the value", handler: call!(substring::read_setrange, substring::setrange), uses: &[CHANGED_UNSEEN], event: Some(('$', "setrange")),
+    Spec { name: "setrange", arity: 4, group: Group::String, flags: &[Write, DenyOom], keys: ONE_KEY, since: "2.2.0", complexity: "O(N) for N bytes written", handler: call!(substring::read_setrange, substring::setrange), uses: &[CHANGED_UNSEEN], event: Some(('$', "setrange")),
         arguments: "key offset value", summary: "Overwrite bytes of a string from an offset, padding with zero bytes if needed. Returns the new length.", ..ROW },
     Spec { name: "strlen", arity: 2, group: Group::String, flags: &[ReadOnly, Fast], keys: ONE_KEY, since: "2.2.0", complexity: "O(1)", handler: call!(args::key, strings::strlen), uses: &[ASKED_ABOUT],
         arguments: "key", summary: "Return the length of a string in bytes, or 0 if the key does not exist.", ..ROW },
