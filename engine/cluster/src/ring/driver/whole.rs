@@ -11,8 +11,9 @@ use super::inner::Inner;
 use super::scatter::error_of_parts;
 use super::view::Consistency;
 use crate::ring::effect::{Outcome, ReadLevel};
-use crate::ring::ids::RangeId;
+use crate::ring::ids::{META, RangeId};
 use crate::ring::node::NodeInput;
+use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
 use trilith_redis::command::{Command, Reply, ReplyQuota, Type, pattern};
@@ -22,7 +23,7 @@ use trilith_store::{Result, Runtime, Storage};
 const KEYS_AT_ONCE: usize = 1_000;
 /// Up to this many keys in a range, RANDOMKEY counts its way to one, which makes all equally likely. Beyond, it seeks.
 const MAX_COUNTED_KEYS: u64 = 1_024;
-/// The pause before another node is asked.
+/// The pause before the next attempt.
 const RETRY_MS: u64 = 10;
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
@@ -59,8 +60,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 if let Some(reply) = self.read_keys_here(command, level).await {
                     return reply;
                 }
-                let holders = self.holders_elsewhere(0);
-                elsewhere = holders.get(tries % holders.len().max(1)).copied();
+                // In cluster mode, other nodes serve other keys.
+                if self.mode == Mode::Standalone {
+                    let holders = self.holders_elsewhere(0);
+                    elsewhere = holders.get(tries % holders.len().max(1)).copied();
+                }
             }
             if let Some(node) = elsewhere
                 && let Outcome::Done { reply, .. } = self.read_keys_at(node, command, level).await
@@ -75,14 +79,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    /// Counts or scans the keys that this node serves. `None` if its replica is not known to be as recent as `level`
-    /// requires, which is checked in standalone mode only.
+    /// Counts or scans the keys that this node serves. `None` if its replicas are not known to be as recent as `level`
+    /// requires. Cluster mode does not confirm leadership, which would take a round of messages for every range.
     pub(super) async fn read_keys_here(
         self: &Arc<Self>,
         command: &Command,
         level: ReadLevel,
     ) -> Option<Reply> {
-        if self.mode == Mode::Standalone && !self.is_readable(0, level).await {
+        let is_current = match self.mode {
+            Mode::Cluster => level == ReadLevel::Weak || !self.is_taking_over(),
+            Mode::Standalone => self.is_readable(0, level).await,
+        };
+        if !is_current {
             return None;
         }
         let was_here = self.is_here(0);
@@ -128,6 +136,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         };
         let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
         matches!(outcome, Outcome::Read { .. })
+    }
+
+    /// Whether a range of keys that is led here may lack writes that its previous leader acknowledged.
+    fn is_taking_over(&self) -> bool {
+        let is_behind = |replica: &Replica| replica.id() != META && replica.is_taking_over();
+        (self.shards.iter()).any(|shard| shard.lock().node.ranges().any(is_behind))
     }
 
     /// Whether a range with a replica here has no known leader.

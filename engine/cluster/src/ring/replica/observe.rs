@@ -76,6 +76,11 @@ impl Replica {
         has_begun && self.votes_alone() && !self.state.void && !self.ended
     }
 
+    /// Whether this is a new leader that has not yet applied all entries of earlier terms, which may be acknowledged.
+    pub fn is_taking_over(&self) -> bool {
+        matches!(&self.role, Role::Leader(leadership) if !self.ended && self.applied.index + 1 < leadership.began_at)
+    }
+
     /// Everything up to here is committed, as far as is known.
     pub fn commit(&self) -> Index {
         self.commit

@@ -1,4 +1,4 @@
-//! SCAN among other scans.
+//! SCAN among other scans, and after a failover.
 
 use std::collections::BTreeSet;
 
@@ -65,4 +65,28 @@ fn a_scan_that_loses_every_cursor_ends_and_skips_nothing() {
         }
     });
     assert!(found.into_iter().collect::<BTreeSet<_>>() == keys);
+}
+
+#[test]
+fn a_new_leader_applies_its_log_before_it_scans() {
+    let mut cluster = Cluster::of(3, BALANCED);
+    let range = range_of_key("k");
+    let old = cluster.leader_of(range);
+    assert_eq!(cluster.ask(old, "SET k v"), Reply::OK);
+    // The followers have the entry, but do not know that it is committed.
+    cluster.kill(old);
+    while !cluster.nodes().any(|node| node.leads(range)) {
+        (cluster.runtime).block_on(cluster.runtime.sleep(Duration::from_micros(250)));
+    }
+    let new = cluster.leader_of(range);
+    let weak = Consistency {
+        weak: true,
+        ..Consistency::default()
+    };
+    assert_eq!(cluster.run_with(new, &["DBSIZE"], weak), [Reply::Int(0)]);
+    let page = Reply::Array(vec![bulk("0"), Reply::Array(vec![bulk("k")])]);
+    assert_eq!(
+        cluster.run(new, &["SCAN 0", "DBSIZE"]),
+        [page, Reply::Int(1)]
+    );
 }
