@@ -14,7 +14,7 @@ use super::apps::take_turn;
 use super::machine::poll_now;
 use super::named_enum::named_enum;
 use super::workload::parse_line;
-use trilith_cluster::ring::driver::{Imported, Served, Service};
+use trilith_cluster::ring::driver::{Imported, Service};
 use trilith_redis::command::{Calls, Interrupt, Reply, Script, Task};
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::{Runtime, Work};
@@ -148,7 +148,7 @@ impl Script for Invocation {
 pub(super) struct ScriptHost(pub(super) TestRuntime);
 
 impl Service for ScriptHost {
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Served<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
         let mut from = Decoder::new(&exported);
         let words = std::iter::from_fn(|| from.bytes()).map(|word| exported.slice_ref(word));
         let imported = match from_words(&words.collect::<Vec<_>>(), &self.0) {

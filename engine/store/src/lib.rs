@@ -43,6 +43,8 @@ pub mod storage;
 #[doc(hidden)]
 pub mod striped;
 #[doc(hidden)]
+pub mod task;
+#[doc(hidden)]
 pub mod turns;
 
 pub use db::{Batch, Db, Explanation, Options, Range, Scan, Snapshot, Stats, Sync};

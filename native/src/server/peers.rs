@@ -6,7 +6,7 @@ use std::sync::{Arc, LazyLock, Weak};
 use bytes::Bytes;
 use tokio::runtime::Handle;
 use trilith::command::{Reply, Task};
-use trilith::ring::driver::{Imported, Served, Service};
+use trilith::ring::driver::{Imported, Service};
 use trilith_frontend::broadcast::Broadcast;
 use trilith_frontend::scripting;
 
@@ -50,7 +50,7 @@ impl Peers {
     fn within_runtime<T>(
         &self,
         work: impl Future<Output = T> + Send + 'static,
-    ) -> Pin<Box<dyn Served<T>>> {
+    ) -> Pin<Box<dyn Task<T>>> {
         let (runtime, mut work) = (self.runtime.clone(), Box::pin(work));
         Box::pin(std::future::poll_fn(move |context| {
             let _within = runtime.enter();
@@ -65,7 +65,7 @@ impl Service for Peers {
         None
     }
 
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Served<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
             match shared
@@ -78,7 +78,7 @@ impl Service for Peers {
         })
     }
 
-    fn answer(&self, request: Bytes) -> Pin<Box<dyn Served<Reply>>> {
+    fn answer(&self, request: Bytes) -> Pin<Box<dyn Task<Reply>>> {
         let shared = self.shared.upgrade();
         self.within_runtime(async move {
             let node = shared

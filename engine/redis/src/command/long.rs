@@ -11,6 +11,7 @@ use super::{DeferredReads, Reply, State, Stop};
 use crate::collection::{ByteString, Nodes};
 use crate::frame;
 use trilith_store::halt::Halt;
+use trilith_store::task::Task;
 use trilith_store::{MaybeSend, MaybeSync, Result};
 
 /// Replies with more elements than this are sent in pages.
@@ -226,14 +227,9 @@ impl Shape {
     }
 }
 
-/// A page that is being read.
-pub trait NextPage: Future<Output = Result<Vec<Reply>>> + MaybeSend {}
-
-impl<F: Future<Output = Result<Vec<Reply>>> + MaybeSend> NextPage for F {}
-
 /// A [`Pager`] with the state that it reads.
 pub trait Pages: MaybeSend + MaybeSync {
-    fn next(&self) -> Pin<Box<dyn NextPage + '_>>;
+    fn next(&self) -> Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>>;
 }
 
 /// A reply whose pages are yet to be read. Clones share their position.

@@ -113,7 +113,7 @@ pub use keyspace::{
     field_deadlines_of, garbage_of, internal_key, internal_key_kind, keys_of, pruning_of, span_of,
     split_deadline, split_garbage,
 };
-pub use long::{Long, NextPage, Pager, Pages, Paging, ReadPage, Shape};
+pub use long::{Long, Pager, Pages, Paging, ReadPage, Shape};
 pub use machine::{Commands, Tally};
 pub use moving::check_database;
 pub use number::{format_integer, parse_integer};
@@ -134,12 +134,13 @@ pub use reply::{Encoder, Protocol, Reply};
 pub use reply_quota::ReplyQuota;
 pub use reply_stream::ReplyStream;
 pub use routing::KeyUse;
-pub use script::{Calls, Interrupt, Scanner, Script, SharedScript, Task};
+pub use script::{Calls, Interrupt, Scanner, Script, SharedScript};
 pub use state::{Meta, Open, Reads, Scope, State, Stop, Value, WrittenNodes, is_alive};
 pub use step_back::{is_step_back, removes_expired, step_back_payload};
 pub use subcommands::{SUBCOMMANDS, Subcommand, subcommand};
 pub use table::{Flag, Parsed, Session, Spec, parse};
 pub use transaction::{Transaction, Watch, WatchRegistration, Watched, exec};
+pub use trilith_store::task::Task;
 pub use volatile::Volatile;
 pub use waits::{Source, Wait};
 

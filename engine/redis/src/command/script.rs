@@ -13,6 +13,7 @@ use super::transaction::is_unchanged;
 use super::{Command, Paging, Quota, Reply, STORAGE_FULL, State, Watched, step};
 use crate::Mode;
 use trilith_store::halt::Halt;
+use trilith_store::task::Task;
 use trilith_store::{MaybeSend, MaybeSync};
 
 const OTHER_SLOT: Reply = Reply::error(
@@ -23,11 +24,6 @@ const OTHER_SLOT: Reply = Reply::error(
 /// Scripts that share an entry take at most one part in this many of its quota, so that none fails for the sake of
 /// another. One that needs more runs alone.
 const SHARED_QUOTA_PARTS: u64 = 16;
-
-/// Work that a host runs on a thread of its own.
-pub trait Task: Future<Output = ()> + MaybeSend {}
-
-impl<F: Future<Output = ()> + MaybeSend> Task for F {}
 
 /// A script with its arguments.
 pub trait Script: fmt::Debug + MaybeSend + MaybeSync {

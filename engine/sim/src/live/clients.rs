@@ -14,10 +14,11 @@ use crate::checkers::Outcome;
 use crate::digest::hash_reply;
 use crate::requests::{Request, Requests, classify, range_of};
 use trilith_cluster::ring::RangeId;
-use trilith_cluster::ring::driver::{Consistency, Imported, Served, Service};
+use trilith_cluster::ring::driver::{Consistency, Imported, Service};
 use trilith_redis::command::table::{Group, find};
 use trilith_redis::command::{Command, Parsed, Reply, Session, check_database, parse};
 use trilith_store::random::Random;
+use trilith_store::task::Task;
 use trilith_store::{Error, Result};
 
 /// Requests that may be open; a load waits while there are more.
@@ -42,7 +43,7 @@ const BROKEN_WRITE: Reply =
 pub(super) struct NoScripts;
 
 impl Service for NoScripts {
-    fn import_script(&self, _: Bytes) -> Pin<Box<dyn Served<Imported>>> {
+    fn import_script(&self, _: Bytes) -> Pin<Box<dyn Task<Imported>>> {
         Box::pin(async { Imported::Rejected(NO_SCRIPTS) })
     }
 }

@@ -34,6 +34,7 @@ use crate::random::Random;
 use crate::runtime::{Runtime, Work};
 use crate::sorted::{SortedMap, SortedSet};
 use crate::storage::MaybeSend;
+use crate::task::Task;
 
 /// Polls without time passing after which tasks count as spinning.
 const SPIN_LIMIT: u64 = 10_000_000;
@@ -86,10 +87,6 @@ struct Spawned {
     work: Work,
     task: Pin<Box<dyn Task>>,
 }
-
-/// A future that can be stored: `Send` where the host has threads.
-trait Task: Future<Output = ()> + MaybeSend {}
-impl<F: Future<Output = ()> + MaybeSend> Task for F {}
 
 /// The tasks that were woken. Separate from the tasks themselves, which no waker may own.
 #[derive(Default)]

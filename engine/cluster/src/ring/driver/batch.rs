@@ -3,8 +3,7 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 
-use trilith_redis::command::{Command, Reply};
-use trilith_store::MaybeSend;
+use trilith_redis::command::{Command, Reply, Task};
 
 /// Commands for [`Driver::execute_some`](super::Driver::execute_some), which removes those that it answers.
 #[derive(Default)]
@@ -18,12 +17,8 @@ pub struct Batch {
 pub(super) enum Executed {
     Reply(Reply),
     /// A read that has pinned its state. It runs once there is room for its reply.
-    Read(Pin<Box<dyn PinnedRead>>),
+    Read(Pin<Box<dyn Task<Reply>>>),
 }
-
-pub(super) trait PinnedRead: Future<Output = Reply> + MaybeSend {}
-
-impl<F: Future<Output = Reply> + MaybeSend> PinnedRead for F {}
 
 impl Batch {
     /// Adds a command at the end.

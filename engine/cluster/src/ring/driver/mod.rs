@@ -83,7 +83,7 @@ pub use counters::{DriverStats, StoreStats};
 pub use eviction::{DataLimit, EvictionPolicy};
 pub use open::Opened;
 pub use options::{DriverOptions, Exchange, NoPeers, Observer, Start, Transport};
-pub use service::{Imported, Served, Service};
+pub use service::{Imported, Service};
 pub use view::{Consistency, RangeStatus, View};
 
 /// A running node. Clones share it.

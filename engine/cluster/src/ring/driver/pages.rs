@@ -8,7 +8,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
-use trilith_redis::command::{Long, NextPage, Pages, Reply, Shape};
+use trilith_redis::command::{Long, Pages, Reply, Shape, Task};
 use trilith_store::sorted::SortedMap;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -55,7 +55,7 @@ struct Imported<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Pages for Imported<S, R> {
-    fn next(&self) -> Pin<Box<dyn NextPage + '_>> {
+    fn next(&self) -> Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
             let (id, number) = (self.id, self.fetched.fetch_add(1, Relaxed));
             for _ in 0..MAX_TRIES {

@@ -16,11 +16,6 @@ use trilith_store::{MaybeSend, MaybeSync, Runtime, Storage};
 /// How long the other hosts have to answer.
 const TIMEOUT_MS: u64 = 1_500;
 
-/// The result of a [`Service`], once it is ready.
-pub trait Served<T>: Future<Output = T> + MaybeSend {}
-
-impl<T, F: Future<Output = T> + MaybeSend> Served<T> for F {}
-
 /// The result of [`Service::import_script`].
 pub enum Imported {
     /// The script, ready to run.
@@ -34,10 +29,10 @@ pub enum Imported {
 /// Serves other nodes. It must not keep the driver alive.
 pub trait Service: MaybeSend + MaybeSync + 'static {
     /// Rebuilds a script that another node has [exported](Script::export).
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Served<Imported>>>;
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>>;
 
     /// Answers a request from [`Driver::ask_hosts`](super::Driver::ask_hosts).
-    fn answer(&self, _request: Bytes) -> Pin<Box<dyn Served<Reply>>> {
+    fn answer(&self, _request: Bytes) -> Pin<Box<dyn Task<Reply>>> {
         Box::pin(async { Reply::Null })
     }
 

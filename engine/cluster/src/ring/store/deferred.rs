@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use trilith_redis::command::{Command, DeferredReads, NextPage, Pages, Reply, Scope, State, apply};
+use trilith_redis::command::{Command, DeferredReads, Pages, Reply, Scope, State, Task, apply};
 use trilith_store::db::Pin;
 use trilith_store::{Result, Runtime, Storage};
 
@@ -65,7 +65,7 @@ impl<S: Storage, R: Runtime> DeferredPages<S, R> {
 }
 
 impl<S: Storage, R: Runtime> Pages for DeferredPages<S, R> {
-    fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
+    fn next(&self) -> std::pin::Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
             let runtime = self.store.db().runtime();
             let mut overlay = self

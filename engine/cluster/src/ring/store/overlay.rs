@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::RangeStore;
 use super::deferred::DeferredPages;
-use trilith_redis::command::{Commands, NextPage, Pager, Pages, ReadPage, Reply, Scope, State};
+use trilith_redis::command::{Commands, Pager, Pages, ReadPage, Reply, Scope, State, Task};
 use trilith_store::db::{Pin, ScopedPin};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Lookups, RangeDb, Records};
@@ -105,7 +105,7 @@ struct PinnedPages<S: Storage, R: Runtime> {
 }
 
 impl<S: Storage, R: Runtime> Pages for PinnedPages<S, R> {
-    fn next(&self) -> std::pin::Pin<Box<dyn NextPage + '_>> {
+    fn next(&self) -> std::pin::Pin<Box<dyn Task<Result<Vec<Reply>>> + '_>> {
         Box::pin(async {
             let mut below = self.ranges.lookups(self.pin.seq());
             below.run(|nodes| self.pager.lock()(nodes)).await

@@ -4,25 +4,22 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use super::FaultyStorage;
+use crate::task::Task;
 use crate::{Durability, MaybeSend, MaybeSync};
 
 /// Draws a wait for each `settle` call.
 pub(super) type Pace = Arc<dyn Draw>;
 
 pub(super) trait Draw: MaybeSend + MaybeSync {
-    fn draw(&self, to: Durability) -> Pin<Box<dyn Wait>>;
+    fn draw(&self, to: Durability) -> Pin<Box<dyn Task>>;
 }
-
-/// A future that can be kept: `Send` where the host has threads.
-pub(super) trait Wait: Future<Output = ()> + MaybeSend {}
-impl<F: Future<Output = ()> + MaybeSend> Wait for F {}
 
 impl<D, W> Draw for D
 where
     D: Fn(Durability) -> W + MaybeSend + MaybeSync,
-    W: Wait + 'static,
+    W: Task + 'static,
 {
-    fn draw(&self, to: Durability) -> Pin<Box<dyn Wait>> {
+    fn draw(&self, to: Durability) -> Pin<Box<dyn Task>> {
         Box::pin(self(to))
     }
 }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_redis::command::{Builds, Built, Command, Scope, Script, Task};
 use trilith_store::signal::Signal;
-use trilith_store::{MaybeSend, Runtime, Storage, Work};
+use trilith_store::{Runtime, Storage, Work};
 
 use super::{Failure, Job, Reach};
 use crate::ring::driver::build::Aborted;
@@ -44,13 +44,9 @@ enum Need {
     Build {
         owner: u64,
         sources: Vec<Bytes>,
-        task: Pin<Box<dyn BuildTask>>,
+        task: Pin<Box<dyn Task<Result<Built, Aborted>>>>,
     },
 }
-
-trait BuildTask: Future<Output = Result<Built, Aborted>> + MaybeSend {}
-
-impl<F: Future<Output = Result<Built, Aborted>> + MaybeSend> BuildTask for F {}
 
 impl SlowJob {
     /// A job waits only once, so that it cannot starve, and not while it has a hold, so that it cannot deadlock.
@@ -131,7 +127,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
     }
 
-    async fn run_build(self: &Arc<Self>, job: &Arc<Job>, task: Pin<Box<dyn BuildTask>>) {
+    async fn run_build(
+        self: &Arc<Self>,
+        job: &Arc<Job>,
+        task: Pin<Box<dyn Task<Result<Built, Aborted>>>>,
+    ) {
         let (this, job) = (Arc::clone(self), Arc::clone(job));
         let task = Box::pin(async move {
             match task.await {

@@ -4,7 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 
-use super::super::{Imported, Served, Service};
+use super::super::{Imported, Service};
 use super::*;
 use trilith_redis::command::{Calls, Interrupt, Script, Task};
 
@@ -78,7 +78,7 @@ impl Script for Lines {
 }
 
 impl Service for Host {
-    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Served<Imported>>> {
+    fn import_script(&self, exported: Bytes) -> Pin<Box<dyn Task<Imported>>> {
         let imported = match str::from_utf8(&exported).unwrap() {
             "" => Imported::NeedsCode,
             text => Imported::Script(Lines::new(text, &self.0)),

@@ -1,0 +1,8 @@
+//! Futures as trait objects.
+
+use crate::MaybeSend;
+
+/// A future that is `Send` where the host has threads. `dyn Future + MaybeSend` is not a valid type, but `dyn Task` is.
+pub trait Task<T = ()>: Future<Output = T> + MaybeSend {}
+
+impl<T, F: Future<Output = T> + MaybeSend> Task<T> for F {}
