@@ -103,7 +103,8 @@ impl Lane {
         }
     }
 
-    pub(super) fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+    /// The task is boxed so that the scheduler is compiled once, not for every type of task.
+    pub(super) fn spawn(&self, task: Pin<Box<dyn Future<Output = ()> + Send>>) {
         let mut owned = self.owned.lock();
         if owned.is_closed {
             drop(owned);
@@ -114,8 +115,6 @@ impl Lane {
             self.start(&mut owned);
         }
         let queue = self.queue.clone();
-        // Boxed, so that what handles tasks is compiled once, and not for each of some eighty kinds.
-        let task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(task);
         let (runnable, task) = async_task::spawn(task, move |runnable| queue.push(runnable));
         owned.tasks.push(task);
         drop(owned);

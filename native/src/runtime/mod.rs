@@ -161,7 +161,7 @@ impl Runtime for NativeRuntime {
     }
 
     fn spawn<F: Future<Output = ()> + Send + 'static>(&self, work: Work, task: F) {
-        self.lane(work).spawn(task);
+        self.lane(work).spawn(Box::pin(task));
     }
 
     fn advise_huge(&self, start: *const u8, bytes: usize) {

@@ -31,7 +31,7 @@ use crate::ring::ids::{META, NodeId, RangeId, RequestId};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
-use trilith_redis::command::Cursors;
+use trilith_redis::command::{Cursors, Task};
 use trilith_store::sorted::SortedSet;
 use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
@@ -383,7 +383,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 
     /// Runs work in the background, at once as far as it does not have to wait.
     pub(super) fn run(&self, work: impl Future<Output = ()> + MaybeSend + 'static) {
-        let mut work = Box::pin(work);
+        self.run_boxed(Box::pin(work));
+    }
+
+    /// Not generic over the work, so that the runtime's `spawn` is compiled once.
+    fn run_boxed(&self, mut work: Pin<Box<dyn Task>>) {
         if poll_once(&mut work).is_none() {
             self.runtime.spawn(Work::Ring, work);
         }

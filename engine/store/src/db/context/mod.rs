@@ -5,6 +5,7 @@ mod counters;
 mod health;
 mod options;
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
@@ -13,6 +14,7 @@ use std::time::Duration;
 use crate::lsm::manifest::Manifest;
 use crate::random::Random;
 use crate::signal::Signal;
+use crate::task::Task;
 use crate::{Error, ErrorKind, MaybeSend, Object, Result, Runtime, Storage, Work};
 
 pub(crate) use budget::WriteBudget;
@@ -166,6 +168,11 @@ impl<S: Storage, R: Runtime> Context<S, R> {
         work: Work,
         task: impl Future<Output = ()> + MaybeSend + 'static,
     ) {
+        self.spawn_boxed(work, Box::pin(task));
+    }
+
+    /// Not generic over the task, so that this and the runtime's `spawn` are compiled once.
+    fn spawn_boxed(self: &Arc<Self>, work: Work, task: Pin<Box<dyn Task>>) {
         let (context, tasks) = (Arc::clone(self), Arc::clone(&self.tasks));
         tasks.running.fetch_add(1, SeqCst);
         self.runtime.spawn(work, async move {
