@@ -248,6 +248,15 @@ impl Command {
         }
     }
 
+    /// The commands of a transaction, or else the command itself.
+    #[inline]
+    pub fn parts(&self) -> &[Self] {
+        match self {
+            Self::Exec(transaction) => transaction.commands(),
+            command => std::slice::from_ref(command),
+        }
+    }
+
     /// The keys that it reads or writes, in the order it names them.
     pub fn keys(&self) -> impl Iterator<Item = &Bytes> {
         let command = match self.unwrapped().1 {
@@ -342,10 +351,7 @@ impl Command {
 
     /// Whether it scans keys, or is a transaction with a command that does.
     pub fn has_scans(&self) -> bool {
-        match self {
-            Self::Exec(transaction) => transaction.commands().iter().any(Self::scans),
-            _ => self.scans(),
-        }
+        self.parts().iter().any(Self::scans)
     }
 
     /// Whether it has to be logged to run on a range: it writes, or is a transaction that counts keys. Counts are not

@@ -107,11 +107,7 @@ impl Command {
 
     /// The script that it is, or those in a transaction.
     pub fn scripts(&self) -> impl Iterator<Item = &Arc<dyn Script>> {
-        let commands = match self {
-            Self::Exec(transaction) => transaction.commands(),
-            command => std::slice::from_ref(command),
-        };
-        commands.iter().filter_map(Self::first_script)
+        self.parts().iter().filter_map(Self::first_script)
     }
 
     /// The script that it is, or the first one in a transaction.

@@ -126,11 +126,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         {
             return Err(error.into());
         }
-        let (standing, now_ms) = match self.await_standing(ranges.iter().copied()).await? {
-            Some((standing, now_ms)) => (Some(standing), now_ms),
+        let (now_ms, standing) = match self.await_standing(ranges.iter().copied()).await? {
+            Some(standing) => (standing.time_ms, Some(standing)),
             // Entries that are stuck were not acknowledged, so a read need not see them.
             None if !command.is_write() && self.store.trouble().is_some() => {
-                (None, self.latest_time())
+                (self.latest_time(), None)
             }
             None => return Ok(None),
         };
@@ -207,12 +207,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         self.gate.read().await
     }
 
-    /// Where the logs of ranges stand, once all of that is applied, and the time. `None` unless all are under exclusive
+    /// Where the logs of ranges stand, once all of that is applied. `None` unless all are under exclusive
     /// ownership, and while the store cannot apply their entries.
     pub(super) async fn await_standing(
         &self,
         ranges: impl ExactSizeIterator<Item = RangeId>,
-    ) -> Result<Option<(Standing, u64)>> {
+    ) -> Result<Option<Standing>> {
         let Some(mut standing) = self.local.standing(ranges, || self.now()) else {
             return Ok(None);
         };
@@ -224,8 +224,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
         }
         standing.is_delete_only = self.is_delete_only();
-        let now_ms = standing.time_ms;
-        Ok(Some((standing, now_ms)))
+        Ok(Some(standing))
     }
 
     pub(super) fn scope_of_overlay(&self, now_ms: u64) -> Scope {
@@ -302,11 +301,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// The replies to a command that scans keys, or to those in a transaction, as the keys are before it.
     async fn scans_of(self: &Arc<Self>, command: &Command) -> Result<Vec<Reply>, Reply> {
         let (mut replies, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
-        let commands = match command {
-            Command::Exec(transaction) => transaction.commands(),
-            command => std::slice::from_ref(command),
-        };
-        for command in commands.iter().filter(|command| command.scans()) {
+        for command in command.parts().iter().filter(|command| command.scans()) {
             let reply = self.scan_for_overlay(command).await;
             quota.charge(&reply)?;
             replies.push(reply);

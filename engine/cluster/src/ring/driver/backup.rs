@@ -6,7 +6,6 @@ use std::sync::Arc;
 use super::inner::Inner;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
-use crate::ring::node::NodeInput;
 use crate::ring::store::{RangeBackup, StoreBackup};
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
@@ -71,12 +70,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// An index of the range that includes every acknowledged write, once it is applied here.
     async fn confirm_index(self: &Arc<Self>, range: RangeId) -> Result<u64> {
         let level = ReadLevel::Strong { at_least: 0 };
-        let read = |request| NodeInput::Read {
-            request,
-            range,
-            level,
-        };
-        let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
+        let outcome = self.read_index(range, level).await;
         let Outcome::Read { index, .. } = outcome else {
             let detail =
                 format!("cannot confirm that the replica on this node is up to date: {outcome:?}");

@@ -27,7 +27,7 @@ pub(super) fn encode(value: &impl Serialize) -> Bytes {
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
-    /// Whether every member knows calls.
+    /// Whether every member knows semantics 4, which introduced calls, memory quotas and eviction.
     pub(super) fn is_upgraded(&self) -> bool {
         self.semantics() >= 4
     }

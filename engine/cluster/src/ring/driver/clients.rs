@@ -56,6 +56,7 @@ pub(super) struct Op<'a> {
 
 impl Op<'_> {
     /// A write of the node's own.
+    #[inline]
     pub(super) fn own(range: RangeId, payload: Bytes) -> Self {
         Self {
             place: 0,
@@ -86,6 +87,16 @@ impl Consistency {
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
+    /// Asks the local replica for an index to read at. [`Outcome::Read`] means that the index is applied.
+    pub(super) async fn read_index(self: &Arc<Self>, range: RangeId, level: ReadLevel) -> Outcome {
+        let read = |request| NodeInput::Read {
+            request,
+            range,
+            level,
+        };
+        self.ask_one(range, Outcome::NotLeader(None), read).await
+    }
+
     /// Sends one request to a range, and waits for its outcome.
     pub(super) async fn ask_one(
         self: &Arc<Self>,

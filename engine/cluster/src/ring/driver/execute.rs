@@ -286,17 +286,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         fits.map_err(|error| Reply::from(&error))?;
         Ok(Op {
             place,
-            range,
             command: Some(command),
-            payload,
             kind,
-            has_elapsed: false,
-            tries: 0,
-            hint: None,
-            short_since_ms: None,
-            continues: false,
-            rides: false,
-            is_upkeep: false,
+            ..Op::own(range, payload)
         })
     }
 }

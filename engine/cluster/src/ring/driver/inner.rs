@@ -19,7 +19,7 @@ use super::map::Known;
 use super::options::{DriverOptions, Transport};
 use super::others::Heard;
 use super::pages::RemoteReplies;
-use super::read::Remote;
+use super::requests::Waiting;
 use super::scripts::Scripts;
 use super::service::Service;
 use super::shard::{Outbox, Shard};
@@ -62,7 +62,7 @@ pub(super) struct Inner<S: Storage, R: Runtime> {
     /// Ranges under exclusive ownership.
     pub(super) local: LocalPath,
     /// Reads forwarded to other nodes.
-    pub(super) remote: Mutex<Remote>,
+    pub(super) remote: Mutex<Waiting>,
     pub(super) scripts: Scripts,
     pub(super) watches: Arc<Watches>,
     pub(super) service: OnceLock<Arc<dyn Service>>,
@@ -109,7 +109,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Self {
             id,
             mode,
-            remote: Mutex::new(Remote::new(runtime.seed() >> 2)),
+            // A random start keeps the request numbers of this process apart from those of earlier ones.
+            remote: Mutex::new(Waiting::new(runtime.seed() >> 2)),
             watches: Arc::new(Watches::new(runtime.seed())),
             service: OnceLock::new(),
             eviction: Eviction::new(options.data_limit),

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use super::clients::Op;
 use super::inner::Inner;
-use super::requests::{Round, Waiter, Waiting};
+use super::requests::{Round, Waiter};
 use super::view::Consistency;
 use crate::ring::effect::{Input, Outcome, ReadLevel, Refusal};
 use crate::ring::ids::{Index, LogId, NodeId, RangeId, RequestId};
@@ -25,16 +25,6 @@ const MAX_SERVED_READS: usize = 4096;
 
 /// Once the replies to a packet take this much memory, its other reads are rejected, and their sender asks again.
 const MAX_ANSWER_BYTES: u64 = 4 << 20;
-
-/// Forwarded reads.
-pub(super) struct Remote(Waiting);
-
-impl Remote {
-    /// `salt` keeps the request numbers of this run apart from those of others.
-    pub(super) fn new(salt: u64) -> Self {
-        Self(Waiting::new(salt))
-    }
-}
 
 /// The result of a read.
 pub(super) enum Read {
@@ -63,6 +53,12 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         nodes
     }
 
+    /// The node to ask about a range after `tries` failed attempts.
+    pub(super) fn next_holder(&self, range: RangeId, tries: usize) -> Option<NodeId> {
+        let holders = self.holders_elsewhere(range);
+        holders.get(tries % holders.len().max(1)).copied()
+    }
+
     /// Forwards reads of one range to another node, a different one at each try of the first. They share a packet, so
     /// that they run in order.
     pub(super) fn read_elsewhere<'a>(
@@ -72,8 +68,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         how: Consistency,
         round: &Arc<Round>,
     ) {
-        let holders = self.holders_elsewhere(first.range);
-        let next = || holders.get(first.tries % holders.len().max(1)).copied();
+        let next = || self.next_holder(first.range, first.tries);
         let Some(to) = first.hint.filter(|&node| node != self.id).or_else(next) else {
             // The round is not awaited yet, so there is no task to wake.
             return reads.for_each(|_| drop(round.put(round.add(), Outcome::NotLeader(None))));
@@ -122,7 +117,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         place: usize,
         timeout_ms: u64,
     ) -> RequestId {
-        self.remote.lock().0.add(Waiter {
+        self.remote.lock().add(Waiter {
             round: Arc::clone(round),
             place,
             until_ms: self.now_ms() + timeout_ms,
@@ -163,11 +158,11 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     ) {
         // Dropping the pages of a repeated answer would close those of the first.
         if let Outcome::Done { reply, .. } = &mut outcome
-            && self.remote.lock().0.has(request)
+            && self.remote.lock().has(request)
         {
             self.import_pages(from, reply);
         }
-        let waker = self.remote.lock().0.answer(request, outcome);
+        let waker = self.remote.lock().answer(request, outcome);
         if let Some(waker) = waker {
             waker.wake();
         }
@@ -176,13 +171,13 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     pub(super) fn expire_remote(&self) {
         let mut wakers = Vec::new();
         let due_ms = self.now_ms().saturating_sub(self.slack_ms());
-        self.remote.lock().0.expire(due_ms, &mut wakers);
+        self.remote.lock().expire(due_ms, &mut wakers);
         wakers.into_iter().for_each(|waker| waker.wake());
     }
 
     pub(super) fn forget_remote(&self) {
         let mut wakers = Vec::new();
-        self.remote.lock().0.give_up(&mut wakers);
+        self.remote.lock().give_up(&mut wakers);
         wakers.into_iter().for_each(|waker| waker.wake());
     }
 
@@ -239,22 +234,16 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         }
         let mut has_elapsed = false;
         loop {
-            let nobody = Outcome::NotLeader(None);
             let outcome = if has_elapsed {
                 let elapse = |request| NodeInput::Range(range, Input::Elapse { request });
-                self.ask_one(range, nobody, elapse).await
+                self.ask_one(range, Outcome::NotLeader(None), elapse).await
             } else if let Some((.., outcome)) = granted
                 .as_ref()
                 .filter(|last| (last.0, last.1) == (range, level))
             {
                 outcome.clone()
             } else {
-                let read = |request| NodeInput::Read {
-                    request,
-                    range,
-                    level,
-                };
-                let outcome = self.ask_one(range, nobody, read).await;
+                let outcome = self.read_index(range, level).await;
                 granted.insert((range, level, outcome)).2.clone()
             };
             let Outcome::Read { index, behind_ms } = outcome else {

@@ -12,7 +12,7 @@ use super::read::Read;
 use super::retry::{Backoff, QUORUM_TIMEOUT_MS};
 use super::view::Consistency;
 use crate::ring::effect::{Outcome, Refusal};
-use crate::ring::ids::{NodeId, RangeId};
+use crate::ring::ids::RangeId;
 use trilith_redis::command::{Command, Paging, Reply};
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::{ErrorKind, Runtime, Storage};
@@ -322,7 +322,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     Outcome::NotLeader(hint) => hint.filter(|&node| node != self.id),
                     _ => None,
                 };
-                let next = is_here.then(|| self.elsewhere(&op)).flatten();
+                let next = is_here
+                    .then(|| self.next_holder(op.range, op.tries))
+                    .flatten();
                 let op = Op {
                     hint: hint.or(next),
                     ..op
@@ -382,12 +384,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             Err(error) => Verdict::Answer(Reply::from(&error)),
         }
-    }
-
-    /// Another node that can serve this read.
-    fn elsewhere(&self, op: &Op<'_>) -> Option<NodeId> {
-        let holders = self.holders_elsewhere(op.range);
-        holders.get(op.tries % holders.len().max(1)).copied()
     }
 
     pub(super) fn is_here(&self, range: RangeId) -> bool {

@@ -102,7 +102,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         // The arguments of earlier commands are counted only when that matters.
         let (mut counted, mut argument_bytes) = (0, 0);
         for (index, (command, route)) in commands.iter().zip(routes).enumerate() {
-            is_outdated |= parts_of(command)
+            is_outdated |= command
+                .parts()
                 .iter()
                 .any(|part| matches!(part.unwrapped().1, Command::Rename { .. }));
             if command.may_be_large()
@@ -138,7 +139,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                     || !self.store.reads_little(command, self.time_of(range)))
         };
         command.is_write()
-            && (command.may_build(self.store.limits()) || parts_of(command).iter().any(reads_much))
+            && (command.may_build(self.store.limits()) || command.parts().iter().any(reads_much))
             && self.is_upgraded()
     }
 }
@@ -147,19 +148,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 #[inline]
 pub(super) fn ends_run(command: &Command) -> bool {
     let returns_values = |part: &&Command| !part.is_write() || part.writes_and_returns_values();
-    let parts = parts_of(command);
+    let parts = command.parts();
     parts.len() > MAX_PIPELINED_VALUES
         && command.needs_entry()
         && parts.iter().filter(returns_values).count() > MAX_PIPELINED_VALUES
-}
-
-/// The commands of a transaction, or the command itself.
-#[inline]
-fn parts_of(command: &Command) -> &[Command] {
-    match command {
-        Command::Exec(transaction) => transaction.commands(),
-        command => std::slice::from_ref(command),
-    }
 }
 
 /// The range of a command's keys, all of which have to be in one slot; `None` if it has none to choose by.

@@ -12,7 +12,6 @@ use super::scatter::error_of_parts;
 use super::view::Consistency;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{META, RangeId};
-use crate::ring::node::NodeInput;
 use crate::ring::replica::Replica;
 use crate::ring::store::KeyBudget;
 use trilith_redis::Mode;
@@ -62,8 +61,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 }
                 // In cluster mode, other nodes serve other keys.
                 if self.mode == Mode::Standalone {
-                    let holders = self.holders_elsewhere(0);
-                    elsewhere = holders.get(tries % holders.len().max(1)).copied();
+                    elsewhere = self.next_holder(0, tries);
                 }
             }
             if let Some(node) = elsewhere
@@ -129,12 +127,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if self.local.has(range) && !matches!(level, ReadLevel::Strong { at_least: 2.. }) {
             return true;
         }
-        let read = |request| NodeInput::Read {
-            request,
-            range,
-            level,
-        };
-        let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
+        let outcome = self.read_index(range, level).await;
         matches!(outcome, Outcome::Read { .. })
     }
 

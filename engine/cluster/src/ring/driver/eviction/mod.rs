@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::SeqCst};
 
 use parking_lot::Mutex;
-use trilith_redis::command::{Command, METERED_SINCE};
+use trilith_redis::command::Command;
 use trilith_store::{Runtime, Storage};
 
 use self::evictor::Evictor;
@@ -116,7 +116,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let policy = self.eviction.limit().policy;
         policy != EvictionPolicy::NoEviction
             && (!policy.is_volatile() || self.store.commands().keys_with_deadline() > 0)
-            && self.semantics() >= METERED_SINCE
+            && self.is_upgraded()
     }
 
     fn update_exhaustion(&self) {

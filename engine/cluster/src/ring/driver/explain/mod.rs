@@ -10,7 +10,6 @@ use super::inner::Inner;
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId};
 use crate::ring::membership::Configuration;
-use crate::ring::node::NodeInput;
 use trilith_redis::command::{Command, Reply, Scope, State, Type, internal_key};
 use trilith_redis::slot::{position_of, slot_of};
 use trilith_store::db::{BlockKind, BlockSource, Explanation, Step};
@@ -77,12 +76,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Ok(path);
         }
         if !command.is_write() {
-            let read = |request| NodeInput::Read {
-                request,
-                range,
-                level: ReadLevel::Configured,
-            };
-            let outcome = self.ask_one(range, Outcome::NotLeader(None), read).await;
+            let outcome = self.read_index(range, ReadLevel::Configured).await;
             path.outcome = Some(outcome);
         }
         if path.is_looked_up() && self.is_here(range) {

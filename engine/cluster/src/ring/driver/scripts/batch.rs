@@ -14,8 +14,8 @@ use super::scans::Scans;
 use super::{Job, Progress, Reach};
 use crate::ring::ids::RangeId;
 use trilith_redis::command::{
-    Builds, Calls, Command, Interrupt, METERED_SINCE, ReadSet, Reply, ReplyQuota, Scanner, Scope,
-    State, effect_payloads,
+    Builds, Calls, Command, Interrupt, ReadSet, Reply, ReplyQuota, Scanner, Scope, State,
+    effect_payloads,
 };
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Changes, Records};
@@ -106,7 +106,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return Box::pin(self.run_large(&batch.jobs[0], command, now_ms)).await;
         }
         let scope = self.scope_of_job(&batch.jobs[0], now_ms);
-        let marks_lengths = self.semantics() >= METERED_SINCE;
+        let marks_lengths = self.is_upgraded();
         let mut halts = 0;
         let scans = Mutex::new(Scans::new(ReplyQuota::new(self.store.command_bytes())));
         let mut run = |records: &dyn Records| {

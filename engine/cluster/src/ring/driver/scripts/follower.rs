@@ -17,7 +17,6 @@ use super::batch::Batch;
 use super::{Failure, Progress, REROUTE};
 use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::RangeId;
-use crate::ring::node::NodeInput;
 use trilith_redis::command::{Command, Reply, conditional_payload};
 use trilith_store::{Runtime, Storage};
 
@@ -86,12 +85,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         batch: Batch<'_>,
         range: RangeId,
     ) -> Result<Option<Vec<Progress>>, Failure> {
-        let read = |request| NodeInput::Read {
-            request,
-            range,
-            level: ReadLevel::Strong { at_least: 0 },
-        };
-        let Outcome::Read { .. } = self.ask_one(range, Outcome::NotLeader(None), read).await else {
+        let Outcome::Read { .. } = self
+            .read_index(range, ReadLevel::Strong { at_least: 0 })
+            .await
+        else {
             return Err(REROUTE);
         };
         let now_ms = self.time_of(range);

@@ -175,12 +175,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         term: Term,
         how: Consistency,
     ) -> Result<(), Failure> {
-        let read = |request| NodeInput::Read {
-            request,
-            range,
-            level: how.level(),
-        };
-        match self.ask_one(range, Outcome::NotLeader(None), read).await {
+        match self.read_index(range, how.level()).await {
             Outcome::Read { .. } if self.term_as_leader(range) == Some(term) => Ok(()),
             outcome @ Outcome::Refused(_) => Err(Failure::Outcome(outcome)),
             _ => Err(REROUTE),

@@ -34,10 +34,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if holds_writes {
             gate = Some(self.close_gate().await);
         }
-        let Some((standing, now_ms)) = self.await_standing(self.mode.ranges()).await? else {
+        let Some(standing) = self.await_standing(self.mode.ranges()).await? else {
             return self.run_read_only(batch).await.map(Some);
         };
-        let ran = self.run_batch(batch, now_ms).await?;
+        let ran = self.run_batch(batch, standing.time_ms).await?;
         if gate.is_none() && !ran.payloads.is_empty() {
             gate = Some(self.close_gate().await);
         }
