@@ -57,15 +57,13 @@ impl<H: Host> Connection<H> {
         };
         self.track(for_store.commands());
         let command = Command::Exec(Box::new(for_store));
-        if pending.transaction.has_scripts()
-            && let Some(moved) = self.redirect_script(&command)
+        let moved = match pending.transaction.has_scripts() {
+            true => self.redirect_script(&command),
+            false => None,
+        };
+        if let Some(rejection) = moved.or_else(|| (!self.passes_fence(&command)).then_some(FENCED))
         {
-            let moved = self.conclude(pending, moved).await;
-            self.reply(moved);
-            return Ok(());
-        }
-        if !self.passes_fence(&command) {
-            let rejection = self.conclude(pending, FENCED).await;
+            let rejection = self.conclude(pending, rejection).await;
             self.reply(rejection);
             return Ok(());
         }

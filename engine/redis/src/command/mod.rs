@@ -16,6 +16,7 @@ mod bulk;
 mod call;
 mod categories;
 mod census;
+mod classify;
 #[expect(clippy::module_inception, reason = "the type that the module is about")]
 mod command;
 mod compare;

@@ -27,6 +27,7 @@ mod load;
 mod lookups;
 mod machine;
 mod reclaim;
+mod relog;
 mod replace;
 mod retained;
 mod step;

@@ -1,4 +1,4 @@
-//! What the driver's parts share: the shards, and how work gets into and out of them.
+//! The state that the driver's modules share, and whether the node is running, read-only or stopped.
 
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
@@ -13,7 +13,6 @@ use super::blocking::Waiters;
 use super::build::BuildSlots;
 use super::counters::Counters;
 use super::eviction::Eviction;
-use super::job::{Done, Job, perform};
 use super::local::LocalPath;
 use super::map::Known;
 use super::options::{DriverOptions, Transport};
@@ -23,12 +22,12 @@ use super::requests::Waiting;
 use super::scripts::Scripts;
 use super::service::Service;
 use super::shard::{Outbox, Shard};
-use super::slack::{LARGE_BYTES, Slack};
+use super::slack::Slack;
 use super::view::View;
 use super::watches::Watches;
-use crate::ring::effect::{Effect, Now, Outcome};
-use crate::ring::ids::{META, NodeId, RangeId, RequestId};
-use crate::ring::node::{NodeInput, Packet, Said};
+use crate::ring::effect::Now;
+use crate::ring::ids::{META, NodeId, RangeId};
+use crate::ring::node::NodeInput;
 use crate::ring::store::RangeStore;
 use trilith_redis::Mode;
 use trilith_redis::command::{Cursors, Task};
@@ -36,8 +35,6 @@ use trilith_store::sorted::SortedSet;
 use trilith_store::turns::Turns;
 use trilith_store::{Error, ErrorKind, MaybeSend, Runtime, Storage, Work};
 
-/// How long the keys of a replica that has left its range stay before they are destroyed.
-const DESTROYED_AFTER: Duration = Duration::from_millis(1_000);
 /// Changes of leadership are published at once, but not more often than this; otherwise with the next tick.
 const LOOKS_APART_MS: u64 = 10;
 
@@ -218,162 +215,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         !was_closed
     }
 
-    /// Steps a shard, and carries out its effects.
-    pub(super) fn step<O>(
-        self: &Arc<Self>,
-        place: usize,
-        act: impl FnOnce(&mut Shard<S, R>, Now) -> O,
-    ) -> O {
-        let (done, out) = self.with_shard(place, |shard, now, _| act(shard, now));
-        self.carry_out(place, out);
-        done
-    }
-
-    /// Steps a shard, and leaves its effects to [`carry_out_gathered`](Self::carry_out_gathered).
-    pub(super) fn gather<O>(
-        &self,
-        place: usize,
-        act: impl FnOnce(&mut Shard<S, R>, Now) -> O,
-    ) -> O {
-        let mut shard = self.shards[place].lock();
-        let now = self.now();
-        act(&mut shard, now)
-    }
-
-    /// Yields, so that other ready tasks can add to the gathered effects, and carries them out: one write to the log
-    /// and one packet to each node serve all of them. If this is dropped meanwhile, the next packet or the next tick
-    /// does it.
-    pub(super) async fn carry_out_gathered(self: &Arc<Self>) {
-        self.runtime.let_others_go().await;
-        for place in 0..self.shards.len() {
-            let mut shard = self.shards[place].lock();
-            if shard.has_gathered() {
-                let mut out = Outbox::default();
-                shard.flush(self.now(), &mut out);
-                drop(shard);
-                self.carry_out(place, out);
-            }
-        }
-    }
-
-    fn with_shard<O>(
-        &self,
-        place: usize,
-        act: impl FnOnce(&mut Shard<S, R>, Now, &mut Outbox<S, R>) -> O,
-    ) -> (O, Outbox<S, R>) {
-        let mut out = Outbox::default();
-        let mut shard = self.shards[place].lock();
-        let now = self.now();
-        let done = act(&mut shard, now, &mut out);
-        shard.flush(now, &mut out);
-        (done, out)
-    }
-
-    /// Carries out a shard's effects, and those that follow from them, until all that is left has to wait.
-    pub(super) fn carry_out(self: &Arc<Self>, place: usize, mut out: Outbox<S, R>) {
-        loop {
-            if let Some(observer) = &self.options.observer {
-                for (range, event) in out.events {
-                    observer.saw(range, event);
-                }
-            }
-            for packet in out.packets {
-                self.dispatch(packet);
-            }
-            out.wakers.into_iter().for_each(Waker::wake);
-            for range in out.recalls {
-                self.reclaim(range);
-            }
-            for call in out.calls {
-                self.serve_call(call);
-            }
-            if out.comes_back {
-                self.store.ranges().destroy_gathered();
-            }
-            if let Some(map) = out.map {
-                self.learn_map(&map);
-            }
-            if out.leader_changed {
-                self.look_soon();
-            }
-            if let Some(error) = out.failure {
-                return self.fail(error);
-            }
-            let ended: Vec<Done<S, R>> = out
-                .jobs
-                .into_iter()
-                .filter_map(|job| self.begin(place, job))
-                .collect();
-            if ended.is_empty() {
-                return;
-            }
-            out = self.finish(place, ended);
-        }
-    }
-
-    fn finish(&self, place: usize, ended: Vec<Done<S, R>>) -> Outbox<S, R> {
-        let (_, out) = self.with_shard(place, |shard, now, out| {
-            for done in ended {
-                shard.take(now, done, out);
-            }
-        });
-        out
-    }
-
-    /// Does a job at once, if it does not have to wait; otherwise a task does it.
-    fn begin(self: &Arc<Self>, place: usize, job: Job<S, R>) -> Option<Done<S, R>> {
-        if job.is_long() {
-            self.begin_long(place, job);
-            return None;
-        }
-        match job {
-            Job::Map => self.begin_work(place, Arc::clone(self).read_and_keep()),
-            job => self.begin_work(place, perform(self.store.clone(), job)),
-        }
-    }
-
-    fn begin_work(
-        self: &Arc<Self>,
-        place: usize,
-        work: impl Future<Output = Done<S, R>> + MaybeSend + 'static,
-    ) -> Option<Done<S, R>> {
-        let mut work = Box::pin(work);
-        if let Some(done) = poll_once(&mut work) {
-            return Some(done);
-        }
-        let this = Arc::clone(self);
-        self.runtime.spawn(Work::Ring, async move {
-            let done = work.await;
-            this.go_on(place, done);
-        });
-        None
-    }
-
-    /// Does a job in the background: neither heartbeats nor the task that has stepped the shard wait for it.
-    fn begin_long(self: &Arc<Self>, place: usize, job: Job<S, R>) {
-        let this = Arc::clone(self);
-        let work = match job {
-            // One range's reads are short, and on a busy machine they have to keep up with the writers.
-            Job::ReadLog(..) if self.mode == Mode::Standalone => Work::Upkeep,
-            _ => Work::Copies,
-        };
-        self.runtime.spawn(work, async move {
-            if matches!(job, Job::Effect(range, _, Effect::Destroy) if range != META) {
-                // Replicas that leave at about the same time are destroyed in one batch. That of the meta range may
-                // have to return at once, while a cluster forms.
-                this.runtime.sleep(DESTROYED_AFTER).await;
-            }
-            let done = perform(this.store.clone(), job).await;
-            let runtime = this.runtime.clone();
-            runtime.spawn(Work::Ring, async move { this.go_on(place, done) });
-        });
-    }
-
-    fn go_on(self: &Arc<Self>, place: usize, done: Done<S, R>) {
-        let out = self.finish(place, vec![done]);
-        self.carry_out(place, out);
-    }
-
     /// Leadership has changed: publishes it at once, or with the next tick.
     pub(super) fn look_soon(self: &Arc<Self>) {
         self.must_look.store(true, SeqCst);
@@ -392,48 +233,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if poll_once(&mut work).is_none() {
             self.runtime.spawn(Work::Ring, work);
         }
-    }
-
-    /// Sends a packet, except clients' writes to a node whose connection is broken: they were certainly not taken, so
-    /// they may go to another node.
-    fn dispatch(self: &Arc<Self>, mut packet: Packet) {
-        if self.transport.is_cut(packet.to) {
-            let is_asked = |said: &mut Said| said.forwarded().is_some();
-            let asked: Vec<Said> = packet.said.extract_if(.., is_asked).collect();
-            for asked in asked.iter().filter_map(Said::forwarded) {
-                self.return_asked(packet.to, asked.request);
-            }
-        }
-        if !packet.said.is_empty() {
-            self.send(packet);
-        }
-    }
-
-    fn return_asked(self: &Arc<Self>, node: NodeId, request: RequestId) {
-        let outcome = Outcome::NotLeader(None);
-        let answer = Packet {
-            from: node,
-            to: self.id,
-            // The version of its map is not known.
-            map_version: 0,
-            said: vec![Said::Answered { request, outcome }],
-        };
-        // The request's number identifies the shard that has sent it.
-        let place = (request % self.shards.len() as u64) as usize;
-        self.step(place, |shard, now| {
-            shard.step(now, NodeInput::Packet(answer))
-        });
-    }
-
-    pub(super) fn send(&self, packet: Packet) {
-        let asked = packet.said.iter().map(Said::forwarded_count).sum();
-        if asked > 0 {
-            self.counters.forwards.add(asked);
-        }
-        if let Some(bytes @ LARGE_BYTES..) = packet.said.iter().map(Said::data_bytes).max() {
-            self.request_slack(bytes);
-        }
-        self.transport.send(packet);
     }
 
     /// Stops everything on this node, as its storage has failed.

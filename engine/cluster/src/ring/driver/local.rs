@@ -5,38 +5,29 @@
 //! a cluster. A read needs no lock: it is valid if the range was under exclusive ownership throughout. Ticks grant
 //! ownership, and it is reclaimed when a replica has input to process.
 
+mod append;
 mod clock;
 mod full;
 mod pipeline;
+mod read;
 
-use std::future::poll_fn;
-use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{
     AtomicBool, AtomicU64,
     Ordering::{AcqRel, Acquire, Relaxed},
 };
-use std::task::Poll;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 
-use self::full::NOT_WRITTEN;
-use super::clients::{Kind, Op};
+use super::clients::Kind;
 use super::inner::Inner;
-use super::route::Route;
 use super::shard::Shard;
-use super::view::Consistency;
-use crate::ring::effect::{Now, Outcome};
-use crate::ring::entry::{Content, EntryExt as _};
+use crate::ring::effect::Now;
 use crate::ring::ids::{LogId, RangeId};
 use crate::ring::replica::Ownership;
-use crate::ring::store::{LocalEntry, Submission, Ticket};
-use trilith_redis::collection::Home;
-use trilith_redis::command::{Answer, Command, Encoder};
+use crate::ring::store::Ticket;
 use trilith_redis::slot::RANGE_COUNT;
-use trilith_store::sorted::SortedMap;
-use trilith_store::{Result, Runtime, Storage};
+use trilith_store::{Runtime, Storage};
 
 /// See the module.
 pub(super) struct LocalPath {
@@ -64,13 +55,6 @@ struct Slot {
     reads: AtomicU64,
 }
 
-/// Logged entries, and the indexes of the operations that wait for them.
-pub(super) struct Appended<S: Storage, R: Runtime> {
-    ticket: Ticket,
-    submission: Submission<S, R>,
-    places: Vec<(usize, LogId)>,
-}
-
 /// The last entries of several ranges, all of them under exclusive ownership.
 pub(super) struct Standing {
     last: Vec<(RangeId, LogId)>,
@@ -90,16 +74,6 @@ pub(super) enum Finished {
     Void,
     /// Their outcome is unknown. They take effect once the log has been repaired or memory flushed, if that can be done.
     Interrupted,
-}
-
-impl<S: Storage, R: Runtime> Appended<S, R> {
-    /// Whether the operation at `place` was appended.
-    pub(super) fn has(&self, place: usize) -> bool {
-        let places = &self.places;
-        places
-            .binary_search_by_key(&place, |&(place, _)| place)
-            .is_ok()
-    }
 }
 
 impl Slot {
@@ -252,265 +226,5 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         for range in self.local.ranges() {
             self.reclaim(range);
         }
-    }
-
-    /// Logs the operations that can take the local path, if there are any. It takes their payloads, unless they may be
-    /// voided and tried again. While the store takes no writes, it sets their outcomes instead.
-    pub(super) fn append_local(
-        self: &Arc<Self>,
-        ops: &mut [Op<'_>],
-        outcomes: &mut [Option<Outcome>],
-    ) -> Option<Appended<S, R>> {
-        let is_read_only = self.is_read_only() && self.store.trouble().is_some();
-        let mut table = self.local.table.lock();
-        let is_owned = |op: &Op<'_>| table.get(op.range as usize).is_some_and(Option::is_some);
-        let is_due = |place: usize, op: &Op<'_>| op.kind != Kind::Read && outcomes[place].is_none();
-        if !(0..)
-            .zip(&*ops)
-            .any(|(place, op)| is_due(place, op) && is_owned(op))
-        {
-            return None;
-        }
-        let now = self.now();
-        if ops.iter().any(|op| clock::is_ahead(&table, op.range, now)) {
-            // The replicas hold these writes back until their clocks have stepped back.
-            return None;
-        }
-        let mut places = Vec::with_capacity(ops.len());
-        let entries = ops.iter_mut().enumerate().filter_map(|(place, op)| {
-            if !is_due(place, op) {
-                return None;
-            }
-            let owned = table.get_mut(op.range as usize)?.as_mut()?;
-            let content = match op.kind {
-                Kind::Write if self.keeps_reserve() => Content::Command(op.payload.clone()),
-                Kind::Write => Content::Command(std::mem::take(&mut op.payload)),
-                // This entry only moves the clock forward; the payload is for the read that follows.
-                _ => Content::Empty,
-            };
-            let entry = owned.ownership.next(now, content);
-            self.local.slots[op.range as usize].note_entry(op.kind, entry.time_ms);
-            places.push((place, entry.id()));
-            Some(LocalEntry {
-                range: op.range,
-                entry,
-                continues: op.continues,
-            })
-        });
-        let submission = Submission::default();
-        let appended =
-            (!is_read_only).then(|| self.store.ranges().append_local(entries, &submission));
-        let Some(Ok(ticket)) = appended else {
-            drop(table);
-            self.refuse_local(ops, outcomes);
-            return None;
-        };
-        for &(place, _) in &places {
-            if let Some(Some(owned)) = table.get_mut(ops[place].range as usize) {
-                owned.ticket = Some(ticket);
-            }
-        }
-        self.counters.appends.add(1);
-        Some(Appended {
-            ticket,
-            submission,
-            places,
-        })
-    }
-
-    /// Rejects the writes to ranges under exclusive ownership. Their replicas may not know yet that the store takes
-    /// none, and would first reclaim the ranges, which waits for entries that cannot be applied.
-    #[cold]
-    fn refuse_local(self: &Arc<Self>, ops: &[Op<'_>], outcomes: &mut [Option<Outcome>]) {
-        for (op, outcome) in ops.iter().zip(outcomes) {
-            if op.kind != Kind::Read && self.local.has(op.range) {
-                *outcome = Some(NOT_WRITTEN);
-            }
-        }
-        self.look_at_store();
-    }
-
-    /// Logs an entry for each of several ranges, all of them atomically, if nothing was logged for the ranges since
-    /// `standing`. `None` if something was, or if not all of them are under exclusive ownership.
-    pub(super) fn append_atomic(
-        self: &Arc<Self>,
-        standing: &Standing,
-        payloads: SortedMap<RangeId, Bytes>,
-        submission: &Submission<S, R>,
-    ) -> Result<Option<Ticket>> {
-        let mut table = self.local.table.lock();
-        let last = |range: RangeId| {
-            let owned = table.get(range as usize)?.as_ref()?;
-            Some(owned.ownership.last())
-        };
-        let is_as_before = standing
-            .last
-            .iter()
-            .all(|&(range, at)| last(range) == Some(at));
-        if !is_as_before || payloads.keys().any(|&range| last(range).is_none()) {
-            return Ok(None);
-        }
-        let ranges: Vec<RangeId> = payloads.keys().copied().collect();
-        let now = self.now();
-        let entries = payloads.into_iter().filter_map(|(range, payload)| {
-            let owned = table.get_mut(range as usize)?.as_mut()?;
-            let entry = owned.ownership.next(now, Content::Command(payload));
-            self.local.slots[range as usize].note_entry(Kind::Write, entry.time_ms);
-            Some(LocalEntry {
-                range,
-                entry,
-                continues: true,
-            })
-        });
-        let ticket = match self.store.ranges().append_local(entries, submission) {
-            Ok(ticket) => ticket,
-            Err(error) => {
-                drop(table);
-                self.look_at_store();
-                return Err(error);
-            }
-        };
-        for range in ranges {
-            if let Some(Some(owned)) = table.get_mut(range as usize) {
-                owned.ticket = Some(ticket);
-            }
-        }
-        self.counters.appends.add(1);
-        Ok(Some(ticket))
-    }
-
-    /// Waits until entries are applied.
-    pub(super) async fn finish_local(
-        self: &Arc<Self>,
-        ticket: Ticket,
-        submission: &Submission<S, R>,
-    ) -> Finished {
-        let is_known = match self.finish_or_give_up(ticket).await {
-            Ok(Finished::Interrupted) => {
-                self.finish_later(ticket);
-                self.keeps_reserve()
-                    && Box::pin(self.store.ranges().await_outcome(ticket, submission)).await
-            }
-            Ok(_) => true,
-            Err(error) => {
-                self.fail(error);
-                false
-            }
-        };
-        match is_known {
-            true if self.keeps_reserve() && submission.is_void() => Finished::Void,
-            true => Finished::Applied,
-            false => Finished::Interrupted,
-        }
-    }
-
-    /// Waits until appended operations are applied, and stores their outcomes.
-    pub(super) async fn finish_appended(
-        self: &Arc<Self>,
-        appended: Appended<S, R>,
-        outcomes: &mut [Option<Outcome>],
-    ) {
-        let finished = self
-            .finish_local(appended.ticket, &appended.submission)
-            .await;
-        let is_applied = finished == Finished::Applied;
-        let mut answers = appended.submission.take().requests.answers.into_iter();
-        for (place, at) in appended.places {
-            outcomes[place] = Some(match answers.next().filter(|_| is_applied) {
-                Some(Answer::Reply(reply)) => Outcome::Done { reply, at },
-                Some(Answer::Empty) => Outcome::Read {
-                    index: at.index,
-                    behind_ms: None,
-                },
-                None if finished == Finished::Void => NOT_WRITTEN,
-                Some(Answer::Pinned(_)) | None => Outcome::Unknown,
-            });
-        }
-    }
-
-    async fn finish_or_give_up(&self, ticket: Ticket) -> Result<Finished> {
-        // Yields: what other tasks log meanwhile is written and applied in the same batch.
-        self.runtime.let_others_go().await;
-        let mut finish = pin!(self.store.ranges().finish(ticket));
-        let mut interrupt = pin!(self.store.ranges().await_interruption(ticket));
-        poll_fn(|context| match finish.as_mut().poll(context) {
-            Poll::Ready(done) => Poll::Ready(done.map(|()| Finished::Applied)),
-            Poll::Pending => {
-                let interrupted = interrupt.as_mut().poll(context);
-                interrupted.map(|()| Ok(Finished::Interrupted))
-            }
-        })
-        .await
-    }
-
-    /// Applies entries in the background, once no task waits for them any more.
-    fn finish_later(self: &Arc<Self>, ticket: Ticket) {
-        self.look_at_store();
-        let this = Arc::clone(self);
-        self.run(async move {
-            if let Err(error) = this.store.ranges().finish(ticket).await {
-                this.fail(error);
-            }
-        });
-    }
-
-    /// Answers a read of a range that is under exclusive ownership, if memory alone has the answer. False, and nothing
-    /// written, if not.
-    pub(super) fn execute_now(
-        &self,
-        command: &Command,
-        how: Consistency,
-        out: &mut Encoder<'_>,
-    ) -> bool {
-        let Route::Range(range) = Route::of(command, self.mode, false) else {
-            return false;
-        };
-        let slot = &self.local.slots[range as usize];
-        let turn = slot.turn.load(Acquire);
-        if turn.is_multiple_of(2) || how.r > 1 || self.stop_reason().is_some() {
-            return false;
-        }
-        let now_ms = || self.runtime.wall_ms().max(slot.time_ms.load(Relaxed));
-        // If it was reclaimed meanwhile, the range may have moved to other nodes and been destroyed here.
-        let is_valid = || slot.turn.load(Acquire) == turn;
-        let (hits, misses) = match command.unwrapped() {
-            (database, Command::Get(key)) => {
-                let (home, mut value) = (
-                    Home {
-                        range: range as u16,
-                        database,
-                    },
-                    Vec::new(),
-                );
-                let Some(found) = self
-                    .store
-                    .get_now(home, key, now_ms, &mut value)
-                    .filter(|_| is_valid())
-                else {
-                    return false;
-                };
-                if found {
-                    out.bulk(&value)
-                } else {
-                    out.null()
-                }
-                (u64::from(found), u64::from(!found))
-            }
-            _ if command.is_write() => return false,
-            _ => {
-                let Some((reply, reads)) = self
-                    .store
-                    .read_now(command, now_ms())
-                    .filter(|_| is_valid())
-                else {
-                    return false;
-                };
-                out.reply(&reply);
-                (reads.hits, reads.misses)
-            }
-        };
-        slot.reads.fetch_add(1, Relaxed);
-        self.counters.note_reads(hits, misses);
-        true
     }
 }

@@ -19,6 +19,7 @@ mod clients;
 mod clock;
 mod counters;
 mod durable;
+mod effects;
 mod eviction;
 mod execute;
 mod explain;

@@ -29,6 +29,7 @@ pub(crate) mod frame;
 #[doc(hidden)]
 pub mod fuzz;
 mod index;
+mod parts;
 mod pins;
 mod properties;
 mod ranges;
