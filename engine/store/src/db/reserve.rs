@@ -5,7 +5,11 @@
 //! written again there is room for every write. That is the test, and not what the host reports: browsers do not tell.
 //!
 //! A store needs as much as one flush may write, and a little for its log. That is written in the background, as the store
-//! grows. The *minimum*, which is enough to empty the store, is written before the first write is accepted.
+//! grows. The *minimum*, which is enough to empty the store, is written before the first write is accepted. It allows for
+//! what the storage allocates ahead ([`Storage::allocation_bytes`]).
+//!
+//! While the reserve is released, all frozen memtables are flushed together, which drops the records that were deleted
+//! since, and value files are rewritten from 5% garbage. A delete waits up to 10 s for the space that it needs.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};

@@ -3,7 +3,8 @@
 //! Key counts are exact, so a write has to know whether its key was there. After a restart that would be a read of a
 //! cold table for most keys, and seconds before the first reply. So replay assumes that a key which memory does not
 //! know is absent, and marks the record that it writes. Once the store serves, the marked keys are looked up in order,
-//! which reads each block once, and the counts are corrected.
+//! which reads each block once, and the counts are corrected. DBSIZE waits for that. Ranges that have held large
+//! collections always look up, or their nodes would leak.
 //!
 //! No memtable with marks is flushed before that, nor one after it: a key that memory does not know has therefore not
 //! been written since the marks began, and the tables hold what was there before. What an entry does to the keys must

@@ -1,5 +1,6 @@
 //! Writes on a storage that [keeps a reserve](Storage::keeps_reserve): while it is full, those that add data are rejected,
-//! and the others are retried until the log has space for them.
+//! and the others are retried for up to 5 s, until the log has space for them. The last 256 KiB (2 MiB in OPFS) are kept for
+//! elections, DEL, FLUSHDB and FLUSHALL.
 
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 //!
 //! Such a read waits for memory twice: for its bucket of the hash table, and then for the tables' filters. Asking the
 //! filters while the bucket is on its way saves one wait. It would slow reads of existing keys, so it is tried only
-//! after several misses in a row.
+//! after several misses in a row. The filters' answer holds only if the set of SSTables has not changed meanwhile.
 
 use std::sync::atomic::{AtomicU8, Ordering::Relaxed};
 
