@@ -19,22 +19,12 @@ use serde::de::{Deserialize, Deserializer, Error, MapAccess, Visitor};
 use serde::ser::{Serialize, Serializer};
 
 mod queue;
+mod sort;
 #[cfg(test)]
 mod tests;
 
 pub use queue::Queue;
-
-/// Sorts a short list, in which equal items stay in their order. The sorts of the standard library come to 2,500 lines
-/// for the optimiser wherever one is called.
-pub fn sort_short<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
-    for end in 1..list.len() {
-        let mut at = end;
-        while at > 0 && key(&list[at]) < key(&list[at - 1]) {
-            list.swap(at, at - 1);
-            at -= 1;
-        }
-    }
-}
+pub use sort::{sort_cold, sort_cold_by_key, sort_short};
 
 /// A set in ascending order. It is read as the slice that it is.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use trilith::Object;
 use trilith::restore::{Log, mode_in};
 use trilith::ring::Mode;
+use trilith::sorted::sort_cold;
 
 use super::backup::{self, is_backup};
 use super::folder::Folder;
@@ -136,7 +137,7 @@ fn entries(folder: &Path) -> Vec<PathBuf> {
         .map(|entry| entry.path())
         .filter(|path| path.is_file())
         .collect();
-    files.sort();
+    sort_cold(&mut files, Ord::cmp);
     files
 }
 

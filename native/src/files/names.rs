@@ -18,6 +18,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use trilith::sorted::sort_cold;
 use trilith::{Object, Result};
 
 pub(super) const LOCK: &str = "LOCK";
@@ -93,7 +94,7 @@ pub(super) fn list(root: &Path) -> io::Result<Vec<(Object, u64)>> {
         Object::ARCHIVE_DEPTH_MAX,
         &mut objects,
     )?;
-    objects.sort();
+    sort_cold(&mut objects, Ord::cmp);
     Ok(objects)
 }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use trilith::ring::Quorum;
+use trilith::sorted::sort_cold_by_key;
 
 use super::args::StartArgs;
 use super::problem::Problem;
@@ -114,7 +115,7 @@ pub fn plan(args: &StartArgs, present: &[u16]) -> Result<Vec<Plan>, Problem> {
         }
     });
     let mut plans: Vec<Plan> = plans.collect();
-    plans.sort_by_key(|plan| !plan.is_present);
+    sort_cold_by_key(&mut plans, |plan| !plan.is_present);
     Ok(plans)
 }
 

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use trilith::ring::Quorum;
+use trilith::sorted::sort_cold_by_key;
 
 use super::Answer;
 use super::args::{Lost, RecoverArgs};
@@ -156,7 +157,7 @@ impl<'a> Planner<'a> {
                     plans.push(self.anew(name)?);
                 }
                 // Meta first: without it no node can be removed, and none can join.
-                plans.sort_by_key(|plan| (plan.name != RangeName::META, plan.name));
+                sort_cold_by_key(&mut plans, |plan| (plan.name != RangeName::META, plan.name));
                 Ok(plans)
             }
             Lost::One(name) => {
@@ -210,7 +211,9 @@ impl<'a> Planner<'a> {
             .filter_map(|(id, heard)| Some((heard.as_ref().ok()?.version, *id)))
             .collect();
         // The node with the newest map knows the members best. Keys, of which there are none, go by turns.
-        heard.sort_unstable_by_key(|&(version, id)| (std::cmp::Reverse(version), id));
+        sort_cold_by_key(&mut heard, |&(version, id)| {
+            (std::cmp::Reverse(version), id)
+        });
         let turn = match name {
             RangeName::META => 0,
             RangeName(number) => number as usize % heard.len().max(1),

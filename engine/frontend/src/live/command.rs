@@ -7,6 +7,7 @@ use futures_lite::future::zip;
 use trilith_redis::command::{Reply, pattern, subcommand};
 use trilith_session::Cause;
 use trilith_session::access::{Identity, UserEdit};
+use trilith_store::sorted::sort_cold;
 
 use super::{ALIASES, Kind, OUTPUT_LIMITS, OutputLimits, SAVE, Setting, TABLE, canonical};
 use crate::Host;
@@ -63,7 +64,7 @@ fn get<H: Host>(patterns: &[Bytes], shared: &Shared<H>, host: &H) -> Reply {
         settings.push((name, value));
     }
     settings.push((PASSWORD, password.to_owned()));
-    settings.sort();
+    sort_cold(&mut settings, Ord::cmp);
     let patterns: Vec<_> = (patterns.iter())
         .map(|pattern| pattern.to_ascii_lowercase())
         .collect();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub use super::span::Span;
 pub use super::table_meta::{Deadlines, TableMeta, ValuesFile, ValuesRef};
-use crate::sorted::{SortedMap, SortedSet};
+use crate::sorted::{SortedMap, SortedSet, sort_cold, sort_cold_by_key};
 use crate::storage::Object;
 use crate::{Error, Result};
 
@@ -289,7 +289,9 @@ impl Levels {
         // Sorting is stable and levels are nearly sorted, but a level that did not change stays shared.
         for tables in first {
             if !tables.is_sorted_by(|a, b| age(a) >= age(b)) {
-                Arc::make_mut(tables).sort_by_key(|table| Reverse(age(table)));
+                sort_cold_by_key(Arc::make_mut(tables).as_mut_slice(), |table| {
+                    Reverse(age(table))
+                });
             }
         }
         for tables in rest {
@@ -363,7 +365,7 @@ impl Levels {
 
 /// Sorts tables by their smallest keys.
 pub(in crate::lsm) fn sort_by_smallest_key(tables: &mut [Arc<TableMeta>]) {
-    tables.sort_by(|a, b| a.smallest.cmp(&b.smallest));
+    sort_cold(tables, |a, b| a.smallest.cmp(&b.smallest));
 }
 
 /// What level 0 is sorted by, newest first.

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 
 use super::replace::Reservation;
 use super::{Machine, RangeDb, Span};
+use crate::sorted::sort_cold;
 use crate::{Result, Runtime, Storage, Work};
 
 /// Disjoint spans, in order, for checking many keys.
@@ -12,7 +13,7 @@ struct Spans(Vec<Span>);
 
 impl Spans {
     fn new(mut spans: Vec<Span>) -> Self {
-        spans.sort_unstable_by(|a, b| a.start.cmp(&b.start));
+        sort_cold(&mut spans, |a, b| a.start.cmp(&b.start));
         Self(spans)
     }
 

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use trilith::ring::Mode;
+use trilith::sorted::sort_cold_by_key;
 
 use crate::operate::{Moving, Problem, count};
 
@@ -123,7 +124,7 @@ pub struct Changed {
 impl Manifest {
     /// Of a backup of these ranges, which is complete now.
     pub fn new(begun_ms: u64, ended_ms: u64, mut ranges: Vec<RangeFile>) -> Self {
-        ranges.sort_by_key(RangeFile::key);
+        sort_cold_by_key(&mut ranges, RangeFile::key);
         let (format, mode) = match ranges.iter().any(|file| file.span.is_some()) {
             true => (FORMAT, Mode::Standalone),
             false => (CLUSTER_FORMAT, Mode::Cluster),

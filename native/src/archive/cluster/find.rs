@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use trilith::ring::NodeId;
+use trilith::sorted::sort_cold;
 
 use super::super::source::Source;
 use super::Archive;
@@ -20,7 +21,7 @@ pub fn directories(from: &[PathBuf]) -> Vec<PathBuf> {
             let entries = fs::read_dir(path).into_iter().flatten().flatten();
             within.extend(entries.map(|entry| entry.path()));
             within.retain(|path| path.join("META").is_file() && has_archive(path));
-            within.sort();
+            sort_cold(&mut within, Ord::cmp);
         }
         match within.is_empty() {
             // What is wrong with it is told when it is looked at.

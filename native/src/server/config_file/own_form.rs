@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use toml::de::{DeTable, DeValue};
+use trilith::sorted::sort_cold_by_key;
 
 use super::text::line_of;
 use super::{Entry, Wrong};
@@ -76,7 +77,7 @@ fn entries(text: &str, start: usize, table: &DeTable<'_>) -> Result<Vec<Entry>, 
             earlier: Vec::new(),
         });
     }
-    found.sort_by_key(|entry| entry.at.start);
+    sort_cold_by_key(&mut found, |entry| entry.at.start);
     Ok(found)
 }
 

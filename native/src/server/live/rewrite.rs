@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 
 use trilith::command::Reply;
+use trilith::sorted::{sort_cold, sort_cold_by_key};
 
 use super::{initial, option_of};
 use crate::server::PasswordDigest;
@@ -37,7 +38,7 @@ pub fn rewrite(shared: &Shared, path: &Path, is_alone: bool) -> Result<Reply, Re
         .filter(|(now, before)| now != before || rewritten.contains(now.0))
         .map(|(now, _)| now)
         .collect();
-    changed.sort();
+    sort_cold(&mut changed, Ord::cmp);
     let written = current_password(shared, path, is_alone).and_then(|password| {
         let password = password_entry(path, password)?;
         let all = [&changed[..], password.as_slice()].concat();
@@ -211,7 +212,7 @@ fn with(text: &str, changed: &[(&str, String)]) -> Result<String, String> {
     }
     // From the end on, so that places stay; what is added at one place comes in the order of its names.
     edits.reverse();
-    edits.sort_by_key(|(at, _)| std::cmp::Reverse(at.start));
+    sort_cold_by_key(&mut edits, |(at, _)| std::cmp::Reverse(at.start));
     for (at, value) in edits {
         new.replace_range(at, &value);
     }

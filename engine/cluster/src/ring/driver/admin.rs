@@ -16,6 +16,7 @@ use crate::ring::meta::{OLDEST_SEMANTICS, Proposal, encode_proposal};
 use crate::ring::node::{NodeInput, Packet, Said};
 use crate::ring::replica::Replica;
 use trilith_redis::command::{Paging, Reply};
+use trilith_store::sorted::sort_cold_by_key;
 use trilith_store::{Error, ErrorKind, Result, Runtime, Storage};
 
 /// How long a planned stop waits for other nodes to take over.
@@ -185,7 +186,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 statuses.push(status);
             }
         }
-        statuses.sort_unstable_by_key(|status| status.range);
+        sort_cold_by_key(&mut statuses, |status| status.range);
         statuses
     }
 

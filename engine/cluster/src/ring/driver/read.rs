@@ -37,7 +37,7 @@ pub(super) enum Read {
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Other nodes that may be asked about a range, the likeliest first.
-    pub(super) fn holders_elsewhere(&self, range: RangeId) -> Vec<NodeId> {
+    fn holders_elsewhere(&self, range: RangeId) -> Vec<NodeId> {
         let view = self.view.load();
         let route = view.routes.get(range as usize).copied();
         let holders = view

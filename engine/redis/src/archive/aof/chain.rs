@@ -1,7 +1,7 @@
 //! Selects the files to read for a moment: the newest base that is not later, and the commands since.
 
 use super::manifest::{File, Manifest};
-use trilith_store::sorted::sort_short;
+use trilith_store::sorted::{sort_cold_by_key, sort_short};
 use trilith_store::{Error, ErrorKind, Result};
 
 const DOING: &str = "selecting AOF files";
@@ -40,7 +40,7 @@ impl Covered {
     /// Joins what overlaps or touches, in order.
     pub fn merged(mut all: Vec<Self>) -> Vec<Self> {
         all.retain(|covered| covered.from <= covered.to);
-        all.sort_by_key(|covered| covered.from);
+        sort_cold_by_key(&mut all, |covered| covered.from);
         let mut merged: Vec<Self> = Vec::new();
         for covered in all {
             match merged.last_mut() {

@@ -12,6 +12,7 @@ use super::read::liveness::Liveness;
 use crate::Result;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
+use crate::sorted::sort_cold_by_key;
 use crate::{Runtime, Storage};
 
 const SAMPLES_PER_TABLE: u64 = 32;
@@ -118,7 +119,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             .collect();
         // New tables must not crowd out the others while compactions keep replacing them.
         let unseen = now.saturating_sub(2 * min_age);
-        stale.sort_by_key(|meta| {
+        sort_cold_by_key(&mut stale, |meta| {
             (
                 estimates.get(&meta.id).map_or(unseen, |old| old.time),
                 meta.id,

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::{Choice, CompactionOptions, Merge, Reason, State, Targets, garbage_files, targets};
 use crate::lsm::levels::{LAST, LEVELS, Levels, Span, TableMeta};
-use crate::sorted::{SortedSet, sort_short};
+use crate::sorted::{SortedSet, sort_cold_by_key, sort_short};
 
 /// The next step, given the tables that other work holds.
 pub fn choose(
@@ -291,7 +291,7 @@ pub(super) fn build(
     reason: Reason,
 ) -> Merge {
     // Groups of level 0 are by key; the worker wants them newest first.
-    inputs.sort_by_key(|(level, table)| {
+    sort_cold_by_key(&mut inputs, |(level, table)| {
         (
             *level,
             if *level == 0 {

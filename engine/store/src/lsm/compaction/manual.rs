@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::leveled::build;
 use super::{Choice, CompactionOptions, Reason, State};
 use crate::lsm::levels::{LAST, LEVELS, Levels, Span, TableMeta};
-use crate::sorted::SortedSet;
+use crate::sorted::{SortedSet, sort_cold};
 
 /// The next step towards a tree in which all that was in tables by `upto_seq` lies in the last level
 /// without a needless tombstone. `Nothing` while `busy` is empty means that it is done. To be sure that it
@@ -25,7 +25,9 @@ pub fn manual(
         .filter(|(level, table)| *level < LAST && table.smallest_seq <= upto_seq)
         .map(|(_, table)| table)
         .collect();
-    seeds.sort_by(|a, b| (&a.smallest, a.id).cmp(&(&b.smallest, b.id)));
+    sort_cold(&mut seeds, |a, b| {
+        (&a.smallest, a.id).cmp(&(&b.smallest, b.id))
+    });
     let idle = |inputs: &[(usize, Arc<TableMeta>)]| {
         !inputs.iter().any(|(_, table)| busy.contains(&table.id))
     };

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::task::{Poll, Waker};
 
 use bytes::Bytes;
+use trilith_store::sorted::sort_cold_by_key;
 
 use super::Permit;
 use super::fairness::{MAX_ANNOUNCED, MAX_ANNOUNCED_KEY_BYTES, MIN_WAIT_MS, Rivals};
@@ -237,7 +238,7 @@ impl Queues {
             })
         });
         let mut oldest: Vec<OldestWaiter> = oldest.collect();
-        oldest.sort_by_key(|waiter| waiter.client);
+        sort_cold_by_key(&mut oldest, |waiter| waiter.client);
         oldest.truncate(MAX_ANNOUNCED);
         oldest
     }

@@ -1,0 +1,64 @@
+//! Stable sorts that generate little code. Each call of a standard sort compiles to several kilobytes.
+
+use std::cmp::Ordering;
+
+/// Sorts a short list by insertion, without allocating.
+pub fn sort_short<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
+    for end in 1..list.len() {
+        let mut at = end;
+        while at > 0 && key(&list[at]) < key(&list[at - 1]) {
+            list.swap(at, at - 1);
+            at -= 1;
+        }
+    }
+}
+
+/// Sorts a list of any length, outside hot paths. All callers share one instance of the standard sort, at the cost of an
+/// allocation and an indirect call for each comparison.
+pub fn sort_cold<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+    let mut sources = sorted_indexes(list.len(), &|a, b| compare(&list[a], &list[b]));
+    for start in 0..list.len() {
+        // Rotates one cycle of the permutation. A position that is done becomes its own source.
+        let mut at = start;
+        loop {
+            let source = std::mem::replace(&mut sources[at], at);
+            if source == start {
+                break;
+            }
+            list.swap(at, source);
+            at = source;
+        }
+    }
+}
+
+/// Like [`sort_cold`], with a key for each item.
+pub fn sort_cold_by_key<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
+    sort_cold(list, |a, b| key(a).cmp(&key(b)));
+}
+
+#[inline(never)]
+fn sorted_indexes(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
+    let mut indexes: Vec<usize> = (0..len).collect();
+    indexes.sort_by(|&a, &b| compare(a, b));
+    indexes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn cold_sort_matches_the_standard_stable_sort() {
+        // Every list of up to six keys, with and without duplicates.
+        for len in 0..=6_u32 {
+            for number in 0..len.pow(len) {
+                let item = |index| (number / len.pow(index) % len, index);
+                let mut list: Vec<_> = (0..len).map(item).collect();
+                let mut expected = list.clone();
+                expected.sort_by_key(|&(key, _)| key);
+                sort_cold_by_key(&mut list, |&(key, _)| key);
+                assert_eq!(list, expected);
+            }
+        }
+    }
+}
