@@ -190,11 +190,6 @@ impl<'a, 'b> Calls<'a, 'b> {
         self.mode == Mode::Standalone && !self.is_all
     }
 
-    /// The time, in milliseconds since the Unix epoch. It stands still while a script runs.
-    pub fn now_ms(&self) -> u64 {
-        self.state.now_ms()
-    }
-
     /// Whether the script has a thread of its own.
     pub fn may_take_long(&self) -> bool {
         self.scanner.is_some()

@@ -252,12 +252,6 @@ impl BlockCache {
         self.insert(table, offset, block.clone());
     }
 
-    /// Drops every block of a table that is gone. Looks at every block held: call it once a table, off
-    /// the hot path.
-    pub fn evict_table(&self, table: u64) {
-        self.blocks.retain(|key, _| key.table != table);
-    }
-
     /// Hits, misses and memory.
     pub fn stats(&self) -> BlockCacheStats {
         let pinned_bytes = self.pinned.load(Ordering::Relaxed);
@@ -345,16 +339,6 @@ mod tests {
         assert!(cache.get(1, 4097).is_none());
         let stats = cache.stats();
         assert_eq!((stats.hits, stats.misses, stats.blocks), (1, 2, 1));
-    }
-
-    #[test]
-    fn evicting_a_table_leaves_the_others() {
-        let cache = BlockCache::new(1 << 20);
-        cache.insert(1, 0, filter(10));
-        cache.insert(2, 0, filter(10));
-        cache.evict_table(1);
-        assert!(cache.get(1, 0).is_none());
-        assert!(cache.get(2, 0).is_some());
     }
 
     #[test]

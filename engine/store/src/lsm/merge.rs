@@ -37,11 +37,6 @@ impl<C: Cursor> MergeCursor<C> {
         }
     }
 
-    /// The children, in the order they were given.
-    pub fn children(&self) -> &[C] {
-        &self.children
-    }
-
     fn compare(&self, a: usize, b: usize) -> Ordering {
         let (a, b) = (self.children[a].record(), self.children[b].record());
         let order = a.key.cmp(b.key).then(b.seq.cmp(&a.seq));

@@ -151,11 +151,6 @@ impl<W: Writer> ValuesWriter<W> {
         self.offset - HEADER_BYTES as u64
     }
 
-    /// Number of values added.
-    pub fn count(&self) -> u64 {
-        self.count
-    }
-
     /// Ready when what was appended so far has been handed to the host.
     pub fn settle_written(&self) -> impl Future<Output = Result<()>> + MaybeSend + use<W> {
         self.writer.settle(self.offset, Durability::Written)
@@ -214,11 +209,6 @@ impl<R: Reader> ValuesReader<R> {
     /// Number of values in the file.
     pub fn count(&self) -> u64 {
         self.count
-    }
-
-    /// Bytes of its values, uncompressed.
-    pub fn value_bytes(&self) -> u64 {
-        self.bytes
     }
 
     /// Bytes of the file.

@@ -33,10 +33,6 @@ fn failed(kind: ErrorKind, detail: impl Into<String>) -> Error {
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
-    pub(super) fn meet(self: &Arc<Self>, contacts: Vec<NodeId>) {
-        self.step(0, |shard, _| shard.node.meet(contacts));
-    }
-
     /// Processes packets, then carries out the effects of all of them.
     pub(super) async fn receive(self: &Arc<Self>, packets: Vec<Packet>) {
         for packet in packets {

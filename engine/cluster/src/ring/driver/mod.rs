@@ -145,11 +145,6 @@ impl<S: Storage, R: Runtime> Driver<S, R> {
         &self.inner.store
     }
 
-    /// Names nodes of the cluster that this one is to join: one reachable node is enough.
-    pub fn meet(&self, contacts: Vec<NodeId>) {
-        self.inner.meet(contacts);
-    }
-
     /// Gives the node a map that it knew before it was started: it counts if it is newer than the one in its store.
     pub fn remind(&self, map: &Map) {
         self.inner.learn_map(map);

@@ -18,7 +18,7 @@ use bytes::Bytes;
 
 use super::effect::{Effect, Input, Now, Outcome, ReadLevel};
 use super::ids::{LogId, NodeId, RangeId, RequestId, Term};
-use super::membership::{Configuration, Member};
+use super::membership::Member;
 use super::message::{Body, Message};
 use super::replica::{Options, Recovered, Replica};
 use trilith_store::random::Random;
@@ -203,17 +203,6 @@ impl Node {
             replica.set_slack(others.slack_ms, &others.leader_slack_ms);
         }
         self.others = others;
-    }
-
-    /// Founds a range, of which this node is a member from the beginning.
-    pub fn found(&mut self, range: RangeId, configuration: Configuration) {
-        let me = Member {
-            node: self.id,
-            incarnation: LogId::default(),
-        };
-        let seed = self.random.next();
-        let replica = Replica::found(range, me, configuration, self.options.clone(), seed);
-        self.ranges.insert(range, replica);
     }
 
     /// Adds a range as its store found it.

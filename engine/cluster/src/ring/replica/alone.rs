@@ -16,7 +16,6 @@ use trilith_store::random::Random;
 /// Exclusive ownership of a range: what it takes to continue the log.
 #[derive(Clone, Debug)]
 pub struct Ownership {
-    incarnation: LogId,
     last: LogId,
     last_time_ms: u64,
     /// The range's clock: the latest time that the host's wall clock has shown.
@@ -25,11 +24,6 @@ pub struct Ownership {
 }
 
 impl Ownership {
-    /// The incarnation of the replica that is owned.
-    pub fn incarnation(&self) -> LogId {
-        self.incarnation
-    }
-
     /// The last entry.
     pub fn last(&self) -> LogId {
         self.last
@@ -86,7 +80,6 @@ impl Replica {
             && self.appends.stored() == last.index
             && self.appends.outstanding_since_ms().is_none();
         (goes_on && is_at_rest && !self.is_clock_ahead(now)).then(|| Ownership {
-            incarnation: self.me.incarnation,
             last,
             last_time_ms: self.log.last_time_ms(),
             clock: Reading::new(self.entry_time_ms(), self.now),

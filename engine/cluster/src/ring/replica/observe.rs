@@ -111,17 +111,6 @@ impl Replica {
         self.log.configuration()
     }
 
-    /// The index of the entry that the configuration came with.
-    pub fn configured_at(&self) -> Index {
-        self.log.configured_at()
-    }
-
-    /// The configuration in force at an index, and the index of its entry.
-    pub fn configuration_at(&self, index: Index) -> (Index, &Configuration) {
-        let (at, configuration) = self.log.configuration_at(index);
-        (*at, configuration)
-    }
-
     /// Term, vote and flags.
     pub fn state(&self) -> HardState {
         self.state

@@ -98,11 +98,6 @@ impl<R: Reader> TableCursor<R> {
         }
     }
 
-    /// The table it reads.
-    pub fn table(&self) -> &Table<R> {
-        &self.table
-    }
-
     /// The current value without a copy: it shares the block.
     pub fn value(&self) -> Bytes {
         self.data.value()

@@ -16,7 +16,7 @@ use super::frame::unseal;
 use super::index::Handle;
 use super::parts::Parts;
 use super::pins::Pins;
-use super::properties::{Properties, RangeSpan};
+use super::properties::Properties;
 use crate::lsm::cache::{BlockCache, CachedBlock};
 use crate::lsm::cursor::Direction;
 use crate::lsm::trace::{BlockKind, BlockRead, BlockSource, Trace};
@@ -130,11 +130,6 @@ impl<R: Reader> Table<R> {
         self.0.id
     }
 
-    /// Bytes of its file.
-    pub fn file_bytes(&self) -> u64 {
-        self.0.reader.len()
-    }
-
     /// The table's properties.
     pub fn properties(&self) -> &Properties {
         &self.0.properties
@@ -143,11 +138,6 @@ impl<R: Reader> Table<R> {
     /// Its range deletes, as they were added.
     pub fn range_deletes(&self) -> &[RangeDelete] {
         &self.0.ranges
-    }
-
-    /// The keys that its range deletes reach over.
-    pub fn range_span(&self) -> Option<RangeSpan> {
-        RangeSpan::of(&self.0.ranges)
     }
 
     /// The newest version of `key` whose sequence number is at most `seq_max`; `hash` is the key's
