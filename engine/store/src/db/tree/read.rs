@@ -159,11 +159,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let mut value = Vec::new();
         let known = self.known(hash, key, seq_max, &mut value)?;
         trace.memory_asked(&known);
-        match known {
-            Known::Older => self.find_below(hash, key, seq_max, true, trace).await,
-            Known::Cold => self.find_below(hash, key, seq_max, false, trace).await,
-            known => Ok(known.into_found(value)),
-        }
+        let memtables = match known {
+            Known::Older => true,
+            Known::Cold => false,
+            known => return Ok(known.into_found(value)),
+        };
+        let search = Search::begin(self, hash, key, seq_max);
+        self.find_below(search, memtables, trace).await
     }
 
     /// The newest visible version of `key`.
@@ -175,14 +177,16 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         let hash = hash_key(key);
         let mut value = Vec::new();
         for _ in 0..LOOKS_AT_UNFINISHED_ENTRY {
-            let known = self.known(hash, key, self.visible.load(Acquire), &mut value)?;
+            let visible = self.visible.load(Acquire);
+            let known = self.known(hash, key, visible, &mut value)?;
             match known {
                 // The entry that wrote it is being applied at this moment.
                 Known::Older => std::hint::spin_loop(),
                 Known::Cold => {
                     trace.memory_asked(&known);
                     // What is in a table is visible; what is newer than this moment is as good an answer.
-                    return self.find_below(hash, key, SEQ_MAX, false, trace).await;
+                    let search = Search::latest(self, hash, key, visible);
+                    return self.find_below(search, false, trace).await;
                 }
                 known => {
                     trace.memory_asked(&known);
@@ -197,14 +201,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     /// Asks memtables (if the hash table said that they know more) and tables.
     async fn find_below<T: DbTrace>(
         &self,
-        hash: u64,
-        key: &[u8],
-        seq_max: u64,
+        mut search: Search<'_>,
         memtables: bool,
         trace: &mut T,
     ) -> Result<Option<Found>> {
         self.context.counters.cold_reads.count();
-        let mut search = Search::begin(self, hash, key, seq_max);
         let view = self.view();
         if let Some(found) = search.ask_memtables(&view, memtables, trace)? {
             return Ok(found);
@@ -233,10 +234,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     pub(crate) async fn read_ahead(&self, key: &[u8], value: &mut Vec<u8>) -> Result<bool> {
         let hash = hash_key(key);
         value.clear();
+        let visible = self.visible.load(Acquire);
         if self.memory.probe(hash, key, SEQ_MAX, value) != Probe::Missing {
             return Ok(false);
         }
-        let mut search = Search::begin(self, hash, key, SEQ_MAX);
+        let mut search = Search::latest(self, hash, key, visible);
         search.fill_alive_ms = self.context.runtime.wall_ms();
         let view = self.view();
         if search.ask_memtables(&view, false, &mut ())?.is_some() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::{Found, Known, Search, ValueAt, Visible, large_in_memtable};
 use crate::db::tree::writer::IN_MEMTABLE;
 use crate::db::tree::{Meta, Tree};
-use crate::record::{SEQ_MAX, hash_key};
+use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
 
 impl<S: Storage, R: Runtime> Tree<S, R> {
@@ -25,11 +25,14 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         if self.miss_streaks.predicts_miss() && self.rules_out(hash, key) {
             return Ok(Some(false));
         }
-        let found = match self.known(hash, key, self.visible.load(Acquire), out)? {
+        let visible = self.visible.load(Acquire);
+        let found = match self.known(hash, key, visible, out)? {
             Known::Here { of, deadline_ms } => is_alive(Meta { of, deadline_ms }),
             Known::Absent => Some(false),
             Known::Separated { .. } | Known::Older => None,
-            Known::Cold => self.get_cold_now(hash, key, out, is_alive)?,
+            Known::Cold => {
+                self.get_cold_now(Search::latest(self, hash, key, visible), out, is_alive)?
+            }
         };
         self.miss_streaks.record(found == Some(false));
         if found != Some(true) {
@@ -42,12 +45,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     #[inline]
     fn get_cold_now(
         &self,
-        hash: u64,
-        key: &[u8],
+        search: Search<'_>,
         out: &mut Vec<u8>,
         is_alive: impl Fn(Meta) -> Option<bool>,
     ) -> Result<Option<bool>> {
-        let Some(found) = self.find_cold_now(hash, key) else {
+        let Some(found) = self.find_below_now(search, false) else {
             return Ok(None);
         };
         let Some(found) = found? else {
@@ -62,23 +64,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         })
     }
 
-    /// The newest version of a key that the hash table does not know, unless that takes waiting for a
-    /// block: then `None`, and [`Tree::find_latest`] is to be awaited.
-    #[inline]
-    fn find_cold_now(&self, hash: u64, key: &[u8]) -> Option<Result<Option<Found>>> {
-        self.find_below_now(hash, key, SEQ_MAX, false)
-    }
-
     /// As [`Tree::find_below`], without waiting: `None` if a block is not cached.
     #[inline]
     fn find_below_now(
         &self,
-        hash: u64,
-        key: &[u8],
-        seq_max: u64,
+        mut search: Search<'_>,
         memtables: bool,
     ) -> Option<Result<Option<Found>>> {
-        let mut search = Search::begin(self, hash, key, seq_max);
         let view = self.view.borrow();
         let found = match search.ask_memtables(&view, memtables, &mut ()).transpose() {
             Some(decided) => Some(decided),
@@ -98,11 +90,13 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         seq_max: u64,
     ) -> Result<Option<Option<Found>>> {
         let mut value = Vec::new();
-        match self.known(hash, key, seq_max, &mut value)? {
-            Known::Older => self.find_below_now(hash, key, seq_max, true).transpose(),
-            Known::Cold => self.find_below_now(hash, key, seq_max, false).transpose(),
-            known => Ok(Some(known.into_found(value))),
-        }
+        let memtables = match self.known(hash, key, seq_max, &mut value)? {
+            Known::Older => true,
+            Known::Cold => false,
+            known => return Ok(Some(known.into_found(value))),
+        };
+        let search = Search::begin(self, hash, key, seq_max);
+        self.find_below_now(search, memtables).transpose()
     }
 
     /// As [`Tree::find_now`], for callers that need no value.
@@ -121,7 +115,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
             Visible::Newer => true,
             Visible::Missing => false,
         };
-        let found = self.find_below_now(hash, key, seq_max, memtables);
+        let found = self.find_below_now(Search::begin(self, hash, key, seq_max), memtables);
         let found = found.transpose()?;
         Ok(found.map(|found| found.as_ref().map(Found::meta)))
     }

@@ -9,7 +9,7 @@ use crate::db::tree::view::View;
 use crate::lsm::directory::Listed;
 use crate::lsm::levels::TableMeta;
 use crate::lsm::sstable::{self, Table};
-use crate::record::{Kind, Record};
+use crate::record::{Kind, Record, SEQ_MAX};
 use crate::{Reader, Result, Runtime, Storage};
 
 /// The state of one read below the hash table: what holds for a memtable holds for every older source.
@@ -44,6 +44,21 @@ impl<'a> Search<'a> {
             ranges: tree.unflushed_ranges.any(),
             hidden_below: 0,
             fill_alive_ms: 0,
+        }
+    }
+
+    /// A search for the newest version, by a reader without a pin. `probed_seq` was visible before it missed in the hash
+    /// table. A later number would vouch for writes that are in a memtable, which this search does not ask.
+    #[inline]
+    pub(super) fn latest<S: Storage, R: Runtime>(
+        tree: &Tree<S, R>,
+        hash: u64,
+        key: &'a [u8],
+        probed_seq: u64,
+    ) -> Self {
+        Self {
+            read_seq: probed_seq,
+            ..Self::begin(tree, hash, key, SEQ_MAX)
         }
     }
 
@@ -156,5 +171,52 @@ impl<'a> Search<'a> {
             }
         }
         Some(Ok(None))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::db::tree::read::Known;
+    use crate::lsm::trace::Trace;
+    use crate::sim::TestRuntime;
+    use crate::{Db, MemoryStorage, Options};
+
+    /// Large enough to be separated, so that it leaves the hash table when it is flushed.
+    const NEW_VALUE: [u8; 9000] = [2; 9000];
+
+    /// Does what other threads may do while a reader is preempted.
+    struct Overtaker<'a>(&'a TestRuntime, &'a Db<MemoryStorage, TestRuntime>);
+
+    impl Trace for Overtaker<'_> {}
+
+    impl DbTrace for Overtaker<'_> {
+        fn memory_asked(&mut self, known: &Known) {
+            assert!(matches!(known, Known::Cold));
+            self.0.block_on(self.1.put(b"key", &NEW_VALUE)).unwrap();
+        }
+
+        fn table_asked(&mut self, _table: u64, _level: usize) {
+            self.0.block_on(self.1.flush()).unwrap();
+            self.0.run_until_idle();
+        }
+    }
+
+    #[test]
+    fn a_read_that_a_write_overtakes_does_not_cache_the_old_value() {
+        let runtime = TestRuntime::new(1);
+        let opening = Db::open(MemoryStorage::new(), runtime.clone(), Options::default());
+        let db = runtime.block_on(opening).unwrap();
+        runtime.block_on(db.put(b"key", b"old")).unwrap();
+        runtime.block_on(db.flush()).unwrap();
+        runtime.run_until_idle();
+        let tree = &db.core().tree;
+        tree.memory().clear_clean();
+
+        let mut overtaker = Overtaker(&runtime, &db);
+        futures_lite::future::block_on(tree.find_latest(b"key", &mut overtaker)).unwrap();
+
+        let value = runtime.block_on(db.get(b"key")).unwrap().unwrap();
+        assert_eq!(value.len(), NEW_VALUE.len());
     }
 }
