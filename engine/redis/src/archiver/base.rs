@@ -217,8 +217,8 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         Ok(Some(start))
     }
 
-    /// Tries `begin` between two entries until it gives something. Replay may pause within an atomic batch, where no
-    /// snapshot may be taken.
+    /// Tries `begin` between two entries until it gives something. No snapshot may be taken within an atomic batch, where
+    /// replay may pause, or while a range is being replaced.
     pub(super) async fn between_batches<T: MaybeSend + 'static>(
         &self,
         begin: impl Fn(&Self) -> Result<Option<T>> + Copy + MaybeSend + 'static,
@@ -229,9 +229,11 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
                 self.db.upgrade()?,
                 self.myself.upgrade().ok_or_else(closing)?,
             );
-            let tried = db.between_entries(move |_| match this.feed.is_in_batch() {
-                true => Ok(None),
-                false => begin(&this),
+            let tried = db.between_entries(move |_| {
+                match this.feed.is_in_batch() || this.db.upgrade()?.is_replacing_any() {
+                    true => Ok(None),
+                    false => begin(&this),
+                }
             });
             if let Some(begun) = tried.await? {
                 return Ok(begun);

@@ -364,6 +364,11 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
         self.core.layer.table.lock().status(range)
     }
 
+    /// Whether any range [is being replaced](RangeStatus::is_replacing).
+    pub fn is_replacing_any(&self) -> bool {
+        self.core.layer.table.lock().oldest_replacement().is_some()
+    }
+
     /// How far each live range has come.
     pub fn progress(&self) -> SortedMap<u32, Progress> {
         self.core.layer.table.lock().progress()

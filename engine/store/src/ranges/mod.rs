@@ -109,6 +109,8 @@ pub struct RangeStatus {
     pub counts: Counts,
     /// Counts how often all of it was replaced.
     pub generation: u64,
+    /// Whether it is being replaced. A pin that is taken meanwhile may see parts of both states, so check this after pinning.
+    pub is_replacing: bool,
 }
 
 /// The keys of a range: one contiguous run.

@@ -6,6 +6,9 @@
 //!
 //! Where tables are written, everything that was applied so far goes to tables before: no table may hold sequence
 //! numbers from both sides of the reserved ones.
+//!
+//! The reserved numbers are visible before their tables exist, so a pin that includes them does not hold one state. A range
+//! is therefore marked from before any pin can include them until the hash table has dropped the old state.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -112,8 +115,10 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             if has_tables {
                 applying.freeze_unless_empty();
             }
-            let seq = applying.reserve(3);
-            Ok(applying.mark(&ranges, seq))
+            let seq = applying.applier().writer.seq() + 1;
+            let reserved = applying.mark(&ranges, seq);
+            applying.reserve(3);
+            Ok(reserved)
         });
         let reserved = reserving.await?;
         let mut marked = Marked::new(&self.core.layer.table, of.to_vec());
@@ -126,7 +131,8 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
     }
 
     /// A reservation for a range of which nothing is here yet: below the active memtable, which holds nothing of it. So
-    /// nothing has to be flushed. `None` if something was there that only a newer number hides.
+    /// nothing has to be flushed. `None` if something was there that only a newer number hides, or if the range would
+    /// appear in a state that is pinned.
     async fn reserve_below(&self, range: u32) -> Result<Option<Reservation>> {
         let reserving = self.between_entries(move |applying| {
             let seq = applying.applier().writer.gap();
@@ -137,6 +143,9 @@ impl<S: Storage, R: Runtime, M: Machine> RangeDb<S, R, M> {
             return Ok(None);
         };
         let mut marked = Marked::new(&self.core.layer.table, vec![range]);
+        if self.core.tree.newest_pin() >= reserved.seq {
+            return Ok(None);
+        }
         self.sync_void(&reserved).await?;
         marked.stay();
         Ok(Some(reserved))

@@ -208,7 +208,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
     fn end_part(&mut self) -> Result<()> {
         self.items.walk.pause();
         let now = self.store.ranges().status(self.range)?;
-        match now.generation == self.status.generation {
+        match now.generation == self.status.generation && !self.status.is_replacing {
             true => Ok(()),
             false => Err(refused("the replica was replaced during the backup")),
         }

@@ -11,7 +11,7 @@ use super::RangeStore;
 const RECORDS_PER_STEP: u64 = 1024;
 
 impl<S: Storage, R: Runtime> RangeStore<S, R> {
-    /// Measures a range. Only one task at a time may do so.
+    /// Measures a range, unless it is being replaced. Only one task at a time may do so.
     ///
     /// # Errors
     /// Those of storage.
@@ -19,6 +19,10 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let sizes = self.commands().data_size();
         let pin = {
             let _applying = self.ranges().begin_apply().await?;
+            let status = self.ranges().status(range.into());
+            if status.is_ok_and(|status| status.is_replacing) {
+                return Ok(());
+            }
             sizes.begin(range);
             self.ranges().pin()
         };

@@ -56,9 +56,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let steps_back = self.inner.steps_back.load(SeqCst);
         let mut overlay = self.overlay();
         // Read after the state was pinned, which may be older than this time, and not newer.
-        let (applied, _) = self.ranges().applied(range)?;
+        let status = self.ranges().status(range)?;
+        let applied = status.applied;
         // The state before a step back has keys that would be alive by the time after it.
-        if applied.index < at_least || self.inner.steps_back.load(SeqCst) != steps_back {
+        let has_stepped_back = self.inner.steps_back.load(SeqCst) != steps_back;
+        if status.is_replacing || applied.index < at_least || has_stepped_back {
             return Ok(None);
         }
         let mut scope = self.scope_of_read(command, applied.time_ms, paging);
@@ -124,7 +126,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         let now_ms = || clock().max(applied.time_ms);
         let (home, mut value) = (self.mode().home_of(database, key), Vec::new());
         let is_found = self.get_now(home, key, now_ms, &mut value)?;
-        let is_valid = self.ranges().status(range).ok()?.applied.index >= at_least
+        let status = self.ranges().status(range).ok()?;
+        let is_valid = !status.is_replacing
+            && status.applied.index >= at_least
             && self.inner.steps_back.load(SeqCst) == steps_back;
         is_valid.then(|| {
             if is_found {

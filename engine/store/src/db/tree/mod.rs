@@ -138,6 +138,11 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
         &self.memory
     }
 
+    /// The newest sequence number that is pinned; 0 for none.
+    pub(crate) fn newest_pin(&self) -> u64 {
+        self.snapshots.pause().newest()
+    }
+
     pub(crate) fn cache(&self) -> &BlockCache {
         &self.cache
     }

@@ -79,6 +79,7 @@ impl RangeTable {
             changed: state.changed,
             counts: state.counts,
             generation: state.generation,
+            is_replacing: state.replacing.is_some(),
         })
     }
 

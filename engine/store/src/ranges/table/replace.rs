@@ -111,6 +111,8 @@ impl RangeTable {
             let (range, mut state) = (new.range, new.to_state(reserved));
             let before = self.ranges.remove(&range).unwrap_or_default();
             state.generation = before.generation + 1;
+            // The hash table still has records of the old state.
+            state.replacing = before.replacing;
             state.deleted_at = state.deleted_at.max(before.deleted_at);
             if before.hard_state.version > state.hard_state.version {
                 state.hard_state = before.hard_state;

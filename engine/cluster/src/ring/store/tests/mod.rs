@@ -12,6 +12,7 @@ mod overload;
 mod records;
 mod repair;
 mod replace;
+mod replace_readers;
 mod state;
 mod steps;
 mod warm;

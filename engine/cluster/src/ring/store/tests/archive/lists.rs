@@ -8,7 +8,7 @@ use trilith_redis::command::{Parsed, Transaction, Volatile, parse};
 use trilith_store::random::Random;
 
 /// A line whose `KEY` is a list of the `nth` range, in a database.
-fn line(nth: usize, database: u8, line: &str) -> Command {
+pub(super) fn line(nth: usize, database: u8, line: &str) -> Command {
     let key = String::from_utf8(key(RANGES[nth], 0).to_vec()).unwrap();
     match parse(&mut words(&line.replace("KEY", &key))) {
         Ok(Parsed::Store(command)) => command.in_database(database),
@@ -22,6 +22,20 @@ struct Expected([Volatile; 3]);
 
 #[derive(Default)]
 pub(super) struct Recovered(pub Volatile);
+
+impl From<FaultyStorage> for Recovered {
+    fn from(storage: FaultyStorage) -> Self {
+        let mut recovered = Self::default();
+        futures_lite::future::block_on(async {
+            let recovery = Recovery::look(storage, |_| {}).await.unwrap().unwrap();
+            recovery
+                .load(Default::default(), &mut recovered, |_| {})
+                .await
+                .unwrap();
+        });
+        recovered
+    }
+}
 
 impl Sink for Recovered {
     async fn run(&mut self, batch: Vec<Command>) -> Result<Vec<Reply>> {
@@ -50,14 +64,7 @@ impl Expected {
 
     #[track_caller]
     fn assert_recovered(&mut self, storage: FaultyStorage) {
-        let mut recovered = Recovered::default();
-        futures_lite::future::block_on(async {
-            let recovery = Recovery::look(storage, |_| {}).await.unwrap().unwrap();
-            recovery
-                .load(Default::default(), &mut recovered, |_| {})
-                .await
-                .unwrap();
-        });
+        let mut recovered = Recovered::from(storage);
         for (nth, expected) in self.0.iter_mut().enumerate() {
             for read in [0, 1].map(|database| line(nth, database, "LRANGE KEY 0 -1")) {
                 assert!(

@@ -8,6 +8,7 @@ mod failures;
 mod files;
 mod lists;
 mod live;
+mod replace;
 mod saves;
 
 use std::time::Duration;

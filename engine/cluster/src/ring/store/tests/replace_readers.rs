@@ -1,0 +1,68 @@
+//! Readers that overlap the installation of a snapshot.
+
+use std::time::Duration;
+
+use futures_lite::future::{or, poll_once};
+use trilith_redis::command::Paging;
+use trilith_store::{Range, Runtime, Work};
+
+use super::replace::{head, lay_aside, parts, source};
+use super::*;
+
+/// Stores a snapshot of range 8, and returns the future that installs it.
+fn prepare_install(target: &Process) -> impl Future<Output = ()> {
+    let (at, parts) = parts(&source(), 8, 1 << 20);
+    lay_aside(target, 8, 77, &parts);
+    async move {
+        let head = head(77, at);
+        let install = target.store.snapshot_install(8, &head, state(6, None));
+        install.await.unwrap();
+    }
+}
+
+#[test]
+fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new() {
+    let target = Process::with(&[8]);
+    let store = &target.store;
+    target.commit(8, &[put(8, 1, 1, b"old")]);
+    target.flush();
+    let mut install = Box::pin(prepare_install(&target));
+    // This holds up the sweep of the hash table.
+    target.runtime.starve(Work::Flush);
+    target.do_(or(
+        &mut install,
+        target.runtime.sleep(Duration::from_secs(1)),
+    ));
+    assert!(target.do_(poll_once(&mut install)).is_none());
+    assert_eq!(store.ranges().status(8).unwrap().applied.index, 60);
+
+    let get = Command::Get(key(8, 1));
+    let read = || {
+        let seen = target.do_(store.read_in(8, &get, 60, || NOW_MS, Paging::IfLong));
+        seen.unwrap().map(|seen| seen.reply)
+    };
+    let measure = || {
+        target.do_(store.measure(8)).unwrap();
+        store.commands().data_size().of_range(8)
+    };
+    assert_eq!(read(), None);
+    assert_eq!(store.get_in(8, &get, 60, || NOW_MS), None);
+    assert_eq!(measure(), None);
+
+    target.runtime.unstarve(Work::Flush);
+    target.do_(install);
+    assert_eq!(read(), Some(Reply::Bulk("small".into())));
+    assert!(measure().is_some());
+}
+
+#[test]
+fn an_arriving_range_does_not_appear_in_an_earlier_pin() {
+    let target = Process::with(&[8, 9]);
+    target.commit(9, &[put(9, 1, 1, b"another range")]);
+    let pin = target.store.ranges().pin();
+    target.do_(prepare_install(&target));
+
+    let mut scan = pin.scan(Range::prefix(&8_u16.to_be_bytes())).unwrap();
+    assert_eq!(target.do_(scan.next()).unwrap(), None);
+    assert_eq!(target.get(8, 1).unwrap(), b"small");
+}
