@@ -9,6 +9,7 @@ has() {
     oracles) [ -x target/oracles/redis/bin/redis-server ] && [ -x target/oracles/valkey/bin/redis-server ] ;;
     prometheus) command -v promtool >/dev/null && command -v prometheus-redis-exporter >/dev/null ;;
     openssl) command -v openssl >/dev/null ;;
+    faketime) compgen -G '/usr/lib/*/faketime/libfaketimeMT.so.1' >/dev/null ;;
     sidekiq) command -v sidekiq >/dev/null ;;
     valgrind) command -v valgrind >/dev/null ;;
     wasm32-*) [ -d "$(rustc --print target-libdir --target "$1")" ] ;;
@@ -24,6 +25,7 @@ obtain() {
     oracles) install_oracle redis redis-server=8.8 && install_oracle valkey valkey-server=9.1 ;;
     prometheus) install_packages prometheus prometheus-redis-exporter ;;
     openssl) install_packages openssl ;;
+    faketime) install_packages libfaketime ;;
     sidekiq) install_packages ruby-sidekiq ;;
     valgrind) install_packages valgrind ;;
     wasm32-* | x86_64-*) add_target "$1" ;;
@@ -38,6 +40,7 @@ remedy() {
     oracles) echo "install micromamba, or install Redis 8.8 and Valkey 9.1 with the prefixes target/oracles/{redis,valkey}" ;;
     prometheus) echo "install prometheus and prometheus-redis-exporter" ;;
     openssl) echo "install openssl" ;;
+    faketime) echo "install libfaketime" ;;
     sidekiq) echo "install ruby-sidekiq" ;;
     valgrind) echo "install valgrind" ;;
     wasm32-* | x86_64-*) echo "rustup target add $1" ;;

@@ -22,6 +22,12 @@ impl Footprint {
         }
     }
 
+    /// Leaves out descriptors that are accounted for.
+    pub fn without_descriptors(mut self, count: usize) -> Self {
+        self.descriptors = self.descriptors.saturating_sub(count);
+        self
+    }
+
     /// It has not grown since.
     #[track_caller]
     pub fn is_no_larger_than(self, before: Self) {

@@ -5,6 +5,7 @@
 //! seen.
 #![cfg(target_os = "linux")]
 
+mod cluster;
 mod footprint;
 mod load;
 

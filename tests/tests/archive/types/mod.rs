@@ -1,10 +1,10 @@
 //! Every type in several databases, on each way into and out of the archive.
 
-mod contents;
+pub mod contents;
 mod follow;
 mod newer;
-mod replicas;
-mod workload;
+pub mod replicas;
+pub mod workload;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,7 +32,7 @@ fn assert_has_library(client: &mut Client) -> io::Result<()> {
     Ok(())
 }
 
-fn send(client: &mut Client, lines: &str) -> io::Result<()> {
+pub fn send(client: &mut Client, lines: &str) -> io::Result<()> {
     for line in lines.split("; ") {
         let reply = client.call(&line.split(' ').collect::<Vec<_>>())?;
         assert!(!matches!(reply, Reply::Error(_)), "{line}: {reply:?}");
@@ -55,7 +55,7 @@ fn options() -> ServerOptions {
         .arguments(["--memory", "64mb"])
 }
 
-fn folder(root: &Path, name: &str) -> io::Result<PathBuf> {
+pub fn folder(root: &Path, name: &str) -> io::Result<PathBuf> {
     fs::create_dir_all(root.join(name))?;
     Ok(root.join(name))
 }
@@ -69,7 +69,7 @@ fn in_redis(directory: &Path, arguments: &[&str]) -> io::Result<Contents> {
 }
 
 /// What a new directory holds into which `command` has loaded `source`.
-fn loaded(command: &[&str], source: &Path) -> io::Result<Contents> {
+pub fn loaded(command: &[&str], source: &Path) -> io::Result<Contents> {
     let root = tempfile::tempdir()?;
     let into = root.path().join("new");
     succeeds(&[command, &[text(source), "--into", text(&into)]].concat());

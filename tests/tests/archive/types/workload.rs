@@ -8,7 +8,7 @@ use trilith_tests::{Client, Reply};
 /// Commands, with `;` between those that belong together. A word that begins with `$` stands for something random: a
 /// key that is mostly of a type (`$list`), any key (`$key`), an element (`$e`), a small number (`$n`), a database.
 #[rustfmt::skip]
-const WRITES: &[&str] = &[
+pub const WRITES: &[&str] = &[
     "SET $string $e", "SET $key $e NX", "SETEX $string 900 $e", "APPEND $string $e", "GETDEL $string",
     "MSETNX $string $e $key $e", "BITOP OR $string $string $string", "GETSET $string $e", "SETBIT $string $n 1",
     "DEL $key", "EXPIRE $key 900", "EXPIRE $key 90000", "EXPIRE $key 1000 GT", "PERSIST $key", "PEXPIRE $key 1",
@@ -37,7 +37,7 @@ const WRITES: &[&str] = &[
 
 /// Commands that came after Redis 7.0. Each server rejects those that only the other has.
 #[rustfmt::skip]
-const NEWER: &[&str] = &[
+pub const NEWER: &[&str] = &[
     "HSETEX $hash EX 900 FIELDS 2 $n $n $e $e", "HSETEX $hash FXX KEEPTTL FIELDS 1 $n $n", "HGETDEL $hash FIELDS 1 $n",
     "HEXPIRE $hash 90000 FIELDS 2 $n $n", "HEXPIRE $hash 1000 LT FIELDS 2 $n $n", "HPERSIST $hash FIELDS 1 $n",
     "HGETEX $hash EX 800 FIELDS 1 $n", "HEXPIRE $hash 0 FIELDS 1 $n", "HINCRBY $hash $n 1", "HINCRBYFLOAT $hash $n 1",
@@ -49,13 +49,21 @@ const NEWER: &[&str] = &[
 ];
 
 /// These undo much, so they are rare. Trilith refuses SWAPDB.
-const RARE: &[&str] = &[
+pub const RARE: &[&str] = &[
     "SELECT 1;FLUSHDB",
     "SWAPDB $db $db",
     "MULTI;SELECT 0;RPUSH $list $e;SELECT 1;RPUSH $list $e;FLUSHDB;RPUSH $list $e;SELECT 0;RPUSH $list $e;EXEC",
 ];
 
 const TYPES: [&str; 6] = ["string", "list", "set", "hash", "zset", "stream"];
+
+/// The commands of one of these templates.
+pub fn draw(templates: &[&str], random: &mut Random) -> Vec<Vec<Vec<u8>>> {
+    templates[random.index(templates.len())]
+        .split(';')
+        .map(|line| line.split(' ').map(|each| word(each, random)).collect())
+        .collect()
+}
 
 fn word(template: &str, random: &mut Random) -> Vec<u8> {
     match template.strip_prefix('$') {
@@ -117,14 +125,7 @@ fn write_from(
     let mut commands = Vec::new();
     for _ in 0..count {
         let templates = if random.below(150) == 0 { rare } else { usual };
-        for template in templates[random.index(templates.len())].split(';') {
-            commands.push(
-                template
-                    .split(' ')
-                    .map(|template| word(template, random))
-                    .collect(),
-            );
-        }
+        commands.extend(draw(templates, random));
     }
     for some in commands.chunks(200) {
         client.pipeline(some)?;
