@@ -7,6 +7,10 @@ use std::task::{Poll, Waker};
 
 use parking_lot::Mutex;
 
+/// A wait that times out leaves its waker behind, which keeps the task's memory. At this many, all are woken, and
+/// those that still wait register again.
+const MAX_WAKERS: usize = 64;
+
 /// Wakes all waiting tasks whenever the state that they check has changed.
 #[derive(Debug, Default)]
 pub struct Signal {
@@ -55,6 +59,9 @@ impl Signal {
         timeout: impl Future<Output = ()>,
         look: impl FnMut() -> Option<T>,
     ) -> Option<T> {
+        if self.waiting.load(Ordering::Relaxed) >= MAX_WAKERS {
+            self.notify();
+        }
         let mut found = pin!(self.wait(look));
         let mut timeout = pin!(timeout);
         poll_fn(|context| match found.as_mut().poll(context) {
@@ -62,5 +69,20 @@ impl Signal {
             Poll::Pending => timeout.as_mut().poll(context).map(|()| None),
         })
         .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sim::TestRuntime;
+
+    #[test]
+    fn waits_that_time_out_do_not_accumulate_wakers() {
+        let (runtime, signal) = (TestRuntime::new(1), Signal::default());
+        for _ in 0..10 * MAX_WAKERS {
+            runtime.block_on(signal.wait_at_most(async {}, || None::<()>));
+        }
+        assert!(signal.wakers.lock().len() <= MAX_WAKERS);
     }
 }

@@ -52,11 +52,15 @@ pub(super) struct Served {
     barred: SortedMap<(NodeId, RequestId), u64>,
 }
 
+/// A node's numbers are forgotten after this long without a request, as it may have left the cluster.
+const HEARD_MS: u64 = 600_000;
+
 /// The numbers that one node has sent lately.
 #[derive(Debug, Default)]
 struct Heard {
     numbers: Queue<()>,
     in_order: VecDeque<RequestId>,
+    last_ms: u64,
 }
 
 impl Heard {
@@ -77,13 +81,15 @@ impl Heard {
 }
 
 impl Served {
-    fn accepts(&mut self, from: NodeId, request: RequestId) -> bool {
-        !self.barred.contains_key(&(from, request))
-            && self.heard.entry(from).or_default().is_first(request)
+    fn accepts(&mut self, now: Now, from: NodeId, request: RequestId) -> bool {
+        let heard = self.heard.entry(from).or_default();
+        heard.last_ms = now.monotonic_ms;
+        !self.barred.contains_key(&(from, request)) && heard.is_first(request)
     }
 
     pub(super) fn expire(&mut self, now: Now) {
         (self.barred).retain(|_, since_ms| now.monotonic_ms < *since_ms + BARRED_MS);
+        (self.heard).retain(|_, heard| now.monotonic_ms < heard.last_ms + HEARD_MS);
     }
 }
 
@@ -97,7 +103,7 @@ impl Node {
         out: &mut Vec<NodeEffect>,
     ) {
         let (number, range) = (asked.request, asked.range);
-        if !self.served.accepts(from, number) {
+        if !self.served.accepts(now, from, number) {
             return;
         }
         let redirect = match self.ranges.get(&range) {
