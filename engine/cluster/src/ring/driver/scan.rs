@@ -8,7 +8,7 @@ use trilith_redis::collection::Home;
 use super::inner::Inner;
 use crate::ring::store::KeyBudget;
 
-use crate::ring::ids::NodeId;
+use crate::ring::ids::{NodeId, RangeId};
 use trilith_redis::command::{
     Position, Reply, SCAN_HASHES, SCAN_ISSUERS, ScanArgs, Type, issuer_of, pattern, scan_hash,
 };
@@ -91,13 +91,18 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// Some keys, and a cursor after them.
-    pub(super) async fn scan(&self, scan: &ScanArgs, database: u8) -> Result<Reply> {
+    pub(super) async fn scan(
+        &self,
+        ranges: &[RangeId],
+        scan: &ScanArgs,
+        database: u8,
+    ) -> Result<Reply> {
         let (range, position) = self.cursors.lock().resolve(scan.cursor);
         let mut page = Page {
             keys: Vec::new(),
             budget: KeyBudget::of(scan.count.clamp(1, MAX_COUNT as u64) as usize),
         };
-        let next = self.scan_from(range, position, scan, database, &mut page);
+        let next = self.scan_from(ranges, range, position, scan, database, &mut page);
         let cursor = match next.await? {
             Some((range, position)) => {
                 let issuer = self.own_issuer();
@@ -112,13 +117,14 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Fills a page, and returns where the next one begins.
     async fn scan_from(
         &self,
+        ranges: &[RangeId],
         first: u8,
         position: Position,
         scan: &ScanArgs,
         database: u8,
         page: &mut Page,
     ) -> Result<Option<(u8, Position)>> {
-        let led = self.served().into_iter().flat_map(u8::try_from);
+        let led = ranges.iter().copied().flat_map(u8::try_from);
         // If the range where the scan stopped is led elsewhere by now, it continues with the next.
         for range in led.filter(|&range| range >= first) {
             match if range == first {

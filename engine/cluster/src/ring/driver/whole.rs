@@ -84,6 +84,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         command: &Command,
         level: ReadLevel,
     ) -> Option<Reply> {
+        // Before the check, which would not cover a range that is won after it.
+        let ranges = &self.served();
         let is_current = match self.mode {
             Mode::Cluster => level == ReadLevel::Weak || !self.is_taking_over(),
             Mode::Standalone => self.is_readable(0, level).await,
@@ -91,26 +93,30 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         if !is_current {
             return None;
         }
-        let was_here = self.is_here(0);
+        let generation = self.generation_of(0);
         let done = match command.unwrapped() {
-            (database, Command::DbSize) => self
-                .count_keys(&self.served(), database)
-                .await
-                .map(Reply::Int),
-            (database, Command::Scan(scan)) => self.scan(scan, database).await,
-            (database, Command::Keys(glob)) => self.keys_matching(glob, database).await,
-            (database, Command::RandomKey) => self.random_key(database).await,
+            (database, Command::DbSize) => self.count_keys(ranges, database).await.map(Reply::Int),
+            (database, Command::Scan(scan)) => self.scan(ranges, scan, database).await,
+            (database, Command::Keys(glob)) => self.keys_matching(ranges, glob, database).await,
+            (database, Command::RandomKey) => self.random_key(ranges, database).await,
             (database, Command::ScanRange(range)) => {
-                let ranges = self.times_of(&self.served());
+                let ranges = self.times_of(ranges);
                 self.store.in_order(range, &ranges, database).await
             }
             _ => Ok(Reply::error(
                 "ERR this command cannot be routed in a cluster",
             )),
         };
-        // A replica that has left meanwhile may have lost its keys during the scan.
-        let is_intact = self.mode == Mode::Cluster || (was_here && self.is_here(0));
+        // A replica that was removed or replaced meanwhile may have lost its keys during the scan.
+        let is_intact = self.mode == Mode::Cluster
+            || (generation.is_some() && generation == self.generation_of(0));
         is_intact.then(|| done.unwrap_or_else(Reply::from))
+    }
+
+    /// Identifies the state of a replica here. `None` if there is none, or while it is being replaced.
+    pub(super) fn generation_of(&self, range: RangeId) -> Option<u64> {
+        let status = self.store.ranges().status(range).ok()?;
+        (!status.is_replacing && self.is_here(range)).then_some(status.generation)
     }
 
     /// The ranges that commands about all keys read on this node.
@@ -175,10 +181,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     /// A key of random rank. The host's random numbers choose it: a read has no entry, and so no seed.
-    async fn random_key(&self, database: u8) -> Result<Reply> {
-        let ranges = self.served();
+    async fn random_key(&self, ranges: &[RangeId], database: u8) -> Result<Reply> {
         let mut counts = Vec::with_capacity(ranges.len());
-        for &range in &ranges {
+        for &range in ranges {
             counts.push(self.count_keys(&[range], database).await?.unsigned_abs());
         }
         let mut rank = self
@@ -202,9 +207,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         Ok(key.map_or(Reply::Null, Reply::Bulk))
     }
 
-    async fn keys_matching(&self, glob: &[u8], database: u8) -> Result<Reply> {
+    async fn keys_matching(&self, ranges: &[RangeId], glob: &[u8], database: u8) -> Result<Reply> {
         let (mut found, mut quota) = (Vec::new(), ReplyQuota::new(self.store.command_bytes()));
-        for range in self.served() {
+        for &range in ranges {
             let add = |key: Bytes, _| {
                 if pattern::matches(glob, &key) {
                     let key = Reply::Bulk(key);

@@ -61,6 +61,9 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
         // Nothing is applied while this is held, so the state matches the index.
         let applying = ranges.begin_apply().await?;
         let status = ranges.status(range)?;
+        if status.is_replacing {
+            return Err(refused("the replica is being replaced"));
+        }
         let pin = ranges.pin();
         drop(applying);
         Ok(self.read_pinned(prefix, status, pin, &[]))
@@ -208,7 +211,7 @@ impl<S: Storage, R: Runtime> RangeBackup<S, R> {
     fn end_part(&mut self) -> Result<()> {
         self.items.walk.pause();
         let now = self.store.ranges().status(self.range)?;
-        match now.generation == self.status.generation && !self.status.is_replacing {
+        match now.generation == self.status.generation {
             true => Ok(()),
             false => Err(refused("the replica was replaced during the backup")),
         }

@@ -79,7 +79,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             let outcome = self.read_index(range, ReadLevel::Configured).await;
             path.outcome = Some(outcome);
         }
-        if path.is_looked_up() && self.is_here(range) {
+        if path.is_looked_up() && self.generation_of(range).is_some() {
             let record = internal_key(self.mode.home_of(database, key), key);
             path.found = Some(self.store.db().explain_steps(&record).await?);
             let scope = Scope::at(self.mode, self.time_of(range), 0);

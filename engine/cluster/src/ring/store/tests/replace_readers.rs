@@ -48,6 +48,7 @@ fn nothing_is_read_while_the_hash_table_has_the_old_state_and_the_tables_the_new
     assert_eq!(read(), None);
     assert_eq!(store.get_in(8, &get, 60, || NOW_MS), None);
     assert_eq!(measure(), None);
+    assert!(target.do_(store.backup(8)).is_err());
 
     target.runtime.unstarve(Work::Flush);
     target.do_(install);
