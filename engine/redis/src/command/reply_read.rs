@@ -14,6 +14,9 @@ use super::reply::Reply;
 /// The deepest nesting of lists. A script's reply may have 128 levels, and be part of a transaction's.
 pub(super) const DEPTH_MAX: usize = 130;
 
+/// RESP2 sends pairs as an array of twice their number, which must not overflow.
+const MAX_PAGED_LEN: u64 = usize::MAX as u64 / 2;
+
 /// Room for elements that is allocated before they arrive.
 const ELEMENTS_AHEAD: usize = 1024;
 
@@ -121,7 +124,10 @@ impl<'de> Visitor<'de> for One {
             Kind::Map => Reply::Map(pairs(content)?),
             Kind::Pairs => Reply::Pairs(pairs(content)?),
             Kind::Keyed => Reply::Keyed(pairs(content)?),
-            Kind::Paged => Reply::Paged(content.newtype_variant()?),
+            Kind::Paged => match content.newtype_variant::<(_, u64, _)>()? {
+                paged @ (_, ..=MAX_PAGED_LEN, _) => Reply::Paged(paged),
+                _ => return Err(Error::custom("a paged reply is too long")),
+            },
             Kind::Bool => Reply::Bool(content.newtype_variant()?),
             Kind::BigNumber => Reply::BigNumber(content.newtype_variant()?),
             Kind::Formatted => Reply::Formatted(content.newtype_variant()?),
