@@ -88,7 +88,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             return;
         };
         let mut map = Map::clone(&map);
-        map.version += VERSIONS_PASSED;
+        map.version = map.version.saturating_add(VERSIONS_PASSED);
         if let Err(error) = self.propose(&Proposal::Found(Box::new(map))).await {
             tracing::warn!(
                 %error,

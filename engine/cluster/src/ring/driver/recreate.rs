@@ -58,7 +58,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             incarnation: anew_at(now.wall_ms),
         };
         let first = (range == META).then(|| Map {
-            version: map.version + VERSIONS_PASSED,
+            version: map.version.saturating_add(VERSIONS_PASSED),
             ..Map::clone(&map)
         });
         let state = first.as_ref().map(encode_map);

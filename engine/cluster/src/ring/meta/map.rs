@@ -290,7 +290,8 @@ impl Map {
             usize::from(self.quorum.replicas()),
         );
         if *self != before {
-            self.version += 1;
+            // A map from another node may have any version.
+            self.version = self.version.saturating_add(1);
         }
         Ok(())
     }
