@@ -275,14 +275,23 @@ sandbox_under_valgrind() {
     -- --test-threads=1
 }
 
-# Each fuzz target for this many seconds.
+# Each fuzz target for this many seconds. libFuzzer adds inputs to the first directory that it is given, so that one is
+# ignored by git. An input that takes a minute is a failure, and a failure does not stop the other targets.
 fuzz() {
-  local file
+  local file name failed=''
+  local options=(--fuzz-dir tests/fuzz --features libfuzzer -s none)
   command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked
+  cargo fuzz build "${options[@]}"
   for file in tests/fuzz/fuzz_targets/*.rs; do
-    cargo fuzz run --fuzz-dir tests/fuzz --features libfuzzer -s none "$(basename "$file" .rs)" -- \
-      -max_total_time="$1" -print_final_stats=1 -rss_limit_mb=4096
+    name=$(basename "$file" .rs)
+    mkdir -p "target/fuzz/$name"
+    cargo fuzz run "${options[@]}" "$name" "target/fuzz/$name" "tests/fuzz/corpus/$name" -- \
+      -max_total_time="$1" -timeout=60 -print_final_stats=1 -rss_limit_mb=4096 || failed+=" $name"
   done
+  if [ -n "$failed" ]; then
+    echo "failed:$failed; the inputs are in tests/fuzz/artifacts"
+    return 1
+  fi
 }
 
 # Static checks
