@@ -31,6 +31,9 @@ pub mod units;
 mod wait;
 pub mod watch;
 
+#[doc(hidden)]
+pub use replication::{Handshake, acknowledged_offset};
+
 pub use connection::Connection;
 pub use host::{Backpressure, Host, Stream};
 pub use shared::{Registration, Shared};

@@ -5,11 +5,13 @@ use std::io::{self, Read, Write};
 use super::replica::{Answer, synchronize};
 use super::snapshot::read_framed;
 use super::state::{Position, State};
+use super::takeover::Takeover;
 use crate::archive::connection::Connection;
 
-/// Whether these bytes are a `state.json`.
+/// Whether these bytes are a `state.json`, or a request to take over.
 pub fn state(bytes: &[u8]) -> bool {
     serde_json::from_slice::<State>(bytes).is_ok()
+        || serde_json::from_slice::<Takeover>(bytes).is_ok()
 }
 
 /// A source that sends given bytes in pieces of a given length, whatever it is asked.

@@ -7,6 +7,8 @@ mod args;
 mod children;
 mod client;
 mod clocks;
+#[doc(hidden)]
+pub mod fuzz;
 mod id;
 mod link;
 mod members;

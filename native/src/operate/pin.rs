@@ -81,14 +81,14 @@ impl ServerCertVerifier for Pinned {
 }
 
 /// The `SubjectPublicKeyInfo` of a certificate.
-struct PublicKey<'a> {
+pub(super) struct PublicKey<'a> {
     encoded: &'a [u8],
     algorithm: &'a [u8],
     bits: &'a [u8],
 }
 
 impl<'a> PublicKey<'a> {
-    fn of(certificate: &'a [u8]) -> Option<Self> {
+    pub(super) fn of(certificate: &'a [u8]) -> Option<Self> {
         let (mut fields, _) = split_element(split_element(certificate)?.0)?;
         let has_version = fields.first() == Some(&VERSION_TAG);
         for _ in 0..FIELDS_BEFORE_KEY + usize::from(has_version) {

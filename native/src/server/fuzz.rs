@@ -1,13 +1,31 @@
-//! What the fuzz target needs of the server's settings.
+//! What the fuzz targets need of the server.
 
+use std::sync::LazyLock;
+
+use clap::{Arg, CommandFactory};
+use trilith::ring::driver::fuzz::round_trip;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::units;
 
-use super::config_file;
+use super::{Cli, access, config_file, sentinel};
 
-/// Whether a text is a configuration file, in our form or in Redis's.
+/// Whether a text is a configuration file, in our form or in Redis's, with a valid value for each of its settings.
 pub fn config_file(text: &str) -> bool {
-    config_file::read(text).is_ok()
+    static SETTINGS: LazyLock<Vec<Arg>> =
+        LazyLock::new(|| config_file::settings_of(&Cli::command()).cloned().collect());
+    config_file::read(text).is_ok_and(|content| {
+        (content.entries.iter()).all(|entry| config_file::check(entry, &SETTINGS).is_ok())
+    })
+}
+
+/// Whether a text is an ACL file.
+pub fn acl_file(text: &str) -> bool {
+    access::file::parse(text).is_ok()
+}
+
+/// Whether these bytes are a request of another node's Sentinel.
+pub fn sentinel_request(bytes: &[u8]) -> bool {
+    round_trip::<sentinel::Request>(bytes).is_some()
 }
 
 /// Whether a text is a size, a time or a list of save points.

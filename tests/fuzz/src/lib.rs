@@ -6,15 +6,17 @@
 //! on is right; one that catches a panic would hide what the fuzzer looks for. It returns whether the input
 //! was understood, so that a corpus that no longer is what its target reads does not go unnoticed.
 
+mod client;
 mod input;
 pub mod keyspace;
 mod lua;
 pub mod node;
+mod peers;
 mod replay;
 
 use bytes::{Bytes, BytesMut};
 use futures_lite::future::block_on;
-use trilith::command::{Command, Reply, parse};
+use trilith::command::{Command, Reply};
 use trilith::lsm::manifest::Manifest;
 use trilith::lsm::values::{ValueRef, ValuesReader};
 use trilith::restore::{Options, Sink, load_aof};
@@ -39,18 +41,14 @@ pub const STORE: u128 = 1;
 const REQUESTS_AT_ONCE: usize = 64;
 
 /// A connection's bytes, whole and in two pieces: where they are cut changes nothing. What is read
-/// is then parsed as commands.
+/// is then run as commands, on the keyspace that the first byte also selects.
 pub fn resp(data: &[u8]) -> bool {
-    let (cut, data) = split_first_byte(data);
-    let cut = usize::from(cut).min(data.len());
+    let (how, data) = split_first_byte(data);
+    let cut = usize::from(how).min(data.len());
     let whole = requests(&[data]);
     let pieces = requests(&[&data[..cut], &data[cut..]]);
     assert_eq!(whole, pieces, "cut at {cut}");
-    let mut understood = false;
-    for mut words in whole.0 {
-        understood |= parse(&mut words).is_ok();
-    }
-    understood
+    client::serve(whole.0, how)
 }
 
 /// Every request in `pieces`, and the error that ended them.
@@ -103,8 +101,9 @@ pub fn aof(data: &[u8]) -> bool {
     };
     let object = Object::Archive("fuzzed".into());
     let reader = SliceReader::new(data);
-    let _ = block_on(load_aof(reader, object, options, &mut Mute, |_| {}));
-    whole.is_ok()
+    let loaded = block_on(load_aof(reader, object, options, &mut Mute, |_| {}));
+    // Only the loader reads a file that begins with a snapshot.
+    whole.is_ok() || (trilith::archive::rdb::is_rdb(data) && loaded.is_ok())
 }
 
 /// Takes whatever is loaded, and has no key.
@@ -179,7 +178,10 @@ fn manifest_as_it_is(blob: &[u8]) -> bool {
     };
     let again = Manifest::decode(&manifest.encode()).expect("what was encoded decodes");
     assert_eq!(manifest, again);
-    true
+    // The ranges' layer decodes these two. An embedded store has neither.
+    let has_settings = trilith::ranges::fuzz::settings(&manifest.settings);
+    let mut staged = manifest.staged.iter();
+    staged.all(|staged| trilith::ranges::fuzz::progress(&staged.progress) && has_settings)
 }
 
 /// A sorted table: as a whole file, as one block behind its checksum, and as its small parts.

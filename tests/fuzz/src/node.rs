@@ -7,15 +7,18 @@ use trilith::archive::aof;
 use trilith::command::{Reply, parse};
 use trilith::db::{Content, Entry};
 use trilith::restore::as_clients_send_it;
-use trilith::ring::NodeId;
 use trilith::ring::Quorum;
+use trilith::ring::driver;
 use trilith::ring::membership::Configuration;
 use trilith::ring::meta::{Map, Proposal, apply_entry, decode_map, encode_map};
+use trilith::ring::{Mode, NodeId};
+use trilith_frontend::{live, scripting};
 use trilith_server::archive::backup_fuzz;
 use trilith_server::resp::read_reply;
-use trilith_server::{bus, files, server};
+use trilith_server::{bus, files, operate, server};
 
 use crate::input::split_first_byte;
+use crate::peers;
 
 /// The map of a cluster with so many members.
 pub fn map(members: u64) -> Map {
@@ -29,16 +32,23 @@ pub fn map(members: u64) -> Map {
 }
 
 /// By the first byte the cluster's map, a proposal to change it, the map as JSON, a range's configuration, the news in
-/// a sign of life, or a published message.
+/// a heartbeat, a published message, or a payload within a packet.
 pub fn cluster(data: &[u8]) -> bool {
     let (how, data) = split_first_byte(data);
-    match how % 6 {
+    match how % 13 {
         0 => decode_map(data).ok().flatten().inspect(survives).is_some(),
         1 => proposal(data),
         2 => serde_json::from_slice(data).inspect(survives).is_ok(),
         3 => Configuration::decode(data).is_ok(),
         4 => bus::fuzz::news(data),
-        _ => bus::fuzz::message(data),
+        5 => bus::fuzz::message(data),
+        6 => peers::call(data),
+        7 => driver::fuzz::job_result(data),
+        8 => peers::watch_result(data),
+        9 => scripting::fuzz::output(data),
+        10 => peers::broadcasts(data),
+        11 => peers::paged_reply(data),
+        _ => driver::fuzz::snapshot_part(data),
     }
 }
 
@@ -48,7 +58,12 @@ fn survives(map: &Map) {
 }
 
 fn proposal(data: &[u8]) -> bool {
-    static BEFORE: LazyLock<Bytes> = LazyLock::new(|| encode_map(&map(3)));
+    static BEFORE: LazyLock<[Bytes; 2]> = LazyLock::new(|| {
+        [
+            encode_map(&map(3)),
+            encode_map(&map(3).in_mode(Mode::Standalone)),
+        ]
+    });
     let entry = Entry {
         term: 1,
         index: 2,
@@ -56,19 +71,24 @@ fn proposal(data: &[u8]) -> bool {
         seed: 0,
         content: Content::Command(Bytes::copy_from_slice(data)),
     };
-    let (after, reply) = apply_entry(Some(BEFORE.clone()), &entry).expect("no entry fails");
-    decode_map(&after).expect("an entry leaves a sound map");
-    reply != Reply::error("ERR malformed change to the cluster map")
+    BEFORE.iter().all(|before| {
+        let (after, reply) = apply_entry(Some(before.clone()), &entry).expect("no entry fails");
+        decode_map(&after).expect("an entry leaves a sound map");
+        reply != Reply::error("ERR malformed change to the cluster map")
+    })
 }
 
-/// By the first byte a configuration file, the value of a setting, or the file LOCK.node.
+/// By the first byte a configuration file, the value of a setting, the file LOCK.node, an ACL file, or a pinned
+/// certificate.
 pub fn settings(data: &[u8]) -> bool {
     let (how, data) = split_first_byte(data);
     let text = String::from_utf8_lossy(data);
-    match how % 3 {
+    match how % 5 {
         0 => server::fuzz::config_file(&text),
-        1 => server::fuzz::value(&text),
-        _ => files::fuzz::lock_note(&text),
+        1 => server::fuzz::value(&text) | live::fuzz::value(&text),
+        2 => files::fuzz::lock_note(&text),
+        3 => server::fuzz::acl_file(&text),
+        _ => operate::fuzz::certificate(data),
     }
 }
 

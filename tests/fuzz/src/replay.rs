@@ -29,24 +29,27 @@ fn files(name: &str) -> Vec<PathBuf> {
     files
 }
 
-/// Runs `target` over every file of its corpus. A file that panics is the last that is printed.
+/// Runs `target` over every file of its corpus. A file that panics is the last that is printed. The target must
+/// understand every `valid-*` file, which may be the only one to reach its decoder.
 pub fn replay(name: &str, target: impl Fn(&[u8]) -> bool) -> Replayed {
     let files = files(name);
     let mut replayed = Replayed {
         files: files.len(),
         ..Replayed::default()
     };
+    let mut rejected = Vec::new();
     for file in &files {
         println!("{}", file.display());
         let understood = target(&std::fs::read(file).expect("it can be read"));
-        if file
-            .file_name()
-            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"seed-"))
-        {
+        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        if name.starts_with("valid-") && !understood {
+            rejected.push(name);
+        } else if name.starts_with("seed-") {
             replayed.seeds += 1;
             replayed.understood += usize::from(understood);
         }
     }
+    assert!(rejected.is_empty(), "not understood: {rejected:?}");
     replayed
 }
 

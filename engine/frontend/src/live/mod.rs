@@ -2,6 +2,8 @@
 
 mod command;
 mod defaults;
+#[doc(hidden)]
+pub mod fuzz;
 mod kind;
 mod output_limits;
 

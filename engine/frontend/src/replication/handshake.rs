@@ -11,12 +11,15 @@ const MAX_HOST_BYTES: usize = 255;
 pub struct Handshake {
     /// The address at which the replica serves clients. It is only reported, never connected to.
     pub host: Option<String>,
+    /// The port of that address.
     pub port: u16,
     /// The replica accepts a snapshot that ends with a delimiter instead of starting with its length.
     pub accepts_delimiter: bool,
     /// It wants no commands after the snapshot.
     pub is_snapshot_only: bool,
+    /// It wants a snapshot without keys.
     pub omits_keys: bool,
+    /// It wants a snapshot without function libraries.
     pub omits_libraries: bool,
     /// The RDB version that suits the replica, as far as its options reveal what it is.
     pub rdb_version: Option<u16>,

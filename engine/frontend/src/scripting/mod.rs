@@ -7,6 +7,8 @@ mod cache;
 mod code;
 mod command;
 mod deferred;
+#[doc(hidden)]
+pub mod fuzz;
 mod host;
 mod invocation;
 mod libraries;

@@ -26,7 +26,7 @@ const UNKNOWN_USER: Reply =
     Reply::error("NOPERM the leader does not know this user, and nothing was written");
 
 #[derive(Serialize, Deserialize)]
-struct Exported {
+pub(super) struct Exported {
     source: Source,
     /// The client's words, with a script's digest in place of its text.
     words: Vec<Bytes>,

@@ -2,7 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{Commands, Volatile, events, split_deadline, split_garbage};
+use super::{
+    Command, Commands, Placeholder, Quota, Reply, Volatile, events, split_deadline, split_garbage,
+};
 use trilith_store::db::{Content, Entry};
 use trilith_store::ranges::{Action, Applicable, Changes, Machine};
 
@@ -12,13 +14,25 @@ pub fn records(keyspace: &mut Volatile) -> Vec<&mut Bytes> {
     records.map(|(bytes, _)| bytes).collect()
 }
 
+/// The internal key of every record, in order.
+pub fn keys(keyspace: &Volatile) -> Vec<&Bytes> {
+    keyspace.records.keys().collect()
+}
+
+/// Runs a command within a memory quota, as a node does.
+pub fn run(keyspace: &mut Volatile, command: &Command, now_ms: u64, quota_bytes: u64) -> Reply {
+    keyspace
+        .run_within(command, now_ms, Quota::Memory(quota_bytes))
+        .0
+}
+
 /// The content of a DUMP payload, with a version and the checksum that it should have.
 pub fn sealed(content: &[u8], version: u16) -> Vec<u8> {
     crate::archive::rdb::sealed(content.to_vec(), version)
 }
 
-/// Applies an entry of a range to an overlay, and decodes the events and keys that it leaves. False if it is rejected.
-pub fn apply_entry(keyspace: &Volatile, range: u16, payload: Bytes, time_ms: u64) -> bool {
+/// Applies an entry of a range, and decodes the events, placeholders and keys that it leaves. False if it is rejected.
+pub fn apply_entry(keyspace: &mut Volatile, range: u16, payload: Bytes, time_ms: u64) -> bool {
     let entry = Entry {
         term: 1,
         index: 1,
@@ -32,7 +46,12 @@ pub fn apply_entry(keyspace: &Volatile, range: u16, payload: Bytes, time_ms: u64
         is_archived: true,
     };
     let mut changes = Changes::default();
-    let applied = Commands::default().apply(next, None, keyspace, &mut changes);
+    let commands = Commands::default();
+    commands.data_size().begin(range);
+    let applied = commands.apply(next, None, &*keyspace, &mut changes);
+    for (position, _) in Placeholder::all_in(&changes.journal) {
+        assert!(changes.journal.get(position).is_some());
+    }
     events::decode(&changes.events).for_each(drop);
     for (key, action) in changes.writes() {
         split_deadline(key);
@@ -40,5 +59,5 @@ pub fn apply_entry(keyspace: &Volatile, range: u16, payload: Bytes, time_ms: u64
             split_garbage(key, value);
         }
     }
-    applied.is_ok()
+    applied.map(|_| keyspace.commit(&changes)).is_ok()
 }

@@ -48,6 +48,12 @@ impl Volatile {
         };
         let mut changes = Changes::default();
         let reply = apply(command, &mut State::new(self, &mut changes, scope));
+        self.commit(&changes);
+        let reply = reply.unwrap_or_else(|halt| Reply::Error(format!("ERR {halt:?}").into()));
+        (reply, changes)
+    }
+
+    pub(super) fn commit(&mut self, changes: &Changes) {
         for (key, action) in changes.writes() {
             match action {
                 Action::Put(value, meta) => {
@@ -60,8 +66,6 @@ impl Volatile {
                 }
             }
         }
-        let reply = reply.unwrap_or_else(|halt| Reply::Error(format!("ERR {halt:?}").into()));
-        (reply, changes)
     }
 
     /// Each key with its database and its record or whole string, expired ones included, in order.

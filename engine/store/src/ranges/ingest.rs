@@ -52,7 +52,7 @@ pub struct Ingest<S: Storage, R: Runtime> {
 
 /// How much of a snapshot is written.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Progress {
+pub(super) struct Progress {
     snapshot: u64,
     next_part: u64,
     counts: Counts,
@@ -61,7 +61,7 @@ struct Progress {
 }
 
 impl Progress {
-    fn encode(&self) -> Bytes {
+    pub(super) fn encode(&self) -> Bytes {
         let (keys, with_deadline) = (self.counts.keys as u64, self.counts.with_deadline as u64);
         let mut out = Vec::new();
         for number in [self.snapshot, self.next_part, keys, with_deadline] {
@@ -71,7 +71,7 @@ impl Progress {
         out.into()
     }
 
-    fn decode(bytes: &[u8]) -> Option<Self> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut input = Decoder::new(bytes);
         Some(Self {
             snapshot: input.varint()?,

@@ -17,6 +17,8 @@ mod buffer;
 mod changes;
 mod forget;
 mod full;
+#[doc(hidden)]
+pub mod fuzz;
 mod gather;
 mod handle;
 mod headroom;

@@ -21,7 +21,7 @@ pub fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// The error is a line number and what is wrong there.
-fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
+pub fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
     let mut users = BTreeMap::new();
     let mut miscased = None;
     for (line, number) in with_known_line_ends(text).lines().zip(1..) {

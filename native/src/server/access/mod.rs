@@ -3,7 +3,7 @@
 //! The rules of all users are texts in the map, so they are the same on every node. [`trilith_session::access`]
 //! interprets them.
 
-mod file;
+pub(super) mod file;
 mod follow;
 
 mod reset;

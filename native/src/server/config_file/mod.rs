@@ -231,7 +231,10 @@ fn unknown(name: &str, args: &[Arg]) -> String {
 
 /// The option that an entry sets, and to what; none if it says that there is no value, as the page with all settings
 /// does.
-fn check<'a>(entry: &'a Entry, args: &'a [Arg]) -> Result<Option<(&'a Arg, &'a str)>, String> {
+pub(super) fn check<'a>(
+    entry: &'a Entry,
+    args: &'a [Arg],
+) -> Result<Option<(&'a Arg, &'a str)>, String> {
     let Entry { name, value, .. } = entry;
     let arg = args.iter().find(|arg| arg.get_long() == Some(name));
     let arg = arg.ok_or_else(|| unknown(name, args))?;
@@ -279,7 +282,7 @@ fn plain_name(name: &str) -> String {
     }
 }
 
-fn settings_of(command: &Command) -> impl Iterator<Item = &Arg> {
+pub(super) fn settings_of(command: &Command) -> impl Iterator<Item = &Arg> {
     let is_setting = |arg: &&Arg| {
         let name = arg.get_long();
         name.is_some_and(|name| !NOT_IN_FILE.contains(&name))

@@ -63,7 +63,7 @@ pub fn since_protocol_4() -> Vec<Vec<u8>> {
     others.map(seed).into()
 }
 
-fn put_frame(out: &mut Vec<u8>, kind: u8, payload: &[u8]) {
+pub fn put_frame(out: &mut Vec<u8>, kind: u8, payload: &[u8]) {
     out.push(kind);
     out.extend_from_slice(&(payload.len() as u16).to_le_bytes());
     out.extend_from_slice(payload);
@@ -313,7 +313,7 @@ fn level(random: &mut Random) -> ReadLevel {
     }
 }
 
-fn member(random: &mut Random) -> Member {
+pub fn member(random: &mut Random) -> Member {
     Member {
         node: node(random),
         incarnation: log_id(random),

@@ -7,7 +7,7 @@ use trilith_fuzz::keyspace::{COMMANDS, KEYSPACES, NOW_MS, commands, range};
 /// The first and the last two records of each keyspace, which include its key's and its census, and two nodes.
 pub fn records() -> Vec<Vec<u8>> {
     let mut seeds = Vec::new();
-    for (which, keyspace) in (0..).zip(KEYSPACES.iter()) {
+    for (which, keyspace) in (0..).zip(&KEYSPACES[..2 * COMMANDS.len()]) {
         let mut keyspace = keyspace.clone();
         let records = fuzz::records(&mut keyspace);
         let last = records.len() - 1;
@@ -28,7 +28,11 @@ pub fn dump() -> Vec<Vec<u8>> {
     const FOOTER_BYTES: usize = 10;
     let libraries = library_items(["#!lua name=a\n", "#!lua name=b\n"]);
     let mut seeds = vec![[&[0], &libraries[..]].concat()];
-    for (how, keyspace) in [1, 2].into_iter().cycle().zip(KEYSPACES.iter()) {
+    for (how, keyspace) in [1, 2]
+        .into_iter()
+        .cycle()
+        .zip(&KEYSPACES[..2 * COMMANDS.len()])
+    {
         for command in commands("DUMP k") {
             if let Reply::Bulk(payload) = keyspace.clone().run(&command, NOW_MS) {
                 seeds.push([&[how], &payload[..payload.len() - FOOTER_BYTES]].concat());

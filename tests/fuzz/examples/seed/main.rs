@@ -25,6 +25,7 @@ mod bus;
 mod keyspace;
 mod node;
 mod rdb;
+mod valid;
 
 const FILES: u64 = 110;
 
@@ -68,18 +69,19 @@ fn main() -> Outcome {
             write(target, number, &seed)?;
         }
     }
-    Ok(())
+    valid::write_all()
 }
 
 fn write(target: &str, number: u64, bytes: &[u8]) -> Outcome {
+    write_named(target, &format!("seed-{number:03}"), bytes)
+}
+
+fn write_named(target: &str, name: &str, bytes: &[u8]) -> Outcome {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR"))
         .join("corpus")
         .join(target);
     std::fs::create_dir_all(&folder)?;
-    Ok(std::fs::write(
-        folder.join(format!("seed-{number:03}")),
-        bytes,
-    )?)
+    Ok(std::fs::write(folder.join(name), bytes)?)
 }
 
 /// The bytes of an object that `fill` wrote.

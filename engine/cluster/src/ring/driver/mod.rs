@@ -23,6 +23,8 @@ mod effects;
 mod eviction;
 mod execute;
 mod explain;
+#[doc(hidden)]
+pub mod fuzz;
 mod holds;
 mod inner;
 mod job;

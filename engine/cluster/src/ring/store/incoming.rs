@@ -140,7 +140,11 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 }
 
 /// The records of a part; `None` if it is malformed.
-fn decode_part(range: RangeId, bytes: &Bytes, is_last: bool) -> Option<IngestedPart> {
+pub(in crate::ring) fn decode_part(
+    range: RangeId,
+    bytes: &Bytes,
+    is_last: bool,
+) -> Option<IngestedPart> {
     let prefix = u16::try_from(range).unwrap_or(u16::MAX).to_be_bytes();
     let mut part = IngestedPart {
         is_last,

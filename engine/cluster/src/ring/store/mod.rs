@@ -17,7 +17,7 @@ mod due;
 mod encode;
 mod history;
 mod holds;
-mod incoming;
+pub(super) mod incoming;
 mod keys;
 mod lost;
 mod measure;

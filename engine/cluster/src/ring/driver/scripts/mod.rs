@@ -11,7 +11,7 @@
 mod batch;
 mod follower;
 mod leader;
-mod remote;
+pub(super) mod remote;
 mod scans;
 mod single;
 mod slow;

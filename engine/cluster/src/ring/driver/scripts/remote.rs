@@ -31,7 +31,7 @@ const REPLY_TOO_LARGE: Reply = Reply::error(
 /// A job on its way to the leader.
 #[derive(Serialize, Deserialize)]
 pub(in crate::ring::driver) struct ExportedJob {
-    commands: Vec<Exported>,
+    pub commands: Vec<Exported>,
     /// W, R, whether reads are weak, and whether long replies may be paged.
     how: (u8, u8, bool, bool),
     author: u64,
@@ -39,7 +39,7 @@ pub(in crate::ring::driver) struct ExportedJob {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Exported {
+pub(in crate::ring::driver) enum Exported {
     Script(Bytes),
     /// Any other command, without the scripts and the registrations of a transaction.
     Command {
@@ -52,7 +52,7 @@ enum Exported {
 
 /// The result of a forwarded job.
 #[derive(Serialize, Deserialize)]
-enum Returned<R> {
+pub(in crate::ring::driver) enum Returned<R> {
     Ran {
         replies: R,
         /// The node that has the pages of long replies.
@@ -102,7 +102,10 @@ impl Exported {
     }
 
     /// The command. The error is `None` if some script needs its code, and otherwise the command's reply.
-    async fn import(self, service: &dyn Service) -> Result<Command, Option<Reply>> {
+    pub(in crate::ring::driver) async fn import(
+        self,
+        service: &dyn Service,
+    ) -> Result<Command, Option<Reply>> {
         let import = async |exported| match service.import_script(exported).await {
             Imported::Script(script) => Ok(Command::script(script)),
             Imported::NeedsCode => Err(None),

@@ -1,0 +1,279 @@
+//! Packets, and the payloads within them. Private types are written as the tuples that postcard encodes identically.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use trilith::command::{Reply, Shape, Source, fuzz};
+use trilith::random::Random;
+use trilith::ring::effect::{self, ReadLevel};
+use trilith::ring::message::{Body, Message, ScrubSpan};
+use trilith::ring::meta::{Proposal, encode_map, encode_proposal};
+use trilith::ring::node::{
+    Forwarded, ForwardedRead, Inquiry, OldestWaiter, Packet, PageRequest, RequestKind,
+    RequestStatus, Said,
+};
+use trilith::ring::{LogId, Mode, NodeId};
+use trilith_frontend::broadcast::Broadcast;
+use trilith_frontend::scripting::Kind;
+use trilith_fuzz::keyspace::{KEYSPACES, commands};
+use trilith_fuzz::node::map;
+use trilith_session::pubsub::Announcement;
+
+use super::data::{encoded, large, transaction};
+use super::write;
+use crate::bus::{member, put_frame};
+use crate::{Outcome, words};
+
+pub fn write_all() -> Outcome {
+    packet("forwarding", forwarding(), &[])?;
+    packet("pages", pages(), &[])?;
+    packet("notices", notices(), &[])?;
+    packet("replication", replication(), &[])?;
+    let resume = [&[1; 16][..], &[0; 9], b"\x04\0\0\0news"].concat();
+    packet(
+        "gap",
+        vec![Said::Greeting],
+        &[(5, &resume), (3, b"\x04\0\0\0newsrain")],
+    )?;
+    let standalone = map(3).in_mode(Mode::Standalone);
+    write("cluster", "standalone", &[0], encode_map(&standalone))?;
+    write(
+        "cluster",
+        "standalone-json",
+        &[2],
+        serde_json::to_vec(&standalone)?,
+    )?;
+    write(
+        "cluster",
+        "found",
+        &[1],
+        encode_proposal(&Proposal::Found(standalone.into())),
+    )?;
+    write(
+        "cluster",
+        "prefer",
+        &[1],
+        encode_proposal(&Proposal::Prefer(NodeId(2))),
+    )?;
+    calls()?;
+    results()?;
+    broadcasts()
+}
+
+/// Writes a packet after other frames, so that it is understood only if they are.
+fn packet(name: &str, said: Vec<Said>, frames: &[(u8, &[u8])]) -> Outcome {
+    let mut out = Vec::new();
+    for (kind, payload) in frames {
+        put_frame(&mut out, *kind, payload);
+    }
+    for bytes in trilith_server::bus::fuzz::write(Packet {
+        from: NodeId(1),
+        to: NodeId(2),
+        map_version: 5,
+        said,
+    }) {
+        put_frame(&mut out, 0, &bytes);
+    }
+    write("bus", name, &[2], out)
+}
+
+fn forwarding() -> Vec<Said> {
+    let (request, range, term) = (7, 3, Some(2));
+    let asked = |kind| Said::AskedInTerm {
+        asked: Forwarded {
+            request,
+            range,
+            payload: "first".into(),
+            at_least: 2,
+        },
+        more: words("second third"),
+        kind,
+        term,
+    };
+    let answered = |outcome| Said::Answered { request, outcome };
+    let status = |status| Said::Status { request, status };
+    vec![
+        asked(RequestKind::Write),
+        asked(RequestKind::Call),
+        Said::Inquiry(Inquiry {
+            range,
+            term,
+            requests: vec![request],
+        }),
+        status(RequestStatus::InProgress),
+        status(RequestStatus::Ended { last: 9 }),
+        answered(effect::Outcome::Returned("result".into())),
+        answered(effect::Outcome::Batch {
+            replies: replies(),
+            first: LogId::default(),
+            is_rest_unknown: true,
+        }),
+    ]
+}
+
+fn pages() -> Vec<Said> {
+    vec![
+        Said::AskedToPage(ForwardedRead {
+            request: 7,
+            range: 3,
+            level: ReadLevel::Weak,
+            payload: "read".into(),
+        }),
+        Said::Pages(PageRequest::Fetch {
+            request: 8,
+            id: 1,
+            number: 0,
+        }),
+        Said::Pages(PageRequest::Renew(1)),
+        Said::Pages(PageRequest::Close(1)),
+    ]
+}
+
+fn notices() -> Vec<Said> {
+    vec![
+        Said::Waiting(vec![OldestWaiter {
+            database: 1,
+            key: "k".into(),
+            source: Source::Claim("g".into(), 5),
+            client: 2,
+            waited_ms: 3,
+        }]),
+        Said::Watches {
+            ended: vec![1],
+            renewed: vec![2, 3],
+        },
+        Said::AskedHost {
+            request: 7,
+            payload: "request".into(),
+        },
+        Said::LargeTransfer(1 << 28),
+        Said::Hold {
+            owner: 1,
+            keys: vec![2, 3],
+        },
+    ]
+}
+
+fn replication() -> Vec<Said> {
+    let random = &mut Random::new(1);
+    let span = ScrubSpan {
+        from: "key".into(),
+        max_bytes: 1 << 20,
+    };
+    let bodies = [
+        Body::Scrub { at: 9 },
+        Body::ScrubSpan { at: 9, span },
+        Body::Replace { at: 9 },
+        Body::Committed { upto: 9 },
+        Body::ConfirmIndex {
+            token: 1,
+            at_least: 2,
+        },
+        Body::HandoverDeclined,
+    ];
+    let said = |body| {
+        Said::Replica(Message {
+            range: 3,
+            from: member(random),
+            to: member(random),
+            term: 2,
+            body,
+        })
+    };
+    bodies.map(said).into()
+}
+
+fn replies() -> Vec<Reply> {
+    let paged = |shape, len| Reply::Paged((shape, len, 1));
+    vec![
+        Reply::Keyed(vec![(Reply::text("k"), paged(Shape::Array, 2))]),
+        paged(Shape::Map, 1),
+        paged(Shape::Pairs, 1),
+        paged(Shape::Bulk, 2),
+        paged(Shape::Deferred, 1),
+        Reply::Set(vec![Reply::Bool(true), Reply::Double("1.5".into())]),
+        Reply::Formatted("txt:text".into()),
+    ]
+}
+
+fn payload(name: &str, how: u8, value: impl Serialize) -> Outcome {
+    write("cluster", name, &[how], postcard::to_allocvec(&value)?)
+}
+
+fn script(source: impl Serialize) -> Outcome<Vec<u8>> {
+    let limits = (Duration::from_secs(5), 1_u32 << 20, false, false);
+    Ok(postcard::to_allocvec(&(
+        source,
+        words("EVALSHA ab 1 k v"),
+        1_u8,
+        0_u8,
+        Some("user"),
+        limits,
+    ))?)
+}
+
+fn calls() -> Outcome {
+    let options = ((2_u8, 2_u8, false, true), 9_u64, false);
+    let scripts = vec![
+        (0_u8, script((1_u8, "return 1"))?),
+        (0, script((2_u8, 5_u64))?),
+    ];
+    payload("scripts", 6, (0_u8, scripts, options))?;
+    let exec = encoded(&transaction(commands("GET k; INCR k")));
+    let exec = (1_u8, exec, vec![(1_u8, script(0_u8)?)], vec![1_u128 << 64]);
+    payload("transaction", 6, (0_u8, vec![exec], options))?;
+    payload("watch", 6, (1_u8, 1_u128 << 64, 0_u8, words("a b")))
+}
+
+fn results() -> Outcome {
+    payload(
+        "job-result",
+        7,
+        (0_u8, replies(), NodeId(1), words("output"), false),
+    )?;
+    let fingerprints = Reply::Array(vec![Reply::Null, Reply::text("0123456789abcdef")]);
+    payload("watch-result", 8, (NodeId(1), fingerprints))?;
+    let effects = (
+        4_u8,
+        (0_u8, "news", "rain", false),
+        (1_u8, 2_u8, "log"),
+        (2_u8, "line"),
+        (3_u8, "key", "k"),
+    );
+    payload("script-output", 9, (effects, 99_u8, Some(Reply::SYNTAX)))?;
+    let page = vec![Reply::text("a"), Reply::text("b")];
+    let pages: Vec<_> = [page, Vec::new()].into_iter().cycle().take(9).collect();
+    payload("pages", 11, (Reply::Array(replies()), pages))?;
+    let hash = fuzz::records(&mut KEYSPACES[large(0) - 1].clone())[0].clone();
+    payload(
+        "snapshot-part",
+        12,
+        (("\0a", 5_u8, "value"), ("", 6_u8, "\0k", 0_u8, hash)),
+    )
+}
+
+fn broadcasts() -> Outcome {
+    let subscribers = |number| Broadcast::Subscribers {
+        node: 1,
+        process: 2,
+        announcement: Announcement {
+            number,
+            restates: number == 1,
+            counts: ["news", "n*", "shard"].map(|name| vec![(name.into(), 3)]),
+        },
+    };
+    payload("subscribers", 10, Vec::from([1, 2, 4].map(subscribers)))?;
+    let sentinel = ["\0\x04name", "\x01", "\x02", "\x03"].map(Bytes::from);
+    payload("sentinel", 10, Vec::from(sentinel.map(Broadcast::Host)))?;
+    let others = vec![
+        Broadcast::Kill(Kind::Script),
+        Broadcast::LoadScript("return 1".into()),
+        Broadcast::FlushScripts,
+        Broadcast::KeyspaceEvents(7),
+        Broadcast::CountKeys,
+        Broadcast::Fence(Some(true)),
+        Broadcast::Fsync,
+    ];
+    payload("broadcasts", 10, others)
+}
