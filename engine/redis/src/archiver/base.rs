@@ -75,12 +75,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             at,
             counts,
             // Before its first entry a store has the time of its host.
-            time_ms: match time_ms {
+            time_ms: self.feed.advance_time(match time_ms {
                 0 => self.context.runtime().wall_ms(),
                 time_ms => time_ms.max(self.libraries.lock().changed_ms),
-            }
-            // Clocks may step back, and the archive's time may not.
-            .max(self.feed.time_ms()),
+            }),
         })
     }
 

@@ -51,6 +51,7 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
             status.rewritten_bytes = status.base_bytes;
         }
         *self.appender.lock().await = Some(appender);
+        self.feed.advance_time(found.listed_s.saturating_mul(1000));
         let Some(at) = found.at else {
             return true;
         };
@@ -76,7 +77,10 @@ impl<S: Storage, R: Runtime> Archiver<S, R> {
         let mut saved = None;
         if has(&Object::Archive(DUMP.into())) {
             match self.read_dump().await {
-                Ok(dumped) => saved = Some(dumped),
+                Ok(dumped) => {
+                    self.feed.advance_time(dumped.time_s.saturating_mul(1000));
+                    saved = Some(dumped);
+                }
                 Err(error) => tracing::warn!(%error, "cannot read RDB snapshot"),
             }
         }

@@ -34,7 +34,7 @@ pub(super) fn choose(
     }
     let dumped_at = dumped.as_ref().and_then(|dumped| dumped.at.clone());
     let has_dumped = |choice: &Choice| match (&dumped_at, &choice.at) {
-        (Some(dumped), Some(at)) => at.have_all_of(dumped),
+        (Some(dumped), Some(at)) => at.have_all_of(dumped) || is_later(at, dumped),
         (dumped, _) => dumped.is_none(),
     };
     let rank = |choice: &Choice| {
@@ -53,6 +53,13 @@ pub(super) fn choose(
     // The first of equally new ones.
     let best = (0..choices.len()).rev().max_by_key(|&place| ranks[place])?;
     Some(choices.swap_remove(best))
+}
+
+/// Whether some range has advanced since `before`. Others may have left the node meanwhile, and the seconds cannot tell,
+/// because the archive's time stands still after a clock has stepped back.
+fn is_later(at: &Positions, before: &Positions) -> bool {
+    let mut ranges = before.iter();
+    ranges.any(|(range, index)| index > 0 && at.of(range) > Some(index))
 }
 
 /// Only the snapshot.
@@ -97,6 +104,10 @@ fn since_bases(manifest: &Manifest, files: &SortedMap<String, Looked>) -> Vec<Ch
         if let Some(looked) = looked.filter(is_sound) {
             choices.extend(go_on(Some((base, looked)), since, files));
         }
+    }
+    // A chain that reaches the end of the AOF is newer than one that stops early, whatever the clock showed.
+    if choices.iter().any(|choice| choice.is_whole) {
+        choices.retain(|choice| choice.is_whole);
     }
     choices
 }

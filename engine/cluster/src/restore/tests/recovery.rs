@@ -83,12 +83,16 @@ impl Past {
 
     /// A snapshot of the state after some batches.
     fn snapshot(&self, batches: u64) -> Vec<u8> {
+        self.snapshot_with(batches, second(batches), at(batches))
+    }
+
+    fn snapshot_with(&self, batches: u64, time_s: u64, at: Vec<(u32, u64)>) -> Vec<u8> {
         let state = &self.states[batches as usize];
-        let pairs = at(batches).into_iter();
+        let pairs = at.into_iter();
         let at: Vec<String> = pairs
             .map(|(range, index)| format!("{range}={index}"))
             .collect();
-        let (time, at) = (second(batches).to_string(), at.join(","));
+        let (time, at) = (time_s.to_string(), at.join(","));
         let aux: [(&str, &[u8]); 2] =
             [("ctime", time.as_bytes()), (POSITIONS_FIELD, at.as_bytes())];
         let sizes = Sizes::default();
@@ -239,6 +243,23 @@ fn a_whole_archive_gives_its_newest_base_and_the_commands_since() {
         .map(|name| names::in_folder(name).to_string())
         .collect();
     assert_eq!(found.files, names);
+}
+
+#[test]
+fn an_old_base_from_before_a_step_back_of_the_clock_is_not_preferred() {
+    let past = Past::new();
+    let mut archive = past.archive(20).without(&names::in_folder(FILES[1]));
+    *archive.file(&names::in_folder(&names::base(1))) = past.snapshot_with(0, SECOND + 3600, at(0));
+    assert_is(&past, &archive.recovered(), BATCHES);
+}
+
+#[test]
+fn an_old_snapshot_of_the_same_second_is_not_preferred_for_a_range_that_has_left() {
+    let past = Past::new();
+    let mut archive = past.archive(8);
+    *archive.file(&dump()) =
+        past.snapshot_with(8, second(BATCHES), [at(8), vec![(201, 5)]].concat());
+    assert_is(&past, &archive.recovered(), BATCHES);
 }
 
 #[test]

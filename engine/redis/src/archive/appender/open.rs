@@ -19,8 +19,10 @@ pub(crate) struct Found {
     pub at: Option<SortedMap<u32, u64>>,
     /// Changes are missing in them.
     pub has_gap: bool,
-    /// The newest second in them.
+    /// The newest second in the last file.
     pub time_s: u64,
+    /// The newest second in the manifest. A base may be later than all commands.
+    pub listed_s: u64,
 }
 
 impl<S: Storage> Appender<S> {
@@ -58,10 +60,12 @@ impl<S: Storage> Appender<S> {
                 tracing::error!(%error, "cannot resume the AOF; writing a new base file");
             }
         }
+        let times = this.manifest.files().filter_map(|file| file.time);
         let found = Found {
             at: this.current.is_some().then(|| this.at.clone()),
             has_gap: this.gap.is_some(),
             time_s: this.time_s,
+            listed_s: times.max().unwrap_or(0),
         };
         (this, found)
     }

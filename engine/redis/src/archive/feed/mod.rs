@@ -121,7 +121,7 @@ impl Feed {
         let entries = state.entries;
         *state = State {
             entries,
-            time_ms,
+            time_ms: time_ms.max(state.time_ms),
             stamped_s: time_ms / 1000,
             ..State::default()
         };
@@ -159,6 +159,14 @@ impl Feed {
     /// The newest entry's time, in milliseconds since the Unix epoch.
     pub fn time_ms(&self) -> u64 {
         self.state.lock().time_ms
+    }
+
+    /// Raises the archive's time to at least `time_ms`, and returns it. Clocks may step back, but restores order the
+    /// files by their timestamps, so every time that a file records has to pass through the feed.
+    pub fn advance_time(&self, time_ms: u64) -> u64 {
+        let mut state = self.state.lock();
+        state.time_ms = state.time_ms.max(time_ms);
+        state.time_ms
     }
 
     /// Adds the commands of entries, which lie in `journal`, and counts their changes. Returns how many bytes wait.

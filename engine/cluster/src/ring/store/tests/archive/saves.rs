@@ -1,7 +1,10 @@
 //! When snapshots are written without being asked for.
 
 use super::*;
+use crate::restore::Recovery;
 use trilith_redis::archive::SavePoint;
+use trilith_redis::archive::aof::names;
+use trilith_store::Storage;
 
 #[test]
 fn snapshots_are_written_every_five_minutes_if_something_has_changed() {
@@ -57,4 +60,31 @@ fn a_snapshot_is_written_at_whichever_point_is_reached_first() {
     change(&mut store, 100);
     store.sleep(Duration::from_secs(4000));
     assert_eq!(store.stats().rdb.saves.done, 3);
+}
+
+#[test]
+fn recovery_has_the_writes_after_a_snapshot_whose_clock_was_ahead() {
+    for restarts in [false, true] {
+        let mut store = Archiving::new();
+        store.process.runtime.skew_wall(3_600_000);
+        let saved = store.process.do_(store.process.store.archiver().save());
+        saved.unwrap().unwrap();
+        store.process.runtime.skew_wall(-3_600_000);
+        if restarts {
+            store = store.restart(CrashMode::ProcessKilled);
+        }
+        store.set(0, 1, b"v");
+        store.rewrite();
+        store.settle();
+        let disk = store.process.storage.survivor(CrashMode::ProcessKilled);
+        // Without the first file, no commands continue the snapshot.
+        let first = names::in_folder(&names::increment(1));
+        assert!(disk.tamper(&first, Vec::clear));
+        store.process.do_(disk.load()).unwrap();
+        let recovery = store.process.do_(Recovery::look(disk, |_| {}));
+        assert!(
+            recovery.unwrap().unwrap().is_whole(),
+            "restarts: {restarts}"
+        );
+    }
 }
