@@ -349,6 +349,10 @@ impl Node {
             replica.step(now, input, &mut effects);
             self.leader_changed |= replica.is_leader() != was_leader;
             self.touched.push(range);
+        } else if let Some(request) = super::replica::request_of(&input) {
+            // The replica was removed after the driver had chosen it. Without a reply, the request would time out.
+            let outcome = Outcome::NotLeader(self.hint(range));
+            effects.push(Effect::Reply { request, outcome });
         }
         self.sort_out(range, effects, out);
     }

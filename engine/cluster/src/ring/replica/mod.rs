@@ -475,7 +475,7 @@ impl Replica {
     }
 }
 
-fn request_of(input: &Input) -> Option<RequestId> {
+pub(super) fn request_of(input: &Input) -> Option<RequestId> {
     match input {
         Input::Propose { request, .. }
         | Input::Fence { request }

@@ -1,6 +1,8 @@
 //! A forwarded request takes effect once, and its client learns so, whatever becomes of the leader or of a message.
 
 use super::*;
+use crate::ring::effect::{Input, Outcome};
+use crate::ring::node::NodeInput;
 
 const CALLS: usize = 60;
 
@@ -127,4 +129,20 @@ fn large_replies_to_forwarded_reads_come_a_few_at_a_time() {
         assert!(replies.len() < 25, "{}", replies.len());
         assert!(replies.iter().all(|reply| matches!(reply, Reply::Bulk(_))));
     }
+}
+
+/// A script or a build that has started on a leader asks for the fence again, even if the range has moved since.
+#[test]
+fn a_request_for_a_replica_that_is_gone_is_redirected_at_once() {
+    let (cluster, range) = (Cluster::of(4, BALANCED), range_of_key("key"));
+    let without = (0..4).find(|&place| cluster.range(place, range).is_none());
+    let driver = &cluster.node(without.unwrap()).inner;
+    let fence = |request| NodeInput::Range(range, Input::Fence { request });
+    let outcome = cluster
+        .runtime
+        .block_on(driver.ask_one(range, Outcome::Unknown, fence));
+    assert!(
+        matches!(outcome, Outcome::NotLeader(Some(_))),
+        "{outcome:?}"
+    );
 }
