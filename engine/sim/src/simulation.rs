@@ -93,7 +93,7 @@ pub struct Simulation {
 }
 
 /// The options of every node's driver.
-fn driver_options(setup: &Setup) -> DriverOptions {
+pub(super) fn driver_options(setup: &Setup) -> DriverOptions {
     let contacts = Vec::new();
     DriverOptions {
         store: db::Options {
@@ -128,14 +128,19 @@ fn driver_options(setup: &Setup) -> DriverOptions {
 
 impl Simulation {
     /// A cluster that is about to start.
-    pub fn new(mut setup: Setup) -> Self {
+    pub fn new(setup: Setup) -> Self {
+        let options = driver_options(&setup);
+        Self::with_options(setup, options)
+    }
+
+    pub(super) fn with_options(mut setup: Setup, options: DriverOptions) -> Self {
         let min_nodes = match setup.scenario {
             Scenario::Storm => usize::from(setup.quorum.replicas()),
             Scenario::Grow => 1,
         };
         setup.nodes = setup.nodes.clamp(min_nodes, 32);
         let invariants = Invariants::new(setup.promises());
-        let mut cluster = Cluster::new(setup.seed, driver_options(&setup), invariants);
+        let mut cluster = Cluster::new(setup.seed, options, invariants);
         // Removing this fork would change the run of every seed.
         cluster.random = cluster.random.fork();
         let ranges = setup.ranges();
@@ -243,12 +248,17 @@ impl Simulation {
 
     /// Heals the cluster, and judges the run.
     pub(super) fn conclude(mut self) -> Report {
+        let healed_ms = self.quiesce();
+        self.judge(healed_ms)
+    }
+
+    /// Stops the clients and the faults. Returns how long the replicas then took to converge.
+    pub(super) fn quiesce(&mut self) -> u64 {
         self.clients.end();
         self.apps.end();
         self.transactions.end();
         self.heal();
-        let healed_ms = self.await_convergence();
-        self.judge(healed_ms)
+        self.await_convergence()
     }
 
     /// Waits until every range is in place with equal replicas. Returns how long that took.

@@ -1,5 +1,7 @@
 mod apps;
 mod clocks;
+#[cfg(not(target_family = "wasm"))]
+mod combined;
 mod eviction;
 mod grow;
 mod regressions;

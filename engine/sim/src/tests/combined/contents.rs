@@ -1,0 +1,139 @@
+//! All keys of a store as clients see them, in a form that does not depend on how they are stored.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::records::Records;
+use crate::machine::poll_now;
+use crate::wire::Node;
+use crate::workload::parse_line;
+use trilith_redis::command::testing::show;
+use trilith_redis::command::{Command, Reply, Volatile};
+
+/// A description of each live key, by database and name.
+#[derive(Default)]
+pub(super) struct Contents(pub(super) BTreeMap<(u8, Bytes), String>);
+
+type Read<'a> = &'a mut dyn FnMut(&str) -> Reply;
+
+impl Contents {
+    pub(super) fn of_model(model: &mut Volatile, now_ms: u64) -> Self {
+        let keys = model.keys().into_keys().collect();
+        Self::read(keys, &mut |command| model.run(command, now_ms))
+    }
+
+    pub(super) fn of_node(node: &Node, records: &Records, now_ms: u64) -> Self {
+        let mut run = |command: &Command| {
+            poll_now(node.store().read(command, now_ms))
+                .unwrap()
+                .unwrap()
+        };
+        Self::read(records.keys(), &mut run)
+    }
+
+    fn read(keys: Vec<(u8, Bytes)>, run: &mut dyn FnMut(&Command) -> Reply) -> Self {
+        let described = keys.into_iter().filter_map(|(database, key)| {
+            let name = key.escape_ascii().to_string();
+            let command = |line: &str| parse_line(&line.replace('@', &name)).in_database(database);
+            Some(((database, key), describe(&mut |line| run(&command(line)))?))
+        });
+        Self(described.collect())
+    }
+
+    /// Describes the first difference, if there is one.
+    pub(super) fn compare(&self, actual: &Self) -> Result<(), String> {
+        self.0.keys().chain(actual.0.keys()).try_for_each(|key| {
+            let [expected, actual] =
+                [self, actual].map(|all| all.0.get(key).map_or("no key", |text| text));
+            difference(expected, actual).map_err(|why| format!("key {key:?}: {why}"))
+        })
+    }
+}
+
+/// Quotes two texts from shortly before their first difference.
+pub(super) fn difference(expected: &str, actual: &str) -> Result<(), String> {
+    if expected == actual {
+        return Ok(());
+    }
+    let pairs = expected.chars().zip(actual.chars());
+    let start = pairs
+        .take_while(|(one, other)| one == other)
+        .count()
+        .saturating_sub(60);
+    let [expected, actual] =
+        [expected, actual].map(|text| String::from_iter(text.chars().skip(start).take(200)));
+    Err(format!(
+        "at offset {start}, expected `{expected}` but found `{actual}`"
+    ))
+}
+
+fn describe(read: Read<'_>) -> Option<String> {
+    let of = show(&read("TYPE @"));
+    let value = match &of[..] {
+        "+none" => return None,
+        "+string" => text(&read("GET @")),
+        "+list" => show(&read("LRANGE @ 0 -1")),
+        "+zset" => show(&read("ZRANGE @ 0 -1 WITHSCORES")),
+        "+set" => sorted(read("SMEMBERS @")).join(" "),
+        "+hash" => describe_hash(read)?,
+        _ => describe_stream(read),
+    };
+    Some(format!(
+        "{of} until {} {value}",
+        show(&read("PEXPIRETIME @"))
+    ))
+}
+
+fn describe_hash(read: Read<'_>) -> Option<String> {
+    let fields = sorted(read("HKEYS @"));
+    let (count, names) = (fields.len(), fields.join(" "));
+    (count > 0).then(|| {
+        let values = items(read(&format!("HMGET @ {names}")));
+        let deadlines = items(read(&format!("HPEXPIRETIME @ FIELDS {count} {names}")));
+        let field = |at: usize| {
+            format!(
+                "{}={}{} ",
+                fields[at],
+                text(&values[at]),
+                show(&deadlines[at])
+            )
+        };
+        (0..count).map(field).collect()
+    })
+}
+
+/// Omits the shape of the tree, and delivery times, which a loader limits to its own clock.
+fn describe_stream(read: Read<'_>) -> String {
+    let mut summary = read("XINFO STREAM @");
+    if let Reply::Map(fields) = &mut summary {
+        fields.retain(|(name, _)| !text(name).contains("radix-tree"));
+    }
+    let mut parts = vec![read("XRANGE @ - +"), summary, read("XINFO GROUPS @")];
+    for pending in items(read("XPENDING @ g - + 1000000")) {
+        let [id, consumer, _idle_ms, deliveries] = items(pending).try_into().unwrap();
+        parts.extend([id, consumer, deliveries]);
+    }
+    show(&Reply::Array(parts))
+}
+
+fn items(reply: Reply) -> Vec<Reply> {
+    match reply {
+        Reply::Array(items) | Reply::Set(items) => items,
+        Reply::Error(text) if text.starts_with("NOGROUP") => Vec::new(),
+        other => panic!("expected an array: {other:?}"),
+    }
+}
+
+fn sorted(reply: Reply) -> Vec<String> {
+    let mut texts = Vec::from_iter(items(reply).iter().map(text));
+    texts.sort();
+    texts
+}
+
+fn text(reply: &Reply) -> String {
+    match reply {
+        Reply::Bulk(bytes) => bytes.escape_ascii().to_string(),
+        other => show(other),
+    }
+}

@@ -1,0 +1,31 @@
+//! What the tasks of a run have observed. It outlives the processes in which they run.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+pub(super) type SharedFindings = Arc<Mutex<Findings>>;
+
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    /// How often each feature, command and fault has occurred.
+    pub(super) counts: BTreeMap<String, u64>,
+    pub(super) violations: Vec<String>,
+    /// Errors that are violations unless a fault has corrupted a disk.
+    pub(super) corruptions: Vec<String>,
+}
+
+impl Findings {
+    pub(super) fn count(&mut self, what: &str, times: u64) {
+        if times > 0 {
+            *self.counts.entry(what.to_owned()).or_default() += times;
+        }
+    }
+
+    /// Records a failed check.
+    pub(super) fn check(&mut self, subject: &str, result: Result<(), String>) {
+        let violation = result.err().map(|why| format!("{subject}: {why}"));
+        self.violations.extend(violation);
+    }
+}

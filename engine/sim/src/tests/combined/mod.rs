@@ -1,0 +1,119 @@
+//! All features together, on the same keys, with tiny thresholds and under faults.
+
+mod client;
+mod contents;
+mod feed;
+mod findings;
+mod mutants;
+mod records;
+mod restores;
+mod run;
+mod templates;
+mod verdict;
+
+use super::setup;
+use crate::{FaultKind, Scenario, Setup};
+use findings::Findings;
+use run::{Run, options_of};
+use trilith_redis::Mode;
+use trilith_store::db::Sync;
+use trilith_store::random::Random;
+
+/// Consecutive seeds take these in turn: the mode, the scenario, the initial nodes, and the ranges.
+const CLUSTERS: [(Mode, Scenario, usize, u32); 5] = [
+    (Mode::Standalone, Scenario::Grow, 1, 1),
+    (Mode::Standalone, Scenario::Storm, 3, 1),
+    (Mode::Standalone, Scenario::Storm, 1, 1),
+    (Mode::Cluster, Scenario::Storm, 4, 4),
+    (Mode::Cluster, Scenario::Storm, 1, 256),
+];
+
+fn setup_of(seed: u64) -> Setup {
+    let (mode, scenario, nodes, arcs) = CLUSTERS[seed as usize % CLUSTERS.len()];
+    let mut random = Random::new(seed);
+    let is_single = nodes == 1 && scenario == Scenario::Storm;
+    let quorum = if is_single { (1, 1, 1) } else { (3, 2, 2) };
+    // This fault changes a replica without a log entry, so its feed and its archive would rightly differ.
+    let mut faults = FaultKind::ALL.to_vec();
+    faults.retain(|&kind| kind != FaultKind::StateRot);
+    // A full disk would otherwise be too rare for short runs.
+    faults.extend([FaultKind::Enospc; 3]);
+    // A single node is immune to most faults.
+    faults.extend([FaultKind::Crash; 4].repeat(is_single.into()));
+    let others = u8::from(random.below(4) > 0);
+    Setup {
+        mode,
+        scenario,
+        nodes,
+        arcs,
+        millis: 10_000,
+        // A growing cluster starts with one voter, which would lose unsynced writes with its power.
+        sync: match random.coin() && scenario != Scenario::Grow {
+            true => Sync::EverySecond,
+            false => Sync::Always,
+        },
+        clients: 3 * u32::from(others),
+        queues: others,
+        locks: others,
+        transactions: others,
+        warm: random.coin(),
+        field_ttls: true,
+        max_data: 1 << 30,
+        ..setup(seed, quorum, &faults)
+    }
+}
+
+fn run(setup: Setup) -> Findings {
+    let mut run = Run::new(options_of(&setup), setup);
+    run.load();
+    run.quiesce();
+    run.judge()
+}
+
+/// What must occur in at least one run.
+const REQUIRED: &str = "transaction, script, slow script, paged reply, predicted reply, write in place, \
+    large string, large list, large set, large zset, large hash, large stream, build in steps, removal in steps, \
+    COPY, RENAME, MOVE, RESTORE, ZUNIONSTORE, SUNIONSTORE, SORT, BITOP, SPOP, ZPOPMAX, LREM, XTRIM, \
+    expired field, eviction, streamed byte, key in replica, key in archive, key in AOF, key in feed, key in backup, \
+    clock-step, crash, power, pause, partition, enospc, snapshot, join, drain";
+
+/// Runs the seeds, and returns the sum of their counts.
+fn check_seeds(seeds: impl IntoIterator<Item = u64>) -> Findings {
+    let mut total = Findings::default();
+    for seed in seeds {
+        // Printed first, because a node may panic.
+        println!("TRILITH_SIM_SEED={seed}");
+        let Findings {
+            counts, violations, ..
+        } = run(setup_of(seed));
+        assert!(violations.is_empty(), "seed {seed}: {violations:#?}");
+        counts
+            .iter()
+            .for_each(|(what, &times)| total.count(what, times));
+    }
+    total
+}
+
+#[test]
+fn replicas_backups_archives_and_feeds_agree() {
+    let first = std::env::var("TRILITH_SIM_SEED").map_or(0, |seed| seed.parse().unwrap());
+    let count = if std::env::var_os("TRILITH_LONG").is_some() {
+        300
+    } else {
+        CLUSTERS.len()
+    };
+    let counts = check_seeds((first..).take(count)).counts;
+    // A few seeds from elsewhere may lack a rare fault.
+    if first != 0 && count == CLUSTERS.len() {
+        return;
+    }
+    let missing = Vec::from_iter(
+        REQUIRED
+            .split(", ")
+            .filter(|&what| !counts.contains_key(what)),
+    );
+    assert!(
+        missing.is_empty(),
+        "{missing:?} never occurred: {counts:#?}"
+    );
+}

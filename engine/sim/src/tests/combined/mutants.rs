@@ -1,0 +1,78 @@
+//! Shows that the final checks can fail, by changing records without a log entry.
+
+use std::time::Duration;
+
+use super::run::{Run, options_of};
+use super::setup_of;
+use crate::Setup;
+use crate::machine::poll_now;
+use crate::workload::parse_line;
+use trilith_cluster::ring::driver::Consistency;
+use trilith_redis::collection::{Home, NodeKey};
+use trilith_redis::command::internal_key;
+
+/// The violations of three standalone nodes, if a record is written to the followers, and optionally to the leader.
+fn violations_after_tampering(key: &[u8], includes_leader: bool) -> String {
+    let setup = Setup {
+        millis: 500,
+        faults: Vec::new(),
+        ..setup_of(1)
+    };
+    let mut options = options_of(&setup);
+    // A scrub would repair the difference first.
+    options.scrub_every = Duration::from_secs(3600);
+    let mut run = Run::new(options, setup);
+    run.load();
+    run.simulation.cluster.machines[0].spawn(|node| async move {
+        node.execute(vec![parse_line("SET key right")], Consistency::default())
+            .await;
+    });
+    run.quiesce();
+    assert!(!run.has_failed());
+    let cluster = &run.simulation.cluster;
+    for replica in cluster.replicas(0) {
+        if includes_leader || !replica.is_leader {
+            let store = cluster.machines[replica.machine]
+                .node
+                .as_ref()
+                .unwrap()
+                .store();
+            poll_now(store.ranges().begin_apply())
+                .unwrap()
+                .unwrap()
+                .tamper(key, b"wrong");
+        }
+    }
+    run.judge().violations.join("\n")
+}
+
+#[test]
+fn a_wrong_replica_and_its_backup_are_found() {
+    let found = violations_after_tampering(&internal_key(Home::default(), b"key"), false);
+    assert!(
+        found.contains("replica of") && found.contains("backup:"),
+        "{found}"
+    );
+}
+
+#[test]
+fn a_write_that_the_archive_and_the_feed_lack_is_found() {
+    let found = violations_after_tampering(&internal_key(Home::default(), b"key"), true);
+    assert!(
+        ["archive of", "AOF of", "feed of"]
+            .iter()
+            .all(|what| found.contains(what)),
+        "{found}"
+    );
+}
+
+#[test]
+fn a_leaked_node_is_found() {
+    let node = NodeKey {
+        home: Home::default(),
+        collection: 1 << 40,
+        node: 1,
+    };
+    let found = violations_after_tampering(&node.internal_key(), true);
+    assert!(found.contains("5 bytes of nodes have leaked"), "{found}");
+}

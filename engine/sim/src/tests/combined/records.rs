@@ -1,0 +1,182 @@
+//! Checks that the records of a range are consistent with each other, which no client can observe.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::findings::Findings;
+use crate::wire::Node;
+use trilith_cluster::ring::RangeId;
+use trilith_redis::collection::{Home, NodeKey, Stored, Type, first_field_deadline};
+use trilith_redis::command::{
+    Census, InternalKeyKind, KEYS_PREFIX_BYTES, STAMP_NODE, census_key, deadlines_of,
+    field_deadlines_of, garbage_of, internal_key_kind, pruning_of, split_deadline, split_garbage,
+};
+use trilith_store::Range;
+
+type Bounds = ([u8; KEYS_PREFIX_BYTES], [u8; KEYS_PREFIX_BYTES]);
+
+struct Key {
+    home: Home,
+    name: Bytes,
+    of: Type,
+    record: Stored,
+    deadline_ms: u64,
+}
+
+impl Key {
+    fn field_deadline_ms(&self) -> u64 {
+        match self.of {
+            Type::Hash => first_field_deadline(&self.record.bytes, self.record.is_large),
+            _ => 0,
+        }
+    }
+}
+
+/// The records of one range on one node, at one moment.
+#[derive(Default)]
+pub(super) struct Records {
+    range: u16,
+    keys: Vec<Key>,
+    /// The size of each collection node.
+    nodes: Vec<(NodeKey, u64)>,
+    /// The census, the indexes of deadlines, and the notes of garbage.
+    others: BTreeMap<Vec<u8>, Vec<u8>>,
+}
+
+impl Records {
+    pub(super) async fn read(node: &Node, range: RangeId) -> trilith_store::Result<Self> {
+        let range = range as u16;
+        let mut all = Self {
+            range,
+            ..Self::default()
+        };
+        let mut scan = node
+            .store()
+            .ranges()
+            .pin()
+            .scan(Range::prefix(&range.to_be_bytes()))?;
+        while let Some((key, value)) = scan.next().await? {
+            let (key, value) = (key.to_vec(), value.to_vec());
+            if internal_key_kind(&key) == Some(InternalKeyKind::Key) {
+                let (of, is_large) = Type::of(scan.value_type())?;
+                let (database, bytes) = (key[KEYS_PREFIX_BYTES - 1] / 2, value.into());
+                all.keys.push(Key {
+                    home: Home { range, database },
+                    name: Bytes::copy_from_slice(&key[KEYS_PREFIX_BYTES..]),
+                    of,
+                    record: Stored { bytes, is_large },
+                    deadline_ms: scan.deadline_ms(),
+                });
+            } else if let Some(node) = NodeKey::of(&key) {
+                all.nodes.push((node, value.len() as u64));
+            } else {
+                all.others.insert(key, value);
+            }
+        }
+        Ok(all)
+    }
+
+    pub(super) fn keys(&self) -> Vec<(u8, Bytes)> {
+        let keys = self.keys.iter();
+        keys.map(|key| (key.home.database, key.name.clone()))
+            .collect()
+    }
+
+    fn within(&self, (start, end): Bounds) -> impl Iterator<Item = (&Vec<u8>, &Vec<u8>)> {
+        self.others.range(start.to_vec()..end.to_vec())
+    }
+
+    fn notes(&self) -> u64 {
+        let kinds = [garbage_of(self.range), pruning_of(self.range)].into_iter();
+        kinds.flat_map(|bounds| self.within(bounds)).count() as u64
+    }
+
+    /// Counts the features that have left a trace in the records.
+    pub(super) fn count_features(&self, findings: &mut Findings) {
+        for key in self.keys.iter().filter(|key| key.record.is_large) {
+            findings.count(&format!("large {}", key.of.name()), 1);
+        }
+        let stamps = self.nodes.iter().filter(|(key, _)| key.node == STAMP_NODE);
+        findings.count("build in steps", stamps.count() as u64);
+        findings.count(
+            "removal in steps",
+            self.within(pruning_of(self.range)).count() as u64,
+        );
+    }
+
+    /// Checks what must hold between any two entries.
+    pub(super) fn check(&self) -> Result<(), String> {
+        let census = self.others.get(&census_key(self.range)[..]);
+        let census = Census::decode(census.map(Vec::as_slice)).unwrap();
+        if census.garbage != self.notes() {
+            return Err(format!("{} notes of garbage, but {census:?}", self.notes()));
+        }
+        self.check_nodes()?;
+        self.keys.iter().try_for_each(|key| {
+            self.check_index(key, deadlines_of(key.home), key.deadline_ms)?;
+            self.check_index(key, field_deadlines_of(key.home), key.field_deadline_ms())
+        })
+    }
+
+    /// Each node is either counted in the header of exactly one key, or will be swept.
+    fn check_nodes(&self) -> Result<(), String> {
+        let garbage: BTreeMap<_, _> = (self.within(garbage_of(self.range)))
+            .map(|(key, value)| split_garbage(key, value).unwrap())
+            .map(|next| ((next.home, next.collection), next.node))
+            .collect();
+        let mut sizes = BTreeMap::new();
+        for (key, bytes) in &self.nodes {
+            let value = (key.home, key.collection);
+            if garbage.get(&value).is_none_or(|&next| key.node < next) {
+                *sizes.entry(value).or_insert(0) += bytes;
+            }
+        }
+        for Key {
+            home, name, record, ..
+        } in &self.keys
+        {
+            let found = record
+                .id()
+                .and_then(|id| sizes.remove(&(*home, id)))
+                .unwrap_or(0);
+            let counted = record.total_bytes() - record.bytes.len() as u64;
+            if found != counted {
+                return Err(format!(
+                    "{name:?} in {home:?} has {found} bytes of nodes, but counts {counted}"
+                ));
+            }
+        }
+        match sizes.first_key_value() {
+            Some((value, bytes)) => Err(format!("{bytes} bytes of nodes have leaked: {value:?}")),
+            None => Ok(()),
+        }
+    }
+
+    /// The sweep finds a deadline only if the index lists the key at that time or earlier.
+    fn check_index(&self, key: &Key, index: Bounds, deadline_ms: u64) -> Result<(), String> {
+        let mut entries = self
+            .within(index)
+            .filter_map(|(entry, _)| split_deadline(entry));
+        match deadline_ms == 0
+            || entries.any(|(at_ms, name)| name == key.name && at_ms <= deadline_ms)
+        {
+            true => Ok(()),
+            false => Err(format!(
+                "index {index:?} lacks {:?} at {deadline_ms}",
+                key.name
+            )),
+        }
+    }
+
+    /// Checks that all garbage is gone, and everything that has expired by `now_ms`.
+    pub(super) fn check_swept(&self, now_ms: u64) -> Result<(), String> {
+        let is_due = |deadline_ms| (1..=now_ms).contains(&deadline_ms);
+        let is_overdue = |key: &&Key| is_due(key.deadline_ms) || is_due(key.field_deadline_ms());
+        match (self.notes(), self.keys.iter().find(is_overdue)) {
+            (0, None) => Ok(()),
+            (0, Some(key)) => Err(format!("{:?} or a field of it has expired", key.name)),
+            (notes, _) => Err(format!("{notes} notes of garbage are left")),
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Takes backups, and restores them and archives into new nodes.
+
+use std::sync::Arc;
+
+use super::contents::Contents;
+use super::records::Records;
+use crate::TestRuntime;
+use crate::wire::Node;
+use trilith_cluster::restore::{self, Depth, Log, NewNode, Options, Recovery, Sink};
+use trilith_cluster::ring::driver::{DriverOptions, NoPeers, Start};
+use trilith_cluster::ring::{Quorum, RangeId};
+use trilith_redis::Mode;
+use trilith_redis::archive::aof::names;
+use trilith_redis::archive::rdb::{EncodeOptions, Encoder, Sizes};
+use trilith_store::storage::{MemoryStorage, Object, Storage, Writer};
+use trilith_store::{FaultyStorage, Result, Runtime};
+
+/// What a node is restored from.
+pub(super) enum Source {
+    /// An RDB file for each range.
+    Backup(Vec<Vec<u8>>),
+    /// The archive on a disk, from which a recovery chooses the files.
+    Archive(FaultyStorage),
+    /// The AOF on a disk, as `trilith restore` reads it.
+    Aof(FaultyStorage),
+}
+
+/// Returns the backup of a range as an RDB file.
+pub(super) async fn back_up(node: &Node, range: RangeId) -> Result<Vec<u8>> {
+    let mut backup = node.backup(range).await?;
+    let (mut encoder, mut file) = (Encoder::new(EncodeOptions::default())?, Vec::new());
+    encoder.header(&mut file, &[], Sizes::default());
+    loop {
+        let part = backup.next_rdb(512).await?;
+        if part.bytes.is_empty() {
+            encoder.end(&mut file);
+            return Ok(file);
+        }
+        encoder.items(&mut file, &part.bytes);
+    }
+}
+
+fn options_at(now_ms: u64) -> Options {
+    Options {
+        now_ms,
+        ..Options::default()
+    }
+}
+
+pub(super) async fn load_rdb(file: &[u8], sink: &mut impl Sink, now_ms: u64) -> Result<()> {
+    let (storage, object) = (MemoryStorage::new(), Object::Archive("file.rdb".into()));
+    storage.create(object.clone()).await?.append(file)?;
+    let reader = storage.open(object.clone()).await?;
+    restore::load_rdb(reader, object, options_at(now_ms), sink, |_| {}).await?;
+    Ok(())
+}
+
+impl Source {
+    /// Restores a node whose clock shows `now_ms`, and returns what it will hold at `read_ms`.
+    pub(super) fn restore(self, mode: Mode, now_ms: u64, read_ms: u64) -> Result<Contents, String> {
+        let runtime = TestRuntime::new(now_ms);
+        runtime.skew_wall(now_ms as i64 - runtime.wall_ms() as i64);
+        let node = runtime.block_on(self.load(mode, &runtime));
+        let node = node.map_err(|error| error.to_string())?;
+        let mut contents = Contents::default();
+        for range in mode.ranges() {
+            let records = runtime.block_on(Records::read(&node, range)).unwrap();
+            records.check()?;
+            contents
+                .0
+                .extend(Contents::of_node(&node, &records, read_ms).0);
+        }
+        runtime.block_on(node.close()).unwrap();
+        runtime.kill_all();
+        Ok(contents)
+    }
+
+    async fn load(self, mode: Mode, runtime: &TestRuntime) -> Result<Node> {
+        let mut options = DriverOptions::new(
+            "restored:6379",
+            Start::Found {
+                quorum: Quorum::ALONE,
+            },
+        );
+        (options.mode, options.store.memory_bytes) = (mode, 16 << 20);
+        let node = Node::open(
+            FaultyStorage::new(),
+            runtime.clone(),
+            Arc::new(NoPeers),
+            options,
+        )
+        .await?;
+        let (mut sink, now_ms) = (NewNode::new(node.clone()), runtime.wall_ms());
+        match self {
+            Self::Backup(files) => {
+                for file in files {
+                    load_rdb(&file, &mut sink, now_ms).await?;
+                }
+            }
+            Self::Aof(disk) => {
+                disk.load().await?;
+                let log = Log::open(disk, names::manifest()).await?;
+                let survey = log.survey(Depth::Newest, None, |_| {}).await?;
+                log.load(&survey, options_at(now_ms), &mut sink, |_| {})
+                    .await?;
+            }
+            Self::Archive(disk) => {
+                disk.load().await?;
+                if let Some(recovery) = Recovery::look(disk, |_| {}).await? {
+                    recovery.load(options_at(now_ms), &mut sink, |_| {}).await?;
+                }
+            }
+        }
+        sink.finish().await?;
+        Ok(node)
+    }
+}

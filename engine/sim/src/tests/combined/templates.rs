@@ -1,0 +1,98 @@
+//! Draws requests from `templates.txt`.
+//!
+//! | Placeholder | Replaced by |
+//! |---|---|
+//! | `@`, `%` | Two different keys of the template's type |
+//! | `$set`, `$list` | A key of that type |
+//! | `[text]` | The text `$len` times, with `#` counting up from `$from` |
+//! | `$dump` | The payload of `DUMP %`, which the client inserts |
+//! | Other words after `$` | Random values |
+
+use trilith_store::random::Random;
+
+/// Sorted sets, sets, hashes, lists, streams and strings.
+pub(super) const TYPES: [char; 6] = ['z', 's', 'h', 'l', 'x', 'b'];
+
+/// Templates with these words depend on the time, on the entry's seed or on other databases. In steps, DELREF also
+/// drops references to entries that were deleted earlier.
+const UNPREDICTABLE: [&str; 4] = ["DELREF", "$ttl", "SPOP", "$db"];
+
+/// The names of some keys of each type.
+#[derive(Clone)]
+pub(super) struct Keys {
+    /// A key is a prefix followed by its type.
+    pub(super) prefixes: Vec<String>,
+    /// Whether one client owns them, and predicts every reply.
+    pub(super) is_private: bool,
+}
+
+impl Keys {
+    pub(super) fn all(&self) -> Vec<String> {
+        let of_prefix = |prefix| TYPES.map(|of| format!("{prefix}{of}"));
+        self.prefixes.iter().flat_map(of_prefix).collect()
+    }
+
+    /// Returns one or more commands on keys of a type.
+    pub(super) fn draw(&self, of: char, random: &mut Random) -> Vec<String> {
+        let template = self.choose(of, random);
+        let count = self.prefixes.len();
+        let first = random.index(count);
+        let second = (first + 1 + random.index(count - 1)) % count;
+        let key = |index: usize, of: char| format!("{}{of}", self.prefixes[index]);
+        let line = fill(template, random)
+            .replace("$dump", "dump:%")
+            .replace('@', &key(first, of))
+            .replace('%', &key(second, of))
+            .replace("$set", &key(second, 's'))
+            .replace("$list", &key(second, 'l'));
+        line.split("; ").map(String::from).collect()
+    }
+
+    fn choose(&self, of: char, random: &mut Random) -> &'static str {
+        let mut weighted = Vec::new();
+        for (types, weight, template) in templates() {
+            let is_predictable = || !UNPREDICTABLE.iter().any(|word| template.contains(word));
+            if types.contains(of) && (!self.is_private || is_predictable()) {
+                weighted.extend(std::iter::repeat_n(template, weight));
+            }
+        }
+        weighted[random.index(weighted.len())]
+    }
+}
+
+fn templates() -> impl Iterator<Item = (&'static str, usize, &'static str)> {
+    let lines = include_str!("templates.txt").lines();
+    let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| {
+        let (types, rest) = line.split_once(' ').unwrap();
+        let (weight, template) = rest.split_once(' ').unwrap();
+        (types, weight.parse().unwrap(), template)
+    })
+}
+
+/// Replaces the placeholders that are not keys.
+fn fill(template: &str, random: &mut Random) -> String {
+    let max_len = [4, 120, 120][random.index(3)];
+    let (from, len) = (random.below(150), 1 + random.below(max_len));
+    let mut line = template.to_owned();
+    if let [before, text, after] = template.split(['[', ']']).collect::<Vec<_>>()[..] {
+        let items = (from..from + len).map(|number| text.replace('#', &number.to_string()));
+        line = format!("{before}{}{after}", Vec::from_iter(items).join(" "));
+    }
+    // Some values expire during a build, and some outlive the run unless the clocks step.
+    let ttl_ms = [20, 200, 1_000, 10_000_000][random.index(4)];
+    let numbers = [
+        ("$from", from),
+        ("$len", len),
+        ("$few", random.below(4)),
+        ("$db", random.below(3)),
+        ("$offset", random.below(12_000)),
+        ("$ttl", ttl_ms / 10 + random.below(ttl_ms)),
+    ];
+    for (name, number) in numbers {
+        line = line.replace(name, &number.to_string());
+    }
+    let text = format!("{:x}.", random.next()).repeat(6 * len as usize);
+    let operator = ["UNION", "UNION", "INTER", "DIFF"][random.index(4)];
+    line.replace("$op", operator).replace("$text", &text)
+}

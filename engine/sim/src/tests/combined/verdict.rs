@@ -1,0 +1,185 @@
+//! The end of a run: replicas, archives, feeds and a backup must all hold the leaders' data.
+
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+
+use super::contents::Contents;
+use super::feed;
+use super::findings::Findings;
+use super::records::Records;
+use super::restores::{Source, back_up};
+use super::run::Run;
+use crate::eviction::limit_of;
+use crate::machine::{Machine, poll_now};
+use crate::wire::Node;
+use trilith_cluster::ring::RangeId;
+use trilith_store::Runtime;
+use trilith_store::storage::faulty::CrashMode;
+
+const MAX_WAIT_MS: u64 = 30_000;
+/// Data is compared as of this much later, so that a key that expires during the comparison is absent everywhere.
+const MARGIN_MS: u64 = 60_000;
+/// The time in which the AOF is synced and each consumer catches up.
+const CATCH_UP_MS: u64 = 1_200 + feed::INTERVAL_MS;
+
+impl Run {
+    /// Ends the load and the faults, and waits for all background work.
+    pub(super) fn quiesce(&mut self) {
+        for machine in &self.simulation.cluster.machines {
+            machine.disk.set_cold_reads(false);
+            let limit = limit_of(&self.simulation.setup);
+            machine
+                .node
+                .iter()
+                .for_each(|node| node.set_data_limit(limit));
+        }
+        self.simulation.quiesce();
+        self.attach_to_new_processes();
+        // Twice, because a gap shows in the AOF's status only once it is written.
+        for _ in 0..2 {
+            self.wait_until(Self::check_idle);
+            self.simulation.run_to(self.now_ms() + CATCH_UP_MS);
+        }
+    }
+
+    fn wait_until(&mut self, check: impl Fn(&Self) -> Result<(), String>) {
+        let deadline_ms = self.now_ms() + MAX_WAIT_MS;
+        while check(self).is_err() && self.now_ms() < deadline_ms {
+            self.simulation.run_to(self.now_ms() + 200);
+        }
+        self.findings.lock().check("timed out", check(self));
+    }
+
+    fn running(&self) -> impl Iterator<Item = (usize, &Machine, &Node)> {
+        let machines = self.simulation.cluster.machines.iter().enumerate();
+        machines.filter_map(|(index, machine)| Some((index, machine, machine.node.as_ref()?)))
+    }
+
+    fn check_idle(&self) -> Result<(), String> {
+        if Arc::strong_count(&self.connections) > 1 {
+            return Err("a client has received no reply".into());
+        }
+        for (_, machine, node) in self.running() {
+            let aof = node.store().archiver().stats().aof;
+            if aof.gap_s.is_some() || aof.trouble.is_some() || aof.base_bytes == 0 {
+                // The node would wait for up to a minute. If it is busy, the next check tries again.
+                let _ = node.store().archiver().rewrite_aof();
+                return Err(format!("the AOF is incomplete: {aof:?}"));
+            }
+            for range in self.ranges() {
+                let records = records(node, range);
+                if !machine.has_replica(range) && !records.keys().is_empty() {
+                    return Err(format!("a removed replica of range {range} has left keys"));
+                }
+                records.check_swept(machine.process.wall_ms())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the final checks, and those of the simulation.
+    pub(super) fn judge(mut self) -> Findings {
+        if !self.has_failed() {
+            self.compare_all();
+        }
+        let mut findings = std::mem::take(&mut *self.findings.lock());
+        let report = self.simulation.judge(0);
+        if !report.faults.contains_key("bit-rot") {
+            findings.violations.append(&mut findings.corruptions);
+        }
+        findings.violations.extend(report.violations);
+        findings.count("eviction", report.evicted);
+        findings.count("expired field", report.expired_fields);
+        findings.count("snapshot", report.snapshots);
+        for (kind, &times) in &report.faults {
+            findings.count(kind, times);
+        }
+        for phase in &report.phases {
+            findings.count(phase.name.split(':').next().unwrap(), 1);
+        }
+        findings
+    }
+
+    fn compare_all(&mut self) {
+        let backup = self.back_up();
+        let (cluster, mut findings) = (&self.simulation.cluster, self.findings.lock());
+        let now_ms = self.running().next().unwrap().1.process.wall_ms();
+        let read_ms = now_ms + MARGIN_MS;
+        let restore = |source: Source| source.restore(cluster.mode(), now_ms, read_ms);
+        for (index, machine, node) in self.running() {
+            let held = self.ranges().filter(|&range| machine.has_replica(range));
+            let expected = self.leaders_contents(held, read_ms);
+            let mut compare = |what: &str, actual: Result<Contents, String>| {
+                findings.count(&format!("key in {what}"), expected.0.len() as u64);
+                let result = actual.and_then(|actual| expected.compare(&actual));
+                findings.check(&format!("{what} of {}", node.id()), result);
+            };
+            compare("replica", self.checked_contents(node, read_ms));
+            let disk = || machine.disk.survivor(CrashMode::PowerLoss);
+            compare("archive", restore(Source::Archive(disk())));
+            compare("AOF", restore(Source::Aof(disk())));
+            if self.has_total_order() {
+                let mut replicated = self.processes[&index].replicated.lock();
+                compare("feed", Ok(Contents::of_model(&mut replicated, read_ms)));
+            }
+        }
+        let expected = self.leaders_contents(self.ranges(), read_ms);
+        findings.count("key in backup", expected.0.len() as u64);
+        findings.check(
+            "backup",
+            restore(backup).and_then(|actual| expected.compare(&actual)),
+        );
+    }
+
+    fn leaders_contents(&self, ranges: impl Iterator<Item = RangeId>, read_ms: u64) -> Contents {
+        let cluster = &self.simulation.cluster;
+        let of_range = |range| {
+            let leader = cluster.leader_of(range).expect("the cluster has converged");
+            let node = cluster.machines[leader.machine].node.as_ref().unwrap();
+            Contents::of_node(node, &records(node, range), read_ms).0
+        };
+        Contents(ranges.flat_map(of_range).collect())
+    }
+
+    fn checked_contents(&self, node: &Node, read_ms: u64) -> Result<Contents, String> {
+        let (mut contents, mut keys) = (Contents::default(), 0);
+        for range in self.ranges() {
+            let records = records(node, range);
+            records.check()?;
+            keys += records.keys().len() as u64;
+            contents
+                .0
+                .extend(Contents::of_node(node, &records, read_ms).0);
+        }
+        match node.store().dbsize() {
+            counted if counted == keys => Ok(contents),
+            counted => Err(format!("it has {keys} keys, but counts {counted}")),
+        }
+    }
+
+    /// Backs up each range, from a follower if it has one.
+    fn back_up(&mut self) -> Source {
+        let files = Arc::new(Mutex::new(Vec::new()));
+        for range in self.ranges() {
+            let (cluster, files) = (&self.simulation.cluster, Arc::clone(&files));
+            let replicas = cluster.replicas(range).into_iter();
+            let source = replicas.min_by_key(|replica| replica.is_leader).unwrap();
+            cluster.machines[source.machine].spawn(|node| async move {
+                let file = back_up(&node, range).await.expect("all faults have ended");
+                files.lock().push(file);
+            });
+        }
+        self.wait_until(|_| match Arc::strong_count(&files) {
+            1 => Ok(()),
+            _ => Err("the backup has not finished".into()),
+        });
+        Source::Backup(std::mem::take(&mut files.lock()))
+    }
+}
+
+fn records(node: &Node, range: RangeId) -> Records {
+    poll_now(Records::read(node, range))
+        .unwrap()
+        .expect("all faults have ended")
+}
