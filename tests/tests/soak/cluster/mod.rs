@@ -31,7 +31,7 @@ const LONG_RUN: Duration = Duration::from_secs(3600);
 /// Caches and buffers have their final sizes after this many rounds.
 const WARM_UP_ROUNDS: usize = 3;
 
-/// Each flush adds a value file, and about 400 stay. A snapshot replaces them with a few, so no round can serve as a baseline.
+/// Each flush adds a value file, and about 500 stay. A snapshot replaces them with a few, so no round can serve as a baseline.
 const MAX_TABLE_FILES: usize = 800;
 
 fn seed() -> u64 {
