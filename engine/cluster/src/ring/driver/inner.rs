@@ -245,9 +245,10 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             if failure.is_some() {
                 return;
             }
-            *failure = Some(error.clone());
+            // Logged first, because a thread that sees the failure may report its consequences.
+            tracing::error!(%error, "node has stopped because its storage failed");
+            *failure = Some(error);
         }
-        tracing::error!(%error, "node has stopped because its storage failed");
         for shard in &self.shards {
             let mut out = Outbox::default();
             shard.lock().stop(self.now(), &mut out);
