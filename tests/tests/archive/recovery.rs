@@ -201,11 +201,27 @@ fn a_store_that_is_lost_or_damaged_comes_back_whole() -> io::Result<()> {
     Ok(())
 }
 
+/// Leaves deletes in the WAL whose keys are in SSTables. Those of [`filled`] are so many that the node may flush them to
+/// reclaim space.
+fn log_few_deletes(data: &Path, pairs: &mut Pairs) -> io::Result<()> {
+    let server = options().start(data)?;
+    let mut client = server.connect()?;
+    assert_eq!(client.call(&["COMPACT"])?, Reply::ok());
+    let keys = pairs.keys().filter(|key| *key != b"large").step_by(500);
+    for key in Vec::from_iter(keys.cloned()) {
+        assert_eq!(client.call(&[&b"DEL"[..], &key])?, Reply::Integer(1));
+        pairs.remove(&key);
+    }
+    assert!(server.shutdown(LIMIT)?.success());
+    Ok(())
+}
+
 #[test]
 fn damage_that_is_met_when_the_log_is_applied_is_met_in_time() -> io::Result<()> {
     let root = tempfile::tempdir()?;
     let data = root.path().join("data");
-    let expected = filled(&data, 97)?;
+    let mut expected = filled(&data, 97)?;
+    log_few_deletes(&data, &mut expected)?;
     // Every block of every table: whatever is read first.
     for table in files(&data, ".table")? {
         let mut content = fs::read(&table)?;
