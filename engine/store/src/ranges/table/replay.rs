@@ -120,7 +120,12 @@ impl Replay {
             let (node, incarnation) = (state.node, state.incarnation);
             state.is_alone &= machine.commits_alone(range, node, incarnation, next);
         }
-        if !state.is_alone || !state.held.is_empty() {
+        // A flush logs unapplied entries again, so an entry may appear twice, or only after its successors.
+        if (state.flushed + 1..=state.committed.index).contains(&entry.index) {
+            return;
+        }
+        let is_early = entry.index > state.committed.index + 1;
+        if !state.is_alone || !state.held.is_empty() || is_early {
             let entry = Arc::new(entry);
             state.hold(Arc::clone(&entry), replayed.position);
             // The start of the log's first record is not known.

@@ -159,3 +159,12 @@ fn copies_that_go_one_after_another_go_with_one_flush() {
     let process = process.kill();
     assert_eq!(process.found.len(), 1);
 }
+
+#[test]
+fn a_sole_voter_replays_entries_that_were_logged_again_after_their_successors() {
+    let process = Process::founded(&[5], &alone());
+    for index in [3, 1, 2] {
+        process.log(5, &as_records(&[put(5, 1, index, b"v")]));
+    }
+    assert_eq!(process.kill().ids(5), [(1, 1), (1, 2), (1, 3)]);
+}
