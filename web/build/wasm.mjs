@@ -6,7 +6,7 @@ import { filesIn, stampOf } from './stamp.mjs';
 
 const MODULES = [
   { directory: 'dist/wasm', flags: [] },
-  { directory: 'dist/wasm-ring', flags: ['--features', 'ring'] },
+  { directory: 'dist/wasm-ring', flags: ['--features', 'ring', '--small'] },
   { directory: 'dist/wasm-redis', flags: ['--features', 'redis'] },
 ];
 const BUILDER = ['run', '--release', '--manifest-path', 'build/Cargo.toml', '--target-dir', '../target/web-build', '--'];

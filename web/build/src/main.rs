@@ -1,13 +1,22 @@
 //! Makes of the compiled crate `trilith-web` what a page loads.
 //!
 //! ```text
-//! trilith-web-build OUT [--name NAME] [--features FEATURE,..] [--package PACKAGE] [--quick]
+//! trilith-web-build OUT [--name NAME] [--features FEATURE,..] [--package PACKAGE] [--small] [--quick]
 //! ```
 //!
 //! Compiles the crate, or another that is made like it, for wasm32 in the profile `web`, with these features instead of
 //! the default ones, has wasm-bindgen write the glue and the types, has npm's `binaryen` make the module smaller, and
 //! tells what it all weighs. That wasm-opt ran, and that it made the module smaller, is checked: it is easily passed over.
 //! `--quick` takes the profile `web-quick` and leaves the module as it is.
+//!
+//! `--small` gives up some speed for a smaller download, which suits the simulated cluster. Its settings are chosen for the
+//! size after gzip: code that repeats costs little there, so a longer module can be the smaller download.
+
+mod functions;
+mod locals;
+mod order;
+mod outline;
+mod similarity;
 
 use std::error::Error;
 use std::fs;
@@ -16,7 +25,7 @@ use std::process::Command;
 
 use wasm_bindgen_cli_support::Bindgen;
 
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
+type Result<T, E = Box<dyn Error>> = std::result::Result<T, E>;
 
 /// What wasm-opt is told. The features are those that rustc's wasm32 has by default, and every browser of ours.
 /// It reads from a module with Lua that it also uses exceptions.
@@ -36,11 +45,33 @@ const WASM_OPT: [&str; 11] = [
     "--strip-producers",
 ];
 
+/// More of them for `--small`.
+const SMALL_WASM_OPT: [&str; 4] = [
+    // The first kilobyte is the far end of the stack. Small additions can then become the offsets of loads and stores.
+    "--low-memory-unused",
+    // These remove repetitions, at a higher price than gzip does.
+    "--skip-pass=merge-similar-functions",
+    "--skip-pass=local-cse",
+    "--skip-pass=memory-packing",
+];
+
+/// rustc's flags for `--small`.
+const SMALL_RUSTFLAGS: [&str; 5] = [
+    // Moves stay `memory.copy`, for `outline`. Expanded, they are a run of offsets that never repeats.
+    "-Cllvm-args=-max-store-memcpy=1",
+    // LLVM's costs, scaled up until its fixed bonus for a function's only caller is worth about 20 instructions.
+    "-Cllvm-args=-inline-instr-cost=700",
+    "-Cllvm-args=-inline-call-penalty=3000",
+    "-Cllvm-args=-inline-threshold=700",
+    "--cfg=trilith_without_command_docs",
+];
+
 struct Args {
     out: PathBuf,
     name: String,
     features: Option<String>,
     package: String,
+    small: bool,
     quick: bool,
 }
 
@@ -51,8 +82,12 @@ fn main() -> Result<()> {
         .ok_or("CARGO_MANIFEST_DIR has no parent directory")?;
     let compiled = compile(&args, web)?;
     fs::create_dir_all(&args.out)?;
+    let mut loaded = load(&compiled)?;
+    if args.small {
+        outline::outline_copies(&mut loaded)?;
+    }
     Bindgen::new()
-        .input_module(&args.name, load(&compiled)?)
+        .input_module(&args.name, loaded)
         .out_name(&args.name)
         .web(true)?
         .typescript(true)
@@ -60,7 +95,12 @@ fn main() -> Result<()> {
         .generate(&args.out)?;
     let module = args.out.join(format!("{}_bg.wasm", args.name));
     if !args.quick {
-        optimise(&module, web)?;
+        optimise(&module, web, if args.small { &SMALL_WASM_OPT } else { &[] })?;
+    }
+    if args.small {
+        let wasm = order::reorder_functions(&locals::renumber_locals(&fs::read(&module)?)?)?;
+        wasmparser::validate(&wasm)?;
+        fs::write(&module, wasm)?;
     }
     report(&args, &module)
 }
@@ -71,13 +111,13 @@ fn args() -> Result<Args> {
         out: args
             .next()
             .ok_or(
-                "usage: trilith-web-build OUT [--name NAME] [--features F] [--package P] [--quick]",
+                "usage: trilith-web-build OUT [--name NAME] [--features F] [--package P] [--small] [--quick]",
             )?
             .into(),
         name: "trilith".into(),
         features: None,
         package: "trilith-web".into(),
-        quick: false,
+small: false,quick: false,
     };
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or(format!("{arg} requires a value"));
@@ -85,10 +125,12 @@ fn args() -> Result<Args> {
             "--name" => found.name = value()?,
             "--features" => found.features = Some(value()?),
             "--package" => found.package = value()?,
+            "--small" => found.small = true,
             "--quick" => found.quick = true,
             other => return Err(format!("unknown flag {other}").into()),
         }
     }
+    found.small &= !found.quick;
     Ok(found)
 }
 
@@ -98,7 +140,7 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     let profile = if args.quick { "web-quick" } else { "web" };
     let mut command = Command::new(cargo);
     command.current_dir(web).args([
-        "build",
+        "rustc",
         "--package",
         &args.package,
         "--lib",
@@ -107,6 +149,13 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
         "--target=wasm32-unknown-unknown",
         "--message-format=json-render-diagnostics",
     ]);
+    if args.small {
+        // Cargo skips LTO for a crate that is also an rlib.
+        command.args(["--crate-type=cdylib", "--config"]);
+        command.arg(format!(
+            "target.wasm32-unknown-unknown.rustflags={SMALL_RUSTFLAGS:?}"
+        ));
+    }
     if let Some(features) = &args.features {
         command.arg("--no-default-features");
         command.arg(format!("--features={features}"));
@@ -144,7 +193,7 @@ fn load(compiled: &Path) -> Result<walrus::Module> {
     Ok(module)
 }
 
-fn optimise(module: &Path, web: &Path) -> Result<()> {
+fn optimise(module: &Path, web: &Path, more_flags: &[&str]) -> Result<()> {
     let before = fs::metadata(module)?.len();
     // Not the link in `.bin`, which Windows cannot start and `--no-bin-links` leaves out.
     let tool = web.join("node_modules/binaryen/bin/wasm-opt");
@@ -156,6 +205,7 @@ fn optimise(module: &Path, web: &Path) -> Result<()> {
     let status = Command::new("node")
         .arg(&tool)
         .args(WASM_OPT)
+        .args(more_flags)
         .arg(module)
         .arg("-o")
         .arg(&smaller)

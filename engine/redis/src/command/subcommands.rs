@@ -41,6 +41,14 @@ pub(super) const fn row(
     arguments: &'static str,
     summary: &'static str,
 ) -> Subcommand {
+    // Of the commands with a HELP, the simulated cluster has only these.
+    let has_docs = !cfg!(trilith_without_command_docs)
+        || matches!(of.as_bytes(), b"object" | b"xgroup" | b"xinfo");
+    let (arguments, summary) = if has_docs {
+        (arguments, summary)
+    } else {
+        ("", "")
+    };
     Subcommand {
         of,
         name,

@@ -49,7 +49,19 @@ const FAMILIES: &[&[Spec]] = &[
 /// All commands, in order of name.
 pub static TABLE: &[Spec] = &ROWS;
 
-static ROWS: [Spec; total_len(FAMILIES)] = sorted(concat(FAMILIES));
+static ROWS: [Spec; total_len(FAMILIES)] = strip_docs(sorted(concat(FAMILIES)));
+
+/// The simulated cluster has no COMMAND DOCS, so `web/build` leaves its text out of that module.
+const fn strip_docs<const N: usize>(mut rows: [Spec; N]) -> [Spec; N] {
+    let mut rest = rows.as_mut_slice();
+    while cfg!(trilith_without_command_docs)
+        && let [row, others @ ..] = rest
+    {
+        (row.since, row.complexity, row.arguments, row.summary) = ("", "", "", "");
+        rest = others;
+    }
+    rows
+}
 
 /// The number of rows in all parts.
 pub(super) const fn total_len<T>(parts: &[&[T]]) -> usize {

@@ -1,0 +1,89 @@
+//! Reorders a module's functions so that it compresses better.
+
+use std::cmp::Reverse;
+use std::convert::Infallible;
+
+use wasm_encoder::reencode::{Error, Reencode};
+use wasm_encoder::{CodeSection, FunctionSection};
+use wasmparser::{CodeSectionReader, FunctionSectionReader, Operator};
+
+use crate::functions::Functions;
+use crate::{Result, similarity};
+
+/// So many indexes take one byte. The most called functions get them.
+const SHORT_INDEXES: usize = 128;
+
+/// Returns the module with the same functions under other indexes.
+pub fn reorder_functions(wasm: &[u8]) -> Result<Vec<u8>> {
+    let functions = Functions::parse(wasm)?;
+    let (by_calls, mut order) = (most_called_first(&functions)?, Vec::new());
+    let short = SHORT_INDEXES.saturating_sub(functions.imported);
+    let (frequent, others) = by_calls.split_at(short.min(by_calls.len()));
+    for tier in [frequent, others] {
+        let body = |&function: &usize| functions.defined[function].body.as_bytes();
+        let bodies: Vec<_> = tier.iter().map(body).collect();
+        order.extend(similarity::order(&bodies).into_iter().map(|at| tier[at]));
+    }
+    let mut new_indexes: Vec<_> = (0..).take(functions.imported + order.len()).collect();
+    for (new, old) in order.iter().enumerate() {
+        new_indexes[functions.imported + old] = u32::try_from(functions.imported + new)?;
+    }
+    functions.reencode(Reordering {
+        functions: &functions,
+        order,
+        new_indexes,
+    })
+}
+
+/// Positions in `functions.defined`.
+fn most_called_first(functions: &Functions<'_>) -> Result<Vec<usize>> {
+    let mut calls = vec![0_usize; functions.imported + functions.defined.len()];
+    for function in &functions.defined {
+        for operator in function.body.get_operators_reader()? {
+            if let Operator::Call { function_index } = operator? {
+                calls[function_index as usize] += 1;
+            }
+        }
+    }
+    let mut order: Vec<_> = (0..functions.defined.len()).collect();
+    order.sort_by_key(|function| Reverse(calls[functions.imported + function]));
+    Ok(order)
+}
+
+struct Reordering<'a> {
+    functions: &'a Functions<'a>,
+    /// Positions in `functions.defined`.
+    order: Vec<usize>,
+    /// By old index.
+    new_indexes: Vec<u32>,
+}
+
+impl Reencode for Reordering<'_> {
+    type Error = Infallible;
+
+    fn function_index(&mut self, old: u32) -> Result<u32, Error> {
+        Ok(self.new_indexes[old as usize])
+    }
+
+    fn parse_function_section(
+        &mut self,
+        section: &mut FunctionSection,
+        _: FunctionSectionReader<'_>,
+    ) -> Result<(), Error> {
+        for &function in &self.order {
+            section.function(self.functions.defined[function].type_index);
+        }
+        Ok(())
+    }
+
+    fn parse_code_section(
+        &mut self,
+        section: &mut CodeSection,
+        _: CodeSectionReader<'_>,
+    ) -> Result<(), Error> {
+        for function in self.order.clone() {
+            self.parse_function_body(section, self.functions.defined[function].body.clone())?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,108 @@
+//! Orders function bodies so that each follows those that it resembles: gzip finds repetitions only within 32 kB.
+
+use std::collections::VecDeque;
+
+/// Functions are compared by their substrings of this length.
+const GRAM_BYTES: usize = 6;
+/// A substring of more functions than this is in every window anyway.
+const MAX_SHARERS: usize = 300;
+/// Half of gzip's window, because near matches take fewer bits.
+const WINDOW_BYTES: usize = 16_000;
+
+/// The indexes of `bodies`, chosen greedily.
+pub fn order(bodies: &[&[u8]]) -> Vec<usize> {
+    let (mut window, mut order) = (Window::new(bodies), Vec::new());
+    while let Some(next) = window.most_similar() {
+        window.push(next);
+        order.push(next);
+    }
+    order
+}
+
+/// A substring that several functions share.
+struct Gram {
+    functions: Vec<usize>,
+    /// How many of them are in the window.
+    in_window: usize,
+}
+
+/// The functions that were placed last, and how much each other function resembles them.
+struct Window {
+    grams: Vec<Gram>,
+    /// By function: indexes in `grams`.
+    grams_of: Vec<Vec<usize>>,
+    lengths: Vec<usize>,
+    /// By function: the total weight of its grams that are in the window.
+    scores: Vec<i64>,
+    unplaced: Vec<usize>,
+    placed: VecDeque<usize>,
+    bytes: usize,
+}
+
+impl Window {
+    fn new(bodies: &[&[u8]]) -> Self {
+        let mut occurrences = Vec::new();
+        for (function, body) in bodies.iter().enumerate() {
+            occurrences.extend(body.windows(GRAM_BYTES).map(|gram| (gram, function)));
+        }
+        occurrences.sort_unstable();
+        occurrences.dedup();
+        let (mut grams, mut grams_of) = (Vec::new(), vec![Vec::new(); bodies.len()]);
+        let shared = occurrences.chunk_by(|a, b| a.0 == b.0);
+        for sharers in shared.filter(|sharers| (2..=MAX_SHARERS).contains(&sharers.len())) {
+            let functions: Vec<_> = sharers.iter().map(|&(_, function)| function).collect();
+            for &function in &functions {
+                grams_of[function].push(grams.len());
+            }
+            grams.push(Gram {
+                functions,
+                in_window: 0,
+            });
+        }
+        Self {
+            grams,
+            grams_of,
+            lengths: bodies.iter().map(|body| body.len()).collect(),
+            scores: vec![0; bodies.len()],
+            unplaced: (0..bodies.len()).collect(),
+            placed: VecDeque::new(),
+            bytes: 0,
+        }
+    }
+
+    /// The unplaced function with the highest score per byte.
+    fn most_similar(&self) -> Option<usize> {
+        let scaled = |of: usize, by: usize| self.scores[of] * self.lengths[by] as i64;
+        let unplaced = self.unplaced.iter().copied();
+        unplaced.max_by(|&a, &b| scaled(a, b).cmp(&scaled(b, a)))
+    }
+
+    fn push(&mut self, function: usize) {
+        self.unplaced.retain(|&other| other != function);
+        while self.bytes + self.lengths[function] > WINDOW_BYTES
+            && let Some(oldest) = self.placed.pop_front()
+        {
+            self.bytes -= self.lengths[oldest];
+            self.count_grams(oldest, -1);
+        }
+        self.placed.push_back(function);
+        self.bytes += self.lengths[function];
+        self.count_grams(function, 1);
+    }
+
+    /// Updates the scores for a function that enters the window (1) or leaves it (-1).
+    fn count_grams(&mut self, function: usize, change: isize) {
+        for &gram in &self.grams_of[function] {
+            let gram = &mut self.grams[gram];
+            let before = gram.in_window;
+            gram.in_window = before.wrapping_add_signed(change);
+            if before == 0 || gram.in_window == 0 {
+                // A rare substring is less likely to get another chance of a match.
+                let weight = (1_000_000 / gram.functions.len() as i64).isqrt();
+                for &sharer in &gram.functions {
+                    self.scores[sharer] += weight * change as i64;
+                }
+            }
+        }
+    }
+}
