@@ -11,7 +11,7 @@ use crate::{Error, ErrorKind};
 #[derive(Debug)]
 pub enum Halt {
     /// This has to be loaded first.
-    Cold(Cold),
+    Cold(Box<Cold>),
     /// Keys that were written without a look-up have to be counted first.
     Uncounted,
     /// It needs more memory than it may take. Its whole transaction or script is undone and refused.

@@ -15,6 +15,8 @@ pub mod archive;
 #[doc(hidden)]
 pub mod codec;
 #[doc(hidden)]
+pub mod crc32;
+#[doc(hidden)]
 pub mod db;
 mod error;
 #[doc(hidden)]

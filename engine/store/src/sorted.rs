@@ -50,7 +50,7 @@ impl<T> SortedSet<T> {
 impl<T: Ord> SortedSet<T> {
     /// The set of the values in a list of any length and order.
     pub fn of(mut all: Vec<T>) -> Self {
-        all.sort_unstable();
+        sort_cold(&mut all, Ord::cmp);
         all.dedup();
         Self(all)
     }

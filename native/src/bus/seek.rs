@@ -1,11 +1,11 @@
 //! Members that are not where they were: nodes whose addresses an operator has named are asked where they are now.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use trilith::ring::{Mode, NodeId};
+use trilith::sorted::SortedMap;
 
 use super::address::{bus_address, port_of};
 use super::dial;
@@ -98,7 +98,7 @@ async fn introduce_at(shared: &Shared, address: &str) -> Result<Found, Broken> {
 
 /// Asks `contacts` for as long as a member cannot be reached, and says so in the log.
 pub(super) async fn keep(shared: Arc<Shared>, contacts: Vec<String>) {
-    let mut missing: BTreeMap<NodeId, Instant> = BTreeMap::new();
+    let mut missing: SortedMap<NodeId, Instant> = SortedMap::new();
     let mut mentioned = Mentioned::default();
     let mut pause = ASK_LEAST;
     let mut asked = Instant::now();

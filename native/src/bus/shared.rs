@@ -1,6 +1,5 @@
 //! What the tasks of one bus share: its identity, its limits, and the nodes that it knows.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU16, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -10,6 +9,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use trilith::ring::meta::Map;
 use trilith::ring::{Mode, NodeId};
+use trilith::sorted::SortedMap;
 
 use super::dial;
 use super::handshake::Identity;
@@ -85,7 +85,7 @@ pub(super) struct Shared {
 
 #[derive(Default)]
 struct Registry {
-    peers: BTreeMap<NodeId, Arc<Peer>>,
+    peers: SortedMap<NodeId, Arc<Peer>>,
     is_closed: bool,
 }
 

@@ -1,9 +1,10 @@
 //! The ranges, assembled from what every node says of its replicas.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 
 use serde_json::{Value, json};
+
+use trilith::sorted::{SortedMap, SortedSet};
 
 use super::id::{Id, RangeName, digits_needed};
 use super::status::{CopyStatus, Status};
@@ -35,7 +36,7 @@ pub struct RangeView {
     /// Which.
     pub name: RangeName,
     /// Its replicas, by node.
-    pub copies: BTreeMap<Id, CopyStatus>,
+    pub copies: SortedMap<Id, CopyStatus>,
 }
 
 impl Ranges {
@@ -45,8 +46,8 @@ impl Ranges {
     }
 
     /// Assembles the nodes' answers.
-    pub fn of(status: &Status, answers: BTreeMap<Id, Result<Vec<CopyStatus>, String>>) -> Self {
-        let mut by_range: BTreeMap<RangeName, BTreeMap<Id, CopyStatus>> = BTreeMap::new();
+    pub fn of(status: &Status, answers: SortedMap<Id, Result<Vec<CopyStatus>, String>>) -> Self {
+        let mut by_range: SortedMap<RangeName, SortedMap<Id, CopyStatus>> = SortedMap::new();
         let mut silent = Vec::new();
         for (node, answer) in answers {
             match answer {
@@ -255,7 +256,7 @@ impl RangeView {
     }
 
     /// Voters that answer and have something to rely on.
-    pub fn voters_at_hand(&self) -> BTreeSet<Id> {
+    pub fn voters_at_hand(&self) -> SortedSet<Id> {
         let at_hand = |id: &&Id| self.copies.get(id).is_some_and(|copy| !copy.is_void());
         self.voters().iter().filter(at_hand).copied().collect()
     }
@@ -380,8 +381,8 @@ mod tests {
     use crate::operate::testing::{self, NODES, copy};
 
     /// Range 0 as three nodes see it, and meta on one.
-    fn ranges(change: impl FnOnce(&mut BTreeMap<Id, Result<Vec<CopyStatus>, String>>)) -> Ranges {
-        let mut answers = BTreeMap::from([
+    fn ranges(change: impl FnOnce(&mut SortedMap<Id, Result<Vec<CopyStatus>, String>>)) -> Ranges {
+        let mut answers = SortedMap::from([
             (
                 NODES[0],
                 Ok(vec![copy(0, "master", 12), copy(u32::MAX, "master", 4)]),

@@ -3,13 +3,13 @@
 //! Of the replicas at hand one becomes the whole range. A range of which none is left begins anew: without keys, or, if
 //! it is the list of members, as the newest map says that any node knows.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 use trilith::ring::Quorum;
 use trilith::sorted::sort_cold_by_key;
+use trilith::sorted::{SortedMap, SortedSet};
 
 use super::Answer;
 use super::args::{Lost, RecoverArgs};
@@ -109,7 +109,7 @@ fn summary(cluster: &Cluster, status: &Status, ranges: &Ranges, recovered: &[Ran
         "Recovered {}, with one replica each.\n",
         name_all(recovered)
     );
-    let gone: BTreeSet<Id> = ranges.silent().collect();
+    let gone: SortedSet<Id> = ranges.silent().collect();
     let gone = status
         .members
         .iter()
@@ -237,7 +237,7 @@ impl<'a> Planner<'a> {
             "inspect the replicas: trilith cluster ranges {} --at {}",
             range.name, self.cluster.at
         );
-        let whole: BTreeMap<Id, (u64, u64)> = range
+        let whole: SortedMap<Id, (u64, u64)> = range
             .copies
             .iter()
             .filter(|(_, copy)| !copy.is_void())
@@ -300,7 +300,7 @@ fn loss(plans: &[Plan<'_>], ranges: &Ranges, status: &Status) -> String {
             text.push_str(&format!("No leader for {}.", name_all(&names)));
         }
     }
-    let mut kept: BTreeMap<Id, u64> = BTreeMap::new();
+    let mut kept: SortedMap<Id, u64> = SortedMap::new();
     for plan in plans.iter().filter(|plan| plan.range.is_some()) {
         *kept.entry(plan.keep).or_default() += 1;
     }

@@ -1,10 +1,10 @@
 //! The cluster and its members, for people and for programs.
 
-use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use serde_json::{Value, json};
 use trilith::ring::Mode;
+use trilith::sorted::SortedMap;
 
 use super::clocks;
 use super::id::digits_needed;
@@ -334,7 +334,7 @@ pub fn count(number: u64, what: &str) -> String {
 /// The same for programs.
 pub fn status_json(survey: &Survey) -> Value {
     let status = &survey.status;
-    let off: BTreeMap<_, _> = clocks::off(survey).into_iter().collect();
+    let off: SortedMap<_, _> = clocks::off(survey).into_iter().collect();
     let members: Vec<Value> = status
         .members
         .iter()

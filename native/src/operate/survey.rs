@@ -1,10 +1,10 @@
 //! Asking one node, and all of them.
 
-use std::collections::BTreeMap;
 use std::{io, thread};
 
 use serde::de::DeserializeOwned;
 use trilith::command::Reply;
+use trilith::sorted::SortedMap;
 
 use super::args::At;
 use super::client::{Client, Patience, advice, in_words};
@@ -61,7 +61,7 @@ impl Cluster {
     }
 
     /// The replicas that every node has, as far as they answer.
-    pub fn copies(&self, status: &Status) -> BTreeMap<Id, Result<Vec<CopyStatus>, String>> {
+    pub fn copies(&self, status: &Status) -> SortedMap<Id, Result<Vec<CopyStatus>, String>> {
         self.ask_members(status, &["RING", "RANGES"], |member, text| {
             match (member.id != status.me).then(|| self.id_at(&member.address)) {
                 // A dead member's address may have gone to a node of another cluster.
@@ -119,7 +119,7 @@ impl Cluster {
         status: &Status,
         words: &[&str],
         read: impl Fn(&Member, &str) -> Result<T, String> + Copy + Send + Sync,
-    ) -> BTreeMap<Id, Result<T, String>> {
+    ) -> SortedMap<Id, Result<T, String>> {
         thread::scope(|scope| {
             let ask = |member: &'_ Member| {
                 let is_named = member.id == status.me;
@@ -235,7 +235,7 @@ pub struct Survey {
     /// What the node that was asked first says.
     pub status: Status,
     /// What each member says, or why it says nothing.
-    pub heard: BTreeMap<Id, Result<Status, String>>,
+    pub heard: SortedMap<Id, Result<Status, String>>,
 }
 
 impl Survey {

@@ -6,9 +6,9 @@ use super::code::{code_outside_tests, is_test, test_modules};
 use super::{Breach, hold, made_up};
 
 /// What every module may use: the words of the language that they speak to each other.
-const GROUND: [&str; 16] = [
-    "codec", "double", "error", "frame", "halt", "mode", "prefetch", "random", "record", "runtime",
-    "signal", "slot", "sorted", "striped", "task", "turns",
+const GROUND: [&str; 17] = [
+    "codec", "crc32", "double", "error", "frame", "halt", "mode", "prefetch", "random", "record",
+    "runtime", "signal", "slot", "sorted", "striped", "task", "turns",
 ];
 
 /// The crates whose top-level modules are layered. Cargo keeps the order between crates.

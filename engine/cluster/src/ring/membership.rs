@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::entry::Content;
 use super::ids::{Index, LogId, NodeId};
 use super::quorum::Quorum;
-use trilith_store::sorted::SortedSet;
+use trilith_store::sorted::{SortedSet, sort_short};
 use trilith_store::{Error, Result};
 
 /// A replica as a configuration names it. A node that leaves and comes back is another member.
@@ -63,7 +63,7 @@ impl Voters {
     /// The value that at least `wanted` members have reached.
     fn reached_by(&self, wanted: u8, value: impl Fn(Member) -> u64) -> u64 {
         let mut values: Vec<u64> = self.members.iter().map(|&member| value(member)).collect();
-        values.sort_unstable();
+        sort_short(&mut values, |&value| value);
         let place = values.len().checked_sub(usize::from(wanted.max(1)));
         place.map_or(0, |place| values[place])
     }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use trilith_store::halt::Halt;
+use trilith_store::sorted::sort_cold;
 
 use super::args::{Args, is};
 use super::elements::HANDLE_BYTES;
@@ -66,7 +67,7 @@ impl BitOperation {
     fn sources(self, keys: &[Bytes]) -> Vec<Bytes> {
         let (first, others) = keys.split_at(self.distinguishes_first().into());
         let mut keys = others.to_vec();
-        keys.sort_unstable();
+        sort_cold(&mut keys, Ord::cmp);
         let needed = |count: usize| match self {
             // A pair cancels out, but still counts for the length.
             Self::Xor => 2 - count % 2,

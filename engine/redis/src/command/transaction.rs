@@ -188,10 +188,10 @@ pub fn exec(
     }
     state.scope.paging = Paging::indirect(state.scope.paging != Paging::Never);
     let mut replies = Vec::with_capacity(transaction.commands.len());
-    let mut cold = Cold {
+    let mut cold = Box::new(Cold {
         keys: Vec::new(),
         with_value: false,
-    };
+    });
     for command in &transaction.commands {
         let ended = match should_defer(command, state) {
             true => defer(command, state),

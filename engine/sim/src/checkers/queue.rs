@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
+use trilith_store::sorted::sort_cold;
 
 /// What clients have seen of one queue. Elements are unique.
 #[derive(Clone, Debug, Default)]
@@ -76,7 +77,7 @@ fn overtaken(history: &QueueHistory) -> Vec<Fault> {
         .clone()
         .filter_map(|(element, pop)| Some((history.pushed.get(element)?.start, pop.end)))
         .collect();
-    received.sort_unstable();
+    sort_cold(&mut received, Ord::cmp);
     for later in (1..received.len()).rev() {
         received[later - 1].1 = received[later - 1].1.min(received[later].1);
     }

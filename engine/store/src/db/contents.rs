@@ -3,7 +3,7 @@
 use crate::archive::{AOF_MANIFEST, DUMP};
 use crate::log::is_unbegun;
 use crate::lsm::manifest::Manifest;
-use crate::sorted::SortedSet;
+use crate::sorted::{SortedSet, sort_cold};
 use crate::{Contents, Error, ErrorKind, Object, Result, Runtime, Storage};
 
 /// The manifest of a store that is yet to be made.
@@ -58,7 +58,7 @@ pub(super) async fn segments_of<S: Storage>(
             _ => None,
         })
         .collect();
-    segments.sort_unstable();
+    sort_cold(&mut segments, Ord::cmp);
     if let Some(&first) = segments.first()
         && first != manifest.log_start
         && manifest.ranges.iter().any(|range| range.applied_index > 0)

@@ -4,9 +4,8 @@
 //! length. So checksums of its beginnings are kept at steps; that of any part follows from two of them, at the cost of
 //! a step's bytes. It must find every sound record that carries a later watermark.
 
-use crc32fast::Hasher;
-
 use super::record::{Frame, PREFIX_BYTES, checksum_start, peek};
+use crate::crc32::Hasher;
 
 const STEP: usize = 512;
 
@@ -58,8 +57,8 @@ impl<'a> Behind<'a> {
     fn sum(&self, from: usize, to: usize, start: u32) -> u32 {
         let len = (to - from) as u64;
         // Checksums are linear: both beginnings share the bytes before the part.
-        let mut shifted = Hasher::new_with_initial_len(start ^ self.sum_upto(from), 0);
-        shifted.combine(&Hasher::new_with_initial_len(0, len));
+        let mut shifted = crc32fast::Hasher::new_with_initial_len(start ^ self.sum_upto(from), 0);
+        shifted.combine(&crc32fast::Hasher::new_with_initial_len(0, len));
         shifted.finalize() ^ self.sum_upto(to)
     }
 

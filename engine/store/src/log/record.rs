@@ -11,6 +11,7 @@
 //! once after each sync. The fields are the ring's: an embedded store writes range 0, term 1.
 
 use crate::codec::{Decoder, write_varint};
+use crate::crc32;
 
 /// Bytes of `crc32` and `len`.
 pub(crate) const PREFIX_BYTES: usize = 8;
@@ -220,7 +221,7 @@ pub(super) fn peek(bytes: &[u8], frame: Frame) -> Option<Claimed> {
 }
 
 pub(super) fn checksum(len_and_body: &[u8], position: u64) -> u32 {
-    let mut hasher = crc32fast::Hasher::new_with_initial(place_of(position));
+    let mut hasher = crc32::Hasher::new_with_initial(place_of(position));
     hasher.update(len_and_body);
     hasher.finalize()
 }

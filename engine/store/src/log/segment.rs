@@ -13,6 +13,7 @@
 //! ```
 
 use crate::codec::Decoder;
+use crate::crc32;
 use crate::{Error, ErrorKind, Object, Result};
 
 const MAGIC: &[u8; 8] = b"TRILLOG\n";
@@ -41,7 +42,7 @@ impl SegmentHeader {
         out.extend_from_slice(&self.base_time_ms.to_le_bytes());
         out.extend_from_slice(&self.store.to_le_bytes());
         out.extend_from_slice(&0u32.to_le_bytes());
-        let crc = crc32fast::hash(&out);
+        let crc = crc32::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         let mut header = [0; HEADER_BYTES];
         header.copy_from_slice(&out);
@@ -59,7 +60,7 @@ impl SegmentHeader {
             return Ok(None);
         }
         let (body, crc) = bytes[..HEADER_BYTES].split_at(HEADER_BYTES - 4);
-        if crc32fast::hash(body).to_le_bytes() != crc {
+        if crc32::hash(body).to_le_bytes() != crc {
             return Ok(None);
         }
         let header = Self::fields(body);
@@ -141,7 +142,7 @@ mod tests {
     fn a_newer_version_is_refused_by_name() {
         let mut bytes = HEADER.encode();
         bytes[8] = 2;
-        let crc = crc32fast::hash(&bytes[..60]);
+        let crc = crc32::hash(&bytes[..60]);
         bytes[60..].copy_from_slice(&crc.to_le_bytes());
         let error = SegmentHeader::decode(&bytes, 4, 77).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::Newer);

@@ -142,7 +142,7 @@ impl Levels {
     pub fn level_0_runs(&self) -> usize {
         const BESIDE: usize = 8;
         let mut tables: Vec<Span<'_>> = self.levels[0].iter().map(|table| table.span()).collect();
-        tables.sort_unstable_by_key(|span| span.start);
+        sort_cold_by_key(&mut tables, |span| span.start);
         let (mut most, mut open) = (0, Vec::<Span<'_>>::new());
         for &span in &tables {
             open.retain(|other| !other.ends_before(span.start));
@@ -312,7 +312,7 @@ impl Levels {
             }
         }
         let mut ids: Vec<u64> = self.all().map(|(_, table)| table.id).collect();
-        ids.sort_unstable();
+        sort_cold(&mut ids, Ord::cmp);
         if let Some(twice) = ids.windows(2).find(|pair| pair[0] == pair[1]) {
             let detail = "duplicate SSTable";
             return Err(Error::corrupt(CHECKING, detail).on(Object::Table(twice[0])));

@@ -74,6 +74,7 @@ use bytes::Bytes;
 
 use super::levels::{Levels, TableMeta, ValuesFile};
 use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::crc32;
 use crate::storage::Object;
 use crate::{Error, ErrorKind, Result};
 use tables::{put_levels, put_staged, take_levels, take_staged};
@@ -202,7 +203,7 @@ impl Manifest {
         if !self.staged.is_empty() {
             put_staged(&mut out, &self.staged);
         }
-        let crc = crc32fast::hash(&out[VERSION_AT..]);
+        let crc = crc32::hash(&out[VERSION_AT..]);
         out[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
         out.into()
     }
@@ -312,7 +313,7 @@ fn open(blob: &[u8]) -> Result<(u32, &[u8])> {
         return Err(Error::corrupt(READING, "bad magic number").at(0));
     }
     let crc = need(header.u32(), "checksum")?;
-    if crc32fast::hash(header.rest()) != crc {
+    if crc32::hash(header.rest()) != crc {
         return Err(Error::corrupt(READING, "checksum mismatch").at(CRC_AT as u64));
     }
     // The checksum covers the version and has its place in all versions: a damaged blob is never

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::levels::Span;
 use crate::record::RangeDelete;
+use crate::sorted::sort_cold;
 
 /// From `start` to the start of the next fragment, the deletes of `seqs` (newest first) apply.
 #[derive(Clone, Debug)]
@@ -255,7 +256,9 @@ pub enum Skip<'a> {
 
 /// Ordered by their starts; of those with the same start the newest first.
 fn in_order(mut deletes: Vec<RangeDelete>) -> Vec<RangeDelete> {
-    deletes.sort_by(|a, b| (&a.start, Reverse(a.seq)).cmp(&(&b.start, Reverse(b.seq))));
+    sort_cold(&mut deletes, |a, b| {
+        (&a.start, Reverse(a.seq)).cmp(&(&b.start, Reverse(b.seq)))
+    });
     deletes
 }
 

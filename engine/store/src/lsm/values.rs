@@ -19,6 +19,7 @@ use bytes::Bytes;
 use super::sstable::Damage;
 use super::sstable::frame::{Compression, Packer, STORED_LZ4, STORED_PLAIN, checksum, decompress};
 use crate::codec::{Decoder, put_varint};
+use crate::crc32;
 use crate::record::VALUE_BYTES_MAX;
 use crate::storage::{Durability, MaybeSend, Object, Reader, Writer};
 use crate::{Error, ErrorKind, Result};
@@ -99,7 +100,7 @@ impl<W: Writer> ValuesWriter<W> {
         header.extend_from_slice(MAGIC);
         header.extend_from_slice(&VERSION.to_le_bytes());
         header.extend_from_slice(&id.to_le_bytes());
-        let crc = crc32fast::hash(&header);
+        let crc = crc32::hash(&header);
         header.extend_from_slice(&crc.to_le_bytes());
         let offset = writer.append(&header)?;
         Ok(Self {
@@ -163,7 +164,7 @@ impl<W: Writer> ValuesWriter<W> {
         footer.extend_from_slice(&self.bytes.to_le_bytes());
         footer.extend_from_slice(&self.id.to_le_bytes());
         footer.extend_from_slice(&VERSION.to_le_bytes());
-        let crc = crc32fast::hash(&footer);
+        let crc = crc32::hash(&footer);
         footer.extend_from_slice(&crc.to_le_bytes());
         footer.extend_from_slice(MAGIC);
         let file_bytes = self.writer.append(&footer)?;
@@ -371,7 +372,7 @@ fn check_header(header: &[u8], id: u64) -> Result<()> {
             0,
         ));
     }
-    if crc32fast::hash(fields).to_le_bytes() != crc {
+    if crc32::hash(fields).to_le_bytes() != crc {
         return Err(corrupt(OPENING, "header checksum mismatch", id, 0));
     }
     let mut decoder = Decoder::new(&fields[8..]);
@@ -388,7 +389,7 @@ fn check_footer(footer: &[u8], id: u64, at: u64) -> Result<(u64, u64)> {
     if !ending.ends_with(MAGIC) {
         return Err(corrupt(OPENING, "truncated file: no footer", id, at));
     }
-    if crc32fast::hash(fields).to_le_bytes() != ending[..4] {
+    if crc32::hash(fields).to_le_bytes() != ending[..4] {
         return Err(corrupt(OPENING, "footer checksum mismatch", id, at));
     }
     let mut decoder = Decoder::new(fields);
@@ -518,7 +519,7 @@ mod tests {
     fn a_newer_file_is_named_as_such() {
         let (mut bytes, _) = written(&[], Compression::None);
         bytes[8] = 2;
-        let crc = crc32fast::hash(&bytes[..20]);
+        let crc = crc32::hash(&bytes[..20]);
         bytes[20..24].copy_from_slice(&crc.to_le_bytes());
         assert_eq!(open(&bytes).unwrap_err().kind(), ErrorKind::Newer);
     }

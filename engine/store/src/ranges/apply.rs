@@ -262,7 +262,7 @@ async fn resolve<S: Storage, R: Runtime, M: Machine>(
     let resolved = match halt {
         Halt::Cold(cold) => {
             core.context.counters.apply_reads.fetch_add(1, Relaxed);
-            below.load(cold).await
+            below.load(*cold).await
         }
         Halt::Uncounted => blind::count_while_applying(core).await,
         halt @ (Halt::OverQuota | Halt::Failed(_)) => Err(halt.into_error()),

@@ -59,10 +59,10 @@ pub trait Records {
             .collect();
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Cold {
+            false => Err(Halt::Cold(Box::new(Cold {
                 keys,
                 with_value: false,
-            })),
+            }))),
         }
     }
 }
@@ -139,7 +139,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     /// Those of storage.
     pub async fn resolve(&mut self, halt: Halt) -> Result<()> {
         match halt {
-            Halt::Cold(cold) => self.load(cold).await,
+            Halt::Cold(cold) => self.load(*cold).await,
             Halt::Uncounted => blind::await_counts(self.core).await,
             Halt::OverQuota | Halt::Failed(_) => Err(halt.into_error()),
         }
@@ -226,17 +226,17 @@ impl<S: Storage, R: Runtime, M: Machine> Records for Lookups<'_, S, R, M> {
         let keys: Vec<Bytes> = keys.filter(is_cold).collect();
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Cold {
+            false => Err(Halt::Cold(Box::new(Cold {
                 keys,
                 with_value: true,
-            })),
+            }))),
         }
     }
 }
 
 fn cold(key: &[u8], with_value: bool) -> Halt {
-    Halt::Cold(Cold {
+    Halt::Cold(Box::new(Cold {
         keys: vec![Bytes::copy_from_slice(key)],
         with_value,
-    })
+    }))
 }

@@ -1,4 +1,5 @@
 //! Stable sorts that generate little code. Each call of a standard sort compiles to several kilobytes.
+//! So does collecting into a `BTreeMap` or `BTreeSet`, which sorts first; `extend` does not.
 
 use std::cmp::Ordering;
 
@@ -17,7 +18,7 @@ pub fn sort_short<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
 /// allocation and an indirect call for each comparison.
 pub fn sort_cold<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
     let mut sources = sorted_indexes(list.len(), &|a, b| compare(&list[a], &list[b]));
-    for start in 0..list.len() {
+    for start in 0..sources.len() {
         // Rotates one cycle of the permutation. A position that is done becomes its own source.
         let mut at = start;
         loop {
@@ -36,8 +37,12 @@ pub fn sort_cold_by_key<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
     sort_cold(list, |a, b| key(a).cmp(&key(b)));
 }
 
+/// Empty if the list is sorted already.
 #[inline(never)]
 fn sorted_indexes(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
+    if (1..len).all(|at| compare(at - 1, at).is_le()) {
+        return Vec::new();
+    }
     let mut indexes: Vec<usize> = (0..len).collect();
     indexes.sort_by(|&a, &b| compare(a, b));
     indexes

@@ -1,8 +1,8 @@
 //! Which nodes have replicas of a range, as the nodes say.
 
-use std::collections::BTreeMap;
-
 use parking_lot::Mutex;
+
+use trilith::sorted::SortedMap;
 
 use crate::operate::{At, Cluster, Problem, Status};
 
@@ -10,7 +10,7 @@ use crate::operate::{At, Cluster, Problem, Status};
 pub struct Holders {
     /// Nodes that are known, the one that was named first.
     nodes: Mutex<Vec<String>>,
-    by_range: Mutex<BTreeMap<u32, Vec<String>>>,
+    by_range: Mutex<SortedMap<u32, Vec<String>>>,
 }
 
 impl Holders {
@@ -30,7 +30,7 @@ impl Holders {
             json: false,
         });
         let status = cluster.status()?;
-        let mut by_range: BTreeMap<u32, Vec<String>> = BTreeMap::new();
+        let mut by_range: SortedMap<u32, Vec<String>> = SortedMap::new();
         let mut nodes = Vec::new();
         for (id, copies) in cluster.copies(&status) {
             let member = status.members.iter().find(|member| member.id == id);

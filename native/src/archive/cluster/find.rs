@@ -1,10 +1,10 @@
 //! The directories of a cluster's nodes, and whether they are of one cluster.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use trilith::ring::NodeId;
+use trilith::sorted::SortedSet;
 use trilith::sorted::sort_cold;
 
 use super::super::source::Source;
@@ -56,7 +56,7 @@ pub fn check_cluster(archives: &[Archive]) -> Result<Vec<String>, Problem> {
             ));
         }
     }
-    let given: BTreeSet<NodeId> = archives
+    let given: SortedSet<NodeId> = archives
         .iter()
         .filter_map(|archive| archive.origin.node)
         .collect();

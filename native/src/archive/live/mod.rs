@@ -2,7 +2,6 @@
 
 mod ranges;
 
-use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::ops::ControlFlow;
 
@@ -10,6 +9,7 @@ use trilith::archive::aof::encode;
 use trilith::command::{Command, DATABASES, Reply};
 use trilith::restore::Sink;
 use trilith::ring::Mode;
+use trilith::sorted::SortedMap;
 use trilith::{Error, ErrorKind, Result};
 
 use super::connection::{ANSWER_LIMIT, CONNECT_LIMIT, Connection};
@@ -107,7 +107,7 @@ impl Live {
     /// How many keys the server holds: in a cluster the sum over all nodes, each of which knows of its own. While
     /// leaders change it is approximate, but 0 only if every range is empty.
     pub fn keys(&mut self) -> io::Result<u64> {
-        let mut by_node = BTreeMap::new();
+        let mut by_node = SortedMap::new();
         self.on_every_range(|node| {
             let keys = node.own_keys()?;
             let most = by_node.entry(node.address.clone()).or_default();

@@ -3,12 +3,12 @@
 //! Where the node may only read that file, a file in its own directory takes what was changed, and counts before the
 //! other.
 
-use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::Path;
 
 use trilith::command::Reply;
+use trilith::sorted::SortedSet;
 use trilith::sorted::{sort_cold, sort_cold_by_key};
 
 use super::{initial, option_of};
@@ -24,7 +24,7 @@ use trilith_frontend::live::{OUTPUT_LIMITS, PASSWORD, SAVE, is_quoted};
 pub struct Rewrites {
     /// Settings that CONFIG REWRITE has written. It writes them again even if they are back at the values that the node
     /// was started with, as the file has others.
-    rewritten: Mutex<BTreeSet<&'static str>>,
+    rewritten: Mutex<SortedSet<&'static str>>,
     /// The last password from CONFIG SET, for CONFIG REWRITE.
     pub password: Mutex<Option<Password>>,
 }

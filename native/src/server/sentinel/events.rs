@@ -1,10 +1,10 @@
 //! Publishes changes of the leader and of the other Sentinels, in the formats of Redis Sentinel's events.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use trilith::ring::NodeId;
 use trilith::ring::driver::View;
+use trilith::sorted::SortedSet;
 use trilith_frontend::leaderless::leader;
 
 use super::Leadership;
@@ -35,7 +35,7 @@ struct Events<'a> {
 
 /// See the module. Never returns.
 pub(super) async fn publish(member: &Member, shared: &Shared) {
-    let (mut switch, mut down) = (None, BTreeSet::new());
+    let (mut switch, mut down) = (None, SortedSet::new());
     loop {
         let view = &member.view();
         let events = Events {
@@ -102,7 +102,7 @@ impl Events<'_> {
 
     /// `down` are the Sentinels that subscribers believe to be down. node-redis looks for a new leader on these events,
     /// and not on `+switch-master`.
-    fn of_sentinels(&self, down: &mut BTreeSet<NodeId>) {
+    fn of_sentinels(&self, down: &mut SortedSet<NodeId>) {
         let sentinel = &self.shared.extension.sentinel;
         let Some(leader) = sentinel.leadership.borrow().last else {
             return;

@@ -9,12 +9,12 @@ mod failover;
 mod peers;
 mod settings;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
 use tokio::sync::watch;
 use trilith::ring::NodeId;
+use trilith::sorted::SortedMap;
 
 use super::Member;
 use super::shared::Shared;
@@ -28,7 +28,7 @@ pub use settings::SentinelSettings;
 pub struct Sentinel {
     leadership: watch::Sender<Leadership>,
     /// The Sentinel ports of the other members.
-    ports: watch::Sender<BTreeMap<NodeId, u16>>,
+    ports: watch::Sender<SortedMap<NodeId, u16>>,
 }
 
 /// The leader, as of the last poll.

@@ -9,6 +9,7 @@ use crate::ring::effect::{Outcome, ReadLevel};
 use crate::ring::ids::{NodeId, RangeId, RequestId, Term};
 use crate::ring::node::NodeInput;
 use trilith_redis::command::Command;
+use trilith_store::sorted::sort_cold;
 use trilith_store::{Runtime, Storage};
 
 use bytes::Bytes;
@@ -138,7 +139,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             led.extend(ranges.map(|range| range.id()));
         }
         led.retain(|&range| u16::try_from(range).is_ok());
-        led.sort_unstable();
+        sort_cold(&mut led, Ord::cmp);
         led
     }
 

@@ -26,7 +26,7 @@ impl<'a, S: Storage, R: Runtime> Hold<'a, S, R> {
         driver
             .store
             .holds_on_keys()
-            .try_add(owner, keys.iter().map(|key| hash_key(key)).collect())?;
+            .try_add(owner, keys.iter().map(|key| hash_key(key)))?;
         driver.renew_holds();
         Ok(Self { driver, owner })
     }

@@ -11,7 +11,7 @@ use crate::ring::effect::Effect;
 use crate::ring::ids::{Index, LogId};
 use crate::ring::membership::{Configuration, Member};
 use crate::ring::store::{PlacedRider, RangeSnapshot};
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, sort_cold_by_key};
 use trilith_store::{Runtime, Storage};
 
 /// An item of the queue.
@@ -112,7 +112,7 @@ impl<S: Storage, R: Runtime> Lane<S, R> {
         let is_due = |(after, _): &mut PlacedRider<S, R>| after.index <= upto;
         let mut due: Vec<_> = self.riders.extract_if(.., is_due).collect();
         // Those of entries that were replaced may be among them.
-        due.sort_by_key(|(after, _)| after.index);
+        sort_cold_by_key(&mut due, |(after, _)| after.index);
         due
     }
 

@@ -11,7 +11,7 @@ use crate::ring::meta::{Map, MemberInfo, Proposal};
 use crate::ring::node::{Others, Packet, Progress, Said};
 use crate::ring::placement::State;
 use trilith_redis::command::SEMANTICS;
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 use trilith_store::{Runtime, Storage};
 
 /// What was published last.
@@ -225,7 +225,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             }
             looked.progress.push(shard.node.progress());
         }
-        looked.led.sort_unstable();
+        sort_cold(&mut looked.led, Ord::cmp);
         looked
     }
 

@@ -14,6 +14,7 @@ use crate::ring::node::NodeInput;
 use crate::ring::replica::Replica;
 use crate::ring::store::Rider;
 use trilith_redis::command::Command;
+use trilith_store::sorted::sort_cold_by_key;
 use trilith_store::{Runtime, Storage};
 
 /// A batch of a client's writes takes no further one at this size.
@@ -167,7 +168,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let mut rest: Vec<usize> = (0..ops.len())
             .filter(|index| !is_appended(index) && outcomes[*index].is_none())
             .collect();
-        rest.sort_by_key(|&index| (self.shard_of(ops[index].range), ops[index].range));
+        sort_cold_by_key(&mut rest, |&index| {
+            (self.shard_of(ops[index].range), ops[index].range)
+        });
         let requests = self.submit(ops, &rest, how);
         if requests.are_first {
             self.carry_out_gathered().await;

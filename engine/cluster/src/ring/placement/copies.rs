@@ -4,6 +4,7 @@
 use super::path::{self, DeadEnds, Point, Step, Ways};
 use super::shares::{self, CopyShares};
 use super::{OldRow, Roster};
+use trilith_store::sorted::sort_cold_by_key;
 
 /// The holders of each range, `copies` of them, in no particular order.
 pub(super) fn assign(roster: &Roster, old: &[OldRow], copies: usize) -> Vec<Vec<usize>> {
@@ -133,7 +134,7 @@ impl<'a> Plan<'a> {
                 continue;
             }
             let mut ranges = std::mem::take(&mut self.held[member]);
-            ranges.sort_by_cached_key(|&range| {
+            sort_cold_by_key(&mut ranges, |&range| {
                 (self.rows[range].len(), self.roster.scatter(range, member))
             });
             let is_led = |&range: &usize| self.old[range].leader == Some(member);

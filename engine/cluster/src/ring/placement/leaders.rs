@@ -4,6 +4,7 @@
 use super::path::{self, DeadEnds, Point, Step, Ways};
 use super::shares::{self, Ideal};
 use super::{OldRow, Roster};
+use trilith_store::sorted::sort_cold_by_key;
 
 /// The leader of each range, one of the members in its row of `rows`.
 pub(super) fn assign(roster: &Roster, old: &[OldRow], rows: &[Vec<usize>]) -> Vec<usize> {
@@ -87,7 +88,7 @@ impl<'a> Plan<'a> {
                 continue;
             }
             let mut ranges = self.led[member].clone();
-            ranges.sort_by_cached_key(|&range| self.roster.scatter(range, member));
+            sort_cold_by_key(&mut ranges, |&range| self.roster.scatter(range, member));
             let mut surplus = ranges.len() - self.shares[member];
             for &range in &ranges {
                 if surplus > 0

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::NodeId;
 use trilith_redis::slot::{RANGE_COUNT, SLOTS};
+use trilith_store::sorted::sort_cold;
 use trilith_store::{Error, ErrorKind, Result};
 
 /// Where every range's replicas belong.
@@ -118,7 +119,7 @@ impl Table {
                 )));
             }
             sorted.clone_from(row);
-            sorted.sort_unstable();
+            sort_cold(&mut sorted, Ord::cmp);
             if let Some(twice) = sorted.windows(2).find(|pair| pair[0] == pair[1]) {
                 let node = twice[0].0;
                 return Err(invalid(format!(

@@ -49,7 +49,9 @@ impl Holds {
     }
 
     /// Creates a hold of this node, unless another one has any of the keys. The error is that one's owner.
-    pub fn try_add(&self, owner: u64, keys: BTreeSet<u64>) -> Result<(), u64> {
+    pub fn try_add(&self, owner: u64, hashes: impl IntoIterator<Item = u64>) -> Result<(), u64> {
+        let mut keys = BTreeSet::new();
+        keys.extend(hashes);
         let mut all = self.all.lock();
         if let Some((&other, _)) = all.iter().find(|(_, hold)| !hold.keys.is_disjoint(&keys)) {
             return Err(other);

@@ -11,6 +11,7 @@ use trilith_redis::command::{
 };
 use trilith_store::db::{Range, Usage};
 use trilith_store::random::Random;
+use trilith_store::sorted::sort_cold;
 use trilith_store::{Result, Runtime, Storage};
 
 use super::RangeStore;
@@ -184,7 +185,7 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
             }
         }
         victims.retain(|victim| victim.listed_ms <= known_ms);
-        victims.sort_unstable();
+        sort_cold(&mut victims, Ord::cmp);
         victims.truncate(count);
         Ok(victims)
     }

@@ -1,5 +1,6 @@
 //! The annotation that ends each write: a CRC-32 over everything since the one before it.
 
+use trilith_store::crc32;
 use trilith_store::{Result, storage};
 
 const LINE: &[u8] = b"#CRC:";
@@ -8,13 +9,13 @@ const PIECE_BYTES: u64 = 256 << 10;
 
 /// Ends one write, of which `last` is the last part and `before` the part before that.
 pub fn end(last: &mut Vec<u8>, before: &[u8]) {
-    let mut sum = crc32fast::Hasher::new();
+    let mut sum = crc32::Hasher::new();
     sum.update(before);
     end_summed(last, sum);
 }
 
 /// Ends one write, of which `last` is the last part and `sum` covers the rest.
-pub(crate) fn end_summed(last: &mut Vec<u8>, mut sum: crc32fast::Hasher) {
+pub(crate) fn end_summed(last: &mut Vec<u8>, mut sum: crc32::Hasher) {
     sum.update(last);
     last.extend_from_slice(LINE);
     let sum = sum.finalize();
@@ -43,7 +44,7 @@ pub fn of_line(line: &[u8]) -> Option<u32> {
 /// # Errors
 /// Those of storage.
 pub async fn of_bytes<R: storage::Reader>(reader: &R, from: u64, to: u64) -> Result<u32> {
-    let mut sum = crc32fast::Hasher::new();
+    let mut sum = crc32::Hasher::new();
     let mut at = from;
     while at < to {
         let len = (to - at).min(PIECE_BYTES) as u32;

@@ -13,6 +13,7 @@ use super::aof::{File, Kind, Manifest, Missing, Positions, checksum, encode, nam
 use super::draft_of;
 use super::feed::Batch;
 use crate::Mode;
+use trilith_store::crc32;
 use trilith_store::sorted::SortedMap;
 use trilith_store::storage::{Durability, Writer as _};
 use trilith_store::{Error, ErrorKind, Result, Storage};
@@ -71,7 +72,7 @@ struct Current<W> {
     /// The end of the last complete write.
     whole: u64,
     /// The checksum of the bytes after it.
-    sum: crc32fast::Hasher,
+    sum: crc32::Hasher,
 }
 
 impl<S: Storage> Appender<S> {
@@ -231,7 +232,7 @@ impl<S: Storage> Appender<S> {
             bytes,
             synced: bytes,
             whole: bytes,
-            sum: crc32fast::Hasher::new(),
+            sum: crc32::Hasher::new(),
         })
     }
 

@@ -6,6 +6,7 @@ use crate::archive::DRAFT_SUFFIX;
 use crate::archive::aof::{
     File, Item, Line, Manifest, Missing, Positions, Reader, checksum, names, ranges_of_line,
 };
+use trilith_store::crc32;
 use trilith_store::sorted::{SortedMap, SortedSet};
 use trilith_store::storage::Reader as _;
 use trilith_store::{Error, ErrorKind, Object, Result, Storage};
@@ -206,7 +207,7 @@ impl<S: Storage> Appender<S> {
             bytes: whole,
             synced: 0,
             whole,
-            sum: crc32fast::Hasher::new(),
+            sum: crc32::Hasher::new(),
         });
         Ok(())
     }

@@ -1,11 +1,10 @@
 //! A bounded part of a collection, whatever encoding it was read from.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::stream;
 use crate::double;
+use trilith_store::sorted::SortedSet;
 
 /// The most elements in a command, and in a piece that does not come from one packed string.
 pub(super) const PIECE_ELEMENTS: usize = 512;
@@ -84,11 +83,11 @@ impl Piece {
         if let Self::Hash(fields) = self {
             return fields.retain(|field| !(1..=now_ms).contains(&field.deadline_ms));
         }
-        let expired: BTreeSet<&Bytes> = deadlines
+        let expired = deadlines
             .iter()
             .filter(|element| element.deadline_ms <= now_ms)
-            .map(|element| &element.name)
-            .collect();
+            .map(|element| &element.name);
+        let expired = SortedSet::of(expired.collect());
         self.retain(|name| !expired.contains(name));
     }
 

@@ -13,6 +13,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use trilith_store::codec::{Decoder, put_bytes};
 use trilith_store::halt::Halt;
+use trilith_store::sorted::sort_cold;
 
 use crate::collection::buffer::Buffer;
 use crate::collection::map::{Layout, Map, find};
@@ -278,6 +279,6 @@ fn sorted(run: &Run) -> Result<Vec<(u64, Bytes)>, Damaged> {
             run.bytes().slice_ref(entry.key.bytes),
         ));
     }
-    all.sort_unstable();
+    sort_cold(&mut all, Ord::cmp);
     Ok(all)
 }

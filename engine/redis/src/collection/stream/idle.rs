@@ -119,7 +119,8 @@ impl Stream {
             return Ok(());
         }
         // Of two deliveries of one entry, the later replaces the earlier.
-        let times: BTreeMap<_, _> = deliveries.iter().map(|one| (one.id, one.time_ms)).collect();
+        let mut times = BTreeMap::new();
+        times.extend(deliveries.iter().map(|one| (one.id, one.time_ms)));
         let covered = times.range(..=group.idle.through);
         let keys: Vec<_> = covered.map(|(&id, &time_ms)| key(time_ms, id)).collect();
         group

@@ -23,7 +23,8 @@ impl Stream {
         ids: &[Id],
     ) -> Result<BTreeSet<Id>, Halt> {
         let read = read_by_all(groups);
-        let mut referenced: BTreeSet<Id> = ids.iter().copied().filter(|&id| id > read).collect();
+        let mut referenced = BTreeSet::new();
+        referenced.extend(ids.iter().copied().filter(|&id| id > read));
         for group in groups {
             let pending = self.pending_among(nodes, group, ids)?;
             referenced.extend(pending.iter().map(|pending| pending.delivery.id));

@@ -46,10 +46,10 @@ impl Nodes for Disk {
         }
         match keys.is_empty() {
             true => Ok(()),
-            false => Err(Halt::Cold(Cold {
+            false => Err(Halt::Cold(Box::new(Cold {
                 keys,
                 with_value: true,
-            })),
+            }))),
         }
     }
 }

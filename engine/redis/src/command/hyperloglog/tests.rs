@@ -3,6 +3,7 @@
 use super::{REGISTERS, Reply, Sketch, estimate};
 use crate::command::elements::assert_replies;
 use crate::command::testing::{Store, parse};
+use trilith_store::crc32;
 use trilith_store::random::Random;
 
 #[test]
@@ -43,7 +44,7 @@ fn both_forms_have_the_bytes_of_redis() {
         let Reply::Bulk(bytes) = store.apply(&parse("GET k").unwrap()) else {
             panic!("not a string");
         };
-        assert_eq!((bytes.len(), crc32fast::hash(&bytes)), (len, checksum));
+        assert_eq!((bytes.len(), crc32::hash(&bytes)), (len, checksum));
         assert_eq!(store.run("PFCOUNT k"), count);
     }
 }

@@ -134,7 +134,7 @@ pub(super) fn lrem(
         pages_without(list, element.clone(), from, count_max),
     );
     state
-        .replace_by_rest(key, len, (wanted, element), rest)
+        .replace_by_rest(key, len, &(wanted, element), rest)
         .map(count)
 }
 

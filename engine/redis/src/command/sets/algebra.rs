@@ -11,6 +11,7 @@ use crate::command::elements::{HANDLE_BYTES, NO_KEYS, Operator, bulks, bytes_to_
 use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop, parse_integer};
 use trilith_store::halt::Halt;
+use trilith_store::sorted::sort_cold_by_key;
 
 pub(in crate::command) fn read_keys<'a>(args: &mut Args<'a>) -> Result<&'a [Bytes], Reply> {
     Ok(args.words())
@@ -141,7 +142,7 @@ fn open(operator: Operator, keys: &[Bytes], state: &mut State<'_>) -> Result<Vec
         }
     }
     if operator == Operator::Intersection {
-        sets.sort_by_key(Set::len);
+        sort_cold_by_key(&mut sets, Set::len);
     }
     Ok(sets)
 }

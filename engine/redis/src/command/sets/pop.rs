@@ -74,7 +74,7 @@ fn pop_in_steps(
             }
         }
     })?;
-    state.replace_by_rest(key, len, (seed, wanted), move |nodes: &dyn Nodes| {
+    state.replace_by_rest(key, len, &(seed, wanted), move |nodes: &dyn Nodes| {
         if wanted == len {
             return Ok(None);
         }

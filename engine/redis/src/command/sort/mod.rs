@@ -188,7 +188,7 @@ fn sorted(
     let by = options.by.unwrap_or(Pattern::Element);
     let weights = patterns::look_up(&[by], &elements, state)?;
     if options.is_alpha {
-        return Ok(options.select(&elements, |a, b| weights[a].cmp(&weights[b])));
+        return Ok(options.select(&elements, &|a, b| weights[a].cmp(&weights[b])));
     }
     let parse = match state.scope.semantics {
         METERED_SINCE.. => double::parse,
@@ -199,7 +199,7 @@ fn sorted(
         .map(|weight| weight.as_deref().map_or(Some(0.0), parse))
         .collect::<Option<_>>()
         .ok_or(NOT_A_SCORE)?;
-    Ok(options.select(&elements, |a, b| {
+    Ok(options.select(&elements, &|a, b| {
         let by_score = scores[a].partial_cmp(&scores[b]).unwrap_or(Ordering::Equal);
         by_score.then_with(|| elements[a].cmp(&elements[b]))
     }))
@@ -225,7 +225,7 @@ impl Options<'_> {
     fn select(
         &self,
         elements: &[Bytes],
-        ascending: impl Fn(usize, usize) -> Ordering,
+        ascending: &dyn Fn(usize, usize) -> Ordering,
     ) -> Vec<Bytes> {
         let compare = |&a: &usize, &b: &usize| match self.is_descending {
             true => ascending(b, a).then(a.cmp(&b)),

@@ -93,9 +93,9 @@ pub(super) fn look_up(
     if cold_keys.is_empty() {
         return Ok(values);
     }
-    let cold = Cold {
+    let cold = Box::new(Cold {
         keys: cold_keys,
         with_value: true,
-    };
+    });
     Err(Halt::Cold(cold).into())
 }

@@ -14,6 +14,7 @@ use crate::command::state::Computed;
 use crate::command::{METERED_SINCE, Reply, State, Stop};
 use crate::double;
 use trilith_store::halt::Halt;
+use trilith_store::sorted::{sort_cold, sort_cold_by_key};
 
 /// The arguments of any of these commands.
 pub struct Operands<'a> {
@@ -159,7 +160,7 @@ impl Operation {
         let mut repetitions = Vec::new();
         if operator != Operator::Difference {
             // The cheapest order for an intersection. It is also the order in which Redis adds, which decides the rounding.
-            inputs.sort_by_key(|((input, _), _)| input.len());
+            sort_cold_by_key(&mut inputs, |((input, _), _)| input.len());
             let equal = inputs
                 .iter()
                 .take_while(|(_, key)| *key == inputs[0].1)
@@ -292,7 +293,7 @@ fn combine(
 /// Leaves one element for each member.
 fn merge(elements: &mut Vec<Element>, aggregate: Aggregate) {
     // The sort is stable, so a member's scores stay in the order of the inputs.
-    elements.sort_by(|a, b| a.0.cmp(&b.0));
+    sort_cold(elements, |a, b| a.0.cmp(&b.0));
     elements.dedup_by(|(member, score), (kept, total)| {
         let is_same = member == kept;
         if is_same {

@@ -1,10 +1,10 @@
 //! Plans and links values that are [built in steps](crate::command::build), and applies those steps.
 
-use std::collections::BTreeSet;
 use std::hash::Hash;
 
 use bytes::Bytes;
 use trilith_store::halt::Halt;
+use trilith_store::sorted::SortedSet;
 use xxhash_rust::xxh3::Xxh3Default;
 
 use super::collections::{Origin, Target};
@@ -28,6 +28,17 @@ pub(in crate::command) struct Computed<H, R> {
     pub parameters: H,
     pub pages: R,
     pub merge: Option<Merge>,
+}
+
+/// `Hash` as a trait object, so that planning a build is compiled once.
+pub(in crate::command) trait Parameters {
+    fn hash_into(&self, hasher: &mut Xxh3Default);
+}
+
+impl<T: Hash> Parameters for T {
+    fn hash_into(&self, hasher: &mut Xxh3Default) {
+        self.hash(hasher);
+    }
 }
 
 impl State<'_> {
@@ -87,7 +98,7 @@ impl State<'_> {
             self.home(key),
             computed.of,
             sources,
-            computed.parameters,
+            &computed.parameters,
             content,
         )?;
         self.link(key, deadline_ms, &draft)?;
@@ -105,7 +116,7 @@ impl State<'_> {
             self.only_source(source)?,
             Content::Sorted(self.pages_of(source)?, order.clone()),
         );
-        let draft = self.build(self.home(key), Type::List, sources, order, content)?;
+        let draft = self.build(self.home(key), Type::List, sources, &order, content)?;
         self.link(key, 0, &draft)?;
         Ok(draft.len)
     }
@@ -134,16 +145,18 @@ impl State<'_> {
         home: Home,
         of: Type,
         Sources(sources): Sources,
-        parameters: impl Hash,
+        parameters: &dyn Parameters,
         content: Content,
     ) -> Result<Draft, Stop> {
-        let ids: BTreeSet<_> = sources
+        let ids = sources
             .iter()
-            .filter_map(|(home, _, value)| Some((*home, value.as_ref()?.id()?)))
-            .collect();
+            .filter_map(|(home, _, value)| Some((*home, value.as_ref()?.id()?)));
+        let ids = SortedSet::of(ids.collect());
         let written = self.written_nodes(|key| ids.contains(&(key.home, key.collection)))?;
         let mut hasher = Xxh3Default::new();
-        (self.row.map(|row| row.name), home, parameters, &written).hash(&mut hasher);
+        (self.row.map(|row| row.name), home).hash(&mut hasher);
+        parameters.hash_into(&mut hasher);
+        written.hash(&mut hasher);
         for (home, _, value) in &sources {
             (
                 home,

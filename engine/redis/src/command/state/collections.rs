@@ -330,7 +330,7 @@ impl State<'_> {
                 self.home(to),
                 value.of,
                 sources,
-                (),
+                &(),
                 Content::Nodes(home, header),
             )?;
             return self.link(to, value.deadline_ms, &draft).map(|()| true);

@@ -1,7 +1,5 @@
 //! Counts keys by database, and removes all keys of one database or of all.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 
 use super::State;
@@ -12,6 +10,7 @@ use crate::command::keyspace::{
 use crate::command::{Census, Command, Reply, events, pattern};
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Counts};
+use trilith_store::sorted::SortedSet;
 
 impl State<'_> {
     pub(super) fn census(&self, range: u16) -> Result<Census, Halt> {
@@ -101,7 +100,7 @@ impl State<'_> {
             .filter(|&(database, key)| database == self.database && pattern::matches(glob, key));
         let written = written.map(|(_, key)| Bytes::copy_from_slice(key));
         let mut found = Vec::new();
-        for key in written.chain(before).collect::<BTreeSet<_>>() {
+        for key in SortedSet::of(written.chain(before).collect()) {
             if self.meta(&key)?.is_some() {
                 found.push(key);
             }

@@ -1,11 +1,11 @@
 //! Removes elements that are scattered over a collection: in place if that fits the quota, and otherwise by
 //! [building](crate::command::build) the collection again without them.
 
-use std::hash::Hash;
-
 use bytes::Bytes;
 use trilith_store::halt::Halt;
+use trilith_store::sorted::sort_cold;
 
+use super::builds::Parameters;
 use super::collections::Origin;
 use super::{Meta, Open, State, Stop};
 use crate::archive::rdb::{Piece, stream};
@@ -14,6 +14,8 @@ use crate::collection::{
 };
 use crate::command::Content;
 use crate::command::events::EventKind;
+
+type SizeOfStream<'a> = dyn Fn(&Stream, &dyn Nodes) -> Result<u64, Halt> + 'a;
 
 impl State<'_> {
     /// Removes the fields or members `names` with `in_place`, which returns how many were there.
@@ -70,9 +72,9 @@ impl State<'_> {
         &mut self,
         key: &Bytes,
         events: &[EventKind],
-        parameters: impl Hash,
-        size: impl Fn(&Stream, &dyn Nodes) -> Result<u64, Halt>,
-        mut edit: impl FnMut(&mut stream::Piece) -> bool + Send + Sync + 'static,
+        parameters: &dyn Parameters,
+        size: &SizeOfStream<'_>,
+        mut edit: Box<dyn FnMut(&mut stream::Piece) -> bool + Send + Sync>,
     ) -> Result<u64, Stop> {
         let (before, mut all) = (self.open::<Stream>(key)?, self.pages_of(key)?);
         let rest = move |nodes: &dyn Nodes| {
@@ -99,7 +101,7 @@ impl State<'_> {
     fn build_rest(
         &mut self,
         key: &Bytes,
-        parameters: impl Hash,
+        parameters: &dyn Parameters,
         rest: Box<dyn ReadPages>,
     ) -> Result<(Draft, Meta), Stop> {
         let (sources, meta) = (
@@ -122,10 +124,10 @@ impl State<'_> {
     fn rebuild_without(&mut self, key: &Bytes, len: u64, names: &[Bytes]) -> Result<u64, Stop> {
         let mut all = self.pages_of(key)?;
         let (mut sorted, mut is_sorted) = (names.to_vec(), false);
-        self.replace_by_rest(key, len, names, move |nodes: &dyn Nodes| {
+        self.replace_by_rest(key, len, &names, move |nodes: &dyn Nodes| {
             // Other writes wait while the command runs, but not while the pages are read.
             if !std::mem::replace(&mut is_sorted, true) {
-                sorted.sort_unstable();
+                sort_cold(&mut sorted, Ord::cmp);
             }
             let mut page = all(nodes)?;
             if let Some(Page::Elements(piece)) = &mut page {
@@ -140,7 +142,7 @@ impl State<'_> {
         &mut self,
         key: &Bytes,
         len: u64,
-        parameters: impl Hash,
+        parameters: &dyn Parameters,
         rest: impl ReadPages + 'static,
     ) -> Result<u64, Stop> {
         let (draft, meta) = self.build_rest(key, parameters, Box::new(rest))?;

@@ -160,7 +160,8 @@ pub(in crate::command) fn xclaim(
         stream.prefetch(state, &ids)?;
     }
     let found = stream.pending_among(state, &group, &ids)?.into_iter();
-    let mut pending: BTreeMap<_, _> = found.map(|one| (one.delivery.id, one.delivery)).collect();
+    let mut pending = BTreeMap::new();
+    pending.extend(found.map(|one| (one.delivery.id, one.delivery)));
     let mut outcome = Outcome::default();
     for id in ids {
         let entry = match options.restores() {

@@ -135,9 +135,10 @@ pub(in crate::command) fn xackdel(
     let pending: Vec<Id> = pending.iter().map(|pending| pending.delivery.id).collect();
     stream.acknowledge(state, &mut group, &pending)?;
     let referenced = references.release(&mut stream, &pending, state)?;
-    let (mut pending, mut replies) = (BTreeSet::from_iter(pending), Vec::new());
+    let (mut unanswered, mut replies) = (BTreeSet::new(), Vec::new());
+    unanswered.extend(pending);
     for id in ids {
-        replies.push(if !pending.remove(&id) {
+        replies.push(if !unanswered.remove(&id) {
             NOT_FOUND
         } else if referenced.contains(&id) {
             STILL_REFERENCED

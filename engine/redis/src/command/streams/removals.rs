@@ -11,6 +11,7 @@ use crate::collection::{Collection, Nodes, Stream};
 use crate::command::state::Open;
 use crate::command::{State, Stop};
 use trilith_store::halt::Halt;
+use trilith_store::sorted::sort_cold;
 
 /// Removes entries. Returns how many were there.
 pub(super) fn entries(
@@ -27,14 +28,14 @@ pub(super) fn entries(
     if let Some(removed) = state.try_in_place(stream, in_place)? {
         return Ok(removed);
     }
-    ids.sort_unstable();
+    sort_cold(&mut ids, Ord::cmp);
     let (mut max_deleted_id, mut has_entries) = (Id::MIN, false);
     state.rebuild_stream(
         key,
         &[('t', "xdel")],
-        ids.clone(),
-        |stream, _| Ok(stream.len()),
-        move |piece| {
+        &ids.clone(),
+        &|stream, _| Ok(stream.len()),
+        Box::new(move |piece| {
             match piece {
                 Piece::Entries(entries) => {
                     for entry in
@@ -51,7 +52,7 @@ pub(super) fn entries(
                 _ => {}
             }
             true
-        },
+        }),
     )
 }
 
@@ -112,9 +113,9 @@ pub(super) fn trim(
     state.rebuild_stream(
         key,
         &[('t', "xtrim")],
-        parameters,
-        |stream, _| Ok(stream.len()),
-        edit,
+        &parameters,
+        &|stream, _| Ok(stream.len()),
+        Box::new(edit),
     )
 }
 
@@ -130,14 +131,14 @@ pub(super) fn pending(
     })? {
         return Ok(removed);
     }
-    ids.sort_unstable();
+    sort_cold(&mut ids, Ord::cmp);
     let name = group.name.clone();
     state.rebuild_stream(
         key,
         &[],
-        (&name, ids.clone()),
-        size_of_group(&name, Group::pending_len),
-        move |piece| {
+        &(&name, ids.clone()),
+        &size_of_group(&name, Group::pending_len),
+        Box::new(move |piece| {
             if let Piece::Consumer {
                 group: name,
                 pending,
@@ -148,7 +149,7 @@ pub(super) fn pending(
                 pending.retain(|delivery| ids.binary_search(&delivery.id).is_err());
             }
             true
-        },
+        }),
     )
 }
 
@@ -180,9 +181,9 @@ pub(super) fn consumer(
         .rebuild_stream(
             key,
             &events,
-            parameters,
-            size_of_group(&group.name, Group::consumers_len),
-            stays,
+            &parameters,
+            &size_of_group(&group.name, Group::consumers_len),
+            Box::new(stays),
         )
         .map(drop)
 }
@@ -211,9 +212,9 @@ pub(super) fn group(
         .rebuild_stream(
             key,
             &events,
-            parameters,
-            |stream, _| Ok(stream.groups_len()),
-            stays,
+            &parameters,
+            &|stream, _| Ok(stream.groups_len()),
+            Box::new(stays),
         )
         .map(drop)
 }

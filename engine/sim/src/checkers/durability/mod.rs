@@ -9,7 +9,7 @@ mod stale;
 mod tests;
 
 use super::history::{History, Key, NEVER, Op, OpId, Reply, Value};
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 
 /// An acknowledged write that is gone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,7 +78,7 @@ pub fn lost_writes(history: &History, last: &SortedMap<Key, Option<Value>>) -> V
             name(op, Some(Value::Counter(count)));
         }
     }
-    lost.sort_by_key(|lost| (lost.op, lost.key));
+    sort_cold_by_key(&mut lost, |lost| (lost.op, lost.key));
     lost
 }
 
@@ -100,7 +100,7 @@ pub fn stale_reads(history: &History) -> Vec<StaleRead> {
             missed,
         }));
     }
-    stale.sort_by_key(|stale| (stale.op, stale.key));
+    sort_cold_by_key(&mut stale, |stale| (stale.op, stale.key));
     stale
 }
 

@@ -2,7 +2,7 @@
 
 use super::super::history::{History, NEVER, OpId, Value};
 use super::{Put, Writes, as_register};
-use trilith_store::sorted::{SortedMap, SortedSet};
+use trilith_store::sorted::{SortedMap, SortedSet, sort_cold};
 
 /// A read, what it saw, and what it missed.
 pub(super) type Missed<'a> = (OpId, Option<&'a Value>, OpId);
@@ -33,7 +33,7 @@ impl Writes<'_> {
                 known.push((by, put.invoked, put.op));
             }
         }
-        known.sort_unstable();
+        sort_cold(&mut known, Ord::cmp);
         carry_the_most(&mut known);
         for &(id, value) in &self.reads {
             if !matches!(value, None | Some(Value::Register(_))) {
@@ -72,7 +72,7 @@ impl Writes<'_> {
         let mut told: Vec<_> = told
             .map(|(id, count)| (ops[id].returned, count, id))
             .collect();
-        told.sort_unstable();
+        sort_cold(&mut told, Ord::cmp);
         carry_the_most(&mut told);
         for &(id, value) in &self.reads {
             let before = told.partition_point(|&(at, ..)| at < ops[id].invoked);
@@ -104,7 +104,7 @@ impl Writes<'_> {
             .into_iter()
             .map(|(of, (at, id))| (at, of, id))
             .collect();
-        known.sort_unstable();
+        sort_cold(&mut known, Ord::cmp);
         for &(id, value) in &self.reads {
             let seen: SortedSet<u64> = match value {
                 Some(Value::List(list)) => list.iter().copied().collect(),

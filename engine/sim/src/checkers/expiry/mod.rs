@@ -11,7 +11,7 @@ mod tests;
 pub use clock::{Clock, Step};
 
 use super::history::{History, Key, NEVER, Op, OpId, Reply, Ttl, Value};
-use trilith_store::sorted::SortedMap;
+use trilith_store::sorted::{SortedMap, sort_cold};
 
 /// A fault of a key that expires.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -158,7 +158,7 @@ impl Track {
                 gone.push((ops[id].returned, ops[id].invoked, id));
             }
         }
-        gone.sort_unstable();
+        sort_cold(&mut gone, Ord::cmp);
         for place in 1..gone.len() {
             let (_, invoked, id) = gone[place - 1];
             if invoked > gone[place].1 {

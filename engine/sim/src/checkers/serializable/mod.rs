@@ -20,6 +20,7 @@ pub use anomaly::{Anomaly, AnomalyKind};
 
 use super::Key;
 use index::Index;
+use trilith_store::sorted::sort_cold_by_key;
 
 /// An element of a list. A history appends each to a key at most once.
 pub type Element = u64;
@@ -83,7 +84,7 @@ pub fn check(history: &[Transaction]) -> Vec<Anomaly> {
     if anomalies.is_empty() {
         anomalies = order::check(&index);
     }
-    anomalies.sort_by_key(|anomaly| anomaly.kind);
+    sort_cold_by_key(&mut anomalies, |anomaly| anomaly.kind);
     anomalies.dedup_by_key(|anomaly| anomaly.kind);
     anomalies
 }

@@ -8,6 +8,7 @@ use super::anomaly::{Anomaly, AnomalyKind};
 use super::graph::{Dependency, Graph};
 use super::index::Index;
 use super::{Element, Key, Status, TransactionId};
+use trilith_store::sorted::sort_cold_by_key;
 
 /// The committed transactions that use a key.
 struct KeyHistory<'a> {
@@ -138,7 +139,7 @@ fn add_real_time_order(index: &Index<'_>, graph: &mut Graph) {
     let mut acknowledged: Vec<TransactionId> = (0..history.len())
         .filter(|&id| history[id].status == Status::Committed)
         .collect();
-    acknowledged.sort_by_key(|&id| history[id].end_us);
+    sort_cold_by_key(&mut acknowledged, |&id| history[id].end_us);
     let mut timeline: Vec<(u64, usize)> = Vec::new();
     for id in acknowledged {
         let junction = graph.add_junction();

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 use parking_lot::Mutex;
 
 use crate::Error;
+use crate::sorted::SortedMap;
 use crate::striped::Striped;
 
 /// The name of flushes in [`Counters::set_background_error`].
@@ -32,7 +33,7 @@ pub(crate) struct Counters {
     pub delayed_writes: AtomicU64,
     pub stopped_writes: AtomicU64,
     /// The last error of each kind of background work that has not succeeded since, by its name.
-    errors: Mutex<BTreeMap<&'static str, Error>>,
+    errors: Mutex<SortedMap<&'static str, Error>>,
 }
 
 impl Counters {
@@ -61,6 +62,8 @@ impl Counters {
     }
 
     pub(crate) fn background_errors(&self) -> BTreeMap<&'static str, Error> {
-        self.errors.lock().clone()
+        let mut errors = BTreeMap::new();
+        errors.extend(self.errors.lock().clone());
+        errors
     }
 }

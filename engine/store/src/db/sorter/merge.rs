@@ -7,6 +7,7 @@ use std::ops::Range;
 use bytes::{Buf, Bytes};
 
 use crate::codec::Decoder;
+use crate::crc32;
 use crate::storage::{Reader, Storage};
 use crate::{Error, Result};
 
@@ -55,9 +56,7 @@ impl Head<'_> {
                 Some(read) => read?,
                 None => reader.read_at(start, len).await?,
             };
-            if block.split_off(block.len() - size_of::<u32>()).get_u32_le()
-                != crc32fast::hash(&block)
-            {
+            if block.split_off(block.len() - size_of::<u32>()).get_u32_le() != crc32::hash(&block) {
                 return Err(Error::corrupt(
                     "reading a temporary file",
                     "checksum mismatch",

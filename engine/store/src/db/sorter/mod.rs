@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use super::Context;
 use crate::Result;
+use crate::crc32;
 use crate::runtime::{Runtime, Work};
 use crate::storage::{Durability, Object, Storage, Writer};
 pub use merge::Sorted;
@@ -210,7 +211,7 @@ impl<S: Storage, R: Runtime> Scratch<S, R> {
     async fn write_blocks(&mut self, block_bytes: usize, offsets: &mut Vec<u64>) -> Result<()> {
         for block in self.run.sorted_blocks(block_bytes) {
             self.writer.append(&block)?;
-            self.len = self.writer.append(&crc32fast::hash(&block).to_le_bytes())?;
+            self.len = self.writer.append(&crc32::hash(&block).to_le_bytes())?;
             offsets.push(self.len);
             // The storage buffers what is appended.
             if offsets.len().is_multiple_of(BLOCKS_PER_WRITE) {

@@ -1,6 +1,5 @@
 //! Chooses compactions and writes their tables.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{Acquire, Relaxed, SeqCst};
@@ -67,7 +66,7 @@ impl Compactions {
     }
 
     /// The tables that are scheduled for their dead records. Forgets those that are gone.
-    pub(super) fn scheduled_among(&self, present: &BTreeSet<u64>) -> BTreeSet<u64> {
+    pub(super) fn scheduled_among(&self, present: &SortedSet<u64>) -> SortedSet<u64> {
         let tables = &mut self.reclaim.lock().tables;
         tables.retain(|id, _| present.contains(id));
         tables.keys().copied().collect()

@@ -3,7 +3,6 @@
 //! Counts of tombstones cannot tell: one may hide ten bytes, a large value or, as a range delete, the whole store. And
 //! without further writes, no flush or compaction would ever bring them together with what they hide.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +11,7 @@ use super::read::liveness::Liveness;
 use crate::Result;
 use crate::lsm::levels::TableMeta;
 use crate::random::Random;
-use crate::sorted::sort_cold_by_key;
+use crate::sorted::{SortedMap, SortedSet, sort_cold_by_key};
 use crate::{Runtime, Storage};
 
 const SAMPLES_PER_TABLE: u64 = 32;
@@ -26,7 +25,7 @@ const BYTES_PER_COST: u64 = 256 << 10;
 /// The estimates of the tables, by their ids.
 #[derive(Default)]
 pub(super) struct Estimates {
-    tables: BTreeMap<u64, Estimate>,
+    tables: SortedMap<u64, Estimate>,
     /// The sequence number at the last survey.
     seq: u64,
 }
@@ -129,7 +128,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     fn worth_compacting(&self, is_idle: bool) -> Vec<u64> {
-        let present: BTreeSet<u64> = self.view().levels.all().map(|(_, meta)| meta.id).collect();
+        let present = SortedSet::of(self.view().levels.all().map(|(_, meta)| meta.id).collect());
         let scheduled = self.compactions.scheduled_among(&present);
         let tables = &mut self.estimates.lock().tables;
         tables.retain(|id, _| present.contains(id));

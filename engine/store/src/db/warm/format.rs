@@ -10,6 +10,7 @@
 //! ```
 
 use crate::codec::{Decoder, put_bytes, put_varint};
+use crate::crc32;
 use crate::record::KEY_BYTES_MAX;
 use crate::storage::{Object, Reader};
 use crate::{Error, ErrorKind, Result};
@@ -104,7 +105,7 @@ impl KeysWriter {
 }
 
 fn checksum(section: &[u8], offset: u64) -> u32 {
-    let mut hasher = crc32fast::Hasher::new();
+    let mut hasher = crc32::Hasher::new();
     hasher.update(section);
     hasher.update(&offset.to_le_bytes());
     hasher.finalize()

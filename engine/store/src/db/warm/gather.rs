@@ -5,6 +5,7 @@ use std::collections::BinaryHeap;
 
 use crate::memory::{Hot, Memory};
 use crate::record::hash_key;
+use crate::sorted::sort_cold;
 
 /// At least so many keys are sorted at a time.
 const RUN: usize = 4096;
@@ -101,7 +102,7 @@ impl Gathered {
         let start = self.sorted();
         let bytes = &self.bytes;
         let key = |&(at, len): &(u32, u32)| &bytes[at as usize..][..len as usize];
-        self.places[start..].sort_unstable_by(|a, b| key(a).cmp(key(b)));
+        sort_cold(&mut self.places[start..], |a, b| key(a).cmp(key(b)));
         self.runs.push(self.places.len());
     }
 

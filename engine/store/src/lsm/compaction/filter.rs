@@ -8,6 +8,7 @@
 use crate::lsm::levels::Span;
 use crate::lsm::range_deletes::RangeDeletes;
 use crate::record::{Kind, RangeDelete, Record};
+use crate::sorted::sort_cold;
 
 /// What a merge does with a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,7 +56,7 @@ impl Retain {
     /// For one merge, or for a part of it that begins at a new key.
     pub fn new(rules: Rules) -> Self {
         let mut snapshots = rules.snapshots;
-        snapshots.sort_unstable();
+        sort_cold(&mut snapshots, Ord::cmp);
         snapshots.dedup();
         Self {
             snapshots,

@@ -7,6 +7,7 @@ use proptest::prelude::*;
 use super::super::levels::tests::table;
 use super::super::levels::{Deadlines, Edit, LEVELS, ValuesRef};
 use super::*;
+use crate::crc32;
 
 fn staged(number: u64) -> Staged {
     Staged {
@@ -120,7 +121,7 @@ fn manifest() -> impl Strategy<Value = Manifest> {
 }
 
 fn sealed(mut blob: Vec<u8>) -> Vec<u8> {
-    let crc = crc32fast::hash(&blob[VERSION_AT..]);
+    let crc = crc32::hash(&blob[VERSION_AT..]);
     blob[CRC_AT..VERSION_AT].copy_from_slice(&crc.to_le_bytes());
     blob
 }

@@ -25,6 +25,7 @@ use super::filter::FilterShape;
 use super::frame::TRAILER_BYTES;
 use super::index::Handle;
 use crate::codec::Decoder;
+use crate::crc32;
 use crate::{Error, ErrorKind, Object, Result};
 
 /// Bytes of a footer of this version.
@@ -61,7 +62,7 @@ impl Footer {
         }
         out.extend_from_slice(&(FOOTER_BYTES as u32).to_le_bytes());
         out.extend_from_slice(&VERSION.to_le_bytes());
-        let crc = crc32fast::hash(&out);
+        let crc = crc32::hash(&out);
         out.extend_from_slice(&crc.to_le_bytes());
         out.extend_from_slice(MAGIC);
         out
@@ -169,7 +170,7 @@ fn checked(tail: &[u8]) -> Result<&[u8], Damage> {
         .and_then(|len| tail.len().checked_sub(len))
         .map(|start| &tail[start..])
         .ok_or(Damage("invalid length"))?;
-    if Some(crc32fast::hash(&bytes[..bytes.len() - 12])) != crc {
+    if Some(crc32::hash(&bytes[..bytes.len() - 12])) != crc {
         return Err(Damage("checksum mismatch"));
     }
     Ok(bytes)
@@ -206,7 +207,7 @@ mod tests {
 
     fn resealed(mut bytes: Vec<u8>) -> Vec<u8> {
         let crc_at = bytes.len() - 12;
-        let crc = crc32fast::hash(&bytes[..crc_at]);
+        let crc = crc32::hash(&bytes[..crc_at]);
         bytes[crc_at..crc_at + 4].copy_from_slice(&crc.to_le_bytes());
         bytes
     }

@@ -15,6 +15,7 @@ use bytes::Bytes;
 use lz4_flex::block::{CompressTable, compress_into_with_table, get_maximum_output_size};
 
 use super::Damage;
+use crate::crc32;
 
 /// Bytes behind the body of every stored block.
 pub(crate) const TRAILER_BYTES: usize = 5;
@@ -101,7 +102,7 @@ pub(crate) fn checksum(body: &[u8], compression: u8, id: u64, offset: u64) -> u3
     place[0] = compression;
     place[1..9].copy_from_slice(&id.to_le_bytes());
     place[9..].copy_from_slice(&offset.to_le_bytes());
-    let mut hasher = crc32fast::Hasher::new();
+    let mut hasher = crc32::Hasher::new();
     hasher.update(body);
     hasher.update(&place);
     hasher.finalize()

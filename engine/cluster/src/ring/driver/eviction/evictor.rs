@@ -1,11 +1,11 @@
 //! Evicts keys from the ranges that are led here, in rounds of one entry for each range and database.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use trilith_redis::collection::Home;
 use trilith_redis::command::{evict_payload, internal_key, stored_size};
+use trilith_store::sorted::{SortedMap, sort_cold};
 use trilith_store::{Result, Runtime, Storage};
 
 use super::{DELAY_DATA_PERCENT, EvictionPolicy, percent};
@@ -64,7 +64,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
             .into_iter()
             .filter_map(|range| range.try_into().ok())
             .collect();
-        led.sort_unstable();
+        sort_cold(&mut led, Ord::cmp);
         let led_bytes: u64 = led.iter().filter_map(|&range| sizes.of_range(range)).sum();
         let share = limit.saturating_mul(led.len() as u64) / held.max(1) as u64;
         let bytes = match self.eviction.limit().policy.is_volatile()
@@ -170,7 +170,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
 }
 
 fn entries<'a>(victims: Vec<Victim>) -> Vec<Op<'a>> {
-    let mut by_home: BTreeMap<Home, Vec<(u64, Bytes)>> = BTreeMap::new();
+    let mut by_home: SortedMap<Home, Vec<(u64, Bytes)>> = SortedMap::new();
     for victim in victims {
         by_home
             .entry(victim.home)

@@ -10,6 +10,7 @@ use super::cell::{Cell, Sight};
 use super::links::Links;
 use super::problem::Problem;
 use super::steps::{Map, Set, Step};
+use trilith_store::sorted::sort_cold_by_key;
 
 /// How a search ended.
 pub(super) enum Found {
@@ -153,7 +154,7 @@ impl Search<'_> {
         }
         // The last is tried first.
         let ops = &self.problem.ops;
-        self.choices[first..].sort_unstable_by_key(|&op| {
+        sort_cold_by_key(&mut self.choices[first..], |&op| {
             let op = &ops[op as usize];
             std::cmp::Reverse((op.deadline, op.invoked))
         });

@@ -5,6 +5,7 @@ use super::super::links::Links;
 use super::super::problem::Problem;
 use super::super::steps::{Map, Set, Step};
 use super::{Search, Touch, call, ret};
+use trilith_store::sorted::sort_cold;
 
 impl<'a> Search<'a> {
     pub(in super::super) fn new(problem: &'a Problem) -> Self {
@@ -42,7 +43,7 @@ impl<'a> Search<'a> {
                 nodes.push((op.deadline, ret(place as u32)));
             }
         }
-        nodes.sort_unstable();
+        sort_cold(&mut nodes, Ord::cmp);
         for (_, node) in nodes {
             self.events.push(0, node);
         }
