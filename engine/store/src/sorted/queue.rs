@@ -54,11 +54,40 @@ impl<V> Queue<V> {
     /// Gives a number a value, in place of the one that it may have had.
     pub fn insert(&mut self, number: u64, value: V) {
         let last = self.places.last_key_value();
-        let is_last = last.is_none_or(|(&last, _)| last < number);
-        let before = self.places.insert(number, Some(value));
-        if !is_last && before.flatten().is_none() {
-            self.close_up();
+        if last.is_none_or(|(&last, _)| last < number) {
+            return self
+                .places
+                .insert_at(self.places.len(), number, Some(value));
         }
+        let at = match self.places.keys.place(&number) {
+            Ok(at) => at,
+            Err(_) => self.open_gap(number),
+        };
+        if self.places.values[at].replace(value).is_none() {
+            self.empty -= 1;
+            self.start = self.start.min(at);
+        }
+    }
+
+    /// Makes empty places for a missing number and those after it, and returns the first. Late numbers come in long runs
+    /// when the WAL is replayed, and must not each move all the others.
+    #[cold]
+    fn open_gap(&mut self, number: u64) -> usize {
+        self.close_up();
+        let SortedMap { keys, values } = &mut self.places;
+        let at = keys.place(&number).unwrap_or_else(|at| at);
+        let len = keys
+            .get(at)
+            .map_or(1, |next| (next - number).min(keys.len() as u64));
+        let (mut later_keys, mut later_values) = (keys.0.split_off(at), values.split_off(at));
+        for offset in 0..len {
+            keys.0.push(number + offset);
+            values.push(None);
+            self.empty += 1;
+        }
+        keys.0.append(&mut later_keys);
+        values.append(&mut later_values);
+        at
     }
 
     /// Removes a number, and returns its value.
@@ -101,5 +130,30 @@ impl<V> Queue<V> {
 impl<V> Default for Queue<V> {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_late_run_moves_the_other_values_once() {
+        let mut queue = Queue::new();
+        (1_000..3_000).for_each(|number| queue.insert(number, number));
+        for number in 0..1_000 {
+            queue.insert(number, number);
+            assert_eq!(queue.places.keys.place(&1_000), Ok(1_000));
+        }
+        assert!(queue.iter().map(|(_, &value)| value).eq(0..3_000));
+    }
+
+    #[test]
+    fn gaps_at_most_double_the_size() {
+        let mut queue = Queue::new();
+        for count in 1..100 {
+            queue.insert(u64::MAX / count, ());
+            assert!(queue.places.len() as u64 <= 2 * count);
+        }
     }
 }
