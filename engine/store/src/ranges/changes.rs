@@ -82,6 +82,8 @@ pub struct Changes {
     replaced: Vec<(usize, Action)>,
     /// The hash of each key and the number of the last write to it, once the writes are many.
     index: HashTable<(u64, usize)>,
+    /// The [`filter_bit`]s of the keys that may have been written. Most look-ups are for other keys.
+    filter: u64,
     /// The numbers of the writes that delete ranges of keys.
     range_deletes: Vec<usize>,
     /// The numbers of the writes that did not look up what they replace.
@@ -93,6 +95,12 @@ pub struct Changes {
     pub has_placeholders: bool,
     /// What the machine's watchers are told, in an encoding of the machine's.
     pub events: Vec<u8>,
+}
+
+/// The keys of one collection mostly differ in their last byte.
+#[inline]
+fn filter_bit(key: &[u8]) -> u64 {
+    1 << key.last().map_or(0, |byte| byte % 64)
 }
 
 impl Changes {
@@ -107,6 +115,7 @@ impl Changes {
         (self.write_bytes, self.sealed, self.saved) = (0, 0, 0);
         self.replaced.clear();
         self.index.clear();
+        self.filter = 0;
         self.range_deletes.clear();
         self.blind.clear();
         self.parts.clear();
@@ -182,10 +191,17 @@ impl Changes {
     }
 
     /// The number of the last write that concerns `key`.
+    #[inline]
     fn last_write(&self, key: &[u8]) -> Option<usize> {
+        if self.filter & filter_bit(key) == 0 {
+            return None;
+        }
+        self.search(key)
+    }
+
+    fn search(&self, key: &[u8]) -> Option<usize> {
         let concerns = |&number: &usize| match &self.writes[number].action {
             Action::DeleteUpto(end) => self.key(number) <= key && key < &end[..],
-            // The keys of one collection mostly differ in their last byte.
             _ => self.key(number).last() == key.last() && self.key(number) == key,
         };
         if self.index.is_empty() {
@@ -203,7 +219,9 @@ impl Changes {
     pub fn push(&mut self, key: &[u8], action: Action) {
         if let Action::DeleteUpto(_) = action {
             self.range_deletes.push(self.writes.len());
+            self.filter = u64::MAX;
         }
+        self.filter |= filter_bit(key);
         self.write_bytes += WRITE_BYTES + key.len() as u64 + action.value_len();
         let start = self.keys.len();
         self.keys.extend_from_slice(key);

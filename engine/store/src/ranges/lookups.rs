@@ -97,6 +97,11 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
         found.ok_or_else(|| cold(key, with_value))
     }
 
+    #[inline]
+    pub(super) fn prefetch_bucket(&self, hash: u64) {
+        self.core.tree.memory().prefetch_bucket(hash);
+    }
+
     /// [`Records::get`] for a key with this hash.
     #[inline]
     pub(super) fn get_hashed(&self, hash: u64, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {

@@ -359,6 +359,8 @@ fn record_progress<S: Storage, R: Runtime, M: Machine>(
 impl<S: Storage, R: Runtime, M: Machine> Records for Buffered<'_, S, R, M> {
     fn get(&self, key: &[u8]) -> Result<Option<(Bytes, Meta)>, Halt> {
         let hash = hash_key(key);
+        // The nodes of a collection are not known in advance. Their cache miss can at least overlap this search.
+        self.below.prefetch_bucket(hash);
         match self.writes.get(hash, key) {
             Some(written) => Ok(written.cloned()),
             None => self.below.get_hashed(hash, key),
