@@ -73,6 +73,8 @@ impl RedisServer {
         let log = directory.join("redis.log");
         let output = File::create(&log)?;
         let child = Command::new(program)
+            // Set for rustc in .cargo/config.toml. Redis has the same allocator.
+            .env_remove("MALLOC_CONF")
             .args(["--port", &port.to_string()])
             .args(["--bind", "127.0.0.1"])
             .args(["--dir".as_ref(), directory.as_os_str()])

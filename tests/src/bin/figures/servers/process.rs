@@ -42,6 +42,8 @@ impl Process {
         let log = File::create(directory.path().join(LOG))?;
         let mut command = Command::new(std::path::absolute(&program.path)?);
         command
+            // Set for rustc in .cargo/config.toml. Redis has the same allocator.
+            .env_remove("MALLOC_CONF")
             .args(program.arguments(setup)?)
             .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
             .current_dir(&directory)
