@@ -35,6 +35,15 @@ struct Renumbering<'a>(&'a Functions<'a>);
 impl Reencode for Renumbering<'_> {
     type Error = Infallible;
 
+    /// Alignment is only a hint, and another way in which similar code differs.
+    fn mem_arg(&mut self, arg: wasmparser::MemArg) -> Result<wasm_encoder::MemArg, Error> {
+        Ok(wasm_encoder::MemArg {
+            offset: arg.offset,
+            align: 0,
+            memory_index: arg.memory,
+        })
+    }
+
     fn parse_function_body(
         &mut self,
         section: &mut CodeSection,

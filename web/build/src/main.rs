@@ -66,6 +66,9 @@ const SMALL_RUSTFLAGS: [&str; 5] = [
     "--cfg=trilith_without_command_docs",
 ];
 
+const USAGE: &str =
+    "usage: trilith-web-build OUT [--name NAME] [--features F] [--package P] [--small] [--quick]";
+
 struct Args {
     out: PathBuf,
     name: String,
@@ -108,16 +111,12 @@ fn main() -> Result<()> {
 fn args() -> Result<Args> {
     let mut args = std::env::args().skip(1);
     let mut found = Args {
-        out: args
-            .next()
-            .ok_or(
-                "usage: trilith-web-build OUT [--name NAME] [--features F] [--package P] [--small] [--quick]",
-            )?
-            .into(),
+        out: args.next().ok_or(USAGE)?.into(),
         name: "trilith".into(),
         features: None,
         package: "trilith-web".into(),
-small: false,quick: false,
+        small: false,
+        quick: false,
     };
     while let Some(arg) = args.next() {
         let mut value = || args.next().ok_or(format!("{arg} requires a value"));
@@ -151,10 +150,12 @@ fn compile(args: &Args, web: &Path) -> Result<PathBuf> {
     ]);
     if args.small {
         // Cargo skips LTO for a crate that is also an rlib.
-        command.args(["--crate-type=cdylib", "--config"]);
-        command.arg(format!(
-            "target.wasm32-unknown-unknown.rustflags={SMALL_RUSTFLAGS:?}"
-        ));
+        command.arg("--crate-type=cdylib");
+        let given = std::env::var("RUSTFLAGS").unwrap_or_default();
+        command.env(
+            "RUSTFLAGS",
+            format!("{given} {}", SMALL_RUSTFLAGS.join(" ")),
+        );
     }
     if let Some(features) = &args.features {
         command.arg("--no-default-features");

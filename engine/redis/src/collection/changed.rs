@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use hashbrown::HashMap;
+use trilith_store::sorted::{sort_cold_by_key, sort_short};
 
 /// From so many nodes on they are looked up in a hash table.
 const MANY: usize = 24;
@@ -66,7 +67,10 @@ impl ChangedNodes {
 
     /// The changes by ascending number.
     pub(super) fn into_sorted(mut self) -> Vec<(u64, Change)> {
-        self.nodes.sort_unstable_by_key(|&(number, _)| number);
+        match self.nodes.len() < MANY {
+            true => sort_short(&mut self.nodes, |&(number, _)| number),
+            false => sort_cold_by_key(&mut self.nodes, |&(number, _)| number),
+        }
         self.nodes
     }
 }

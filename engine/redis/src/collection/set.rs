@@ -9,6 +9,7 @@ use super::run::{Part, order};
 use super::{Collection, Context, End, Nodes, Pager, Picks, Saved, Stored, Type};
 use trilith_store::halt::Halt;
 use trilith_store::random::Random;
+use trilith_store::sorted::sort_cold;
 
 /// Members, each once. A small set of integers is read in numeric order, as it is in Redis.
 #[derive(Clone, Debug)]
@@ -126,7 +127,7 @@ impl Set {
     /// A few hundred long integers are too many bytes to be packed, but clients still expect their order.
     fn ordered_if_few(&self, mut members: Vec<Bytes>) -> Vec<Bytes> {
         if self.0.is_large() && self.len() <= Self::ORDERED_LEN_MAX {
-            members.sort_unstable_by(|one, other| numeric_order(one, other));
+            sort_cold(&mut members, |one, other| numeric_order(one, other));
         }
         members
     }

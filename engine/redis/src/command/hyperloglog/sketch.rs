@@ -7,9 +7,9 @@
 //! Dense registers have six bits each, lowest bit first. Any client can write the string, so none of it is trusted.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
 use trilith_store::halt::Halt;
-use trilith_store::sorted::SortedMap;
 
 use super::sparse::{self, Raised};
 use super::{CORRUPT, REGISTER_BITS, REGISTERS, Registers};
@@ -128,7 +128,7 @@ pub(super) fn raise_in_place(
     let all = (observed.len() > 8)
         .then(|| string.read(nodes, 0..DENSE_BYTES))
         .transpose()?;
-    let mut changed = SortedMap::new();
+    let mut changed = BTreeMap::new();
     for (index, rank) in observed {
         let at = HEADER_BYTES + index / 4 * 3;
         let mut group = [0; 3];

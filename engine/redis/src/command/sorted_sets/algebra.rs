@@ -224,7 +224,7 @@ impl Operation {
                 merged_len = elements.len();
             }
         }
-        elements.sort_unstable_by(|a, b| {
+        sort_cold(&mut elements, |a, b| {
             (a.1, &a.0)
                 .partial_cmp(&(b.1, &b.0))
                 .unwrap_or(Ordering::Equal)
