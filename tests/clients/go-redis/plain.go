@@ -5,7 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"sync/atomic"
+	"strings"
 	"time"
 
 	"gopkg.in/redis.v5"
@@ -179,10 +179,32 @@ func checkBig(client *redis.ClusterClient, _ string) (int, error) {
 	return 2, roundTrip(client, plainKey("big"), value)
 }
 
+// forEachMaster replaces ClusterClient.ForEachMaster, which needs the slot map. Version 5 cannot parse the replies to
+// COMMAND and CLUSTER SLOTS of Redis 7.0, so it never has one.
+func forEachMaster(client *redis.ClusterClient, visit func(*redis.Client) error) error {
+	nodes, err := client.ClusterNodes().Result()
+	if err != nil {
+		return err
+	}
+	for _, line := range strings.Split(strings.TrimSpace(nodes), "\n") {
+		fields := strings.Fields(line)
+		if !strings.Contains(fields[2], "master") {
+			continue
+		}
+		master := redis.NewClient(&redis.Options{Addr: strings.Split(fields[1], "@")[0]})
+		err := visit(master)
+		master.Close()
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Each master tells of its own keys.
 func checkWholeCluster(client *redis.ClusterClient, _ string) (int, error) {
 	flush := func(master *redis.Client) error { return master.FlushAll().Err() }
-	if err := client.ForEachMaster(flush); err != nil {
+	if err := forEachMaster(client, flush); err != nil {
 		return 0, err
 	}
 	for number := 0; number < 300; number++ {
@@ -191,17 +213,17 @@ func checkWholeCluster(client *redis.ClusterClient, _ string) (int, error) {
 		}
 	}
 	var keys, found int64
-	err := client.ForEachMaster(func(master *redis.Client) error {
+	err := forEachMaster(client, func(master *redis.Client) error {
 		size, err := master.DbSize().Result()
-		atomic.AddInt64(&keys, size)
+		keys += size
 		names := master.Keys(plainKey("*")).Val()
-		atomic.AddInt64(&found, int64(len(names)))
+		found += int64(len(names))
 		return err
 	})
 	if err := expect([]int64{keys, found}, []int64{300, 300}, err); err != nil {
 		return 0, err
 	}
-	return 303, client.ForEachMaster(flush)
+	return 303, forEachMaster(client, flush)
 }
 
 func roundTrip(client *redis.ClusterClient, key string, value []byte) error {
