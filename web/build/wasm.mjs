@@ -21,7 +21,7 @@ export const moduleFiles = () =>
 export const wasmStamp = stampOf('wasm', {
   inputs: () => [
     ...filesIn('../Cargo.toml', '../Cargo.lock', '../rust-toolchain.toml', 'Cargo.toml', 'src', 'package-lock.json'),
-    ...filesIn('build/Cargo.toml', 'build/Cargo.lock', 'build/src', 'build/wasm.mjs'),
+    ...filesIn('../.cargo', 'build/Cargo.toml', 'build/Cargo.lock', 'build/src', 'build/wasm.mjs'),
     ...filesIn('../engine').filter((file) => /\/(src\/|Cargo\.toml$|build\.rs$)/.test(file)),
   ],
   outputs: moduleFiles,
