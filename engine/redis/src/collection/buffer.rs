@@ -15,7 +15,7 @@ use super::run::Run;
 use super::{Context, Damaged, Limits, NodeKey, NodeWrites, Nodes, Saved, Stored};
 use trilith_store::codec::{Decoder, put_varint};
 use trilith_store::halt::Halt;
-use trilith_store::sorted::sort_cold_by_key;
+use trilith_store::sorted::sort_long;
 
 /// Node numbers from here on are computed: the buckets of a hash table, or the chunks of a string.
 /// Lower ones are handed out in turn, from 1.
@@ -232,7 +232,7 @@ impl Buffer {
         }
         let stored = numbers.filter(|&number| self.changed.get(number).is_none());
         let mut keys: Vec<_> = stored.filter_map(|number| self.node_key(number)).collect();
-        sort_cold_by_key(&mut keys, |key| key.node);
+        sort_long(&mut keys, |a, b| a.node.cmp(&b.node));
         keys.dedup();
         nodes.prefetch(&keys)
     }

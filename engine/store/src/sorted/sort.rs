@@ -37,6 +37,15 @@ pub fn sort_cold_by_key<T, K: Ord>(list: &mut [T], key: impl Fn(&T) -> K) {
     sort_cold(list, |a, b| key(a).cmp(&key(b)));
 }
 
+/// Sorts a list that a user's data can make long. Only WebAssembly, whose code is downloaded, settles for [`sort_cold`].
+pub fn sort_long<T>(list: &mut [T], compare: impl Fn(&T, &T) -> Ordering) {
+    if cfg!(target_family = "wasm") {
+        sort_cold(list, compare);
+    } else {
+        list.sort_by(compare);
+    }
+}
+
 /// Empty if the list is sorted already.
 #[inline(never)]
 fn sorted_indexes(len: usize, compare: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {

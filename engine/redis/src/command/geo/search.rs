@@ -14,7 +14,7 @@ use crate::command::state::Computed;
 use crate::command::{Reply, State, Stop};
 use crate::command::{elements, sorted_sets};
 use trilith_store::halt::Halt;
-use trilith_store::sorted::sort_cold;
+use trilith_store::sorted::sort_long;
 
 /// What the distance, hash and position of a match take in a reply.
 const DETAILS_BYTES: usize = 256;
@@ -45,10 +45,10 @@ pub fn search(mut args: Args<'_>, state: &mut State<'_>) -> Result<Reply, Stop> 
     let wants_nearest = query.count.is_some() && !query.takes_any;
     match query.order.or(wants_nearest.then_some(Order::NearestFirst)) {
         Some(Order::NearestFirst) => {
-            sort_cold(&mut matches, |a, b| a.distance_m.total_cmp(&b.distance_m))
+            sort_long(&mut matches, |a, b| a.distance_m.total_cmp(&b.distance_m))
         }
         Some(Order::FarthestFirst) => {
-            sort_cold(&mut matches, |a, b| b.distance_m.total_cmp(&a.distance_m))
+            sort_long(&mut matches, |a, b| b.distance_m.total_cmp(&a.distance_m))
         }
         None => {}
     }

@@ -14,7 +14,7 @@ use crate::command::state::Computed;
 use crate::command::{METERED_SINCE, Reply, State, Stop};
 use crate::double;
 use trilith_store::halt::Halt;
-use trilith_store::sorted::{sort_cold, sort_cold_by_key};
+use trilith_store::sorted::{sort_cold_by_key, sort_long};
 
 /// The arguments of any of these commands.
 pub struct Operands<'a> {
@@ -224,7 +224,7 @@ impl Operation {
                 merged_len = elements.len();
             }
         }
-        sort_cold(&mut elements, |a, b| {
+        sort_long(&mut elements, |a, b| {
             (a.1, &a.0)
                 .partial_cmp(&(b.1, &b.0))
                 .unwrap_or(Ordering::Equal)
@@ -293,7 +293,7 @@ fn combine(
 /// Leaves one element for each member.
 fn merge(elements: &mut Vec<Element>, aggregate: Aggregate) {
     // The sort is stable, so a member's scores stay in the order of the inputs.
-    sort_cold(elements, |a, b| a.0.cmp(&b.0));
+    sort_long(elements, |a, b| a.0.cmp(&b.0));
     elements.dedup_by(|(member, score), (kept, total)| {
         let is_same = member == kept;
         if is_same {
