@@ -40,7 +40,7 @@ impl Map {
     }
 
     /// `rest` reads what follows the table in a header.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn open(
         context: Context,
         stored: Stored,

@@ -160,7 +160,7 @@ impl<'a> Payload<'a> {
     }
 
     /// The same for a payload whose command may be known.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn decode_known(payload: &'a Bytes, parsed: Option<&'a Command>) -> Result<Self> {
         let mut from = Decoder::new(author::split(payload).1);
         let bounds = match from.u8() {

@@ -182,7 +182,7 @@ struct Ran {
     wants_pin: bool,
 }
 
-#[inline]
+#[cfg_attr(not(target_family = "wasm"), inline(always))]
 fn run_entry<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     stepping: &mut Stepping<'_, S, R, M>,

@@ -87,7 +87,7 @@ impl State<'_> {
     }
 
     /// The same, but the caller records how its reply depends on the deadlines of elements.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(super) fn open_timeless<C: Collection>(
         &mut self,
         key: &Bytes,
