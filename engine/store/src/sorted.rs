@@ -258,6 +258,11 @@ impl<K, V> SortedMap<K, V> {
         self.values.iter_mut()
     }
 
+    /// The keys in order, by value.
+    pub fn into_keys(self) -> vec::IntoIter<K> {
+        self.keys.into_iter()
+    }
+
     /// The values without their keys.
     pub fn into_values(self) -> vec::IntoIter<V> {
         self.values.into_iter()
@@ -319,6 +324,15 @@ impl<K: Ord, V> SortedMap<K, V> {
     {
         let at = self.keys.place(key).ok()?;
         self.values.get(at)
+    }
+
+    /// The stored key and its value.
+    pub fn get_key_value<Q: Ord + ?Sized>(&self, key: &Q) -> Option<(&K, &V)>
+    where
+        K: Borrow<Q>,
+    {
+        let at = self.keys.place(key).ok()?;
+        Some((&self.keys[at], &self.values[at]))
     }
 
     /// The value of a key, to be changed.

@@ -47,6 +47,7 @@ use trilith::ring::driver::Transport;
 use trilith::ring::meta::Map;
 use trilith::ring::node::Packet;
 use trilith::ring::{Mode, NodeId};
+use trilith::sorted::sort_cold;
 use trilith::{Error, ErrorKind, Result};
 
 use crate::server::Failure;
@@ -334,7 +335,7 @@ impl Bus {
         let members = peers.iter().filter(|peer| peer.is_member());
         let ahead = members.map(|peer| peer.clock_ahead_ms().unwrap_or(0));
         let mut ahead: Vec<i64> = ahead.chain([0]).collect();
-        ahead.sort_unstable();
+        sort_cold(&mut ahead, Ord::cmp);
         ahead[ahead.len() / 2].saturating_neg()
     }
 

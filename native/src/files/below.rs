@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use trilith::sorted::sort_cold;
 use trilith::{Object, Result};
 
 use super::names;
@@ -37,7 +38,7 @@ impl Below {
                 above.push((object, bytes));
             }
         }
-        above.sort();
+        sort_cold(above, Ord::cmp);
         Ok(())
     }
 

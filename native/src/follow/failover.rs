@@ -3,7 +3,7 @@
 //! FAILOVER chooses the first replica that has acknowledged exactly the source's offset, so one byte less is acknowledged.
 //! WAIT still counts this replica, because the source appends a request for acknowledgements to the writes that it waits for.
 
-use std::collections::BTreeMap;
+use trilith::sorted::SortedMap;
 
 use super::output::Output;
 
@@ -11,7 +11,7 @@ use super::output::Output;
 pub const REMEDY: &str = "run FAILOVER ABORT on the source";
 
 /// The fields of the source's INFO.
-type Info = BTreeMap<String, String>;
+type Info = SortedMap<String, String>;
 
 /// See the module.
 #[derive(Default)]

@@ -1,12 +1,12 @@
 //! What `trilith follow` prints: events as they happen, and its progress once a second.
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use trilith::restore::describe_skipped;
+use trilith::sorted::SortedMap;
 
 use super::FollowArgs;
 use crate::operate::{Problem, count};
@@ -22,7 +22,7 @@ pub struct Summary {
     pub source_keys: u64,
     /// From the fence until the target had everything.
     pub takeover_ms: u64,
-    pub skipped: BTreeMap<String, u64>,
+    pub skipped: SortedMap<String, u64>,
     /// Whether keys or their data are among what was skipped.
     #[serde(default)]
     pub incomplete: bool,

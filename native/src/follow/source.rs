@@ -1,12 +1,12 @@
 //! The questions that the source is asked, over an ordinary connection.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
 use trilith::archive::aof::encode;
 use trilith::command::Reply;
+use trilith::sorted::SortedMap;
 
 use super::copier::{Key, now_ms};
 use super::{Outcome, Trouble, failover};
@@ -33,9 +33,9 @@ pub fn words_of(list: Vec<Reply>) -> Vec<Bytes> {
 }
 
 /// The fields in a reply to INFO.
-pub fn fields_of(info: &Reply) -> BTreeMap<String, String> {
+pub fn fields_of(info: &Reply) -> SortedMap<String, String> {
     let Reply::Bulk(text) = info else {
-        return BTreeMap::new();
+        return SortedMap::new();
     };
     let text = String::from_utf8_lossy(text);
     let fields = text.lines().filter_map(|line| line.split_once(':'));
@@ -49,7 +49,7 @@ fn offset_in(info: &Reply) -> Option<u64> {
 }
 
 /// The end of the replication stream, from [`Source::status`].
-pub fn required_offset(status: &BTreeMap<String, String>) -> Outcome<u64> {
+pub fn required_offset(status: &SortedMap<String, String>) -> Outcome<u64> {
     let offset = status
         .get("master_repl_offset")
         .and_then(|offset| offset.parse().ok());
@@ -195,7 +195,7 @@ impl Source {
     }
 
     /// The state of replication, as fields of INFO.
-    pub fn status(&mut self) -> Outcome<BTreeMap<String, String>> {
+    pub fn status(&mut self) -> Outcome<SortedMap<String, String>> {
         let request: &[&str] = if self.is_trilith {
             &POSITION
         } else {
@@ -218,7 +218,7 @@ impl Source {
     }
 
     /// The number of keys in each database that has any.
-    pub fn databases(&mut self) -> Outcome<BTreeMap<u64, u64>> {
+    pub fn databases(&mut self) -> Outcome<SortedMap<u64, u64>> {
         let database = |(name, value): (String, String)| {
             let keys = value.strip_prefix("keys=")?.split(',').next()?;
             Some((name.strip_prefix("db")?.parse().ok()?, keys.parse().ok()?))

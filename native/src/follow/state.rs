@@ -1,10 +1,10 @@
 //! What a later run resumes from.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use trilith::sorted::SortedMap;
 
 use super::FollowArgs;
 use super::directory::Directory;
@@ -34,7 +34,7 @@ pub struct State {
     pub applied_upto: Option<u64>,
     /// The system's boot in which this was written. After a power loss, the file may be older than the target.
     boot_id: Option<String>,
-    pub skipped: BTreeMap<String, u64>,
+    pub skipped: SortedMap<String, u64>,
     /// Whether keys or their data are among what was skipped.
     #[serde(default)]
     pub incomplete: bool,

@@ -2,6 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use trilith::sorted::sort_cold;
+
 use super::id::Id;
 use super::survey::Survey;
 use crate::server::{CLOCKS_APART_MS, of_clock};
@@ -24,7 +26,7 @@ pub fn off(survey: &Survey) -> Vec<(Id, i64)> {
     if all.len().is_multiple_of(2) {
         all.push(0);
     }
-    all.sort_unstable();
+    sort_cold(&mut all, Ord::cmp);
     let median = all[all.len() / 2];
     let clocks = clocks.into_iter();
     clocks

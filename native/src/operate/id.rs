@@ -6,6 +6,7 @@ use std::str::FromStr;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use trilith::ring::META;
+use trilith::sorted::sort_cold;
 
 use super::problem::Problem;
 use super::status::Member;
@@ -184,7 +185,7 @@ fn shared_address(address: &str, members: &[&Member]) -> Problem {
 /// How many digits distinguish the members, and are enough to be recognised.
 pub fn digits_needed(ids: impl IntoIterator<Item = Id>) -> usize {
     let mut ids: Vec<String> = ids.into_iter().map(|id| id.to_string()).collect();
-    ids.sort_unstable();
+    sort_cold(&mut ids, Ord::cmp);
     ids.dedup();
     let shared = |pair: &[String]| {
         let same = pair[0].bytes().zip(pair[1].bytes());

@@ -4,6 +4,7 @@ use std::fmt::Write;
 
 use serde_json::{Value, json};
 
+use trilith::sorted::sort_cold_by_key;
 use trilith::sorted::{SortedMap, SortedSet};
 
 use super::id::{Id, RangeName, digits_needed};
@@ -110,8 +111,7 @@ impl Ranges {
 
     /// Puts those first that are asked for most.
     pub fn hottest_first(&mut self) {
-        self.all
-            .sort_by_key(|range| std::cmp::Reverse(range.requests()));
+        sort_cold_by_key(&mut self.all, |range| std::cmp::Reverse(range.requests()));
     }
 
     /// The first and the last slot of a range.

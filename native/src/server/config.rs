@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use trilith::ring::Mode;
+use trilith::sorted::sort_cold;
 use trilith_frontend::units::{parse_seconds, parse_size, parse_some_size};
 
 use super::access::AccessSettings;
@@ -378,7 +379,7 @@ impl Config {
             ("warm-restart", self.warm_restart.to_string()),
         ];
         settings.extend(self.archive.settings());
-        settings.sort();
+        sort_cold(&mut settings, Ord::cmp);
         settings
     }
 }

@@ -3,7 +3,6 @@
 mod protection;
 mod upgrade;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use trilith_cluster::ring::META;
@@ -132,8 +131,8 @@ pub async fn change_all<H: Host>(
 /// What differs, by name. The default user may be in force without being in the map.
 fn changes(
     in_map: Option<&SortedMap<String, String>>,
-    before: &BTreeMap<String, String>,
-    after: &BTreeMap<String, String>,
+    before: &SortedMap<String, String>,
+    after: &SortedMap<String, String>,
 ) -> Vec<UserChange> {
     let names = before
         .keys()
@@ -163,7 +162,7 @@ pub async fn confirm_map<H: Host>(host: &H) -> bool {
 /// users that are older than those that it has answered for.
 pub fn take_users<H: Host>(host: &H, shared: &Shared<H>, status: UsersStatus) {
     if let Some(map) = &host.view().map {
-        let users = map.users.clone().into_iter().collect();
+        let users = map.users.clone();
         shared.hub.set_users(status, map.version, users);
     }
 }

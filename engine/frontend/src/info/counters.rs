@@ -3,10 +3,10 @@
 //! A reset records the value of each counter, and INFO subtracts it. The code that counts therefore needs no way to
 //! reset, and its metrics keep increasing. A new counter is a row of [`totals`] or a `counter` in [`Stats::more`].
 
-use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 use parking_lot::Mutex;
+use trilith_store::sorted::SortedMap;
 
 use super::Lines;
 use crate::Host;
@@ -51,7 +51,7 @@ pub(super) fn totals<H: Host>(shared: &Shared<H>, stats: &Stats) -> Vec<(&'stati
 
 /// The values of the counters at the last reset, by their names in INFO.
 #[derive(Debug, Default)]
-pub struct Baseline(Mutex<BTreeMap<&'static str, u64>>);
+pub struct Baseline(Mutex<SortedMap<&'static str, u64>>);
 
 impl Baseline {
     /// Makes the counters among these fields relative to the last reset.

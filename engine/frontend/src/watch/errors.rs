@@ -1,12 +1,11 @@
 //! How many errors of each kind clients were answered: INFO errorstats.
 
-use std::collections::BTreeMap;
-
 use parking_lot::Mutex;
+use trilith_store::sorted::SortedMap;
 
 /// See the module. Kinds are the first words of replies, which are the server's own and so few.
 #[derive(Debug, Default)]
-pub struct Errors(Mutex<BTreeMap<String, u64>>);
+pub struct Errors(Mutex<SortedMap<String, u64>>);
 
 impl Errors {
     /// A client is answered this error.

@@ -1,18 +1,19 @@
 //! LATENCY: when commands took long, and how long.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use trilith_redis::command::{Reply, subcommand};
+use trilith_store::sorted::SortedMap;
 
 /// Samples that are kept of an event: one a second at most.
 const SAMPLES_MOST: usize = 160;
 
 /// See the module.
 #[derive(Debug, Default)]
-pub struct Latency(Mutex<BTreeMap<&'static str, Samples>>);
+pub struct Latency(Mutex<SortedMap<&'static str, Samples>>);
 
 #[derive(Debug, Default)]
 struct Samples {
@@ -77,7 +78,7 @@ impl Latency {
     }
 }
 
-fn diagnosis(events: &BTreeMap<&'static str, Samples>, threshold_ms: i64) -> String {
+fn diagnosis(events: &SortedMap<&'static str, Samples>, threshold_ms: i64) -> String {
     if threshold_ms == 0 {
         return "Latency monitoring is disabled. Enable it with \
                 CONFIG SET latency-monitor-threshold <milliseconds>.\n"

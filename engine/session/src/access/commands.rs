@@ -1,10 +1,9 @@
 //! The commands that a user may run: rules such as `+@read -keys +config|get`, one after the other.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use trilith_redis::command::table::{TABLE, find};
 use trilith_redis::command::{CATEGORIES, SUBCOMMANDS, Spec};
+use trilith_store::sorted::SortedSet;
 
 use super::unimplemented;
 
@@ -21,7 +20,7 @@ pub struct Commands {
     /// The rules that made it so, the first of which is `+@all` or `-@all`.
     rules: Vec<String>,
     /// What may be run.
-    allowed: BTreeSet<Name>,
+    allowed: SortedSet<Name>,
 }
 
 /// No command or category has this name.
@@ -33,7 +32,7 @@ impl Commands {
     pub fn none() -> Self {
         Self {
             rules: vec!["-@all".to_owned()],
-            allowed: BTreeSet::new(),
+            allowed: SortedSet::new(),
         }
     }
 
@@ -57,7 +56,8 @@ impl Commands {
             *self = if allow { Self::all() } else { Self::none() };
             return Ok(());
         }
-        let names = named(&target).or_else(|| unimplemented::contains(&target).then(BTreeSet::new));
+        let names =
+            named(&target).or_else(|| unimplemented::contains(&target).then(SortedSet::new));
         let mut names = names.ok_or(Unknown)?;
         if !allow {
             let equivalents = EQUIVALENTS.iter().filter(|(name, _)| *name == target);
@@ -103,7 +103,7 @@ impl Commands {
 }
 
 /// What a name in a rule stands for.
-fn named(target: &str) -> Option<BTreeSet<Name>> {
+fn named(target: &str) -> Option<SortedSet<Name>> {
     let rows = || {
         SUBCOMMANDS
             .iter()

@@ -1,9 +1,10 @@
 //! What was refused: ACL LOG.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use trilith_redis::command::Reply;
+use trilith_store::sorted::SortedMap;
 
 /// A refusal that repeats within this time is counted instead of being noted again.
 const SAME_WITHIN: Duration = Duration::from_secs(60);
@@ -14,7 +15,7 @@ pub struct Denials {
     entries: VecDeque<Logged>,
     next_id: i64,
     /// The number of denials for each reason, including those that have left the log.
-    totals: BTreeMap<&'static str, u64>,
+    totals: SortedMap<&'static str, u64>,
 }
 
 /// An entry of the log: the last of several equal denials.

@@ -12,13 +12,14 @@ mod identity;
 mod password;
 mod rules;
 mod selector;
+
+use trilith_store::sorted::SortedMap;
+
 #[cfg(test)]
 mod tests;
 mod unimplemented;
 mod user;
 mod users;
-
-use std::collections::BTreeMap;
 
 pub(crate) use acl::answer;
 pub use edit::{UserEdit, is_invisible};
@@ -31,7 +32,7 @@ pub use user::User;
 pub use users::{Access, InitialUsers, UsersStatus};
 
 /// The rules of users, by user name.
-pub type Users = BTreeMap<String, String>;
+pub type Users = SortedMap<String, String>;
 
 /// The user that a connection is until it says otherwise.
 pub const DEFAULT: &str = "default";

@@ -1,11 +1,11 @@
 //! Rules and what they let through. The texts are those of redis-server 7.0.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use trilith_redis::command::Reply;
 use trilith_redis::command::table::find;
 
+use super::Users;
 use super::check::Denied;
 use super::identity::Refusal;
 use super::password::Digest;
@@ -192,8 +192,8 @@ fn starting() -> Arc<Hub> {
     )
 }
 
-fn default_with(rules: &str) -> BTreeMap<String, String> {
-    BTreeMap::from([("default".to_owned(), user(rules).describe())])
+fn default_with(rules: &str) -> Users {
+    Users::from([("default".to_owned(), user(rules).describe())])
 }
 
 fn refused(hub: &Hub, identity: &mut super::Identity, line: &str) -> Option<String> {

@@ -1,12 +1,12 @@
 //! The users in force.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 
 use event_listener::Event;
 use parking_lot::{Mutex, RwLock};
+use trilith_store::sorted::SortedMap;
 
 use super::denials::{Denial, Denials};
 use super::identity::{Identity, Proof};
@@ -52,7 +52,7 @@ struct Known {
     /// Of the map that they are from.
     version: u64,
     rules: Users,
-    users: BTreeMap<String, Arc<User>>,
+    users: SortedMap<String, Arc<User>>,
     /// The rules of the default user while its password is being replaced, whatever the map says.
     reset: Option<String>,
     /// Applied on top of the map until the cluster has stored them, which takes a majority and disk space.
@@ -67,8 +67,8 @@ impl Access {
             of_default,
             known: RwLock::new(Known {
                 version: 0,
-                rules: BTreeMap::new(),
-                users: BTreeMap::from([(DEFAULT.to_owned(), nobody)]),
+                rules: SortedMap::new(),
+                users: SortedMap::from([(DEFAULT.to_owned(), nobody)]),
                 reset: None,
                 startup: None,
             }),

@@ -4,11 +4,10 @@
 //! go, the user that imports is not locked out by them: the user `default` gets a password only if it was shown. And
 //! where a password is needed, it stays needed.
 
-use std::collections::BTreeMap;
-
 use trilith::command::Reply;
 use trilith::ring::Quorum;
 use trilith::ring::meta::{self, Proposal, UserChange};
+use trilith::sorted::SortedMap;
 
 use super::manifest::Manifest;
 use super::settings::without_passwords;
@@ -27,7 +26,7 @@ const FOUNDED: Triple = Triple { n: 3, w: 2, r: 2 };
 /// What a backup has besides keys.
 pub struct Carried {
     pub(super) manifest: Manifest,
-    pub(super) users: BTreeMap<String, String>,
+    pub(super) users: SortedMap<String, String>,
 }
 
 /// What is done about a user.
@@ -243,7 +242,7 @@ impl Importer {
 fn fate(
     name: &str,
     rules: &str,
-    there: &BTreeMap<String, String>,
+    there: &SortedMap<String, String>,
     importer: &Importer,
     replaces: bool,
 ) -> Fate {

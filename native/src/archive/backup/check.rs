@@ -1,9 +1,9 @@
 //! `trilith check-archive` on a backup.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde_json::{Value, json};
+use trilith::sorted::SortedMap;
 
 use super::load::{Checked, check_files};
 use super::manifest::Manifest;
@@ -51,7 +51,7 @@ fn text_of(
     folder: &Path,
     manifest: &Manifest,
     checked: &[Checked<'_>],
-    users: &BTreeMap<String, String>,
+    users: &SortedMap<String, String>,
 ) -> String {
     let mut text = format!(
         "{}: backup of {}, {}, {}.\nStarted {}, finished {}.\n",
@@ -97,10 +97,10 @@ fn json_of(
     folder: &Path,
     manifest: &Manifest,
     checked: &[Checked<'_>],
-    users: &BTreeMap<String, String>,
+    users: &SortedMap<String, String>,
 ) -> Value {
     let shown = |(name, rules): (&String, &String)| (name.clone(), without_passwords(rules));
-    let users: BTreeMap<String, String> = users.iter().map(shown).collect();
+    let users: SortedMap<String, String> = users.iter().map(shown).collect();
     let file = |checked: &Checked<'_>| {
         let file = checked.file;
         json!({

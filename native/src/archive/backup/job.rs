@@ -1,6 +1,6 @@
 //! Reads all ranges into files: from one pinned state of a lone node, or each from any node that has it.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use trilith::restore::Progress;
 use trilith::slot::RANGE_COUNT;
+use trilith::sorted::SortedMap;
 
 use super::holders::Holders;
 use super::manifest::RangeFile;
@@ -115,7 +116,7 @@ impl<'a> Job<'a> {
 
     /// Backs ranges up until none is left, or until one has failed.
     fn work(&self) {
-        let mut clients = BTreeMap::new();
+        let mut clients = SortedMap::new();
         while !self.ends.load(Relaxed) {
             let Some(range) = self.queue.lock().pop_front() else {
                 return;
@@ -127,7 +128,7 @@ impl<'a> Job<'a> {
         }
     }
 
-    fn range(&self, range: u32, clients: &mut BTreeMap<String, Client>) -> Result<(), Problem> {
+    fn range(&self, range: u32, clients: &mut SortedMap<String, Client>) -> Result<(), Problem> {
         let mut why = "no reachable node has a replica".to_owned();
         let mut failing_since = None;
         while !self.ends.load(Relaxed) {
@@ -154,7 +155,7 @@ impl<'a> Job<'a> {
         &self,
         range: u32,
         node: &str,
-        clients: &mut BTreeMap<String, Client>,
+        clients: &mut SortedMap<String, Client>,
     ) -> Result<(RangeFile, Origin), Trouble> {
         if !clients.contains_key(node) {
             clients.insert(node.to_owned(), connect(node)?);

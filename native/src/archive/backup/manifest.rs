@@ -1,6 +1,5 @@
 //! What a backup says of itself: `manifest.json`, written last.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -8,6 +7,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use trilith::ring::Mode;
 use trilith::sorted::sort_cold_by_key;
+use trilith::sorted::{SortedMap, SortedSet};
 
 use crate::operate::{Moving, Problem, count};
 
@@ -48,7 +48,7 @@ pub struct Manifest {
     pub moving: Option<Moving>,
     /// What CONFIG SET can change, where all nodes had the same and it was not the default.
     #[serde(default)]
-    pub config: BTreeMap<String, String>,
+    pub config: SortedMap<String, String>,
     /// The users and their permissions.
     #[serde(default)]
     pub users: Option<UsersFile>,
@@ -140,7 +140,7 @@ impl Manifest {
             w: 0,
             r: 0,
             moving: None,
-            config: BTreeMap::new(),
+            config: SortedMap::new(),
             users: None,
             libraries: 0,
             ranges,
@@ -186,7 +186,7 @@ impl Manifest {
 
     /// Whether it names every range once, and no file that lies elsewhere.
     fn check(&self) -> Result<(), String> {
-        let mut seen = BTreeSet::new();
+        let mut seen = SortedSet::new();
         for file in &self.ranges {
             if !self.mode.ranges().contains(&file.range) {
                 return Err(format!("invalid range {}", file.range));

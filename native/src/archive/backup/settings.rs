@@ -3,12 +3,12 @@
 //! Users are asked for as `ACL LIST` shows them: with what is kept of their passwords, which is why their file is for
 //! its owner alone.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
 use trilith::command::Reply;
+use trilith::sorted::SortedMap;
 
 use super::manifest::{Manifest, UsersFile};
 use super::target::cannot_write;
@@ -25,8 +25,8 @@ const OF_THE_NODE: [&str; 3] = ["protected-mode", "maxclients", "maxmemory"];
 /// What a cluster has besides keys.
 #[derive(Default)]
 pub struct Settings {
-    users: Option<BTreeMap<String, String>>,
-    config: BTreeMap<String, String>,
+    users: Option<SortedMap<String, String>>,
+    config: SortedMap<String, String>,
     /// What could not be had, and why.
     pub remarks: Vec<String>,
 }
@@ -42,7 +42,7 @@ impl Settings {
             )),
         }
         let defaults = defaults();
-        let mut common: Option<BTreeMap<String, String>> = None;
+        let mut common: Option<SortedMap<String, String>> = None;
         let others = status.others();
         for node in [address]
             .into_iter()
@@ -99,7 +99,7 @@ fn sum(bytes: &[u8]) -> String {
 pub fn read(
     folder: &Path,
     manifest: &Manifest,
-) -> Result<Option<BTreeMap<String, String>>, String> {
+) -> Result<Option<SortedMap<String, String>>, String> {
     let Some(file) = &manifest.users else {
         return Ok(None);
     };
@@ -144,21 +144,21 @@ fn ask(address: &str, words: &[&str]) -> Result<Vec<String>, String> {
 }
 
 /// The users that a cluster has, by name.
-pub fn users(address: &str) -> Result<BTreeMap<String, String>, String> {
+pub fn users(address: &str) -> Result<SortedMap<String, String>, String> {
     let lines = ask(address, &["ACL", "LIST"])?;
     let users = lines.iter().map(|line| {
         let rest = line.strip_prefix("user ")?;
         let (name, rules) = rest.split_once(' ').unwrap_or((rest, ""));
         Some((name.to_owned(), rules.to_owned()))
     });
-    let users: Option<BTreeMap<String, String>> = users.collect();
+    let users: Option<SortedMap<String, String>> = users.collect();
     users.ok_or_else(|| format!("unexpected reply to ACL LIST from {address}"))
 }
 
 fn config(
     address: &str,
     names: impl Iterator<Item = &'static str>,
-) -> Result<BTreeMap<String, String>, String> {
+) -> Result<SortedMap<String, String>, String> {
     let words: Vec<&str> = ["CONFIG", "GET"].into_iter().chain(names).collect();
     let found = ask(address, &words)?;
     let (pairs, _) = found.as_chunks::<2>();
@@ -179,7 +179,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let hash = "ab".repeat(32);
         let rules = format!("on #{hash} ~app:* resetchannels -@all +get");
-        let users = BTreeMap::from([("app".to_owned(), rules)]);
+        let users = SortedMap::from([("app".to_owned(), rules)]);
         let settings = Settings {
             users: Some(users.clone()),
             ..Settings::default()

@@ -1,12 +1,12 @@
 //! The folder of a backup being made. While it is not complete it has a list of the files that are, so that a backup
 //! that was broken off goes on with them; once it is, it has a manifest instead.
 
-use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
+use trilith::sorted::SortedMap;
 
 use super::manifest::{Manifest, NAME, RANGES, RangeFile, is_plain};
 use crate::operate::Problem;
@@ -24,7 +24,7 @@ pub struct Target {
     folder: PathBuf,
     list: Mutex<File>,
     /// Files that are complete, of this attempt or an earlier one.
-    earlier: Mutex<BTreeMap<(u32, u32), RangeFile>>,
+    earlier: Mutex<SortedMap<(u32, u32), RangeFile>>,
 }
 
 impl Target {
@@ -55,7 +55,7 @@ impl Target {
         let path = folder.join(LIST);
         let earlier = match fs::read(&path) {
             Ok(bytes) => read_list(&bytes),
-            Err(error) if error.kind() == io::ErrorKind::NotFound => BTreeMap::new(),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => SortedMap::new(),
             Err(error) => return Err(fail(error)),
         };
         let list = File::options().create(true).append(true).open(&path);
@@ -145,7 +145,7 @@ pub fn is_backup(folder: &Path) -> bool {
 }
 
 /// The files that a list names, the newest of each range and span.
-pub(super) fn read_list(bytes: &[u8]) -> BTreeMap<(u32, u32), RangeFile> {
+pub(super) fn read_list(bytes: &[u8]) -> SortedMap<(u32, u32), RangeFile> {
     let lines = bytes.split(|&byte| byte == b'\n');
     let files = lines.filter_map(|line| serde_json::from_slice::<RangeFile>(line).ok());
     let files = files.filter(|file| is_plain(&file.file));

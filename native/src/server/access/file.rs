@@ -1,10 +1,10 @@
 //! The file of users: a line each, `user NAME RULES`.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::path::Path;
 
+use trilith::sorted::{SortedMap, sort_cold};
 use trilith_session::access::{DEFAULT, User, is_invisible};
 
 use crate::server::config_file::{Text, with_known_line_ends};
@@ -13,7 +13,7 @@ use crate::server::config_file::{Text, with_known_line_ends};
 ///
 /// # Errors
 /// The file cannot be read, or a line is invalid. The message names file and line.
-pub fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
+pub fn read(path: &Path) -> Result<SortedMap<String, String>, String> {
     let shown = path.display();
     let file = Text::read(path)
         .map_err(|error| format!("Error loading ACLs, opening file '{shown}': {error}"))?;
@@ -21,8 +21,8 @@ pub fn read(path: &Path) -> Result<BTreeMap<String, String>, String> {
 }
 
 /// The error is a line number and what is wrong there.
-pub fn parse(text: &str) -> Result<BTreeMap<String, String>, (usize, String)> {
-    let mut users = BTreeMap::new();
+pub fn parse(text: &str) -> Result<SortedMap<String, String>, (usize, String)> {
+    let mut users = SortedMap::new();
     let mut miscased = None;
     for (line, number) in with_known_line_ends(text).lines().zip(1..) {
         let line = line.trim();
@@ -56,7 +56,7 @@ fn resembles_default(name: &str) -> bool {
             .trim_matches(['"', '\''])
             .to_ascii_lowercase()
             .into_bytes();
-        letters.sort_unstable();
+        sort_cold(&mut letters, Ord::cmp);
         letters
     };
     letters(name) == letters(DEFAULT)
@@ -88,7 +88,7 @@ fn first_word(text: &str) -> (&str, &str) {
 }
 
 /// Replaces the file as a whole. Only its owner can read it, and a link to it stays one.
-pub fn write(path: &Path, users: &BTreeMap<String, String>) -> std::io::Result<()> {
+pub fn write(path: &Path, users: &SortedMap<String, String>) -> std::io::Result<()> {
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let new = path.with_extension("new");
     let mut file = crate::sys::create_private(&new)?;

@@ -7,8 +7,7 @@ mod options;
 mod reference;
 mod rewrite;
 
-use std::collections::BTreeMap;
-
+use trilith::sorted::SortedMap;
 use trilith_frontend::archive::SavePoints;
 use trilith_frontend::live::{Live, OutputLimits, Setting};
 
@@ -90,7 +89,7 @@ fn option_of(name: &str) -> &str {
 }
 
 /// What CONFIG GET shows of a node that was started without options, by name.
-pub(crate) fn defaults() -> BTreeMap<&'static str, String> {
+pub(crate) fn defaults() -> SortedMap<&'static str, String> {
     let save = SavePoints::parse("auto").unwrap_or_default();
     Live::new(Setting::default_value, save, OutputLimits::standard())
         .shown()
