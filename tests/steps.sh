@@ -275,23 +275,21 @@ sandbox_under_valgrind() {
     -- --test-threads=1
 }
 
-# Each fuzz target for this many seconds. libFuzzer adds inputs to the first directory that it is given, so that one is
-# ignored by git. An input that takes a minute is a failure, and a failure does not stop the other targets.
+# Each fuzz target for this many seconds. A failure does not stop the other targets.
 fuzz() {
-  local file name failed=''
-  local options=(--fuzz-dir tests/fuzz --features libfuzzer -s none)
+  export FUZZ_SECONDS=$1 FUZZ_OPTIONS='--fuzz-dir tests/fuzz --features libfuzzer -s none'
   command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked
-  cargo fuzz build "${options[@]}"
-  for file in tests/fuzz/fuzz_targets/*.rs; do
-    name=$(basename "$file" .rs)
-    mkdir -p "target/fuzz/$name"
-    cargo fuzz run "${options[@]}" "$name" "target/fuzz/$name" "tests/fuzz/corpus/$name" -- \
-      -max_total_time="$1" -timeout=60 -print_final_stats=1 -rss_limit_mb=4096 || failed+=" $name"
-  done
-  if [ -n "$failed" ]; then
-    echo "failed:$failed; the inputs are in tests/fuzz/artifacts"
-    return 1
-  fi
+  cargo fuzz build $FUZZ_OPTIONS
+  basename -s .rs tests/fuzz/fuzz_targets/*.rs | two_at_a_time fuzz_target
+}
+
+# libFuzzer adds inputs to the first directory that it is given, so that one is ignored by git. An input that takes a
+# minute is a failure.
+fuzz_target() {
+  mkdir -p "target/fuzz/$1"
+  cargo fuzz run $FUZZ_OPTIONS "$1" "target/fuzz/$1" "tests/fuzz/corpus/$1" -- \
+    -max_total_time="$FUZZ_SECONDS" -timeout=60 -print_final_stats=1 -rss_limit_mb=4096 ||
+    { echo "test $1 (input in tests/fuzz/artifacts/$1) ... FAILED" && return 1; }
 }
 
 # Static checks
