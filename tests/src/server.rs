@@ -432,6 +432,13 @@ fn build() -> io::Result<PathBuf> {
     if let Some(name) = profile.file_name().filter(|name| *name != "debug") {
         cargo.arg("--profile").arg(name);
     }
+    // Cargo set these for this test. The build script of `ring` watches them, so each run would compile the server again.
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            cargo.env_remove(&name);
+        }
+    }
     let status = cargo.status()?;
     if !status.success() {
         return Err(io::Error::other(format!(
