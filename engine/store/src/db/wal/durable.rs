@@ -97,6 +97,13 @@ impl<S: Storage, R: Runtime, T> Wal<S, R, T> {
                 match (tail.status(ticket)?, &tail.previous) {
                     (Status::Repairing, _) => return Ok(Reached::Repairing),
                     (Status::Held, _) => None,
+                    (Status::InLog(at), _) if to == Durability::Written => {
+                        if at.position <= tail.durable_upto {
+                            return Ok(Reached::Durable);
+                        }
+                        // The write includes what other tasks have appended since, so that can be applied in the same steps.
+                        Some((tail.end(), true, tail.log.settle(tail.log.end(), to)))
+                    }
                     (Status::InLog(at), _) => Some((at, true, tail.log.settle(at.position, to))),
                     (Status::InPrevious(at), Some(previous)) => {
                         Some((at, false, previous.settle(at.position, to)))
