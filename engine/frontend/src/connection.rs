@@ -19,9 +19,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_lite::future::or;
 use trilith_cluster::ring::driver::{Batch, View};
-use trilith_redis::command::{Command, Protocol, Reply};
+use trilith_redis::command::table::find;
+use trilith_redis::command::{Command, Flag, Protocol, Reply};
 use trilith_redis::resp::{ProtocolError, RequestLimits, RequestReader, Requests};
 use trilith_session::clients::{Entry, REST_AFTER_S};
 use trilith_session::{Cause, Client, CommandId};
@@ -67,6 +69,8 @@ pub struct Connection<H: Host> {
     /// Which request is being taken, and which one the batch began with.
     request: usize,
     first: usize,
+    /// The first request whose key may not have been prefetched.
+    prefetched_upto: usize,
     /// What took long.
     slow: Vec<Slow>,
     /// How long the last blocking command has taken, which the slow log leaves out.
@@ -127,6 +131,7 @@ impl<H: Host> Connection<H> {
             view: None,
             request: 0,
             first: 0,
+            prefetched_upto: 0,
             slow: Vec::new(),
             waited: Duration::ZERO,
             round: Round::default(),
@@ -158,12 +163,14 @@ impl<H: Host> Connection<H> {
             let before = self.wire.input.len();
             self.reader.take(&mut self.wire.input, &mut requests);
             self.query_bytes = before - self.wire.input.len();
+            self.prefetched_upto = 0;
             let commands = requests.len() as u64;
             if commands > 0 {
                 self.round.begin(self.shared.now());
             }
             while !self.closing && requests.next_into(&mut words) {
                 self.request = requests.handed_out() - 1;
+                self.prefetch(&requests, &words);
                 if self.shared.hub.attention.is_for(Cause::SlowLog) {
                     self.take_timed(&mut words).await?;
                 } else {
@@ -171,7 +178,6 @@ impl<H: Host> Connection<H> {
                 }
                 self.client.end_command(self.last);
                 self.note_slow(&requests);
-                self.prefetch(&requests);
             }
             if commands > 0 {
                 self.client.record_activity(self.last, 0, 0);
@@ -218,13 +224,17 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
-    /// Prefetches the next keys of a pipeline whose commands are answered at once. The driver prefetches for batches.
-    fn prefetch(&self, requests: &Requests) {
-        if self.request.is_multiple_of(PREFETCH_KEYS) && requests.len() > 1 && self.slots.is_empty()
+    /// Prefetches the next keys of a pipeline, from a read on. The applier prefetches for writes.
+    fn prefetch(&mut self, requests: &Requests, words: &[Bytes]) {
+        if self.request >= self.prefetched_upto
+            && !requests.is_empty()
+            && let [name, key, ..] = words
+            && find(name).is_some_and(|spec| spec.is(Flag::ReadOnly))
         {
+            self.prefetched_upto = self.request + PREFETCH_KEYS;
             let database = self.client.database();
             // The second word of a command may be anything, such as a long script.
-            let keys = requests.next_arguments(PREFETCH_KEYS);
+            let keys = std::iter::once(&key[..]).chain(requests.next_arguments(PREFETCH_KEYS - 1));
             let keys = keys.filter(|key| key.len() <= MAX_PREFETCHED_KEY_BYTES);
             self.host.store().prefetch(keys.map(|key| (database, key)));
         }

@@ -114,7 +114,7 @@ impl<H: Host> Connection<H> {
                 reply if reply.has_long() => {
                     Box::pin(send_paged(reply, protocol, &mut self.wire)).await?
                 }
-                reply => self.wire.encoder(protocol).reply(&reply),
+                ref reply => self.wire.encoder(protocol).reply(reply),
             }
             if self.wire.out.len() >= SEND_BYTES {
                 self.wire.send().await?;

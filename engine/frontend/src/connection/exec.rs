@@ -56,7 +56,7 @@ impl<H: Host> Connection<H> {
             return Ok(());
         };
         self.track(for_store.commands());
-        let command = Command::Exec(Box::new(for_store));
+        let command = Command::Exec(for_store.into());
         let moved = match pending.transaction.has_scripts() {
             true => self.redirect_script(&command),
             false => None,

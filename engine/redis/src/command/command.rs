@@ -3,6 +3,8 @@
 //! Most commands are a [`Call`]. A command has a variant of its own only if it is hot, as GET and SET are, if the
 //! store answers it without applying it (SCAN), or if its log entry depends on its parsed arguments (COPY, RESTORE).
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::{Call, KeyRange, Published, Restore, SetIf, SharedScript, Transaction};
@@ -83,8 +85,8 @@ pub enum Command {
     },
     /// WATCH: for each key a mark that changes with the key.
     Watch(Vec<Bytes>),
-    /// EXEC: commands that take effect atomically.
-    Exec(Box<Transaction>),
+    /// EXEC: commands that take effect atomically. They are shared with the task that runs them on an overlay.
+    Exec(Arc<Transaction>),
     /// EVAL, FCALL: a program of the host. Its effects are logged, never the command.
     Script(SharedScript),
     /// SCAN: some keys, and a cursor to continue. Answered by the store, not by apply.

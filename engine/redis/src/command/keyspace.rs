@@ -21,6 +21,7 @@ use crate::Mode;
 use crate::collection::{Home, NodeKey};
 use crate::slot::{RANGE_COUNT, range_of_slot};
 use trilith_store::ranges::Span;
+use trilith_store::record::hash_key;
 
 /// The number of databases.
 pub const DATABASES: u8 = 16;
@@ -38,6 +39,7 @@ pub const DEADLINE_PREFIX_BYTES: usize = PREFIX_BYTES + 8;
 
 /// Internal keys up to this length need no allocation.
 const INLINE_BYTES: usize = 94;
+const MAX_PREFETCHED_BYTES: usize = 192;
 
 /// The first internal key of some kind, and the first that is not.
 pub type Bounds = ([u8; PREFIX_BYTES], [u8; PREFIX_BYTES]);
@@ -96,6 +98,15 @@ impl Mode {
 #[inline]
 pub fn internal_key(home: Home, key: &[u8]) -> InternalKey {
     InternalKey::new(prefix(home.range, 2 * home.database), key)
+}
+
+/// The hash by which a key's record is prefetched. `None` for a long key: hashing it twice takes more time than that saves.
+pub fn prefetch_hash(home: Home, key: &[u8]) -> Option<u64> {
+    let mut bytes = [0; MAX_PREFETCHED_BYTES];
+    let place = bytes.get_mut(..PREFIX_BYTES + key.len())?;
+    place[..PREFIX_BYTES].copy_from_slice(&prefix(home.range, 2 * home.database));
+    place[PREFIX_BYTES..].copy_from_slice(key);
+    Some(hash_key(place))
 }
 
 /// The internal key of the entry that `key` expires at `deadline_ms`.

@@ -50,6 +50,31 @@ pub fn find(name: &[u8]) -> Option<&'static Spec> {
     }
 }
 
+/// The names of the [`TABLE`] in upper case, padded or cut to one length.
+static UPPER_CASE: [[u8; 16]; TABLE.len()] = {
+    let (mut names, mut row) = ([[0; 16]; TABLE.len()], 0);
+    while row < TABLE.len() {
+        let (name, mut at) = (TABLE[row].name.as_bytes(), 0);
+        while at < name.len() && at < names[row].len() {
+            names[row][at] = name[at].to_ascii_uppercase();
+            at += 1;
+        }
+        row += 1;
+    }
+    names
+};
+
+/// A static copy of a command's name, for most names in lower or upper case. It needs no reference count.
+#[inline]
+pub(crate) fn interned(name: &[u8]) -> Option<&'static [u8]> {
+    let row = usize::from(INDEX[slot_of(name)]);
+    let known = match name.first()?.is_ascii_uppercase() {
+        true => UPPER_CASE.get(row)?.get(..name.len())?,
+        false => TABLE.get(row)?.name.as_bytes(),
+    };
+    known.iter().eq(name).then_some(known)
+}
+
 /// A parsed command, and the part of the server that runs it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Parsed {

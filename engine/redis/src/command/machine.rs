@@ -10,7 +10,7 @@ use super::author;
 use super::data_size::{DataSize, SizeChange};
 use super::encoding::likely_key;
 use super::events::{self, Recorded, Watcher};
-use super::keyspace::{DATABASES, census_key, internal_key, split_key};
+use super::keyspace::{DATABASES, census_key, prefetch_hash, split_key};
 use super::payload::{Bounds, Payload, Quota, encoded_command, malformed};
 use super::{
     Census, Command, METERED_SINCE, Pipeline, Reply, Scope, State, Stop, apply, effects,
@@ -21,11 +21,7 @@ use crate::slot::RANGE_COUNT;
 use trilith_store::db::Entry;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Applicable, Changes, Counts, Machine, Records};
-use trilith_store::record::hash_key;
 use trilith_store::sorted::SortedSet;
-
-/// Hashing a longer key once more takes more time than its prefetch saves.
-const MAX_PREFETCHED_KEY_BYTES: usize = 256;
 
 /// Runs commands, and counts the keys: exactly, as every write knows what it replaces.
 #[derive(Debug, Default)]
@@ -249,7 +245,7 @@ impl Machine for Commands {
             range: u16::try_from(range).ok()?,
             database: database % DATABASES,
         };
-        (key.len() <= MAX_PREFETCHED_KEY_BYTES).then(|| hash_key(&internal_key(home, key)))
+        prefetch_hash(home, key)
     }
 
     #[inline]

@@ -6,8 +6,11 @@
 
 use std::ops::Range;
 
-use super::{Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply};
+use super::{
+    Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
+};
 use crate::Mode;
+use crate::collection::Type;
 use trilith_store::ranges::{Changes, Records};
 
 /// A write of this many bytes is decoded from its entry. The store keeps a large value without a copy, and a parsed one
@@ -87,18 +90,41 @@ impl Pipeline {
         let mut wants_pin = false;
         while self.next().is_some_and(|command| !command.is_write()) {
             state = state.filter(|_| self.reply_bytes < MAX_REPLY_BYTES);
-            let reply = state.and_then(|state| self.read(state));
-            wants_pin |= reply.is_none();
-            self.answers
-                .push(reply.map_or(Answer::Pinned(self.pins), Answer::Reply));
+            if state
+                .and_then(|state| self.get(state).or_else(|| self.read(state)))
+                .is_none()
+            {
+                wants_pin = true;
+                self.answers.push(Answer::Pinned(self.pins));
+            }
             self.left.next();
         }
         self.pins += usize::from(wants_pin);
         wants_pin
     }
 
-    /// The reply to the next command, if that is short and memory alone decides it.
-    fn read(&mut self, records: &dyn Records) -> Option<Reply> {
+    /// Answers the next command if it is a GET of a plain string or an absent key. Setting up a [`State`] would take longer
+    /// than the read.
+    fn get(&mut self, records: &dyn Records) -> Option<()> {
+        let (database, Command::Get(key)) = self.next()?.unwrapped() else {
+            return None;
+        };
+        let ReadOptions { mode, time_ms, .. } = self.options;
+        let found = records.get(&internal_key(mode.home_of(database, key), key));
+        match found.ok()? {
+            None => self.add_read(Reply::Null, 0, 1),
+            Some((value, meta))
+                if meta.of == Type::String.stored(false) && is_alive(meta.deadline_ms, time_ms) =>
+            {
+                self.add_read(Reply::Bulk(value), 1, 0);
+            }
+            Some(_) => return None,
+        }
+        Some(())
+    }
+
+    /// Answers the next command, if its reply is short and memory alone decides it.
+    fn read(&mut self, records: &dyn Records) -> Option<()> {
         let ReadOptions {
             mode,
             time_ms,
@@ -108,10 +134,16 @@ impl Pipeline {
         let seed = seed.wrapping_add(self.left.start as u64);
         let scope = Scope::of_short_read(mode, time_ms, seed, streams);
         let (reply, reads) = read_now(self.next()?, records, scope)?;
+        self.add_read(reply, reads.hits, reads.misses);
+        Some(())
+    }
+
+    #[inline]
+    fn add_read(&mut self, reply: Reply, hits: u64, misses: u64) {
         self.reply_bytes += reply.logical_bytes();
-        self.reads.hits += reads.hits;
-        self.reads.misses += reads.misses;
-        Some(reply)
+        self.reads.hits += hits;
+        self.reads.misses += misses;
+        self.answers.push(Answer::Reply(reply));
     }
 }
 

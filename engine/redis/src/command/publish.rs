@@ -75,7 +75,7 @@ mod tests {
             publish(true),
             parse("DEL a").unwrap(),
         ];
-        let exec = Command::Exec(Box::new(Transaction::new(Vec::new(), commands)));
+        let exec = Command::Exec(Transaction::new(Vec::new(), commands).into());
         let mut store = Store::at(1_000);
         let (reply, changes) = store.keyspace.run_within(&exec, store.now_ms, store.quota);
         assert_eq!(show(&reply), "[+OK :300 :1]");

@@ -12,6 +12,8 @@ use trilith_store::{Error, ErrorKind};
 
 /// The answer to one command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+// After a tag of one byte, a reply is copied in unaligned pieces, and reading those back stalls the processor.
+#[repr(usize)]
 pub enum Reply {
     /// A short status, such as `OK`.
     Simple(Cow<'static, str>),

@@ -145,7 +145,7 @@ impl Store {
             .map(|line| Ok(parse(line)?.in_database(self.database)));
         let command = match commands.collect::<Result<Vec<_>, Reply>>() {
             Ok(mut commands) if commands.len() == 1 => commands.remove(0),
-            Ok(commands) => Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
+            Ok(commands) => Command::Exec(Transaction::new(Vec::new(), commands).into()),
             Err(reply) => return show(&reply),
         };
         show(&self.apply(&command))

@@ -226,7 +226,7 @@ mod tests {
 
     fn exec(store: &mut Store, watched: Vec<Watched>, lines: &[&str]) -> Reply {
         let commands = lines.iter().map(|line| parse(line).unwrap()).collect();
-        let command = Command::Exec(Box::new(Transaction::new(watched, commands)));
+        let command = Command::Exec(Transaction::new(watched, commands).into());
         store.apply(&command)
     }
 

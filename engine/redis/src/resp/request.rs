@@ -13,6 +13,7 @@ use crate::command::parse_integer;
 use super::foreign::Foreign;
 use super::inline::split_words;
 use super::line::{line_end, short_head};
+use crate::command::interned;
 
 /// A request may always have so many words; more of them count against its bytes.
 const WORDS_ALWAYS: usize = 1024 * 1024;
@@ -149,7 +150,13 @@ impl Requests {
             0 => 0,
             _ => self.ends[request - 1],
         };
-        words.extend(self.spans[start..end].iter().map(|span| {
+        let spans = &self.spans[start..end];
+        if let Some(first) = spans.first().filter(|first| !first.copied)
+            && let Some(name) = interned(&self.input[first.start..first.end])
+        {
+            words.push(Bytes::from_static(name));
+        }
+        words.extend(spans[words.len()..].iter().map(|span| {
             let from = if span.copied {
                 &self.copies
             } else {

@@ -258,7 +258,7 @@ impl Connection<'_> {
         let reply = transaction.map_or(Reply::Array(Vec::new()), |transaction| {
             self.client
                 .track(transaction.commands(), |_| server.is_leader);
-            server.run(&Command::Exec(Box::new(transaction)))
+            server.run(&Command::Exec(transaction.into()))
         });
         let outcomes = match pending.conclude(reply, &mut self.client) {
             Ok(outcomes) => outcomes,

@@ -170,7 +170,7 @@ impl Connection {
         let (Some(transaction), pending) = plan.finish() else {
             return Slot::Known(Reply::Array(Vec::new()));
         };
-        self.batch.push(Command::Exec(Box::new(transaction)));
+        self.batch.push(Command::Exec(transaction.into()));
         Slot::Transaction(pending)
     }
 

@@ -113,12 +113,12 @@ pub(crate) fn encode(
         watermark,
     ];
     // A copy of a fixed size is cheaper than growing the buffer for each byte.
-    let (mut head, mut len) = ([0; MAX_HEAD_BYTES], PREFIX_BYTES + 1);
+    out.extend_from_slice(&[0; MAX_HEAD_BYTES]);
+    let (head, mut len) = (&mut out[start..], PREFIX_BYTES + 1);
     head[PREFIX_BYTES] = record.kind as u8;
     for field in fields {
         len += write_varint(&mut head[len..], field);
     }
-    out.extend_from_slice(&head);
     out.truncate(start + len);
     out.extend_from_slice(record.payload);
     let len = (out.len() - start - PREFIX_BYTES) as u32;

@@ -80,7 +80,7 @@ const WINDOW: usize = 16;
 
 impl Memory {
     /// Looks a key up for a reader whose snapshot is `seq_max`, and appends the value to `value`.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub fn probe(&self, hash: u64, key: &[u8], seq_max: u64, value: &mut impl ValueOut) -> Probe {
         let start = value.len();
         match self.attempt(hash, key, seq_max, value) {
@@ -109,7 +109,7 @@ impl Memory {
     }
 
     /// `None` if a writer interfered.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn attempt(
         &self,
         hash: u64,
@@ -188,7 +188,7 @@ impl Memory {
         Look::Absent
     }
 
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn hit(
         &self,
         addr: Addr,

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
 use super::step::{Step, Stepping};
+use super::submission::Locked;
 use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Records, Submission, blind};
 use crate::db::wal::Pending;
 use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
@@ -129,7 +130,7 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
 ) -> Result<usize, Blocked> {
     let max_entries = core.layer.max_step_entries.load(Relaxed);
     let mut stepping = Stepping::begin(core, applier);
-    let (mut count, mut wants_pin) = (0, None);
+    let (mut count, mut wants_pin, mut locked) = (0, None, Locked::none());
     let hash_of = |at| entry(at).and_then(|next| M::likely_hash(next.range, next.entry));
     let mut prefetcher = core.tree.memory().prefetcher(hash_of);
     while let Some(next) = entry(count) {
@@ -144,7 +145,8 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
             break;
         }
         stepping.applier.is_in_batch |= next.continues;
-        let ran = match run_entry(core, &mut stepping, &next, reply, below) {
+        let requests = next.submission.map(|next| locked.requests_of(next));
+        let ran = match run_entry(core, &mut stepping, &next, requests, reply, below) {
             Ok(ran) => ran,
             Err(blocked) if count == 0 => return Err(blocked),
             Err(_) => break,
@@ -156,6 +158,7 @@ fn run_step<'a, S: Storage, R: Runtime, M: Machine>(
             break;
         }
     }
+    drop(locked);
     end_step(core, stepping);
     if let Some(submission) = wants_pin {
         let pin = Pin::unexpired(&core.tree);
@@ -187,6 +190,7 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
     core: &RangeCore<S, R, M>,
     stepping: &mut Stepping<'_, S, R, M>,
     next: &Next<'_, S, R, M>,
+    requests: Option<&mut M::Requests>,
     reply: &mut impl FnMut(&Entry, M::Reply, Option<&dyn Records>) -> bool,
     below: &Lookups<'_, S, R, M>,
 ) -> Result<Ran, Blocked> {
@@ -204,8 +208,6 @@ fn run_entry<S: Storage, R: Runtime, M: Machine>(
         range,
         is_archived: (core.layer.hook.get()).is_some_and(|hook| hook.wants_journal(range)),
     };
-    let mut submitted = next.submission.map(Submission::lock);
-    let requests = submitted.as_mut().map(|submitted| &mut submitted.requests);
     let (answer, summary) = match entry.content {
         Content::Command(_) => {
             let step = &mut stepping.applier.scratch;

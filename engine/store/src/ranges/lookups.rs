@@ -88,7 +88,7 @@ impl<'a, S: Storage, R: Runtime, M: Machine> Lookups<'a, S, R, M> {
     }
 
     /// The version of `key`. If it has to be loaded, `with_value` says whether a separated value is loaded too.
-    #[inline]
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     fn find(&self, hash: u64, key: &[u8], with_value: bool) -> Result<Option<Found>, Halt> {
         let found = match self.loaded.get(key) {
             Some(loaded) => Some(loaded.clone()),

@@ -56,6 +56,24 @@ impl<S: Storage, R: Runtime, M: Machine> Submission<S, R, M> {
     }
 }
 
+/// Keeps a submission locked across its consecutive entries.
+pub(super) struct Locked<'a, S: Storage, R: Runtime, M: Machine>(
+    Option<MutexGuard<'a, Submitted<S, R, M>>>,
+);
+
+impl<'a, S: Storage, R: Runtime, M: Machine> Locked<'a, S, R, M> {
+    pub(super) fn none() -> Self {
+        Self(None)
+    }
+
+    /// The requests of `submission`. Any other submission is unlocked first.
+    #[inline]
+    pub(super) fn requests_of(&mut self, submission: &'a Submission<S, R, M>) -> &mut M::Requests {
+        (self.0).take_if(|held| !std::ptr::eq(MutexGuard::mutex(held), &*submission.0));
+        &mut self.0.get_or_insert_with(|| submission.lock()).requests
+    }
+}
+
 impl<S: Storage, R: Runtime, M: Machine> Default for Submission<S, R, M> {
     fn default() -> Self {
         Self::new(M::Requests::default())

@@ -24,7 +24,7 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 Command::Exec(exec) if is_split => (exec.commands().to_vec(), true),
                 Command::Exec(exec) if !splits => {
                     let unwatched = Transaction::new(Vec::new(), exec.commands().to_vec());
-                    (vec![Command::Exec(Box::new(unwatched))], false)
+                    (vec![Command::Exec(unwatched.into())], false)
                 }
                 command => (vec![command], false),
             };

@@ -9,10 +9,9 @@ use super::RangeStore;
 use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, internal_key,
+    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, prefetch_hash,
 };
 use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
-use trilith_store::record::hash_key;
 use trilith_store::{Result, Runtime, Storage};
 
 /// How many commands are read ahead after one has needed the disk.
@@ -20,6 +19,9 @@ const READ_AHEAD_COMMANDS: usize = 1_000;
 
 /// How many commands of a batch wait for the disk at a time.
 const MAX_CONCURRENT_LOADS: usize = 8;
+
+/// The records of more keys would push the first ones out of the processor's cache again.
+const MAX_PREFETCHED_KEYS: usize = 1024;
 
 /// Reading ahead runs a command twice, so it is only done while commands need the disk.
 #[derive(Default)]
@@ -103,11 +105,14 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
 
     /// Brings the records of commands' keys into the processor's cache, all at once, instead of one miss after the other.
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
-        let mut hashes = [0; 64];
-        let (mode, mut len) = (self.mode(), 0);
-        for (hash, (database, key)) in hashes.iter_mut().zip(keys) {
-            *hash = hash_key(&internal_key(mode.home_of(database, key), key));
-            len += 1;
+        let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
+        let hash_of = |(database, key)| prefetch_hash(mode.home_of(database, key), key);
+        for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
+            hashes[len] = hash;
+            len = (len + 1) % hashes.len();
+            if len == 0 {
+                self.ranges().prefetch(&hashes);
+            }
         }
         self.ranges().prefetch(&hashes[..len]);
     }

@@ -170,7 +170,7 @@ pub(super) fn decode_operation(from: &mut Words<'_>, depth: u8) -> Option<Comman
                 })
             })?;
             let commands = many(from, |from| decode_operation(from, depth + 1))?;
-            Command::Exec(Box::new(Transaction::new(watched, commands)))
+            Command::Exec(Transaction::new(watched, commands).into())
         }
         _ => return None,
     })

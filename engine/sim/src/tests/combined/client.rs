@@ -113,7 +113,7 @@ impl Client {
             1 if !is_script => ("command", commands.remove(0)),
             _ => (
                 "transaction",
-                Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
+                Command::Exec(Transaction::new(Vec::new(), commands).into()),
             ),
         };
         let (method, command) = match is_script {

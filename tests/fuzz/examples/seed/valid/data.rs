@@ -105,10 +105,7 @@ pub fn transaction(commands: impl IntoIterator<Item = Command>) -> Command {
         key: "k".into(),
         seen: None,
     };
-    Command::Exec(Box::new(Transaction::new(
-        vec![watched],
-        commands.into_iter().collect(),
-    )))
+    Command::Exec(Transaction::new(vec![watched], commands.into_iter().collect()).into())
 }
 
 pub fn encoded(command: &Command) -> Vec<u8> {

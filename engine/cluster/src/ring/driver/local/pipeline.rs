@@ -95,11 +95,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
                 return false;
             }
         }
-        if plan.has_reads {
-            // The applier prefetches for entries.
-            let reads = batch.commands[run.clone()].iter();
-            (self.store).prefetch_first_keys(reads.filter(|command| !command.is_write()));
-        }
         let _passes = self.pass_gate().await;
         let Some(logged) = self.append_pipeline(&mut plan, &mut batch.commands, run, how) else {
             return false;

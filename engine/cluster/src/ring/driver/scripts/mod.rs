@@ -254,9 +254,6 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     }
 
     async fn run_in_turn(self: &Arc<Self>, reach: Reach, job: &Arc<Job>) {
-        // Most scripts run in database 0, and use the keys that they declare.
-        let keys = job.commands.iter().flat_map(Command::keys);
-        self.store.prefetch(keys.map(|key| (0, &key[..])));
         let mut jobs = vec![Arc::clone(job)];
         let mut _turn = None;
         if let Some(queue) = self.scripts.queue(reach) {
@@ -276,6 +273,9 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
     /// Runs jobs as one batch, and leaves each its result.
     async fn run_jobs(self: &Arc<Self>, reach: Reach, jobs: &[Arc<Job>], is_slow: bool) {
         let batch = Batch::new(reach, jobs, is_slow);
+        // Most scripts run in database 0, and use the keys that they declare.
+        let keys = batch.commands().flat_map(Command::keys);
+        self.store.prefetch(keys.map(|key| (0, &key[..])));
         let ended = match reach {
             Reach::All => self.run_on_single_node(batch).await,
             Reach::Range(range) if self.may_run_as_follower(batch, range) => {

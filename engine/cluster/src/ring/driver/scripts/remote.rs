@@ -80,7 +80,7 @@ impl Exported {
                 }
                 registrations.extend(transaction.registration_ids());
                 let others = Transaction::new(transaction.watched().into(), others);
-                Command::Exec(Box::new(others)).encode(&mut encoded);
+                Command::Exec(others.into()).encode(&mut encoded);
             }
             (_, Some(script)) => return Self::Script(script.export(with_code)),
             (_, None) => command.encode(&mut encoded),
@@ -137,7 +137,7 @@ impl Exported {
         let registration = |id| Arc::new(id) as Arc<dyn WatchRegistration>;
         let transaction = Transaction::new(transaction.watched().into(), commands)
             .registered(registrations.into_iter().map(registration).collect());
-        Ok(Command::Exec(Box::new(transaction)))
+        Ok(Command::Exec(transaction.into()))
     }
 }
 

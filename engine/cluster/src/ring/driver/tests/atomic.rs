@@ -9,7 +9,7 @@ const KEYS: [&str; 5] = ["apple", "banana", "cherry", "date", "elder"];
 
 fn transaction(lines: &[&str]) -> Command {
     let commands = lines.iter().map(|line| command(line)).collect();
-    Command::Exec(Box::new(Transaction::new(Vec::new(), commands)))
+    Command::Exec(Transaction::new(Vec::new(), commands).into())
 }
 
 pub(super) fn exec(cluster: &Cluster, lines: &[&str]) -> Reply {

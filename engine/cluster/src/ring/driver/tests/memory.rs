@@ -11,7 +11,7 @@ const KEYS: usize = 30_000;
 fn set_all(cluster: &Cluster, value: &str) {
     let value = value.repeat(100);
     let sets = (0..KEYS).map(|key| command(&format!("SET {{a}}{key} {value}")));
-    let exec = Command::Exec(Box::new(Transaction::new(Vec::new(), sets.collect())));
+    let exec = Command::Exec(Transaction::new(Vec::new(), sets.collect()).into());
     let running = cluster.node(0).execute(vec![exec], Consistency::default());
     let replies = cluster.runtime.block_on(running);
     assert!(replies == [Reply::Array(vec![Reply::OK; KEYS])]);

@@ -129,7 +129,7 @@ fn request(text: &str) -> Command {
     let mut commands: Vec<_> = text.split("; ").map(command).collect();
     match commands.len() {
         1 => commands.remove(0),
-        _ => Command::Exec(Box::new(Transaction::new(Vec::new(), commands))),
+        _ => Command::Exec(Transaction::new(Vec::new(), commands).into()),
     }
 }
 

@@ -170,7 +170,7 @@ fn transactions_over_several_slots_share_a_batch() {
     let appends = || cluster.node(0).inner.counters.appends.get();
     let transaction = |_| {
         let commands = ["INCR apple", "LPUSH apple wrong", "INCR banana"].map(command);
-        Command::Exec(Box::new(Transaction::new(Vec::new(), commands.into())))
+        Command::Exec(Transaction::new(Vec::new(), commands.into()).into())
     };
     let before = appends();
     let running =

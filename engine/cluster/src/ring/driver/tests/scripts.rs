@@ -96,7 +96,7 @@ fn code_that_the_leader_lacks_is_sent_when_it_asks() {
     let batch = vec![
         script("INCR n"),
         script("INCR uncached"),
-        Command::Exec(Box::new(Transaction::new(Vec::new(), within))),
+        Command::Exec(Transaction::new(Vec::new(), within).into()),
     ];
     let executing = (cluster.node(follower)).execute(batch, Consistency::default());
     let of_transaction = Reply::Array([2, 2, 3].map(Reply::Int).into());
@@ -114,7 +114,7 @@ fn scripts_and_transactions_count_scan_and_flush_all_keys() {
     let only_a = Reply::Array(vec![bulk("a")]);
     assert_eq!(cluster.eval(follower, "KEYS a*"), only_a);
     let lines = ["KEYS a*", "SET c 3"].map(command).into();
-    let transaction = Command::Exec(Box::new(Transaction::new(Vec::new(), lines)));
+    let transaction = Command::Exec(Transaction::new(Vec::new(), lines).into());
     let replies = Reply::Array(vec![only_a, Reply::OK]);
     assert_eq!(cluster.execute(follower, transaction), replies);
     let reply = cluster.eval(follower, "DBSIZE; SET count $; FLUSHALL; SET d 4; DBSIZE");

@@ -16,7 +16,7 @@ impl Cluster {
 
 fn exec(watch: Watch, line: &str) -> Command {
     let transaction = Transaction::new(watch.keys, vec![command(line)]);
-    Command::Exec(Box::new(transaction.registered(vec![watch.registration])))
+    Command::Exec(transaction.registered(vec![watch.registration]).into())
 }
 
 #[test]

@@ -67,7 +67,7 @@ fn log_of(seed: u64) -> Vec<Arc<Entry>> {
             0 => Command::Clear,
             1..30 => {
                 let commands = (0..4).map(|_| draw(&mut random, &tag)).collect();
-                Command::Exec(Box::new(Transaction::new(Vec::new(), commands)))
+                Command::Exec(Transaction::new(Vec::new(), commands).into())
             }
             _ => draw(&mut random, &tag),
         };

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use super::{Found, Known, Search, ValueAt, Visible, large_in_memtable};
 use crate::db::tree::writer::IN_MEMTABLE;
 use crate::db::tree::{Meta, Tree};
+use crate::lsm::values::ValueRef;
 use crate::record::hash_key;
 use crate::{Result, Runtime, Storage};
 
@@ -83,6 +84,7 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// As [`Tree::find`], without waiting: `None` if a block is not cached.
+    #[cfg_attr(not(target_family = "wasm"), inline(always))]
     pub(crate) fn find_now(
         &self,
         hash: u64,
@@ -129,20 +131,21 @@ impl<S: Storage, R: Runtime> Tree<S, R> {
     }
 
     /// The value of a version that was found, unless it has to be fetched.
+    #[inline]
     pub(crate) fn value_now(&self, found: Found) -> Option<Bytes> {
         match found.at {
             ValueAt::Inline(value) => Some(value),
-            ValueAt::Separated(reference) if reference.file == IN_MEMTABLE => {
-                large_in_memtable(&self.view.borrow(), &reference)
-            }
-            // An error shows again when the value is fetched.
-            ValueAt::Separated(reference) => self
-                .view
-                .borrow()
-                .values
-                .get(&reference.file)?
-                .get_now(&reference)?
-                .ok(),
+            ValueAt::Separated(reference) => self.separated_now(&reference),
         }
+    }
+
+    #[inline(never)]
+    fn separated_now(&self, reference: &ValueRef) -> Option<Bytes> {
+        let view = self.view.borrow();
+        if reference.file == IN_MEMTABLE {
+            return large_in_memtable(&view, reference);
+        }
+        // An error shows again when the value is fetched.
+        view.values.get(&reference.file)?.get_now(reference)?.ok()
     }
 }

@@ -74,7 +74,7 @@ impl History {
             let mut commands = Vec::from_iter(flushes.then_some(Command::ClearDatabase));
             commands.extend([0, 1].map(|n| set(range, n, value)));
             store.index[nth] += 1;
-            let transaction = Command::Exec(Box::new(Transaction::new(Vec::new(), commands)));
+            let transaction = Command::Exec(Transaction::new(Vec::new(), commands).into());
             let mut entry = store.entry(nth, &transaction);
             entry.entry.time_ms += nth as u64 * apart_ms;
             entry.continues = true;

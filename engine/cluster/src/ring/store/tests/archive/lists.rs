@@ -51,7 +51,7 @@ impl Expected {
         let push = |database| line(nth, database, &text);
         let amid = |clear| {
             let commands = vec![push(0), push(1), clear, push(1)];
-            Command::Exec(Box::new(Transaction::new(Vec::new(), commands)))
+            Command::Exec(Transaction::new(Vec::new(), commands).into())
         };
         let command = match random.below(40) {
             0 => amid(Command::Clear),
