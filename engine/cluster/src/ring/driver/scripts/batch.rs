@@ -96,13 +96,15 @@ impl<'a> Batch<'a> {
 }
 
 impl<S: Storage, R: Runtime> Inner<S, R> {
-    /// Runs a batch on the state as it is now.
+    /// Runs a batch on the state as it is now. A job that has ended must have no effect, as it may have been sent again.
     pub(super) async fn run_batch(
         self: &Arc<Self>,
         batch: Batch<'_>,
         now_ms: u64,
     ) -> Result<Ran, Reply> {
-        if let Some(command) = batch.large_command() {
+        if let Some(command) = batch.large_command()
+            && !batch.jobs[0].has_ended()
+        {
             return Box::pin(self.run_large(&batch.jobs[0], command, now_ms)).await;
         }
         let scope = self.scope_of_job(&batch.jobs[0], now_ms);

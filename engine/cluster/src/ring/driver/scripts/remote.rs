@@ -65,6 +65,22 @@ pub(in crate::ring::driver) enum Returned<R> {
     NeedsCode,
 }
 
+impl ExportedJob {
+    pub(in crate::ring::driver) fn new(
+        commands: &[Command],
+        how: Consistency,
+        is_slow: bool,
+        with_code: bool,
+    ) -> Result<Self, Reply> {
+        Ok(Self {
+            commands: export(commands, with_code)?,
+            how: (how.w, how.r, how.weak, how.streams),
+            author: Author::number(how.author),
+            is_slow,
+        })
+    }
+}
+
 impl Exported {
     fn of(command: &Command, with_code: bool) -> Self {
         let mut encoded = Vec::new();
@@ -182,13 +198,8 @@ impl<S: Storage, R: Runtime> Inner<S, R> {
         let slow_script = commands[0].first_script().filter(|_| is_slow);
         let _running = slow_script.map(|script| script.runs_remotely());
         for with_code in [false, true] {
-            let job = match export(commands, with_code) {
-                Ok(commands) => Procedure::Run(ExportedJob {
-                    commands,
-                    how: (how.w, how.r, how.weak, how.streams),
-                    author: Author::number(how.author),
-                    is_slow,
-                }),
+            let job = match ExportedJob::new(commands, how, is_slow, with_code) {
+                Ok(job) => Procedure::Run(job),
                 Err(reply) => return Ok(Progress::repeat(reply, 1)),
             };
             let returned: Returned<Vec<Reply>> = self.call(range, job, how.w).await?;

@@ -1,8 +1,9 @@
 //! A forwarded request takes effect once, and its client learns so, whatever becomes of the leader or of a message.
 
 use super::*;
+use crate::ring::driver::scripts::ExportedJob;
 use crate::ring::effect::{Input, Outcome};
-use crate::ring::node::NodeInput;
+use crate::ring::node::{NodeInput, Origin};
 
 const CALLS: usize = 60;
 
@@ -145,4 +146,37 @@ fn a_request_for_a_replica_that_is_gone_is_redirected_at_once() {
         matches!(outcome, Outcome::NotLeader(Some(_))),
         "{outcome:?}"
     );
+}
+
+/// A leader may be elected again while it builds a job's large value. The origin has sent the job again by then.
+#[test]
+fn a_job_from_an_earlier_term_has_no_effect() {
+    let cluster = Cluster::in_mode(Mode::Standalone, 3, BALANCED);
+    let (leader, follower) = cluster.leader_and_follower();
+    let driver = &cluster.node(leader).inner;
+    let present = driver.term_as_leader(0).unwrap();
+    for call in [command("INCR n"), cluster.script(follower, "INCR n")] {
+        for (is_slow, is_valid) in [(false, false), (false, true), (true, false), (true, true)] {
+            let origin = Origin {
+                node: cluster.node(follower).id(),
+                request: 1,
+                term: present - u64::from(!is_valid),
+            };
+            let job = ExportedJob::new(
+                std::slice::from_ref(&call),
+                Consistency::default(),
+                is_slow,
+                true,
+            );
+            let served = cluster
+                .runtime
+                .block_on(driver.serve_job(0, job.unwrap(), Some(origin)));
+            assert_eq!(served.is_ok(), is_valid);
+            assert_eq!(
+                cluster.ask(leader, "DEL n"),
+                Reply::Int(is_valid.into()),
+                "slow: {is_slow}"
+            );
+        }
+    }
 }
