@@ -29,6 +29,8 @@ use crate::workers::Queue;
 const BUFFER_FULL: usize = 1 << 20;
 /// A buffer that one huge append has grown beyond this is let go.
 const BUFFER_KEPT: usize = 4 << 20;
+/// A finished AOF or RDB file of this size leaves the page cache. It is rarely read, and would displace SSTables.
+const MIN_EVICTED_BYTES: u64 = 8 << 20;
 
 /// The [`trilith::Writer`] of a [`FileStorage`](super::FileStorage).
 pub struct FileWriter(Arc<AppendFile>);
@@ -270,6 +272,9 @@ impl Drop for AppendFile {
     fn drop(&mut self) {
         let allocated = self.disk.get_mut().growth.allocated();
         let written = *self.written.get_mut();
+        if matches!(self.object, Object::Archive(_)) && self.group.synced() >= MIN_EVICTED_BYTES {
+            sys::evict_pages(&self.file);
+        }
         self.directory.writer_gone(&self.object, self.id, || {
             if allocated > written {
                 // Only space is lost if this fails: zeros at the end are a clean end.

@@ -80,6 +80,12 @@ pub(crate) fn start_writeback(file: &File, offset: u64, len: u64) {
     }
 }
 
+/// Removes a file's clean pages from the page cache.
+pub(crate) fn evict_pages(file: &File) {
+    // A hint: its failure changes nothing.
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+}
+
 /// A number that differs from boot to boot.
 pub(crate) fn boot_id() -> Option<u128> {
     let text = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
