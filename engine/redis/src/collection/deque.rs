@@ -268,7 +268,11 @@ pub(super) fn pop(
         End::Front => 0,
         End::Back => run.len().wrapping_sub(1),
     })?;
-    let value = buffer.content(nodes, run, entry.value)?;
+    // A slice would keep the whole record in memory until the reply is sent.
+    let value = match entry.value.overflows {
+        true => buffer.content(nodes, run, entry.value)?,
+        false => Bytes::copy_from_slice(entry.value.bytes),
+    };
     buffer.free(entry.key)?;
     buffer.free(entry.value)?;
     *run = run.splice(entry.span, &[]);

@@ -1,18 +1,21 @@
 //! Prefetches the records of entries shortly before they run, so that their cache misses overlap.
 //!
-//! A record's address is in its bucket, so each takes two prefetches, some entries apart.
+//! A record's address is in its bucket, so each takes two prefetches, some entries apart. A prefetch that misses the TLB
+//! still waits for the page walk, and walks overlap only if their prefetches are adjacent. Entries therefore go in groups.
 
 use super::Memory;
 
-/// How many entries ahead the bucket is prefetched. The record follows at half the distance.
-const DISTANCE: usize = 8;
+const GROUP_LEN: usize = 8;
+
+/// How many entries ahead a [`Prefetcher`] asks for hashes, at most.
+pub(crate) const MAX_PREFETCH_DISTANCE: usize = 3 * GROUP_LEN;
 
 /// See the module. `F` returns the hash for an entry by its number.
 pub(crate) struct Prefetcher<'a, F> {
     memory: &'a Memory,
     hash_of: F,
-    /// Those of the next entries, by number modulo [`DISTANCE`].
-    hashes: [Option<u64>; DISTANCE],
+    /// Those of the last group whose buckets were prefetched.
+    hashes: [Option<u64>; GROUP_LEN],
 }
 
 impl Memory {
@@ -20,11 +23,11 @@ impl Memory {
         let mut prefetcher = Prefetcher {
             memory: self,
             hash_of,
-            hashes: [None; DISTANCE],
+            hashes: [None; GROUP_LEN],
         };
         // The first entry is about to miss in any case.
-        (1..DISTANCE).for_each(|number| prefetcher.fetch_bucket(number));
-        (1..DISTANCE / 2).for_each(|number| prefetcher.fetch_record(number));
+        prefetcher.fetch_group(1);
+        prefetcher.fetch_group(1 + GROUP_LEN);
         prefetcher
     }
 }
@@ -33,20 +36,21 @@ impl<F: Fn(usize) -> Option<u64>> Prefetcher<'_, F> {
     /// Called before each entry runs.
     #[inline]
     pub(crate) fn advance(&mut self, number: usize) {
-        self.fetch_bucket(number + DISTANCE);
-        self.fetch_record(number + DISTANCE / 2);
+        if number % GROUP_LEN == GROUP_LEN / 2 {
+            self.fetch_group(1 + number.next_multiple_of(GROUP_LEN) + GROUP_LEN);
+        }
     }
 
-    #[inline]
-    fn fetch_bucket(&mut self, number: usize) {
-        let hash = (self.hash_of)(number);
-        self.hashes[number % DISTANCE] = hash.inspect(|&hash| self.memory.prefetch_bucket(hash));
-    }
-
-    #[inline]
-    fn fetch_record(&self, number: usize) {
-        if let Some(hash) = self.hashes[number % DISTANCE] {
+    /// Prefetches the buckets of the group that begins at `first`, and the records of the group before it.
+    fn fetch_group(&mut self, first: usize) {
+        for &hash in self.hashes.iter().flatten() {
             self.memory.prefetch_match(hash);
+        }
+        for (hash, number) in self.hashes.iter_mut().zip(first..) {
+            *hash = (self.hash_of)(number);
+        }
+        for &hash in self.hashes.iter().flatten() {
+            self.memory.prefetch_bucket(hash);
         }
     }
 }

@@ -14,6 +14,8 @@ use crate::record::Kind;
 
 /// What the table knows of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+// A tag of one byte would have the fields copied in unaligned pieces.
+#[repr(usize)]
 pub enum Probe {
     /// This is the newest version; a tombstone is one too.
     Hit {

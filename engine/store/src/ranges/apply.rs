@@ -10,13 +10,14 @@ use super::{Applicable, Lookups, Machine, RangeCore, Ranges, Records, Submission
 use crate::db::wal::Pending;
 use crate::db::{Applier, Applying, Content, Entry, Layer, Pin};
 use crate::halt::Halt;
+use crate::memory::MAX_PREFETCH_DISTANCE;
 use crate::prefetch::prefetch_all;
 use crate::{MaybeSend, Result, Runtime, Storage};
 
 /// The most entries in a step, unless they are atomic. Their records should stay in the processor's cache.
 pub const MAX_STEP_ENTRIES: usize = 256;
 /// How many entries ahead a payload is prefetched: some before its key is needed to prefetch the record.
-const PAYLOAD_PREFETCH_DISTANCE: usize = 12;
+const PAYLOAD_PREFETCH_DISTANCE: usize = MAX_PREFETCH_DISTANCE + 4;
 const MAX_PREFETCHED_PAYLOAD_BYTES: usize = 256;
 
 /// An entry to be applied.
