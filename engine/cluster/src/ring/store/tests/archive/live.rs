@@ -299,7 +299,7 @@ fn a_rewrite_replaces_the_files_and_keeps_them_as_history() {
 #[test]
 fn a_rewrite_goes_on_beside_writes() {
     let mut store = Archiving::new();
-    for n in 0..900 {
+    for n in 0..1800 {
         store.set(n as usize % 3, n, &[1; 200]);
     }
     // Every operation takes its time, so that they overlap.
@@ -308,7 +308,7 @@ fn a_rewrite_goes_on_beside_writes() {
     store.process.store.archiver().rewrite_aof().unwrap();
     let mut n = 0;
     while store.stats().aof.rewrites.done == before {
-        store.set(n as usize % 3, n % 920, format!("beside {n}").as_bytes());
+        store.set(n as usize % 3, n % 1820, format!("beside {n}").as_bytes());
         n += 1;
     }
     assert!(n > 10, "{n}");
