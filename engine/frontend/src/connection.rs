@@ -19,7 +19,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures_lite::future::or;
 use trilith_cluster::ring::driver::{Batch, View};
 use trilith_redis::command::table::find;
@@ -48,9 +47,6 @@ const BATCH_MAX: usize = 1024;
 /// How many keys of a pipeline of reads are prefetched together.
 const PREFETCH_KEYS: usize = 32;
 
-/// Hashing a longer key twice takes more time than its prefetch saves.
-const MAX_PREFETCHED_KEY_BYTES: usize = 256;
-
 /// One client's connection.
 pub struct Connection<H: Host> {
     host: H,
@@ -69,8 +65,6 @@ pub struct Connection<H: Host> {
     /// Which request is being taken, and which one the batch began with.
     request: usize,
     first: usize,
-    /// The first request whose key may not have been prefetched.
-    prefetched_upto: usize,
     /// What took long.
     slow: Vec<Slow>,
     /// How long the last blocking command has taken, which the slow log leaves out.
@@ -131,7 +125,6 @@ impl<H: Host> Connection<H> {
             view: None,
             request: 0,
             first: 0,
-            prefetched_upto: 0,
             slow: Vec::new(),
             waited: Duration::ZERO,
             round: Round::default(),
@@ -163,14 +156,13 @@ impl<H: Host> Connection<H> {
             let before = self.wire.input.len();
             self.reader.take(&mut self.wire.input, &mut requests);
             self.query_bytes = before - self.wire.input.len();
-            self.prefetched_upto = 0;
             let commands = requests.len() as u64;
             if commands > 0 {
                 self.round.begin(self.shared.now());
             }
             while !self.closing && requests.next_into(&mut words) {
                 self.request = requests.handed_out() - 1;
-                self.prefetch(&requests, &words);
+                self.prefetch(&requests);
                 if self.shared.hub.attention.is_for(Cause::SlowLog) {
                     self.take_timed(&mut words).await?;
                 } else {
@@ -224,19 +216,15 @@ impl<H: Host> Connection<H> {
         Ok(())
     }
 
-    /// Prefetches the next keys of a pipeline, from a read on. The applier prefetches for writes.
-    fn prefetch(&mut self, requests: &Requests, words: &[Bytes]) {
-        if self.request >= self.prefetched_upto
-            && !requests.is_empty()
-            && let [name, key, ..] = words
-            && find(name).is_some_and(|spec| spec.is(Flag::ReadOnly))
-        {
-            self.prefetched_upto = self.request + PREFETCH_KEYS;
-            let database = self.client.database();
-            // The second word of a command may be anything, such as a long script.
-            let keys = std::iter::once(&key[..]).chain(requests.next_arguments(PREFETCH_KEYS - 1));
-            let keys = keys.filter(|key| key.len() <= MAX_PREFETCHED_KEY_BYTES);
-            self.host.store().prefetch(keys.map(|key| (database, key)));
+    /// Prefetches the keys of a pipeline's next reads. The applier prefetches for writes.
+    fn prefetch(&self, requests: &Requests) {
+        if self.request.is_multiple_of(PREFETCH_KEYS) && !requests.is_empty() {
+            let next = self.request..self.request + PREFETCH_KEYS.min(1 + requests.len());
+            let key_of_read = |request| {
+                let [name, key] = requests.head_of(request)?;
+                (find(name)?.is(Flag::ReadOnly)).then_some((self.client.database(), key))
+            };
+            self.host.store().prefetch(next.filter_map(key_of_read));
         }
     }
 

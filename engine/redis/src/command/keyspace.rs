@@ -39,7 +39,8 @@ pub const DEADLINE_PREFIX_BYTES: usize = PREFIX_BYTES + 8;
 
 /// Internal keys up to this length need no allocation.
 const INLINE_BYTES: usize = 94;
-const MAX_PREFETCHED_BYTES: usize = 192;
+/// Hashing a longer key twice takes more time than its prefetch saves.
+pub const MAX_PREFETCHED_KEY_BYTES: usize = 256;
 
 /// The first internal key of some kind, and the first that is not.
 pub type Bounds = ([u8; PREFIX_BYTES], [u8; PREFIX_BYTES]);
@@ -51,16 +52,32 @@ pub enum InternalKey {
 }
 
 impl InternalKey {
-    #[inline]
+    pub(super) const EMPTY: Self = Self::Inline(0, [0; INLINE_BYTES]);
+
     fn new<const PREFIX: usize>(prefix: [u8; PREFIX], key: &[u8]) -> Self {
-        let len = PREFIX + key.len();
-        if len > INLINE_BYTES {
-            return Self::Long([&prefix, key].concat());
+        let mut this = Self::EMPTY;
+        this.fill(prefix, key);
+        this
+    }
+
+    #[inline]
+    fn fill<const PREFIX: usize>(&mut self, prefix: [u8; PREFIX], key: &[u8]) {
+        let end = PREFIX + key.len();
+        match self {
+            Self::Inline(len, bytes) if end <= INLINE_BYTES => {
+                *len = end as u8;
+                bytes[..PREFIX].copy_from_slice(&prefix);
+                bytes[PREFIX..end].copy_from_slice(key);
+            }
+            _ => *self = Self::Long([&prefix, key].concat()),
         }
-        let mut bytes = [0; INLINE_BYTES];
-        bytes[..PREFIX].copy_from_slice(&prefix);
-        bytes[PREFIX..len].copy_from_slice(key);
-        Self::Inline(len as u8, bytes)
+    }
+
+    /// [`internal_key`] in place, for hot paths: moving bytes that were just written stalls the processor.
+    #[inline]
+    pub(super) fn set(&mut self, home: Home, key: &[u8]) -> &[u8] {
+        self.fill(prefix(home.range, 2 * home.database), key);
+        self
     }
 }
 
@@ -100,13 +117,10 @@ pub fn internal_key(home: Home, key: &[u8]) -> InternalKey {
     InternalKey::new(prefix(home.range, 2 * home.database), key)
 }
 
-/// The hash by which a key's record is prefetched. `None` for a long key: hashing it twice takes more time than that saves.
+/// The hash by which a key's record is prefetched. `None` for a long key.
 pub fn prefetch_hash(home: Home, key: &[u8]) -> Option<u64> {
-    let mut bytes = [0; MAX_PREFETCHED_BYTES];
-    let place = bytes.get_mut(..PREFIX_BYTES + key.len())?;
-    place[..PREFIX_BYTES].copy_from_slice(&prefix(home.range, 2 * home.database));
-    place[PREFIX_BYTES..].copy_from_slice(key);
-    Some(hash_key(place))
+    let mut place = InternalKey::EMPTY;
+    (key.len() <= MAX_PREFETCHED_KEY_BYTES).then(|| hash_key(place.set(home, key)))
 }
 
 /// The internal key of the entry that `key` expires at `deadline_ms`.

@@ -110,9 +110,9 @@ pub use keys::explained;
 pub use keyspace::PREFIX_BYTES as KEYS_PREFIX_BYTES;
 pub(crate) use keyspace::split_key;
 pub use keyspace::{
-    DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, census_key, deadlines_of,
-    field_deadlines_of, garbage_of, internal_key, internal_key_kind, keys_of, prefetch_hash,
-    pruning_of, span_of, split_deadline, split_garbage,
+    DATABASES, DEADLINE_PREFIX_BYTES, InternalKeyKind, MAX_PREFETCHED_KEY_BYTES, census_key,
+    deadlines_of, field_deadlines_of, garbage_of, internal_key, internal_key_kind, keys_of,
+    prefetch_hash, pruning_of, span_of, split_deadline, split_garbage,
 };
 pub use long::{Long, Pager, Pages, Paging, ReadPage, Shape};
 pub(crate) use lookup::interned;

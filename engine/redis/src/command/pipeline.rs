@@ -6,9 +6,8 @@
 
 use std::ops::Range;
 
-use super::{
-    Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, internal_key, is_alive,
-};
+use super::keyspace::InternalKey;
+use super::{Bounds, Command, Paging, Quota, Reads, Reply, Scope, State, apply, is_alive};
 use crate::Mode;
 use crate::collection::Type;
 use trilith_store::ranges::{Changes, Records};
@@ -110,7 +109,8 @@ impl Pipeline {
             return None;
         };
         let ReadOptions { mode, time_ms, .. } = self.options;
-        let found = records.get(&internal_key(mode.home_of(database, key), key));
+        let mut place = InternalKey::EMPTY;
+        let found = records.get(place.set(mode.home_of(database, key), key));
         match found.ok()? {
             None => self.add_read(Reply::Null, 0, 1),
             Some((value, meta))

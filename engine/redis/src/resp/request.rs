@@ -142,15 +142,10 @@ impl Requests {
 
     /// Puts the words of a request into `words`, counted from the first. False, and nothing changed, if there is none.
     pub fn words_into(&self, request: usize, words: &mut Vec<Bytes>) -> bool {
-        let Some(&end) = self.ends.get(request) else {
+        let Some(spans) = self.spans_of(request) else {
             return false;
         };
         words.clear();
-        let start = match request {
-            0 => 0,
-            _ => self.ends[request - 1],
-        };
-        let spans = &self.spans[start..end];
         if let Some(first) = spans.first().filter(|first| !first.copied)
             && let Some(name) = interned(&self.input[first.start..first.end])
         {
@@ -167,14 +162,21 @@ impl Requests {
         true
     }
 
-    /// The second words of the next `count` requests: for most commands their key.
-    pub fn next_arguments(&self, count: usize) -> impl Iterator<Item = &[u8]> {
-        let starts = std::iter::once(&0).chain(&self.ends).skip(self.next);
-        let requests = starts.zip(&self.ends[self.next..]).take(count);
-        requests.filter_map(|(&start, &end)| match self.spans[start..end] {
-            [_, word, ..] if !word.copied => Some(&self.input[word.start..word.end]),
-            _ => None,
-        })
+    /// The first two words of a request that is not inline: for most commands the name and a key.
+    #[inline]
+    pub fn head_of(&self, request: usize) -> Option<[&[u8]; 2]> {
+        let words = self
+            .spans_of(request)?
+            .first_chunk::<2>()
+            .filter(|words| !words[0].copied)?;
+        Some(words.map(|word| &self.input[word.start..word.end]))
+    }
+
+    #[inline]
+    fn spans_of(&self, request: usize) -> Option<&[Span]> {
+        let end = *self.ends.get(request)?;
+        let start = request.checked_sub(1).map_or(0, |before| self.ends[before]);
+        Some(&self.spans[start..end])
     }
 
     /// How many were handed out.

@@ -9,7 +9,8 @@ use super::RangeStore;
 use crate::ring::entry::Entry;
 use trilith_redis::collection::Limits;
 use trilith_redis::command::{
-    Bounds, Command, DEADLINE_PREFIX_BYTES, Quota, Scope, apply, command_in, prefetch_hash,
+    Bounds, Command, DEADLINE_PREFIX_BYTES, MAX_PREFETCHED_KEY_BYTES, Quota, Scope, apply,
+    command_in, prefetch_hash,
 };
 use trilith_store::db::{NEEDS_NO_LOOK_BYTES, Needs};
 use trilith_store::{Result, Runtime, Storage};
@@ -107,6 +108,8 @@ impl<S: Storage, R: Runtime> RangeStore<S, R> {
     pub fn prefetch<'a>(&self, keys: impl Iterator<Item = (u8, &'a [u8])>) {
         let (mode, mut hashes, mut len) = (self.mode(), [0; 32], 0);
         let hash_of = |(database, key)| prefetch_hash(mode.home_of(database, key), key);
+        // Not even the slot of a long one is computed: it may be any word, such as a script.
+        let keys = keys.filter(|(_, key)| key.len() <= MAX_PREFETCHED_KEY_BYTES);
         for hash in keys.take(MAX_PREFETCHED_KEYS).filter_map(hash_of) {
             hashes[len] = hash;
             len = (len + 1) % hashes.len();

@@ -36,7 +36,7 @@ pub use written::WrittenNodes;
 
 use self::meter::Meter;
 use super::events::{self, EventKind};
-use super::keyspace::internal_key;
+use super::keyspace::{InternalKey, internal_key};
 use super::long::{Pager, Paging};
 use super::payload::{Bounds, Quota};
 use super::{Builds, Published, SEMANTICS, Spec, Tally};
@@ -212,7 +212,8 @@ impl<'a> State<'a> {
     }
 
     fn get_at(&mut self, home: Home, key: &[u8]) -> Result<Option<Value>, Halt> {
-        let found = self.record(&internal_key(home, key))?;
+        let mut place = InternalKey::EMPTY;
+        let found = self.record(place.set(home, key))?;
         let is_alive = self.note_read(found.as_ref().map(|(_, meta)| meta.deadline_ms));
         let alive = found.filter(|_| is_alive);
         alive

@@ -7,7 +7,7 @@ use super::{State, Value, is_alive};
 use crate::archive::aof::encode;
 use crate::collection::{Home, Type};
 use crate::command::events::{DELETED, EXPIRE, PERSIST, SET};
-use crate::command::keyspace::internal_key;
+use crate::command::keyspace::InternalKey;
 use trilith_store::db;
 use trilith_store::halt::Halt;
 use trilith_store::ranges::{Action, Counts};
@@ -148,7 +148,8 @@ impl State<'_> {
         new: Option<Value>,
         read: Option<Replaced>,
     ) -> Result<Option<Replaced>, Halt> {
-        let place = internal_key(home, key);
+        let mut place = InternalKey::EMPTY;
+        place.set(home, key);
         let is_blind = self.scope.writes_blindly
             && new.is_some()
             && read.is_none()
